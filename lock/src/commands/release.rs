@@ -56,7 +56,7 @@ fn release_lock(
             };
             let change = LockChange::ReleaseDeferred(grant.fencing_token);
             let subject = Subject {
-                held_ms: grant.origin.map(|origin| origin.held_ms(now_ms)),
+                held_ms: Some(grant.origin.held_ms(now_ms)),
                 ..Subject::holder(holder, options.mode, options.keys.all())
             };
             t.state.note(&lead, subject, change);

@@ -1,60 +1,13 @@
-//! The two layouts of a lock record.
+//! The stored form of a lock: its grants and waiters, without the indexes of them.
 
-use std::sync::Arc;
-
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::options::Options;
-use crate::claim::ClaimOptions;
 use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
-use crate::state::locks::grant::{Grant, Origin};
 use crate::state::locks::grants::Grants;
 use crate::state::locks::holders::{Holders, Holding};
 use crate::state::locks::lock::Lock;
 use crate::state::locks::waiter::Waiter;
-
-/// The layout of cluster version 1: the grant and the waiters, without options.
-type PlainLock = (Option<Grant>, Vec<Waiter>);
-
-/// The layout of cluster version 2: the grants, and the waiters with their options. The type
-/// parameters are references for encoding, and owned values for decoding.
-type FullLock<G, W, O> = (StoredGrants<G, O>, Vec<(W, Option<O>)>);
-
-/// The stored form of [`Grants`]. Variant indexes are on disk, so only append variants.
-#[derive(Serialize, Deserialize)]
-pub(super) enum StoredGrants<G, O> {
-    None,
-    One(G, Option<Origin>),
-    Many(StoredHolders<G, O>),
-    Delayed(u64, u64),
-    /// From cluster version 3: readers, and the lock delay of a downgraded grant that has expired.
-    ManyDelayed(StoredHolders<G, O>, (u64, u64)),
-}
-
-/// The stored form of [`Holders`].
-#[derive(Serialize, Deserialize)]
-pub(super) struct StoredHolders<G, O> {
-    /// Each grant with its origin, its options, and its requested lease in ms.
-    holders: Vec<(G, Option<Origin>, O, u64)>,
-    phase_below: u64,
-    fence_from: u64,
-}
-
-impl StoredHolders<Grant, ClaimOptions> {
-    fn into_grants(self, delay: Option<(u64, u64)>) -> Grants {
-        let all = self
-            .holders
-            .into_iter()
-            .map(|(grant, origin, options, lease_ms)| Holding {
-                grant: Grant { origin, ..grant },
-                options,
-                lease_ms,
-            });
-        let mut holders = Holders::new(all, self.phase_below, self.fence_from);
-        holders.delay = delay;
-        Grants::Many(Arc::new(holders))
-    }
-}
 
 impl Lock {
     /// Returns the lowest cluster version that can store this lock.
@@ -62,75 +15,54 @@ impl Lock {
         let holders = self.grants.holders().into_iter().flat_map(Holders::iter);
         let granted = holders.map(|held| &held.options);
         let waiting = self.queue.iter().map(Waiter::options);
-        granted
-            .chain(waiting)
-            .filter_map(Options::list_version)
-            .fold(CLUSTER_VERSION_5, u8::max)
+        let needed = granted.chain(waiting).map(Options::cluster_version);
+        needed.fold(CLUSTER_VERSION_5, u8::max)
     }
+}
 
-    /// Returns `true` if the layout of cluster version 1 can hold this lock.
-    pub(super) fn is_plain(&self) -> bool {
-        let are_grants_plain = match &self.grants {
-            Grants::None => true,
-            Grants::One(grant) => grant.origin.is_none() && !grant.holder.is_released(),
-            Grants::Many(_) | Grants::Delayed(..) => false,
+impl Serialize for Lock {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        let waiters: Vec<_> = self.queue.iter().collect();
+        (&self.grants, waiters).serialize(s)
+    }
+}
+
+impl<'de> Deserialize<'de> for Lock {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (grants, waiters): (Grants, Vec<Waiter>) = Deserialize::deserialize(deserializer)?;
+        crate::mutant!(DelayLostOverSnapshot: let grants = grants.delay().map_or(grants, |_| Grants::None));
+        let queue = waiters.into();
+        Ok(Self { grants, queue })
+    }
+}
+
+/// The stored form of [`Holders`]. `H` is a reference for encoding, and a value for decoding.
+#[derive(Serialize, Deserialize)]
+struct StoredHolders<H> {
+    holders: Vec<H>,
+    phase_below: u64,
+    fence_from: u64,
+    delay: Option<(u64, u64)>,
+}
+
+impl Serialize for Holders {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        let stored = StoredHolders {
+            holders: self.iter().collect(),
+            phase_below: self.phase_below,
+            fence_from: self.fence_from,
+            delay: self.delay,
         };
-        are_grants_plain && !self.queue.has_options()
+        stored.serialize(s)
     }
+}
 
-    /// Returns the grant and the waiters to store in the layout of cluster version 1.
-    pub(super) fn plain(&self) -> (Option<&Grant>, Vec<&Waiter>) {
-        (self.grants.iter().next(), self.queue.iter().collect())
-    }
-
-    pub(super) fn from_plain((grant, waiters): PlainLock) -> Self {
-        Self {
-            grants: grant.map_or(Grants::None, Grants::One),
-            queue: waiters.into(),
-        }
-    }
-
-    pub(super) fn full(&self) -> FullLock<&Grant, &Waiter, &ClaimOptions> {
-        let grants = match &self.grants {
-            Grants::None => StoredGrants::None,
-            Grants::One(grant) => StoredGrants::One(grant, grant.origin),
-            Grants::Many(holders) => {
-                let stored = StoredHolders {
-                    holders: holders
-                        .iter()
-                        .map(|held| (&held.grant, held.grant.origin, &held.options, held.lease_ms))
-                        .collect(),
-                    phase_below: holders.phase_below,
-                    fence_from: holders.fence_from,
-                };
-                match holders.delay {
-                    None => StoredGrants::Many(stored),
-                    Some(delay) => StoredGrants::ManyDelayed(stored, delay),
-                }
-            }
-            Grants::Delayed(until_ms, token) => StoredGrants::Delayed(*until_ms, *token),
-        };
-        let waiters = self.queue.iter();
-        let waiters = waiters.map(|waiter| (waiter, waiter.options.as_deref()));
-        (grants, waiters.collect())
-    }
-
-    pub(super) fn from_full((grants, waiters): FullLock<Grant, Waiter, ClaimOptions>) -> Self {
-        let grants = match grants {
-            StoredGrants::One(grant, origin) => Grants::One(Grant { origin, ..grant }),
-            StoredGrants::Many(stored) => stored.into_grants(None),
-            StoredGrants::ManyDelayed(stored, delay) => stored.into_grants(Some(delay)),
-            StoredGrants::Delayed(until_ms, token) if !crate::mutant!(DelayLostOverSnapshot) => {
-                Grants::Delayed(until_ms, token)
-            }
-            StoredGrants::None | StoredGrants::Delayed(..) => Grants::None,
-        };
-        let waiters = waiters.into_iter().map(|(waiter, options)| Waiter {
-            options: options.map(Box::new),
-            ..waiter
-        });
-        let queue = waiters.collect::<Vec<_>>().into();
-        Self { grants, queue }
+impl<'de> Deserialize<'de> for Holders {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let stored = StoredHolders::<Holding>::deserialize(deserializer)?;
+        let mut holders = Self::new(stored.holders, stored.phase_below, stored.fence_from);
+        holders.delay = stored.delay;
+        Ok(holders)
     }
 }
 
@@ -138,7 +70,7 @@ impl Lock {
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
-    use crate::claim::{KeySelection, LockMode};
+    use crate::claim::{ClaimOptions, KeySelection, LockMode};
     use crate::ids::{ClientId, KeyId, LicenceId, OpId, SessionId};
     use crate::key_set::KeySet;
     use crate::limits::{
@@ -148,7 +80,7 @@ mod tests {
     };
     use crate::names::{Holder, Key};
     use crate::request::RequestId;
-    use crate::state::locks::grant::SoleRequest;
+    use crate::state::locks::grant::{Grant, Origin, SoleRequest};
     use crate::state::locks::waiter::WaitingRequest;
 
     /// `evermind_storage::codec::VALUE_BYTES_MAX`. A larger record stops every node.
@@ -221,9 +153,16 @@ mod tests {
             fifo: true,
             attempts: u16::MAX,
             length_ms: u32::MAX,
-            origin: Origin::new(KeyId(many), many),
+            origin: Origin {
+                api_key: KeyId(many),
+                granted_ms: many,
+            },
         };
-        let held = (grant.origin, grant, options.clone(), many);
+        let held = Holding {
+            grant,
+            options: options.clone(),
+            lease_ms: many,
+        };
         let waiters = WAITERS_PER_RESOURCE_MAX * (bytes(&waiter) + bytes(&Some(options)));
         let all = waiters + HOLDERS_PER_RESOURCE_MAX * bytes(&held);
         assert!(all < VALUE_BYTES_MAX - 1_000, "{all}");

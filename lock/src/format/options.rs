@@ -1,5 +1,5 @@
-//! The list of tagged options: the layout for the options of acquires, extends, releases, grants
-//! and waiters from cluster version 3 on. A new option is a new tag, and needs no new layout.
+//! The list of tagged options: the layout of the options of acquires, extends, releases, grants
+//! and waiters. A new option is a new tag, and needs no new layout.
 //!
 //! A list is a count followed by that many options, each a tag and a value. Its rules:
 //!
@@ -7,9 +7,6 @@
 //! - It is canonical: tags ascend, and an option that has its default value is omitted.
 //! - An unknown tag is an error. A node that skipped an option would reach another outcome than its
 //!   peers, so an option has no length by which it could be skipped.
-//!
-//! Like every layout, the list is written only if no older layout can hold the value. So the bytes
-//! of a value do not depend on when it was written, and checkpoint digests stay comparable.
 
 mod actions;
 mod claim;
@@ -49,20 +46,21 @@ pub(super) enum TaggedOption {
 }
 
 impl TaggedOption {
-    /// Returns the cluster version that added this option, 3 or higher; `None` if the fixed layouts
-    /// have a field for the option.
+    /// Returns the cluster version that added this option.
     #[inline]
-    fn list_version(&self) -> Option<ClusterVersion> {
+    fn cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Mode(_)
             | Self::MaxHoldMs(_)
             | Self::LockDelayMs(_)
             | Self::Session(_)
             | Self::Keys(_)
-            | Self::ReleaseAfterMs(_) => None,
-            Self::Pool(_) | Self::Hold | Self::SetsLease | Self::Outcome(_) | Self::Value(_) => {
-                Some(CLUSTER_VERSION_5)
-            }
+            | Self::ReleaseAfterMs(_)
+            | Self::Pool(_)
+            | Self::Hold
+            | Self::SetsLease
+            | Self::Outcome(_)
+            | Self::Value(_) => CLUSTER_VERSION_5,
         }
     }
 }
@@ -75,14 +73,16 @@ pub(super) trait Options: Sized {
     /// Sets an option. Ignores the options of other types, which [`Self::with_list`] then refuses.
     fn set_option(&mut self, option: &TaggedOption);
 
-    /// Returns the cluster version that the list needs; `None` if a fixed layout is written instead.
+    /// Returns the lowest cluster version that has all options of this value.
     #[inline]
-    fn list_version(&self) -> Option<ClusterVersion> {
-        let mut needed = None;
-        self.each_option(|option| needed = needed.max(option.list_version()));
+    fn cluster_version(&self) -> ClusterVersion {
+        let mut needed = CLUSTER_VERSION_5;
+        self.each_option(|option| needed = needed.max(option.cluster_version()));
         needed
     }
 
+    /// Returns the options as a list. An empty list allocates nothing.
+    #[inline]
     fn list(&self) -> OptionList {
         let mut options = Vec::new();
         self.each_option(|option| options.push(option));
@@ -90,11 +90,12 @@ pub(super) trait Options: Sized {
     }
 
     /// Sets the options of a value that has none. Fails unless `list` is canonical.
+    #[inline]
     fn with_list<E: Error>(mut self, list: &OptionList) -> Result<Self, E> {
         for option in &list.0 {
             self.set_option(option);
         }
-        if self.list() == *list {
+        if list.0.is_empty() || self.list() == *list {
             Ok(self)
         } else {
             Err(E::custom(

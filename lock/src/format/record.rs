@@ -1,12 +1,9 @@
 //! The records that checkpoints and snapshots store.
 
-use std::fmt;
 use std::sync::Arc;
 
-use serde::de::{SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
-use super::next;
 use crate::audit::AuditEvent;
 use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 pub use crate::description::{ClaimId, Description};
@@ -99,8 +96,8 @@ impl RecordKey {
     }
 }
 
-/// One stored record of the table.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// One stored record of the table. Variant indexes are on disk, so only append variants.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "see the matching `RecordKey` variant")]
 pub enum Record {
     Meta(Meta),
@@ -146,97 +143,6 @@ impl Record {
             | Self::Logouts(_)
             | Self::TrustRule(_) => CLUSTER_VERSION_5,
         }
-    }
-}
-
-/// The stored tag of a record layout. Variant indexes are on disk, so only append variants.
-#[derive(Serialize, Deserialize)]
-enum Tag {
-    Meta,
-    Lock,
-    Node,
-    Idempotency,
-    ApiKey,
-    Member,
-    Licence,
-    Client,
-    KeyTerms,
-    Audit,
-    Description,
-    ForcedRelease,
-    FullLock,
-    Session,
-    PinnedLimit,
-    Roster,
-    Lineage,
-    Logouts,
-    TrustRule,
-}
-
-impl Serialize for Record {
-    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Self::Lock(lock) if lock.is_plain() => (Tag::Lock, lock.plain()).serialize(s),
-            Self::Lock(lock) => (Tag::FullLock, lock.full()).serialize(s),
-            Self::Meta(value) => (Tag::Meta, value).serialize(s),
-            Self::Node(value) => (Tag::Node, value).serialize(s),
-            Self::Idempotency(value) => (Tag::Idempotency, value).serialize(s),
-            Self::ApiKey(value) => (Tag::ApiKey, value).serialize(s),
-            Self::Member(value) => (Tag::Member, value).serialize(s),
-            Self::Licence(value) => (Tag::Licence, value).serialize(s),
-            Self::Client(value) => (Tag::Client, value).serialize(s),
-            Self::KeyTerms(value) => (Tag::KeyTerms, value).serialize(s),
-            Self::Audit(value) => (Tag::Audit, value).serialize(s),
-            Self::Description(value) => (Tag::Description, value).serialize(s),
-            Self::ForcedRelease(value) => (Tag::ForcedRelease, value).serialize(s),
-            Self::Session(value) => (Tag::Session, value).serialize(s),
-            Self::PinnedLimit(value) => (Tag::PinnedLimit, value).serialize(s),
-            Self::Roster(value) => (Tag::Roster, value).serialize(s),
-            Self::Lineage(value) => (Tag::Lineage, value).serialize(s),
-            Self::Logouts(value) => (Tag::Logouts, value).serialize(s),
-            Self::TrustRule(value) => (Tag::TrustRule, value).serialize(s),
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for Record {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(2, RecordVisitor)
-    }
-}
-
-struct RecordVisitor;
-
-impl<'de> Visitor<'de> for RecordVisitor {
-    type Value = Record;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a record")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Record, A::Error> {
-        let f = &mut fields;
-        Ok(match next(f)? {
-            Tag::Lock => Record::Lock(Lock::from_plain(next(f)?)),
-            Tag::FullLock => Record::Lock(Lock::from_full(next(f)?)),
-            Tag::Meta => Record::Meta(next(f)?),
-            Tag::Node => Record::Node(next(f)?),
-            Tag::Idempotency => Record::Idempotency(next(f)?),
-            Tag::ApiKey => Record::ApiKey(next(f)?),
-            Tag::Member => Record::Member(next(f)?),
-            Tag::Licence => Record::Licence(next(f)?),
-            Tag::Client => Record::Client(next(f)?),
-            Tag::KeyTerms => Record::KeyTerms(next(f)?),
-            Tag::Audit => Record::Audit(next(f)?),
-            Tag::Description => Record::Description(next(f)?),
-            Tag::ForcedRelease => Record::ForcedRelease(next(f)?),
-            Tag::Session => Record::Session(next(f)?),
-            Tag::PinnedLimit => Record::PinnedLimit(next(f)?),
-            Tag::Roster => Record::Roster(next(f)?),
-            Tag::Lineage => Record::Lineage(next(f)?),
-            Tag::Logouts => Record::Logouts(next(f)?),
-            Tag::TrustRule => Record::TrustRule(next(f)?),
-        })
     }
 }
 

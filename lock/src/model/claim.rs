@@ -1,5 +1,8 @@
 //! The terms of an acquire request: its keys, lease and options.
 
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+
 use crate::description::Description;
 use crate::ids::SessionId;
 pub use crate::key_selection::KeySelection;
@@ -13,7 +16,7 @@ const SESSION_LEASE_MS: u64 = 10_000;
 
 /// The locks that an acquire requests, with their lease and options. Values that are out of range
 /// are clamped when the command is applied.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// The key of [`KeySelection::One`]. The other selections have their own keys.
     key: Key,
@@ -21,9 +24,19 @@ pub struct Claim {
     /// to [`LONG_LEASE_MS_MAX`], or [`NO_EXPIRY`]. Ignored with a session.
     pub lease_ms: u64,
     /// The options, which the waiter and the grant keep.
+    #[serde(deserialize_with = "without_value")]
     pub options: ClaimOptions,
     /// The owner label and metadata shown to other clients.
     pub description: Description,
+}
+
+#[inline]
+fn without_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ClaimOptions, D::Error> {
+    let options = ClaimOptions::deserialize(deserializer)?;
+    if options.value.is_some() {
+        return Err(D::Error::custom("an acquire cannot have a value"));
+    }
+    Ok(options)
 }
 
 impl Claim {

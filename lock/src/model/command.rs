@@ -70,8 +70,9 @@ impl fmt::Display for Command {
     }
 }
 
-/// The change that a command makes to the table.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The change that a command makes to the table. Variant indexes are on disk, so only append
+/// variants.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// Acquires a lock, or waits for it.
     Acquire(Acquire),
@@ -266,11 +267,11 @@ impl Action {
 }
 
 /// A request to acquire locks. Values that are out of range are clamped.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acquire {
     /// The id of the caller's API key, which determines the tenant namespace of the lock.
     pub caller: KeyId,
-    /// The requested locks and their mode, lifetime and options.
+    /// The requested locks and their lease and options.
     pub claim: Claim,
     /// The holder's id (`uuid` in the API).
     pub holder: Holder,
@@ -288,7 +289,7 @@ pub struct Acquire {
 }
 
 /// A request to resume an interrupted wait.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resume {
     /// The interrupted acquire, with its full wait timeout and retry count.
     pub acquire: Acquire,

@@ -16,7 +16,7 @@ use crate::names::{LockValue, Owner};
 ///   always different, as is a lock that is delayed or reserved for a waiter.
 ///
 /// A key that is different never changes. Each key has a grant of its own.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conditional {
     /// The id of the caller's API key, which determines the tenant namespace of the locks.
     pub caller: KeyId,

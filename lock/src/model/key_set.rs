@@ -9,7 +9,7 @@ use crate::limits::{KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX};
 use crate::names::{Key, NameError, Resource};
 
 /// The 1 to [`KEYS_PER_REQUEST_MAX`] keys of a request. A single key needs no allocation.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockKeys {
     /// A single key.
     One(Key),

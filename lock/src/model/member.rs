@@ -74,7 +74,7 @@ pub struct ChangeMember {
 }
 
 /// The initial state of a new cluster, for [`crate::command::Action::Initialize`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Initialize {
     /// The cluster version to start at. It is raised to the lowest supported version.
     pub cluster_version: u8,

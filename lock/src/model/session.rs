@@ -10,7 +10,7 @@ use crate::names::IdentityId;
 use crate::request::Idempotency;
 
 /// A request to open, keep alive or close a session.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionCommand {
     /// The caller's API key, which must belong to the same tenant as the session.
     pub caller: KeyId,
@@ -21,7 +21,7 @@ pub struct SessionCommand {
 }
 
 /// The operation of a [`SessionCommand`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionStep {
     /// Opens the session.
     Open {

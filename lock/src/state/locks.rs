@@ -195,7 +195,7 @@ impl Locks {
         token: u64,
         is_expired: bool,
         now_ms: u64,
-    ) -> Option<(Holder, LockMode, Option<Origin>)> {
+    ) -> Option<(Holder, LockMode, Origin)> {
         self.index.multi_key -= usize::from(keys.is_some());
         for other in resource.others(keys) {
             self.change(&other, |lock| lock.grants.remove(token, is_expired, now_ms));

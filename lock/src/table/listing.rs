@@ -9,7 +9,7 @@ use crate::claim::{KeySelection, LockMode};
 use crate::description::{ClaimId, Description};
 use crate::limits::LEASE_MS_MAX;
 use crate::names::{Holder, IdentityId, Key, Resource};
-use crate::state::locks::grant::{Grant, Origin, remaining_ms};
+use crate::state::locks::grant::{Grant, remaining_ms};
 use crate::state::locks::lock::Lock;
 use crate::state::sessions::end_ms;
 use crate::view::{GrantView, LockView, LocksPage, PageSize, shown_bytes};
@@ -30,8 +30,8 @@ pub(super) fn view(
         description: describe(&grant.holder).unwrap_or_default(),
         mode: lock.grants.options_of(grant.fencing_token).mode,
         keys: lock.grants.options_of(grant.fencing_token).keys.clone(),
-        held_ms: grant.origin.map(|origin| origin.held_ms(now_ms)),
-        api_key: grant.origin.map(Origin::api_key),
+        held_ms: Some(grant.origin.held_ms(now_ms)),
+        api_key: Some(grant.origin.api_key),
         is_released: grant.holder.is_released(),
         is_hold: lock.grants.options_of(grant.fencing_token).is_hold,
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Transition;
 use crate::claim::LockMode;
-use crate::ids::{OpId, SessionId};
+use crate::ids::{KeyId, OpId, SessionId};
 use crate::key_set::KeySet;
 use crate::lock_event::{AcquireParams, LockChange, WaitEnd};
 use crate::names::Resource;
@@ -48,7 +48,7 @@ impl Transition<'_> {
                 self.state.sessions.end(session, &claim);
             }
             let subject = Subject {
-                held_ms: origin.map(|origin| origin.held_ms(self.now_ms())),
+                held_ms: Some(origin.held_ms(self.now_ms())),
                 ..Subject::holder(&holder, mode, keys)
             };
             self.state.note(resource, subject, change);
@@ -231,6 +231,7 @@ impl Transition<'_> {
             _ => None,
         };
         let (expires_at_ms, left_ms) = self.lease_of(waiter);
+        // Only a seeded bug grants a lock to a waiter without a connected request.
         let newest = waiter.attached.last();
         let grant = Grant {
             holder: waiter.holder.clone(),
@@ -240,7 +241,10 @@ impl Transition<'_> {
             fifo: waiter.fifo,
             attempts: u16::try_from(attempts).expect("the attempt count fits u16"),
             length_ms: length(waiter.lease_ms),
-            origin: newest.and_then(|request| Origin::new(request.caller, now_ms)),
+            origin: Origin {
+                api_key: newest.map_or(KeyId(0), |request| request.caller),
+                granted_ms: now_ms,
+            },
         };
         crate::mutant!(EarlyExpiry: let grant = super::mutated::shortened(grant, waiter.lease_ms));
         if let Some(session) = waiter.session() {

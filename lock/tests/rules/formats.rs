@@ -76,10 +76,11 @@ pub(crate) fn decoded<T: Serialize + DeserializeOwned>(value: &T) -> T {
     decode_from_slice(&bytes, standard()).unwrap().0
 }
 
-/// Returns the type and the tag of a line. One variant can have several tags.
+/// Returns the type and the tag of a line. A lock also has the tag of its grants.
 fn layout(line: &str) -> String {
     let (name, rest) = line.split_once(' ').unwrap();
-    format!("{} {}", name.split(':').next().unwrap(), &rest[..2])
+    let digits = if name == "Record::Lock" { 4 } else { 2 };
+    format!("{} {}", name.split(':').next().unwrap(), &rest[..digits])
 }
 
 impl Samples {

@@ -23,8 +23,8 @@ use evermind_storage::codec;
 use serde::Deserialize;
 
 pub use self::locks::{
-    FullLockRecord, GrantRecord, GrantsRecord, HeldRecord, HoldersRecord, LockRecord, OriginRecord,
-    WaiterRecord, WaitingRequest,
+    GrantRecord, GrantsRecord, HeldRecord, HoldersRecord, LockRecord, OriginRecord, WaiterRecord,
+    WaitingRequest,
 };
 pub use self::options::OptionsRecord;
 pub use self::requests::{
@@ -62,8 +62,6 @@ pub enum TableRecord {
     Description(Description),
     /// The notice of a forced release, kept for the former holder.
     ForcedRelease(ForcedReleaseRecord),
-    /// A lock that the layout of cluster version 1 cannot hold.
-    FullLock(FullLockRecord),
     /// A session.
     Session(SessionRecord),
     /// The pinned limit of a semaphore, and its expiry in ms of cluster time.

@@ -68,18 +68,18 @@ fn fingerprints_never_change() {
         release(r#"{"keys":["b","a"],"uuid":"u"}"#),
     ];
     let pinned = [
-        "3c17cdf54fb180434beeb06a159ac22f",
-        "ee54451921000db6126b30184ab6e4b9",
-        "1dc4da3ec5977cec3d27d73c07eec9a3",
-        "dae45591ab200c3854f11708062c08dd",
-        "33d127351d5a25e7611b0598fddc372c",
-        "ea4e4e395fafa8b5e1a07b160b10fb32",
-        "8ce5f4725b3837847930361560d6467f",
-        "d37a30e7f925196ae5bbedcbc98d557c",
-        "77d7dde632f0da32777d28cc10723a69",
-        "98e296198504f13538f8c1ba91f72282",
-        "6c038d446614ef43603b4c7eb5f00e1e",
-        "ae256060ff245afcce8c7d78debc9f82",
+        "e49338fb90b45d580215d1b725736549",
+        "95778bc5a6f5d04dce4a6fcfb14df19f",
+        "a8f1dc36c9d501ace2992f1b8af7754e",
+        "ffd40f16cce5d447256271a89c8b52da",
+        "067d183dcaba43a2e12121edcc2fcd0d",
+        "db9a0a48f8bfb601cd4a9790c8d3dc1c",
+        "d0a75dc2f4b2438a1ce423f7de5468cb",
+        "6f5739f0319d7c8bc48ab751f2cd3796",
+        "b28479932ec7dd96fab86cb54a4d3d29",
+        "59edff89df6836c33c331a4fe47bb746",
+        "5f081c861f33daa85bb57dff3de0a860",
+        "018931c96179ed5c498a5192abcc8d8e",
     ];
     let hex = |digest: [u8; 16]| data_encoding::HEXLOWER.encode(&digest);
     assert_eq!(fingerprints.map(hex), pinned);

@@ -220,9 +220,9 @@ fn party(party: &table::Party) -> WaitParty {
     };
     WaitParty {
         fencing_token,
-        held_for_ms: fencing_token.and(party.age_ms),
+        held_for_ms: fencing_token.map(|_| party.age_ms),
         ticket,
-        waited_ms: ticket.and(party.age_ms),
+        waited_ms: ticket.map(|_| party.age_ms),
         session: party.session.map(session_name),
         owner: party.owner.as_ref().map(ToString::to_string),
         share: share_fields(party.mode),

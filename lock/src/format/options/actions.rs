@@ -1,35 +1,56 @@
-//! The options of extends and releases.
+//! The stored forms of extends and releases: their fixed fields, and then their options.
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Options, TaggedOption};
 use crate::command::{Extend, LeaseChange, Release};
-use crate::key_set::LockKeys;
 
 impl Options for Extend {
     #[inline]
     fn each_option(&self, mut visit: impl FnMut(TaggedOption)) {
-        if let Some(keys) = self.keys.set() {
-            visit(TaggedOption::Keys(keys.clone()));
-        }
         if let LeaseChange::Set(_) = self.change {
             visit(TaggedOption::SetsLease);
         }
     }
 
     fn set_option(&mut self, option: &TaggedOption) {
-        match option {
-            TaggedOption::Keys(keys) => self.keys = LockKeys::MultiKey(keys.clone()),
-            TaggedOption::SetsLease => self.change = LeaseChange::Set(self.change.ms()),
-            _ => {}
+        if let TaggedOption::SetsLease = option {
+            self.change = LeaseChange::Set(self.change.ms());
         }
+    }
+}
+
+impl Serialize for Extend {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        (
+            self.caller,
+            &self.keys,
+            &self.holder,
+            &self.idempotency,
+            self.change.ms(),
+            self.list(),
+        )
+            .serialize(s)
+    }
+}
+
+impl<'de> Deserialize<'de> for Extend {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (caller, keys, holder, idempotency, ms, list) = Deserialize::deserialize(deserializer)?;
+        let plain = Self {
+            caller,
+            keys,
+            holder,
+            change: LeaseChange::Add(ms),
+            idempotency,
+        };
+        plain.with_list(&list)
     }
 }
 
 impl Options for Release {
     #[inline]
     fn each_option(&self, mut visit: impl FnMut(TaggedOption)) {
-        if let Some(keys) = self.keys.set() {
-            visit(TaggedOption::Keys(keys.clone()));
-        }
         if self.after_ms > 0 {
             visit(TaggedOption::ReleaseAfterMs(self.after_ms));
         }
@@ -40,10 +61,37 @@ impl Options for Release {
 
     fn set_option(&mut self, option: &TaggedOption) {
         match option {
-            TaggedOption::Keys(keys) => self.keys = LockKeys::MultiKey(keys.clone()),
             TaggedOption::ReleaseAfterMs(ms) => self.after_ms = *ms,
             TaggedOption::Outcome(outcome) => self.outcome = Some(outcome.clone()),
             _ => {}
         }
+    }
+}
+
+impl Serialize for Release {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        (
+            self.caller,
+            &self.keys,
+            &self.holder,
+            &self.idempotency,
+            self.list(),
+        )
+            .serialize(s)
+    }
+}
+
+impl<'de> Deserialize<'de> for Release {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (caller, keys, holder, idempotency, list) = Deserialize::deserialize(deserializer)?;
+        let plain = Self {
+            caller,
+            keys,
+            holder,
+            after_ms: 0,
+            outcome: None,
+            idempotency,
+        };
+        plain.with_list(&list)
     }
 }

@@ -1,13 +1,9 @@
-//! The stored forms of acquire options, used in both log entries and lock records.
+//! The stored form of acquire options, used in both log entries and lock records.
 
-use std::fmt;
-
-use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{OptionList, Options, TaggedOption};
-use crate::claim::{ClaimOptions, KeySelection, LockMode, NO_OPTIONS};
-use crate::format::next;
+use super::{Options, TaggedOption};
+use crate::claim::{ClaimOptions, KeySelection, LockMode};
 
 impl Options for ClaimOptions {
     #[inline]
@@ -65,67 +61,16 @@ impl Options for ClaimOptions {
     }
 }
 
-/// The start of stored acquire options. The fixed layout starts with the lock mode, and the list
-/// takes the first tag that no mode has. So actions and lock records keep their tags.
-#[derive(Serialize, Deserialize)]
-enum Head {
-    Exclusive,
-    Shared,
-    Permits { permits: u32, limit: u32 },
-    List(OptionList),
-}
-
 impl Serialize for ClaimOptions {
+    #[inline]
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        if self.list_version().is_some() {
-            return Head::List(self.list()).serialize(s);
-        }
-        let head = match self.mode {
-            LockMode::Exclusive => Head::Exclusive,
-            LockMode::Shared => Head::Shared,
-            LockMode::Permits { permits, limit } => Head::Permits { permits, limit },
-        };
-        (
-            head,
-            self.max_hold_ms,
-            self.lock_delay_ms,
-            self.session,
-            self.keys.all(),
-        )
-            .serialize(s)
+        self.list().serialize(s)
     }
 }
 
 impl<'de> Deserialize<'de> for ClaimOptions {
+    #[inline]
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(5, OptionsVisitor)
-    }
-}
-
-struct OptionsVisitor;
-
-impl<'de> Visitor<'de> for OptionsVisitor {
-    type Value = ClaimOptions;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("acquire options")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<ClaimOptions, A::Error> {
-        let f = &mut fields;
-        let mode = match next(f)? {
-            Head::Exclusive => LockMode::Exclusive,
-            Head::Shared => LockMode::Shared,
-            Head::Permits { permits, limit } => LockMode::Permits { permits, limit },
-            Head::List(list) => return NO_OPTIONS.clone().with_list(&list),
-        };
-        Ok(ClaimOptions {
-            mode,
-            max_hold_ms: next(f)?,
-            lock_delay_ms: next(f)?,
-            session: next(f)?,
-            keys: next::<Option<_>, _>(f)?.map_or(KeySelection::One, KeySelection::All),
-            ..NO_OPTIONS.clone()
-        })
+        Self::default().with_list(&Deserialize::deserialize(deserializer)?)
     }
 }

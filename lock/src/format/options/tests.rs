@@ -5,7 +5,7 @@ use bincode::serde::{decode_from_slice, encode_to_vec};
 
 use super::*;
 use crate::claim::{Claim, ClaimOptions};
-use crate::command::{Acquire, Action, KeyId};
+use crate::command::{Acquire, Action, Extend, KeyId, LeaseChange, Release};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::names::{Holder, Key};
 
@@ -23,7 +23,7 @@ fn list(options: &[&[u8]]) -> Vec<u8> {
 }
 
 fn decode(list: &[u8]) -> Result<ClaimOptions, String> {
-    let decoded = decode_from_slice(&[&[3], list].concat(), standard());
+    let decoded = decode_from_slice(list, standard());
     decoded
         .map(|(options, _)| options)
         .map_err(|error| error.to_string())
@@ -35,21 +35,20 @@ fn every_combination_of_options_has_one_list() {
         let tags = (0..STORED.len()).filter(|tag| chosen & (1 << tag) != 0);
         let bytes = list(&tags.map(|tag| STORED[tag]).collect::<Vec<_>>());
         let options = decode(&bytes).unwrap();
-        assert_eq!(encode_to_vec(options.list(), standard()).unwrap(), bytes);
         let written = encode_to_vec(&options, standard()).unwrap();
-        assert_eq!(written[0] == 3, options.list_version().is_some());
+        assert_eq!(written, bytes);
         let read = decode_from_slice(&written, standard()).unwrap();
         assert_eq!((options, written.len()), read);
     }
 }
 
 #[test]
-fn the_options_of_version_3_keep_their_tags() {
+fn a_pool_and_a_hold_keep_their_tags() {
     let pool: &[u8] = &[6, 2, 1, b'a', 1, b'b'];
     let bytes = list(&[pool, &[7]]);
     let options = decode(&bytes).unwrap();
     assert!(options.keys.pool().is_some() && options.is_hold);
-    assert_eq!(encode_to_vec(&options, standard()).unwrap()[1..], bytes);
+    assert_eq!(encode_to_vec(&options, standard()).unwrap(), bytes);
     assert!(decode(&list(&[STORED[4], pool])).is_err());
 }
 
@@ -58,8 +57,8 @@ fn a_value_keeps_its_tag_and_is_bounded() {
     let bytes = list(&[&[10, 2, 0xff, 0]]);
     let options = decode(&bytes).unwrap();
     assert_eq!(options.value.as_ref().unwrap().as_bytes(), [0xff, 0]);
-    assert_eq!(options.list_version(), Some(CLUSTER_VERSION_5));
-    assert_eq!(encode_to_vec(&options, standard()).unwrap()[1..], bytes);
+    assert_eq!(options.cluster_version(), CLUSTER_VERSION_5);
+    assert_eq!(encode_to_vec(&options, standard()).unwrap(), bytes);
     let of_length = |length| {
         let value = encode_to_vec(vec![7_u8; length], standard()).unwrap();
         decode(&list(&[&[&[10], value.as_slice()].concat()]))
@@ -83,8 +82,8 @@ fn an_acquire_with_a_value_is_refused() {
     });
     let mut bytes = encode_to_vec(hold, standard()).unwrap();
     // The only option, a hold, becomes a value.
-    let at = bytes.windows(3).position(|part| part == [3, 1, 7]).unwrap();
-    bytes.splice(at + 2..at + 3, [10, 1, b'v']);
+    let at = bytes.windows(2).position(|part| part == [1, 7]).unwrap();
+    bytes.splice(at + 1..at + 2, [10, 1, b'v']);
     let error = decode_from_slice::<Action, _>(&bytes, standard()).unwrap_err();
     assert!(error.to_string().contains("cannot have a value"), "{error}");
 }
@@ -100,6 +99,35 @@ fn a_list_that_is_not_canonical_is_refused() {
             decode(&bytes).unwrap_err().contains("an option is"),
             "{bytes:?}"
         );
+    }
+}
+
+#[test]
+fn an_extend_and_a_release_have_only_their_own_options() {
+    // The API key, one key, the holder, and no idempotency key.
+    let fields: &[u8] = &[1, 0, 1, b'k', 1, b'h', 0];
+    let extend = |options: &[&[u8]]| {
+        let bytes = [fields, &[9], &list(options)].concat();
+        let (extend, _): (Extend, _) = decode_from_slice(&bytes, standard()).ok()?;
+        assert_eq!(encode_to_vec(&extend, standard()).unwrap(), bytes);
+        Some(extend.change)
+    };
+    let release = |options: &[&[u8]]| {
+        let bytes = [fields, &list(options)].concat();
+        let (release, _): (Release, _) = decode_from_slice(&bytes, standard()).ok()?;
+        assert_eq!(encode_to_vec(&release, standard()).unwrap(), bytes);
+        Some((release.after_ms, release.outcome.is_some()))
+    };
+    let [after, sets_lease, outcome]: [&[u8]; 3] = [&[5, 9], &[8], &[9, 1, 0]];
+    assert_eq!(extend(&[]), Some(LeaseChange::Add(9)));
+    assert_eq!(extend(&[sets_lease]), Some(LeaseChange::Set(9)));
+    assert_eq!(release(&[]), Some((0, false)));
+    assert_eq!(release(&[after, outcome]), Some((9, true)));
+    for wrong in [&[after][..], &[sets_lease, sets_lease], &[STORED[4]]] {
+        assert_eq!(extend(wrong), None, "{wrong:?}");
+    }
+    for wrong in [&[sets_lease][..], &[outcome, after], &[&[5, 0]]] {
+        assert_eq!(release(wrong), None, "{wrong:?}");
     }
 }
 

@@ -102,33 +102,18 @@ pub(crate) struct Grant {
     /// The lease duration as of the grant or the last extension, in ms. After a restore from a
     /// backup, the lease starts again with this duration, unless it is long. Saturates.
     pub(crate) length_ms: u32,
-    /// The API key and the time of the grant; `None` if it was made in cluster version 1, which
-    /// does not store them. The `format` module serialises this field separately.
-    #[serde(skip)]
-    pub(crate) origin: Option<Origin>,
+    pub(crate) origin: Origin,
 }
 
+/// The API key that obtained a grant, and the time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Origin {
-    api_key: NonZeroU64,
+    pub(crate) api_key: KeyId,
     /// The cluster time of the grant, in ms.
     pub(crate) granted_ms: u64,
 }
 
 impl Origin {
-    /// Creates the record of which API key obtained a grant, and when. Returns `None` if `api_key`
-    /// is 0, which is not a valid API key id.
-    pub(crate) fn new(api_key: KeyId, granted_ms: u64) -> Option<Self> {
-        Some(Self {
-            api_key: NonZeroU64::new(api_key.0)?,
-            granted_ms,
-        })
-    }
-
-    pub(crate) fn api_key(self) -> KeyId {
-        KeyId(self.api_key.get())
-    }
-
     pub(crate) fn held_ms(self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.granted_ms)
     }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::grant::{Grant, Origin, SoleRequest};
 use super::holders::{Holders, Holding};
 use super::waiter::Waiter;
@@ -16,7 +18,7 @@ use crate::names::{Holder, LockValue};
 /// Maximum number of grants to scan for an unexpired holder to report in a refusal.
 const SEARCHED_MAX: usize = 16;
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Grants {
     #[default]
     None,
@@ -25,8 +27,13 @@ pub(crate) enum Grants {
     One(Grant),
     /// One or more holders that used acquire options, such as shared mode, permits or a session.
     Many(Arc<Holders>),
-    /// The lease expired and new grants are blocked. Contains the delay's end and the old token.
-    Delayed(u64, u64),
+    /// The lease expired and new grants are blocked.
+    Delayed {
+        /// The cluster time at which the lock delay ends, in ms.
+        until_ms: u64,
+        /// The token of the expired grant.
+        fencing_token: u64,
+    },
 }
 
 impl Grants {
@@ -38,7 +45,7 @@ impl Grants {
     pub(crate) fn admits(&self, mode: LockMode) -> bool {
         match self {
             Self::None => true,
-            Self::One(_) | Self::Delayed(..) => false,
+            Self::One(_) | Self::Delayed { .. } => false,
             Self::Many(holders) => holders.admits(mode),
         }
     }
@@ -60,7 +67,10 @@ impl Grants {
     /// If a lock delay is running, returns its end (cluster time in ms) and the expired token.
     pub(crate) fn delay(&self) -> Option<(u64, u64)> {
         match self {
-            Self::Delayed(until_ms, token) => Some((*until_ms, *token)),
+            Self::Delayed {
+                until_ms,
+                fencing_token,
+            } => Some((*until_ms, *fencing_token)),
             _ => None,
         }
     }
@@ -79,7 +89,7 @@ impl Grants {
         match self {
             Self::One(grant) => (grant.holder == *holder).then_some(grant),
             Self::Many(holders) => holders.of(holder).map(|held| &held.grant),
-            Self::None | Self::Delayed(..) => None,
+            Self::None | Self::Delayed { .. } => None,
         }
     }
 
@@ -87,7 +97,7 @@ impl Grants {
         match self {
             Self::One(grant) => (grant.fencing_token == fencing_token).then_some(grant),
             Self::Many(holders) => Some(&holders.with_token(fencing_token)?.grant),
-            Self::None | Self::Delayed(..) => None,
+            Self::None | Self::Delayed { .. } => None,
         }
     }
 
@@ -126,7 +136,7 @@ impl Grants {
     pub(crate) fn mode(&self) -> Option<LockMode> {
         match self {
             Self::None => None,
-            Self::One(_) | Self::Delayed(..) => Some(LockMode::Exclusive),
+            Self::One(_) | Self::Delayed { .. } => Some(LockMode::Exclusive),
             Self::Many(holders) => Some(holders.mode()),
         }
     }
@@ -140,15 +150,19 @@ impl Grants {
         match self {
             Self::One(grant) => Some(grant.fencing_token),
             Self::Many(holders) => Some(holders.fence_from),
-            Self::None | Self::Delayed(..) => None,
+            Self::None | Self::Delayed { .. } => None,
         }
     }
 
     /// Returns the fencing token and expiry of the oldest unexpired grant. During a lock delay,
     /// returns the expired grant's token and the delay's end. `end_ms` computes a grant's expiry.
     pub(crate) fn shown(&self, now_ms: u64, end_ms: impl Fn(&Grant) -> u64) -> Option<(u64, u64)> {
-        if let Self::Delayed(until_ms, token) = self {
-            return (*until_ms >= now_ms).then_some((*token, *until_ms));
+        if let Self::Delayed {
+            until_ms,
+            fencing_token,
+        } = self
+        {
+            return (*until_ms >= now_ms).then_some((*fencing_token, *until_ms));
         }
         let mut ends = self
             .iter()
@@ -178,7 +192,10 @@ impl Grants {
             Self::One(grant) if grant.expires_at_ms == NO_EXPIRY => None,
             Self::One(grant) => Some((grant.expires_at_ms, grant.fencing_token)),
             Self::Many(holders) => holders.first_end(),
-            Self::Delayed(until_ms, token) => Some((*until_ms, *token)),
+            Self::Delayed {
+                until_ms,
+                fencing_token,
+            } => Some((*until_ms, *fencing_token)),
         }
     }
 
@@ -216,8 +233,8 @@ impl Grants {
                 restored.delay = holders.delay;
                 Self::Many(Arc::new(restored))
             }
-            Self::Delayed(until_ms, _) if until_ms >= now_ms => self,
-            Self::None | Self::One(_) | Self::Delayed(..) => Self::None,
+            Self::Delayed { until_ms, .. } if until_ms >= now_ms => self,
+            Self::None | Self::One(_) | Self::Delayed { .. } => Self::None,
         }
     }
 
@@ -225,7 +242,7 @@ impl Grants {
     pub(crate) fn count(&self) -> usize {
         match self {
             Self::None => 0,
-            Self::One(_) | Self::Delayed(..) => 1,
+            Self::One(_) | Self::Delayed { .. } => 1,
             Self::Many(holders) => holders.len(),
         }
     }
@@ -237,7 +254,7 @@ impl Grants {
         match self {
             Self::None => 0,
             Self::One(grant) => LEASE_BYTES + key_bytes + text_bytes(grant.holder.heap_bytes()),
-            Self::Delayed(..) => LEASE_BYTES + key_bytes,
+            Self::Delayed { .. } => LEASE_BYTES + key_bytes,
             // A holder's session can have another copy of the key than the lock.
             Self::Many(holders) => {
                 let members = self.pool().into_iter().flat_map(KeySet::iter);
@@ -264,7 +281,7 @@ impl Grants {
             Self::Many(holders) => {
                 Arc::make_mut(holders).change(holder, |held| change(&mut held.grant));
             }
-            Self::None | Self::One(_) | Self::Delayed(..) => {}
+            Self::None | Self::One(_) | Self::Delayed { .. } => {}
         }
     }
 
@@ -334,7 +351,7 @@ impl Grants {
         fencing_token: u64,
         is_expired: bool,
         now_ms: u64,
-    ) -> Option<(Holder, LockMode, Option<Origin>)> {
+    ) -> Option<(Holder, LockMode, Origin)> {
         match self {
             Self::One(grant) if grant.fencing_token == fencing_token => {
                 let removed = (grant.holder.clone(), LockMode::Exclusive, grant.origin);
@@ -352,22 +369,25 @@ impl Grants {
                 }
                 if holders.is_empty() {
                     *self = match holders.delay {
-                        Some((until_ms, token)) if until_ms >= now_ms => {
-                            Self::Delayed(until_ms, token)
-                        }
+                        Some((until_ms, fencing_token)) if until_ms >= now_ms => Self::Delayed {
+                            until_ms,
+                            fencing_token,
+                        },
                         _ => Self::None,
                     };
                 }
                 Some((grant.holder, options.mode, grant.origin))
             }
-            Self::None | Self::One(_) | Self::Delayed(..) => None,
+            Self::None | Self::One(_) | Self::Delayed { .. } => None,
         }
     }
 
     /// Ends the lock delay that followed the expiry of the grant with `fencing_token`. Returns
     /// `false` if there is no such delay.
     pub(super) fn end_delay(&mut self, fencing_token: u64) -> bool {
-        let is_it = matches!(self, Self::Delayed(_, token) if *token == fencing_token);
+        let is_it = self
+            .delay()
+            .is_some_and(|(_, token)| token == fencing_token);
         if is_it {
             *self = Self::None;
         }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::grant::Grant;
 use crate::claim::{ClaimOptions, LockMode};
 use crate::collections::AdaptiveMap;
@@ -9,7 +11,7 @@ use crate::ensure::ensure;
 use crate::limits::{HOLDERS_PER_RESOURCE_MAX, MAX_HOLD_LEASES, MAX_HOLD_MS_MIN, PERMITS_MAX};
 use crate::names::Holder;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Holding {
     pub(crate) grant: Grant,
     pub(crate) options: ClaimOptions,
@@ -18,20 +20,21 @@ pub(crate) struct Holding {
 }
 
 impl Holding {
-    fn granted_ms(&self) -> u64 {
-        self.grant.origin.map_or(0, |origin| origin.granted_ms)
-    }
-
     /// Returns the cluster time at which this grant reaches its maximum hold time, if it has one.
     pub(super) fn max_hold_end_ms(&self) -> Option<u64> {
-        Some(self.granted_ms().saturating_add(self.options.max_hold_ms?))
+        Some(
+            self.grant
+                .origin
+                .granted_ms
+                .saturating_add(self.options.max_hold_ms?),
+        )
     }
 
     /// Returns the cluster time beyond which a reader cannot extend its lease while a writer waits.
     /// Without this limit, readers that keep extending could starve the writer.
     pub(super) fn reader_end_ms(&self) -> u64 {
         let max_ms = (self.lease_ms.saturating_mul(MAX_HOLD_LEASES)).max(MAX_HOLD_MS_MIN);
-        self.granted_ms().saturating_add(max_ms)
+        self.grant.origin.granted_ms.saturating_add(max_ms)
     }
 }
 

@@ -59,9 +59,7 @@ pub(crate) struct Waiter {
     pub(crate) ticket_expires_ms: Option<u64>,
     /// The deduplication keys of this entry's requests, including disconnected ones.
     pub(crate) names: Vec<RequestId>,
-    /// The acquire options; `None` for a plain exclusive lease. The `format` module serialises this
-    /// field separately.
-    #[serde(skip)]
+    /// The acquire options; `None` for a plain exclusive lease.
     pub(crate) options: Option<Box<ClaimOptions>>,
 }
 

@@ -197,13 +197,13 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn wait_party(&self, Wait { key, waiter }: &Wait<'_>) -> Party {
-        let age_ms = Some(self.state.now_ms.saturating_sub(waiter.joined_ms));
+        let age_ms = self.state.now_ms.saturating_sub(waiter.joined_ms);
         let kind = PartyKind::Wait(waiter.ticket);
         self.party(kind, age_ms, key, &waiter.holder, waiter.options())
     }
 
     pub(super) fn grant_party(&self, key: &Key, lock: &Lock, grant: &Grant) -> Party {
-        let age_ms = grant.origin.map(|origin| origin.held_ms(self.state.now_ms));
+        let age_ms = grant.origin.held_ms(self.state.now_ms);
         let options = lock.grants.options_of(grant.fencing_token);
         let kind = PartyKind::Grant(grant.fencing_token);
         self.party(kind, age_ms, key, &grant.holder, options)
@@ -212,7 +212,7 @@ impl<'a> Reader<'a> {
     fn party(
         &self,
         kind: PartyKind,
-        age_ms: Option<u64>,
+        age_ms: u64,
         key: &Key,
         holder: &Holder,
         options: &ClaimOptions,

@@ -11,9 +11,8 @@ pub const DEADLOCK_EDGES_MAX: usize = 500;
 pub struct Party {
     /// The fencing token of a grant, or the ticket of a wait.
     pub kind: PartyKind,
-    /// The time since the grant, or since the wait began, in ms. `None` for a grant from below
-    /// cluster version 2.
-    pub age_ms: Option<u64>,
+    /// The time since the grant, or since the wait began, in ms.
+    pub age_ms: u64,
     /// The public number of the session; `None` for a lease.
     pub session: Option<u64>,
     /// The owner label.

@@ -52,7 +52,8 @@ fn names() -> Vec<(u8, [u8; 16], u64)> {
 
 fn options() -> impl Serialize {
     let permits = (2_u8, PERMITS_MAX, PERMITS_MAX);
-    (permits, Some(N), N, Some(ID), None::<()>)
+    // The number of options, and then each with its tag.
+    (4_u8, (0_u8, permits), (1_u8, N), (2_u8, N), (3_u8, ID))
 }
 
 /// Returns the most that a pool of `capacity` counted bytes can take in a snapshot. `shapes` has
@@ -68,7 +69,7 @@ fn locks() -> usize {
     let grant = |holder: &str| {
         let sole = Some((N, N, N, names()));
         let grant = (holder.to_owned(), N, N, sole, true, u16::MAX, u32::MAX);
-        (grant, Some((N, N)))
+        (grant, N, N)
     };
     let lock = |key_bytes| (1_u8, resource(key_bytes));
     let (uuid, long) = (
@@ -78,18 +79,18 @@ fn locks() -> usize {
     let mut shapes = Vec::new();
     for key in [1, KEY_BYTES_MAX] {
         for (holder, counted) in [(uuid, 0), (&long, text_bytes(HOLDER_BYTES_MAX))] {
-            let lease = record(lock(key), (12_u8, 1_u8, grant(holder), 0_u8));
+            let lease = record(lock(key), (1_u8, 1_u8, grant(holder), 0_u8));
             shapes.push((lease, LEASE_BYTES + text_bytes(key) + counted));
         }
         let holders = vec![(grant(&long), options(), N)];
-        let holding = record(lock(key), (12_u8, 2_u8, holders, N, N, 0_u8));
+        let holding = record(lock(key), (1_u8, 2_u8, holders, N, N, Some((N, N)), 0_u8));
         shapes.push((holding, HOLDING_BYTES + text_bytes(key)));
     }
     let requests = vec![(N, N, N, N, N, N, Some(names()[0])); ATTACHMENTS_PER_WAITER_MAX];
     let terms = (N, N, N, N, [u32::MAX; 3], N, true);
     let waiter = (&long, terms, &requests, &requests, Some(N), names());
     let queue = vec![(waiter, Some(options()))];
-    let waiter = record(lock(KEY_BYTES_MAX), (12_u8, 0_u8, queue));
+    let waiter = record(lock(KEY_BYTES_MAX), (1_u8, 0_u8, queue));
     // The waiters leave that much less to the grants.
     WAITERS_MAX * waiter + pool(CLAIM_BYTES_MAX - WAITERS_MAX * WAITER_BYTES, shapes)
 }
@@ -145,7 +146,7 @@ fn descriptions() -> usize {
 fn sessions() -> usize {
     let identity = text(IDENTITY_BYTES_MAX);
     let texts = description(OWNER_BYTES_MAX, Some(METADATA_BYTES_MAX));
-    let session = (13_u8, identity, [N; 5], Some((N, true)), texts, true, N);
+    let session = (12_u8, identity, [N; 5], Some((N, true)), texts, true, N);
     let without_texts = record((12_u8, ID), session) - OWNER_BYTES_MAX - METADATA_BYTES_MAX;
     SESSIONS_MAX * without_texts + SESSION_TEXT_BYTES_MAX
 }
@@ -187,7 +188,7 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
             let texts = [(); 3].map(|()| text(TRUST_TEXT_BYTES_MAX));
             let claims = vec![(&texts[0], &texts[0]); CLAIMS_PER_TRUST_RULE_MAX];
             let keys = (0_u8, Some(text(KEY_SOURCE_BYTES_MAX)));
-            TRUST_RULES_MAX * record((17_u8, N), (18_u8, &texts, claims, keys))
+            TRUST_RULES_MAX * record((17_u8, N), (17_u8, &texts, claims, keys))
         },
         RecordKey::Audit(_) => {
             let texts = [(); 5].map(|()| text(AUDIT_TEXT_BYTES_MAX));
@@ -199,21 +200,21 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
             FORCED_RELEASES_MAX * record(key, (11_u8, N, owner, reason, N, Some(ID)))
         },
         RecordKey::PinnedLimit(_) => {
-            PINNED_LIMITS_MAX * record((13_u8, long()), (14_u8, PERMITS_MAX, N))
+            PINNED_LIMITS_MAX * record((13_u8, long()), (13_u8, PERMITS_MAX, N))
         },
         RecordKey::Logouts(_) => {
             let logins = vec![(N, [0_u8; 12]); LOGOUTS_PER_GROUP_MAX];
-            (LICENCES_MAX + 1) * record((16_u8, [0_u8; 8]), (17_u8, logins))
+            (LICENCES_MAX + 1) * record((16_u8, [0_u8; 8]), (16_u8, logins))
         },
         RecordKey::Lineage => {
             let ancestors = vec![(u32::MAX, N, true); evermind_lock::lineage::ANCESTORS_MAX];
-            record(15_u8, (16_u8, ancestors, false))
+            record(15_u8, (15_u8, ancestors, false))
         },
         RecordKey::Roster => {
             // A label has at most 63 bytes.
             let name = || "x.".repeat(NODE_NAME_BYTES_MAX / 2) + "x";
             let names = vec![(N, name()); MEMBERS_MAX];
-            record(14_u8, (15_u8, names, vec![(name(), 0_u8); MEMBERS_MAX], N))
+            record(14_u8, (14_u8, names, vec![(name(), 0_u8); MEMBERS_MAX], N))
         },
         // The operator chooses the texts of these two. 1 KiB each is generous.
         RecordKey::Member(_) => {

@@ -2,26 +2,18 @@
 
 use evermind_lock::command::{KeyId, LicenceId, OpId};
 use evermind_lock::names::Holder;
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 
 use super::{OptionsRecord, RequestName};
 
 /// A resource that is held or waited for.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct LockRecord {
-    /// The grant; `None` while the lock is free.
-    pub grant: Option<GrantRecord>,
-    /// The waiters, in queue order.
-    pub queue: Vec<WaiterRecord>,
-}
-
-/// A lock that the layout of cluster version 1 cannot hold.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct FullLockRecord {
     /// The grants, or the lock delay.
     pub grants: GrantsRecord,
-    /// The waiters in queue order, each with its options if it has any.
-    pub queue: Vec<(WaiterRecord, Option<OptionsRecord>)>,
+    /// The waiters, in queue order.
+    pub queue: Vec<WaiterRecord>,
 }
 
 /// The grants of one resource.
@@ -30,13 +22,11 @@ pub enum GrantsRecord {
     /// The lock is free, or its multi-key grant is stored under another key.
     None,
     /// An exclusive grant without options.
-    One(GrantRecord, Option<OriginRecord>),
+    One(GrantRecord),
     /// Grants with options.
     Many(HoldersRecord),
     /// An active lock delay: its end in cluster time, and the token of the expired lease.
     Delayed(u64, u64),
-    /// Readers, and the lock delay of a downgraded grant that has expired among them.
-    ManyDelayed(HoldersRecord, (u64, u64)),
 }
 
 /// Grants with options.
@@ -48,6 +38,8 @@ pub struct HoldersRecord {
     pub phase_below: u64,
     /// The first fencing token granted since the resource was last free.
     pub fence_from: u64,
+    /// The end and the token of the lock delay of a downgraded grant that has expired among readers.
+    pub delay: Option<(u64, u64)>,
 }
 
 /// A grant, with the options that its holder requested.
@@ -55,8 +47,6 @@ pub struct HoldersRecord {
 pub struct HeldRecord {
     /// The holder, fencing token and expiry.
     pub grant: GrantRecord,
-    /// `None` for a grant from cluster version 1.
-    pub origin: Option<OriginRecord>,
     /// The requested options.
     pub terms: OptionsRecord,
     /// The requested lease, in ms.
@@ -90,6 +80,8 @@ pub struct GrantRecord {
     pub attempts: u32,
     /// The remaining lease in ms when it was granted or last extended. Saturates.
     pub length_ms: u32,
+    /// The API key and the time of the grant.
+    pub origin: OriginRecord,
 }
 
 /// A waiter in a lock's queue.
@@ -123,9 +115,17 @@ pub struct WaiterRecord {
     pub position_ends_ms: Option<u64>,
     /// The requests that get their outcome from this wait.
     pub names: Vec<RequestName>,
-    /// The requested options. Stored in [`FullLockRecord`], not in this record.
-    #[serde(skip)]
+    /// The requested options.
+    #[serde(deserialize_with = "present")]
     pub terms: OptionsRecord,
+}
+
+/// Reads the options of a waiter, which are stored only if it has any.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<OptionsRecord, D::Error> {
+    match Option::<OptionsRecord>::deserialize(deserializer)? {
+        Some(terms) if terms == OptionsRecord::default() => Err(D::Error::custom("an empty list")),
+        terms => Ok(terms.unwrap_or_default()),
+    }
 }
 
 /// One HTTP request of a waiter.

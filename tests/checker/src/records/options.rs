@@ -1,4 +1,4 @@
-//! The options of a grant or a waiter, and their stored layouts.
+//! The options of a grant or a waiter, and their stored layout.
 
 use evermind_lock::claim::{Claim, LockMode};
 use evermind_lock::command::SessionId;
@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 /// The stored options of a holder or a waiter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "Layout")]
+#[serde(from = "Vec<Tagged>")]
 pub struct OptionsRecord {
     pub(crate) mode: LockMode,
     pub(crate) max_hold_ms: Option<u64>,
@@ -65,17 +65,6 @@ impl OptionsRecord {
     }
 }
 
-/// A mode with fixed fields, or from cluster version 3 a list.
-#[derive(Deserialize)]
-enum Layout {
-    Exclusive(Fixed),
-    Shared(Fixed),
-    Permits(u32, u32, Fixed),
-    List(Vec<Tagged>),
-}
-
-type Fixed = (Option<u64>, u64, Option<SessionId>, Option<KeySet>);
-
 #[derive(Deserialize)]
 enum Tagged {
     Mode(LockMode),
@@ -91,21 +80,8 @@ enum Tagged {
     Value(LockValue),
 }
 
-impl From<Layout> for OptionsRecord {
-    fn from(layout: Layout) -> Self {
-        let (mode, (max_hold_ms, lock_delay_ms, session, keys)) = match layout {
-            Layout::Exclusive(fixed) => (LockMode::Exclusive, fixed),
-            Layout::Shared(fixed) => (LockMode::Shared, fixed),
-            Layout::Permits(permits, limit, fixed) => (LockMode::Permits { permits, limit }, fixed),
-            Layout::List(list) => return list.into_iter().fold(Self::default(), Self::with),
-        };
-        Self {
-            mode,
-            max_hold_ms,
-            lock_delay_ms,
-            session,
-            keys,
-            ..Self::default()
-        }
+impl From<Vec<Tagged>> for OptionsRecord {
+    fn from(list: Vec<Tagged>) -> Self {
+        list.into_iter().fold(Self::default(), Self::with)
     }
 }

@@ -211,7 +211,7 @@ impl Model {
         if release.after_ms == 0 {
             self.end_grant(resource, token, LockChange::Released);
         } else {
-            let held_ms = held.origin.map(|origin| self.now_ms - origin.granted_ms);
+            let held_ms = Some(self.now_ms - held.grant.origin.granted_ms);
             for event in self.tell(
                 &locks,
                 holder,

@@ -10,7 +10,7 @@ use super::long_locks::length;
 use super::multi_key::{locks_of, queues_of};
 use super::pools::yes;
 use super::{Model, no};
-use crate::records::{GrantRecord, KeptAnswer, WaiterRecord, WaitingRequest};
+use crate::records::{GrantRecord, KeptAnswer, OriginRecord, WaiterRecord, WaitingRequest};
 
 impl Model {
     /// Grants a free lock. Returns the grant for the request `answering`; all others get an event.
@@ -57,6 +57,10 @@ impl Model {
             fifo: waiter.fifo,
             attempts,
             length_ms: length(waiter.lease_ms),
+            origin: OriginRecord {
+                api_key: waiter.attached.last().expect("it is connected").caller,
+                granted_ms: now_ms,
+            },
         };
         self.note_grant(left_ms, &waiter.terms);
         self.hold(resource, grant, waiter);
@@ -217,7 +221,7 @@ impl Model {
                 members = pool.count();
             }
             for event in self.tell(&locks, &held.grant.holder, held.terms.mode, change) {
-                event.held_ms = held.origin.map(|origin| now_ms - origin.granted_ms);
+                event.held_ms = Some(now_ms - held.grant.origin.granted_ms);
             }
             self.descriptions
                 .remove(&(resource.clone(), held.grant.holder));

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::claim::LockMode;
-use evermind_lock::command::KeyId;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::Refusal;
 
@@ -13,8 +12,8 @@ use super::limits::{
 };
 use super::multi_key::locks_of;
 use crate::records::{
-    FullLockRecord, GrantRecord, GrantsRecord, HeldRecord, HoldersRecord, LockRecord,
-    OptionsRecord, OriginRecord, TableRecord, WaiterRecord,
+    GrantRecord, GrantsRecord, HeldRecord, HoldersRecord, LockRecord, OptionsRecord, TableRecord,
+    WaiterRecord,
 };
 
 /// The holders of one resource, by fencing token.
@@ -190,17 +189,12 @@ impl Model {
         assert!(self.fits(resource, waiter.terms.mode), "it is held");
         let next_ticket = self.tickets + 1;
         let token = grant.token;
-        let newest = waiter.attached.last();
         let holding = self.holdings.entry(resource.clone()).or_default();
         if holding.held.is_empty() {
             holding.phase = (next_ticket, token);
         }
         let held = HeldRecord {
             terms: waiter.terms.clone(),
-            origin: newest.map(|request| OriginRecord {
-                api_key: request.caller,
-                granted_ms: self.now_ms,
-            }),
             lease_ms: waiter.lease_ms,
             grant,
         };
@@ -239,7 +233,7 @@ impl Model {
         resource: &Resource,
         held: &HeldRecord,
     ) -> Option<(u64, Option<u64>)> {
-        let granted_ms = held.origin?.granted_ms;
+        let granted_ms = held.grant.origin.granted_ms;
         if let Some(max_ms) = held.terms.max_hold_ms {
             return Some((granted_ms + max_ms, None));
         }
@@ -264,40 +258,20 @@ impl Model {
         let grants = match (holding.closed, holders.as_slice()) {
             (Some((until_ms, token)), _) => GrantsRecord::Delayed(until_ms, token),
             (None, []) => GrantsRecord::None,
-            (None, [only]) if only.terms == no_options => {
-                GrantsRecord::One(only.grant.clone(), only.origin)
-            }
-            (None, _) => {
-                let all = HoldersRecord {
-                    holders,
-                    phase_below: holding.phase.0,
-                    fence_from: holding.phase.1,
-                };
-                match holding.delay {
-                    Some(delay) => GrantsRecord::ManyDelayed(all, delay),
-                    None => GrantsRecord::Many(all),
-                }
-            }
+            (None, [only]) if only.terms == no_options => GrantsRecord::One(only.grant.clone()),
+            (None, _) => GrantsRecord::Many(HoldersRecord {
+                holders,
+                phase_below: holding.phase.0,
+                fence_from: holding.phase.1,
+                delay: holding.delay,
+            }),
         };
         let waiters = self
             .queues
             .get(resource)
             .into_iter()
             .flat_map(BTreeMap::values);
-        let with_options = |mut waiter: WaiterRecord| {
-            let terms = std::mem::take(&mut waiter.terms);
-            (waiter, (terms != no_options).then_some(terms))
-        };
-        let queue: Vec<_> = waiters.cloned().map(with_options).collect();
-        let is_plain = queue.iter().all(|(_, options)| options.is_none());
-        let grant = match grants {
-            GrantsRecord::None if is_plain => None,
-            GrantsRecord::One(grant, None) if is_plain && !grant.holder.is_released() => {
-                Some(grant)
-            }
-            grants => return TableRecord::FullLock(FullLockRecord { grants, queue }),
-        };
-        let queue = queue.into_iter().map(|(waiter, _)| waiter).collect();
-        TableRecord::Lock(LockRecord { grant, queue })
+        let queue = waiters.cloned().collect();
+        TableRecord::Lock(LockRecord { grants, queue })
     }
 }

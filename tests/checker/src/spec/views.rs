@@ -97,7 +97,7 @@ impl Model {
 
     /// The age of a lock's oldest unexpired grant, in ms. `None` if the lock is free.
     pub fn held_ms(&self, resource: &Resource) -> Option<u64> {
-        Some(self.now_ms - self.live_holder(resource)?.origin?.granted_ms)
+        Some(self.now_ms - self.live_holder(resource)?.grant.origin.granted_ms)
     }
 
     /// Every held lock.

@@ -104,9 +104,7 @@ fn is_shown(party: &Party, edge: &Value, role: &str, [number, age]: [&str; 2]) -
         return false;
     }
     let mut expected = json!({ number: party.number });
-    if let Some(age_ms) = party.age_ms {
-        expected[age] = json!(age_ms);
-    }
+    expected[age] = json!(party.age_ms);
     if let Some(session) = party.session {
         expected["session"] = json!(format!("ses_{session}"));
     }

@@ -19,8 +19,8 @@ pub(crate) struct Party {
     /// The number in the public name of its session.
     pub(crate) session: Option<u64>,
     pub(crate) owner: Option<String>,
-    /// The time since the grant or the start of the wait; `None` for a grant from cluster version 1.
-    pub(crate) age_ms: Option<u64>,
+    /// The time since the grant or the start of the wait.
+    pub(crate) age_ms: u64,
     /// False if it has expired, was released, or is a wait without a connected client.
     pub(crate) is_live: bool,
 }
@@ -43,7 +43,7 @@ impl Model {
         for (lock, holding) in all.filter(|(lock, _)| lock.identity.as_str() == identity) {
             grants.extend(holding.held.values().map(|held| Party {
                 number: held.grant.token,
-                age_ms: held.origin.map(|origin| self.now_ms - origin.granted_ms),
+                age_ms: self.now_ms - held.grant.origin.granted_ms,
                 is_live: self.last_ms(held) >= self.now_ms && !held.grant.holder.is_released(),
                 ..self.party(lock, &held.grant.holder, &held.terms)
             }));
@@ -75,7 +75,7 @@ impl Model {
                     .map(|lock| lock.key)
                     .collect(),
                 is_pool: waiter.terms.pool.is_some(),
-                age_ms: Some(self.now_ms - waiter.joined_ms),
+                age_ms: self.now_ms - waiter.joined_ms,
                 is_live: is_open && !waiter.attached.is_empty() && waiter.ends_ms() >= self.now_ms,
                 ..self.party(lock, &waiter.holder, &waiter.terms)
             },
@@ -107,7 +107,7 @@ impl Model {
             mode: terms.mode,
             session: session.map(|session| session.number),
             owner: owner.map(|owner| owner.as_str().to_owned()),
-            age_ms: None,
+            age_ms: 0,
             is_live: false,
         }
     }
