@@ -56,7 +56,7 @@
 //! #     printed,
 //! #     "Done 0\n\
 //! #      Granted(Granted { holder: Holder(\"first\"), fencing_token: 1, expires_in_ms: 30000, \
-//! #      waited_ms: 0, attempts: 1 }) 0\n\
+//! #      waited_ms: 0, attempts: 1, member: None }) 0\n\
 //! #      Queued 0\n\
 //! #      Released 1\n"
 //! # );

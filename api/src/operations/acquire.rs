@@ -102,11 +102,14 @@ pub(crate) async fn acquire<B: Backend>(
     };
     let details = details.map(|details| *details).unwrap_or_default();
     config.share.limit = details.pinned_limit.or(config.share.limit);
-    if let Outcome::GrantedMember(_, member) = &outcome {
+    if let Some(member) = outcome
+        .granted()
+        .and_then(|granted| granted.member.as_ref())
+    {
         config.key = member.clone();
     }
     let reply = match outcome {
-        Outcome::Granted(granted) | Outcome::GrantedMember(granted, _) => {
+        Outcome::Granted(granted) => {
             if granted.waited_ms > 0 {
                 let lasted = (window_ms, Some(granted.waited_ms));
                 note_wait(state, caller, &config, lasted, granted.attempts);

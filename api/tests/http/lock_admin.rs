@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::support::fake::Answer;
 use crate::support::fixtures::{ACME, TESTS};
-use crate::support::script::API_KEY;
+use crate::support::script::{API_KEY, LICENCE_KEY};
 use crate::support::server::{Server, refuse};
 
 #[tokio::test]
@@ -116,13 +116,24 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
 
 #[tokio::test]
 async fn an_api_key_needs_a_permission_to_force_a_release() {
-    let server = Server::start(Answer::Grant).await;
-    assert_eq!(server.get("/v1/waiters?key=k").await.status, 200);
+    let server = Server::start(Answer::Apply).await;
+    // A configured API key would have the permission `hold`.
+    let body = json!({ "licenceKey": LICENCE_KEY });
+    let created = server.post("/api-key", body.to_string()).await.json();
+    let key = created["apiKey"].as_str().unwrap();
+    assert_eq!(
+        server
+            .call("GET", "/v1/waiters?key=k", key, None)
+            .await
+            .status,
+        200
+    );
+    let before = server.fake.commands();
     for path in ["/v1/locks?key=k&fencingToken=42", "/v1/waiters/8?key=k"] {
-        let reply = server.call("DELETE", path, API_KEY, None).await;
+        let reply = server.call("DELETE", path, key, None).await;
         assert_eq!(reply.error(), (403, "forbidden"), "{path}");
     }
-    assert_eq!(server.fake.commands(), [""; 0]);
+    assert_eq!(server.fake.commands(), before);
 }
 
 #[tokio::test]
@@ -233,6 +244,7 @@ async fn the_config_has_the_terms_of_the_first_request() {
             expires_in_ms: 5_000,
             waited_ms: 1,
             attempts: 1,
+            member: None,
         })));
     let joined = server.post(
         "/lock/acquire",

@@ -84,6 +84,7 @@ async fn a_repeated_acquire_returns_the_first_uuid() {
         expires_in_ms: 3,
         waited_ms: 1_200,
         attempts: 4,
+        member: None,
     };
     let server = Server::start(Answer::Outcome(Outcome::Granted(granted))).await;
     let reply = ask(&server, ("/lock/acquire", r#""key":"k""#), false)

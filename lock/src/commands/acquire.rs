@@ -189,10 +189,8 @@ fn confirm(
         t.state.note(resource, subject, change);
         t.grant_next(resource, None);
     }
-    Ok(Outcome::of_grant(
-        granted,
-        member.as_ref().map(|member| &member.key),
-    ))
+    let member = member.map(|member| member.key);
+    Ok(Outcome::Granted(Granted { member, ..granted }))
 }
 
 /// Grants a request at once. `resource` is its first lock, or the chosen member of its pool.
@@ -300,15 +298,12 @@ fn replay(
     let left_ms = t.state.left_ms(resource, fencing_token);
     let expires_in_ms = left_ms.ok_or(Refusal::GrantEnded { attempts })?;
     t.state.locks.keep_on_disconnect(resource, &holder);
-    let granted = Granted {
+    Ok(Outcome::Granted(Granted {
         holder,
         fencing_token,
         expires_in_ms,
         waited_ms: progress.waited_ms,
         attempts,
-    };
-    Ok(Outcome::of_grant(
-        granted,
-        member.as_ref().map(|member| &member.key),
-    ))
+        member: member.map(|member| member.key),
+    }))
 }

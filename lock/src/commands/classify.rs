@@ -108,6 +108,7 @@ fn already_holds(
         expires_in_ms: remaining_ms(state.end_ms(lock, grant), state.now_ms),
         waited_ms: request.progress.waited_ms,
         attempts: request.progress.attempts.max(request.bill.attempts(0)),
+        member: None,
     };
     Ok(Case::AlreadyHolds {
         granted,
@@ -145,6 +146,7 @@ fn as_if_free(
         expires_in_ms: state.end_ms(lock, grant).checked_sub(state.now_ms)?,
         waited_ms: 0,
         attempts: 1,
+        member: None,
     };
     let downgrades = false;
     (is_later_key && acquire.claim.is_plain()).then_some(Ok(Case::AlreadyHolds {

@@ -68,25 +68,15 @@ pub enum Outcome {
         /// The session's remaining time to live as of this log entry, in ms.
         expires_in_ms: u64,
     },
-    /// The client holds this member of the pool that it requested.
-    GrantedMember(Granted, Key),
     /// The keys of a conditional action were compared, and perhaps changed.
     Compared(Compared),
 }
 
 impl Outcome {
-    /// Returns the outcome of a successful acquire. `member` is the granted key of a pool.
-    pub fn of_grant(granted: Granted, member: Option<&Key>) -> Self {
-        match member {
-            Some(member) => Self::GrantedMember(granted, member.clone()),
-            None => Self::Granted(granted),
-        }
-    }
-
     /// Returns the grant if this is the outcome of a successful acquire.
     pub fn granted(&self) -> Option<&Granted> {
         match self {
-            Self::Granted(granted) | Self::GrantedMember(granted, _) => Some(granted),
+            Self::Granted(granted) => Some(granted),
             _ => None,
         }
     }
@@ -105,6 +95,8 @@ pub struct Granted {
     pub waited_ms: u64,
     /// The attempts charged to the quota: the first try, plus retries for the time spent waiting.
     pub attempts: u32,
+    /// The granted key, if the request was for a pool.
+    pub member: Option<Key>,
 }
 
 /// The reason why a command was refused.

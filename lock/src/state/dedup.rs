@@ -112,7 +112,7 @@ impl Requests {
             Ok(Outcome::Queued) => {
                 return self.insert(slot, RequestState::Open { resource, holder }, now_ms);
             }
-            Ok(Outcome::Granted(granted) | Outcome::GrantedMember(granted, _)) => Answer::Granted {
+            Ok(Outcome::Granted(granted)) => Answer::Granted {
                 holder,
                 fencing_token: granted.fencing_token,
                 attempts: granted.attempts,

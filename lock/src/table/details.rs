@@ -22,10 +22,9 @@ impl LockTable {
         let mut locks = resource.each(claim.options.keys.set());
         match outcome {
             Outcome::Granted(granted) if shows_terms(claim, granted) => {
-                details.terms = self.grant_terms(resource, granted.fencing_token);
-            }
-            Outcome::GrantedMember(granted, member) if shows_terms(claim, granted) => {
-                details.terms = self.grant_terms(&resource.with_key(member), granted.fencing_token);
+                let member = granted.member.as_ref().map(|key| resource.with_key(key));
+                let lock = member.as_ref().unwrap_or(resource);
+                details.terms = self.grant_terms(lock, granted.fencing_token);
             }
             Outcome::Refused(Refusal::LockHeld {
                 current: Some(current),

@@ -376,6 +376,7 @@ impl LockTable {
                 expires_in_ms: remaining_ms(end_ms, now_ms),
                 waited_ms: 0,
                 attempts: grant.attempts.into(),
+                member: None,
             }),
             None => AttachmentState::Gone,
         }

@@ -266,14 +266,14 @@ impl Transition<'_> {
         // 3. Answer the requests. The entry's own is answered by its decision.
         let mut answer = None;
         for request in waiter.attached.iter().chain(returning) {
-            let granted = Granted {
+            let granted = Outcome::Granted(Granted {
                 holder: waiter.holder.clone(),
                 fencing_token,
                 expires_in_ms: left_ms,
                 waited_ms: now_ms - request.since_ms,
                 attempts,
-            };
-            let granted = Outcome::of_grant(granted, waiter.pool().and(Some(&resource.key)));
+                member: waiter.pool().map(|_| resource.key.clone()),
+            });
             if answering == Some(request.operation) {
                 answer = Some(granted);
             } else {

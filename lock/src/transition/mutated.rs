@@ -43,6 +43,7 @@ impl Transition<'_> {
                 expires_in_ms: second.lease_ms,
                 waited_ms: self.now_ms() - request.since_ms,
                 attempts: second.attempts(self.now_ms()),
+                member: None,
             };
             self.end_wait(resource, request.operation, Outcome::Granted(granted));
         }

@@ -8,7 +8,7 @@ use evermind_lock::command::{
     Acquire, Action, Attachment, Claim, KeyId, KeySet, LockKeys, LockMode, Operation,
 };
 use evermind_lock::names::{Holder, Key};
-use evermind_lock::outcome::{Event, Outcome};
+use evermind_lock::outcome::{Event, Granted, Outcome};
 
 use crate::log::{Log, operation, parse, resource};
 
@@ -228,8 +228,11 @@ impl World {
     fn granted(&mut self, number: usize, outcome: &Outcome) {
         let (seed, now_ms) = (self.seed, self.now_ms);
         match outcome {
-            Outcome::Granted(_) => {}
-            Outcome::GrantedMember(_, member) => {
+            Outcome::Granted(Granted { member: None, .. }) => {}
+            Outcome::Granted(Granted {
+                member: Some(member),
+                ..
+            }) => {
                 self.clients[number].keys.retain(|own| key(*own) == *member);
             }
             other => panic!("seed {seed}: {number}: {other:?}"),

@@ -32,16 +32,16 @@ pub(crate) fn decision_text(log_index: u64, decision: &Decision) -> String {
 pub(crate) fn outcome_text(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Granted(granted) => format!(
-            "granted to {}, token {}, {} ms left, waited {} ms, attempts {}",
+            "{}granted to {}, token {}, {} ms left, waited {} ms, attempts {}",
+            granted
+                .member
+                .as_ref()
+                .map_or_else(String::new, |member| format!("{member} ")),
             granted.holder,
             granted.fencing_token,
             granted.expires_in_ms,
             granted.waited_ms,
             granted.attempts
-        ),
-        Outcome::GrantedMember(granted, member) => format!(
-            "{member} {}",
-            outcome_text(&Outcome::Granted(granted.clone()))
         ),
         Outcome::Extended {
             fencing_token,

@@ -95,7 +95,6 @@ fn concerns(entry: &Applied, follower: NodeId) -> bool {
     let is_routine = matches!(
         entry.decision.outcome,
         Outcome::Granted(_)
-            | Outcome::GrantedMember(..)
             | Outcome::Extended { .. }
             | Outcome::Released
             | Outcome::Compared(_)

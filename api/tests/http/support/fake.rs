@@ -170,6 +170,7 @@ fn success(action: &Action) -> Outcome {
             expires_in_ms: acquire.claim.lease_ms,
             waited_ms: 0,
             attempts: 1,
+            member: None,
         });
     }
     match action {

@@ -93,6 +93,7 @@ fn granted_after_a_wait() -> Answer {
         expires_in_ms: 1_000,
         waited_ms: 5,
         attempts: 1,
+        member: None,
     }))
 }
 

@@ -193,7 +193,9 @@ fn accepted_as(record: &Record, replay: &Replay<'_>) -> Option<OpId> {
 
 /// Returns `true` unless the outcome is a grant with another uuid or member than the reply reports.
 fn is_its_grant(record: &Record, outcome: &Outcome, replay: &Replay<'_>) -> bool {
-    if let Outcome::GrantedMember(_, member) = outcome
+    if let Some(member) = outcome
+        .granted()
+        .and_then(|granted| granted.member.as_ref())
         && replay
             .names
             .parse(&record.key)
@@ -280,10 +282,7 @@ fn blame(record: &Record, candidate: &Candidate, replay: &Replay<'_>) -> Check {
         // The client holds the lock, and the reply denies it.
         (
             Reply::Refused { code, .. },
-            Outcome::Granted(_)
-            | Outcome::GrantedMember(..)
-            | Outcome::Extended { .. }
-            | Outcome::Released,
+            Outcome::Granted(_) | Outcome::Extended { .. } | Outcome::Released,
         ) if lost(code) => Check::FullLease,
         (Reply::Granted { .. }, Outcome::Queued | Outcome::Refused(Refusal::LockHeld { .. })) => {
             let logged = replay.operations.get(&candidate.operation);

@@ -7,7 +7,7 @@ use crate::history::{LONGEST_LEASE_MS, Op, Reply};
 /// The reply to an outcome; `None` if no client gets one.
 pub(super) fn reply(outcome: &Outcome) -> Option<Reply> {
     Some(match outcome {
-        Outcome::Granted(granted) | Outcome::GrantedMember(granted, _) => Reply::Granted {
+        Outcome::Granted(granted) => Reply::Granted {
             token: granted.fencing_token,
             expires_in_ms: LONGEST_LEASE_MS.min(granted.expires_in_ms),
             waited_ms: granted.waited_ms,

@@ -12,7 +12,7 @@ use super::licences::Caller;
 use super::limits::{RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
 use super::long_locks::is_lasting;
 use super::multi_key::queues_of;
-use super::pools::yes;
+use super::pools::member_of;
 use super::{Model, no};
 use crate::records::{HeldRecord, KeptAnswer, KeptState, OptionsRecord, RequestName};
 
@@ -112,7 +112,7 @@ impl Model {
                 Outcome::Queued => {
                     self.keep(&new, KeptState::Open { resource, holder });
                 }
-                Outcome::Granted(granted) | Outcome::GrantedMember(granted, _) => {
+                Outcome::Granted(granted) => {
                     let answer = KeptAnswer::Granted {
                         holder,
                         token: granted.fencing_token,
@@ -191,17 +191,14 @@ impl Model {
                     return no(Refusal::GrantEnded { attempts });
                 };
                 self.keep_on_disconnect(lock, &holder);
-                let granted = Granted {
+                Outcome::Granted(Granted {
                     holder,
                     fencing_token: token,
                     expires_in_ms,
                     waited_ms,
                     attempts,
-                };
-                match member {
-                    Some(member) => Outcome::GrantedMember(granted, member.key),
-                    None => Outcome::Granted(granted),
-                }
+                    member: member.map(|member| member.key),
+                })
             }
             KeptAnswer::Refused(refusal) => no(refusal),
             KeptAnswer::Extended { .. } | KeptAnswer::Released | KeptAnswer::SessionOpened(_) => {
@@ -366,14 +363,14 @@ impl Model {
             );
             self.grant_next(resource, None);
         }
-        let granted = Granted {
+        Outcome::Granted(Granted {
             holder: grant.holder.clone(),
             fencing_token: grant.token,
             expires_in_ms: self.until(self.last_ms(held)),
             waited_ms: attempt.waited_ms(),
             attempts: attempt.resumed.map_or(key_count, |(_, paid)| paid),
-        };
-        yes(granted, resource, &held.terms)
+            member: member_of(resource, &held.terms),
+        })
     }
 
     /// Refuses a request that does not wait. It is charged for all its retries.

@@ -8,7 +8,7 @@ use evermind_lock::outcome::{CurrentGrant, Event, Granted, HeldReason, Outcome, 
 
 use super::long_locks::length;
 use super::multi_key::{locks_of, queues_of};
-use super::pools::yes;
+use super::pools::member_of;
 use super::{Model, no};
 use crate::records::{GrantRecord, KeptAnswer, OriginRecord, WaiterRecord, WaitingRequest};
 
@@ -78,14 +78,14 @@ impl Model {
             // A request that came after the lock was free could not be granted earlier.
             let due_ms = free_ms.max(request.since_ms).min(now_ms);
             self.due_ms.insert(request.operation, due_ms);
-            let granted = Granted {
+            let granted = Outcome::Granted(Granted {
                 holder: waiter.holder.clone(),
                 fencing_token: token,
                 expires_in_ms: left_ms,
                 waited_ms: now_ms - request.since_ms,
                 attempts,
-            };
-            let granted = yes(granted, resource, &waiter.terms);
+                member: member_of(resource, &waiter.terms),
+            });
             if answering == Some(request.operation) {
                 answer = Some(granted);
             } else {

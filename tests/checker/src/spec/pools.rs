@@ -7,8 +7,8 @@ use std::slice;
 
 use evermind_lock::command::OpId;
 use evermind_lock::lock_event::{LockChange, WaitEnd};
-use evermind_lock::names::{Holder, Resource};
-use evermind_lock::outcome::{Granted, Outcome};
+use evermind_lock::names::{Holder, Key, Resource};
+use evermind_lock::outcome::Outcome;
 
 use super::Model;
 use super::multi_key::queues_of;
@@ -17,12 +17,9 @@ use crate::records::{HeldRecord, OptionsRecord, WaiterRecord};
 /// The fractional part of the golden ratio, in units of 2^-64.
 const GOLDEN: u128 = 11_400_714_819_323_198_485;
 
-/// The outcome that reports a grant of `lock`.
-pub(super) fn yes(granted: Granted, lock: &Resource, terms: &OptionsRecord) -> Outcome {
-    match terms.pool {
-        Some(_) => Outcome::GrantedMember(granted, lock.key.clone()),
-        None => Outcome::Granted(granted),
-    }
+/// The member that a grant of `lock` reports.
+pub(super) fn member_of(lock: &Resource, terms: &OptionsRecord) -> Option<Key> {
+    terms.pool.as_ref().map(|_| lock.key.clone())
 }
 
 impl Model {

@@ -64,6 +64,9 @@ impl Missing {
         let outcome = &step.decision.as_ref().unwrap().outcome;
         self.reach(outcome);
         self.reach(&(kind, outcome));
+        if is_member(outcome) {
+            self.reach(&(kind, "GrantedMember"));
+        }
         if let (Action::Conditional(action), Outcome::Compared(found)) = (action, outcome) {
             let result = match found.changed {
                 0 if found.value.is_some() => "Found",
@@ -95,6 +98,9 @@ impl Missing {
         for event in &step.events {
             if let Event::WaitEnded { outcome, .. } = event {
                 self.reach(&("WaitEnded", outcome));
+                if is_member(outcome) {
+                    self.reach(&("WaitEnded", "GrantedMember"));
+                }
             } else {
                 self.reach(event);
             }
@@ -109,6 +115,12 @@ impl Missing {
             self.reach(&"Behind");
         }
     }
+}
+
+fn is_member(outcome: &Outcome) -> bool {
+    outcome
+        .granted()
+        .is_some_and(|granted| granted.member.is_some())
 }
 
 /// Returns the names of the types and variants in the debug output of a value.

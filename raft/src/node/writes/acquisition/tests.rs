@@ -234,6 +234,7 @@ async fn the_release_of_an_undelivered_grant_waits_behind_its_tenants_releases()
             expires_in_ms: 1_000,
             waited_ms: 0,
             attempts: 1,
+            member: None,
         });
         let mut acquisition = Acquisition::start(&writer, acquire, resource(), limit.clone());
         let log_index = 3;

@@ -69,6 +69,7 @@ fn granted() -> Decision {
             expires_in_ms: 1,
             waited_ms: 0,
             attempts: 1,
+            member: None,
         }),
     }
 }

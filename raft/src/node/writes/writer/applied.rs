@@ -2,7 +2,7 @@
 
 use evermind_lock::command::{Action, Attachment, KeySet, OpId};
 use evermind_lock::names::{Key, Resource};
-use evermind_lock::outcome::{Decision, Event, Outcome};
+use evermind_lock::outcome::{Decision, Event, Granted, Outcome};
 use evermind_lock::table::{AttachmentState, LockTable};
 use evermind_storage::state_machine::Applied;
 
@@ -95,7 +95,10 @@ impl Writer {
                     continue;
                 }
                 AttachmentState::Holds(granted) if is_allowed => {
-                    let outcome = Outcome::of_grant(granted, member);
+                    let outcome = Outcome::Granted(Granted {
+                        member: member.cloned(),
+                        ..granted
+                    });
                     let id = attachment.operation;
                     self.table
                         .read(|table| self.lock().capture_details(table, id, &outcome));

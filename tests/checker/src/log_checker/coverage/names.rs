@@ -33,9 +33,10 @@ pub fn coverage_names() -> Vec<&'static str> {
             #[cfg(feature = "next-version")] SkipToken),
         names!("outcome", Outcome:
             ApiKeyCreated Audited Compared Done Extended ForceReleased Granted
-            GrantedMember LicenceCreated LimitSet
+            LicenceCreated LimitSet
             MemberAdded Queued Released SessionOpen SessionOpenedBefore SessionsKept
             Stale; Refused),
+        &["outcome GrantedMember"],
         names!("refused", Refusal:
             ApiKeyNotFound ClientExpired ExtendPastLimit ForceReleased GrantEnded
             IdempotencyMismatch KeyExpired KindMismatch LicenceInactive LicenceNotFound
@@ -60,6 +61,7 @@ pub fn coverage_names() -> Vec<&'static str> {
 pub(super) fn outcome_name(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Refused(refusal) => format!("refused {}", refusal_name(refusal)),
+        Outcome::Granted(granted) if granted.member.is_some() => "outcome GrantedMember".to_owned(),
         other => format!("outcome {}", variant(other)),
     }
 }

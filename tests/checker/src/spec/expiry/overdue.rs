@@ -32,7 +32,6 @@ impl Overdue {
     pub fn ahead_of(&self, identity: &IdentityId, outcome: &Outcome) -> u64 {
         let turns = match outcome {
             Outcome::Granted(_)
-            | Outcome::GrantedMember(..)
             | Outcome::Refused(Refusal::LockHeld {
                 reason: HeldReason::WindowPassed,
                 ..
