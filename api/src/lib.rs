@@ -46,4 +46,3 @@ pub use server::app::App;
 pub use server::cors::{BadOrigin, Origin};
 pub use server::serve::serve;
 pub use server::starting::serve_starting;
-pub use tokens::jwt::is_jwt;

@@ -44,7 +44,7 @@ pub(crate) struct Lifetime {
 }
 
 /// Returns `true` if `text` looks like a JWT: a JSON object in base64url, and a dot.
-pub fn is_jwt(text: &[u8]) -> bool {
+pub(crate) fn is_jwt(text: &[u8]) -> bool {
     matches!(text, [b'e', b'y' | b'w', ..]) && text.contains(&b'.')
 }
 
