@@ -86,7 +86,8 @@ impl Tokens {
         }
     }
 
-    /// Fails unless the token `text` still acts as the API key `key`. Never waits.
+    /// Fails unless the token `text` still acts as the API key `key`. Never waits. The caller must
+    /// check the expiry.
     pub(crate) fn recheck(
         &self,
         backend: &impl Backend,
@@ -98,7 +99,7 @@ impl Tokens {
         let now_ms = backend.now_ms(Clock::Wall);
         let verify = || verifier.verify(text, hash, now_ms);
         match verifier.remembered(&hash).map_or_else(verify, Ok) {
-            Ok(token) if token.key == key => token.lifetime.check(now_ms),
+            Ok(token) if token.key == key => Ok(()),
             Ok(_) => Err(jwt::refused("it now matches another trust rule")),
             // The rule has just got another CA.
             Err(Rejection::Unsigned(tried)) if tried.is_incomplete() => Ok(()),
