@@ -25,6 +25,7 @@ mod metrics;
 #[cfg(test)]
 mod openapi;
 mod operations;
+pub mod outbound_tls;
 mod request;
 mod routes;
 mod server;

@@ -6,7 +6,8 @@ use evermind_lock::trust_rule::{KeySource, Pattern, TrustRule};
 use evermind_protocol as protocol;
 
 use super::problem::Problem;
-use crate::tokens::discovery::{roots, secure_url};
+use crate::outbound_tls::roots;
+use crate::tokens::discovery::secure_url;
 use crate::tokens::key_set::KeySet;
 
 /// Validates a trust rule as a node would, without contacting its issuer.
@@ -67,7 +68,9 @@ fn key_source(rule: &protocol::TrustRule) -> Result<KeySource, String> {
         (None, Some(ca)) if ca.len() > KEY_SOURCE_BYTES_MAX => {
             "ca must have at most 16 KiB: keep only the CA of the issuer"
         }
-        (None, Some(ca)) if roots(ca).is_none() => "ca must be certificates in PEM format",
+        (None, Some(ca)) if roots(ca.as_bytes()).is_err() => {
+            "ca must be certificates in PEM format"
+        }
         (None, ca) => return Ok(KeySource::Discovery { ca: ca.clone() }),
     };
     Err(fault.to_owned())

@@ -2,27 +2,25 @@
 
 use std::error::Error;
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{ACCEPT, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper_rustls::{ConfigBuilderExt as _, HttpsConnectorBuilder};
+use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioExecutor;
-use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use serde::Deserialize;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::key_set::KeySet;
+use crate::outbound_tls;
 
 /// The largest discovery document or key set.
 const DOCUMENT_BYTES_MAX: usize = 256 << 10;
@@ -78,32 +76,16 @@ fn is_loopback(url: &Uri) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_own)
 }
 
-/// Parses CA certificates; `None` if there is none, or one is invalid.
-pub(crate) fn roots(pem: &str) -> Option<RootCertStore> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        roots.add(certificate.ok()?).ok()?;
-    }
-    (!roots.is_empty()).then_some(roots)
-}
-
 /// The trust store is read only once, because it has hundreds of files, and a forged token can
 /// cause a fetch. Another thread reads it.
 async fn tls(ca: Option<&str>) -> Result<ClientConfig, AnyError> {
     static SYSTEM: OnceLock<ClientConfig> = OnceLock::new();
-    let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()?;
     if let Some(ca) = ca {
-        let roots = roots(ca).ok_or("the CA is invalid")?;
-        return Ok(tls.with_root_certificates(roots).with_no_client_auth());
+        let roots = outbound_tls::roots(ca.as_bytes()).map_err(|_| "the CA is invalid")?;
+        return Ok(outbound_tls::config(Some(roots)));
     }
-    let read = move || {
-        // With an empty trust store, a TLS connection reports an unknown issuer.
-        (tls.clone().with_native_roots())
-            .unwrap_or_else(|_| tls.with_root_certificates(RootCertStore::empty()))
-            .with_no_client_auth()
-    };
-    Ok(spawn_blocking(|| SYSTEM.get_or_init(read).clone()).await?)
+    let read = || outbound_tls::config(None);
+    Ok(spawn_blocking(move || SYSTEM.get_or_init(read).clone()).await?)
 }
 
 async fn get(url: &str, tls: &ClientConfig) -> Result<Bytes, String> {

@@ -2,14 +2,14 @@
 
 use std::error::Error;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_api::outbound_tls;
 use evermind_process::exit::Failure;
 use http::StatusCode;
 use http::header::{CONTENT_RANGE, RANGE};
 use http_body_util::{BodyExt as _, Limited};
-use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect};
 use hyper_util::rt::TokioExecutor;
 use object_store::client::{
@@ -17,9 +17,6 @@ use object_store::client::{
     HttpResponse, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
-use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
 use super::error::RequestError;
@@ -28,41 +25,25 @@ use super::listing;
 /// The largest response body. A part of a backup has 8 MiB, and a page of a listing under 2 MiB.
 const BODY_BYTES_MAX: usize = 16 << 20;
 
-type AnyError = Box<dyn Error + Send + Sync>;
-
 #[derive(Debug)]
 pub(super) struct Connector(ClientConfig);
 
 impl Connector {
     /// Trusts the CAs in the file `AWS_CA_BUNDLE`, or else the system's trust store.
     pub(super) fn from_env() -> Result<Self, Failure> {
-        let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("aws-lc-rs supports TLS 1.2 and TLS 1.3");
-        let tls = match std::env::var_os("AWS_CA_BUNDLE").filter(|file| !file.is_empty()) {
-            Some(file) => tls.with_root_certificates(roots(file.as_ref()).map_err(|error| {
-                Failure::usage(format!("cannot read {}: {error}", file.display()))
-                    .hint("AWS_CA_BUNDLE must name a PEM file with CA certificates")
-            })?),
-            // With an empty trust store, the first TLS connection reports an unknown issuer.
-            None => tls
-                .clone()
-                .with_native_roots()
-                .unwrap_or_else(|_| tls.with_root_certificates(RootCertStore::empty())),
-        };
-        Ok(Self(tls.with_no_client_auth()))
+        let file = std::env::var_os("AWS_CA_BUNDLE").filter(|file| !file.is_empty());
+        let roots = file.map(|file| read_roots(file.as_ref())).transpose()?;
+        Ok(Self(outbound_tls::config(roots)))
     }
 }
 
-fn roots(file: &Path) -> Result<RootCertStore, AnyError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(file)? {
-        roots.add(certificate?)?;
-    }
-    if roots.is_empty() {
-        return Err("it contains no certificate".into());
-    }
-    Ok(roots)
+fn read_roots(file: &Path) -> Result<RootCertStore, Failure> {
+    let pem = std::fs::read(file).map_err(Into::into);
+    pem.and_then(|pem| outbound_tls::roots(&pem))
+        .map_err(|error| {
+            Failure::usage(format!("cannot read {}: {error}", file.display()))
+                .hint("AWS_CA_BUNDLE must name a PEM file with CA certificates")
+        })
 }
 
 impl HttpConnector for Connector {
