@@ -5,6 +5,10 @@ use serde::{Deserialize, Serialize};
 use crate::lock_responses::GrantConfig;
 use crate::metadata::Metadata;
 
+/// The start of the message of every error that refuses a JSON Web Token. Its code is that of a
+/// refused API key.
+pub const TOKEN_REFUSED_PREFIX: &str = "the token is refused";
+
 /// An error response: RFC 9457 problem details, plus the fields of the failed operation. If the
 /// request has `softFail: true`, the HTTP status is 200 and `status` has the real one.
 // Every field is an `Option`, because clients also parse the error responses of proxies.

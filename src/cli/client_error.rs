@@ -1,6 +1,6 @@
 //! Exit codes and hints for client errors.
 
-use evermind_client::{Code, ConnectError, Error};
+use evermind_client::{Code, ConnectError, Error, TOKEN_REFUSED_PREFIX};
 use evermind_process::exit::{
     Failure, NO_SUCH, NOT_ACQUIRED, NOT_HELD, OTHER, REFUSED, UNAVAILABLE, USAGE,
 };
@@ -65,7 +65,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
                 "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to a token that the nodes were started with",
             )
         }
-        Error::Refused(problem) if problem.message.starts_with("the token is refused") => {
+        Error::Refused(problem) if problem.message.starts_with(TOKEN_REFUSED_PREFIX) => {
             (REFUSED, TOKEN_REFUSED)
         }
         Error::Refused(problem) if problem.writer.is_some() => (NOT_HELD, WRITER_WAITS),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use evermind_lock::names::TrustText;
 use evermind_lock::trust_rule::Pattern;
-use evermind_protocol::Code;
+use evermind_protocol::{Code, TOKEN_REFUSED_PREFIX};
 use jsonwebtoken::{AlgorithmFamily, Header, dangerous, decode_header};
 use serde_json::Value;
 
@@ -172,6 +172,6 @@ impl Lifetime {
 }
 
 pub(super) fn refused(why: impl Into<Cow<'static, str>>) -> Problem {
-    let detail = format!("the token is refused: {}", why.into());
+    let detail = format!("{TOKEN_REFUSED_PREFIX}: {}", why.into());
     Problem::new(Code::Unauthorized, detail)
 }
