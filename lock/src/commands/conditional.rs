@@ -62,6 +62,7 @@ pub(super) fn run(
                 put,
                 caller,
                 targets,
+                found: &compared,
             };
             request.apply(t)?
         }

@@ -1,11 +1,11 @@
 //! Grants the absent keys of a conditional action, and renews the equal ones.
 
-use super::target::{Case, Target, summary};
+use super::target::{Case, Target};
 use crate::claim::{Claim, ClaimOptions, NO_OPTIONS};
 use crate::command::{Acquire, Conditional, Description, LeaseChange};
 use crate::commands::extend::{new_left_ms, set_lease};
 use crate::commands::request::{Progress, Request};
-use crate::conditional::{Put, When};
+use crate::conditional::{Compared, Put, When};
 use crate::ids::OpId;
 use crate::limits::{HOLDING_BYTES, text_bytes};
 use crate::lock_event::{LockChange, LockUse};
@@ -24,6 +24,8 @@ pub(super) struct PutRequest<'a> {
     pub(super) put: &'a Put,
     pub(super) caller: &'a Caller,
     pub(super) targets: &'a [Target],
+    /// The summary of `targets`.
+    pub(super) found: &'a Compared,
 }
 
 impl PutRequest<'_> {
@@ -31,7 +33,7 @@ impl PutRequest<'_> {
     pub(super) fn apply(&self, t: &mut Transition<'_>) -> Result<u32, Refusal> {
         let change = LeaseChange::Set(self.put.lease_ms);
         let lease_ms = new_left_ms(0, change, true, self.caller.may_hold)?;
-        let found = summary(self.targets);
+        let found = self.found;
         let key_count = self.action.keys.count();
         let applies = match self.put.when {
             When::Absent if crate::mutant!(TryTakesEqualValue) => found.different == 0,
