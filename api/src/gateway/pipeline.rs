@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use evermind_lock::command::{Action, LockKeys};
 use evermind_lock::conditional::{Compared, Conditional, Effect, Expected, When};
-use evermind_lock::key_terms::Permission;
 use evermind_lock::licence::FoundKey;
 use evermind_lock::names::{Key, LockValue};
 use evermind_lock::outcome::{Decision, Outcome};
@@ -19,6 +18,7 @@ use crate::admission::batches::BatchPermits;
 use crate::backend::Backend;
 use crate::contract::problem::Problem;
 use crate::metrics::http as metrics;
+use crate::request::auth::may_acquire;
 use crate::request::respond::{self, refused};
 use crate::request::state::AppState;
 
@@ -102,8 +102,7 @@ pub(super) async fn run<B: Backend>(
     operations: Vec<Operation>,
 ) -> Result<Outcomes, Problem> {
     let note = |problem: &Problem| state.refusal_log.note(caller.licence, problem);
-    let terms = caller.terms.as_ref();
-    let may_acquire = terms.is_none_or(|terms| terms.permissions.allow(Permission::Acquire));
+    let may_acquire = may_acquire(caller);
     let count = operations.len();
     let mut permits = state
         .batches

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use evermind_admission::{Permit, Pool, Usage};
 use evermind_lock::command::{KeyHash, KeyId, LicenceId};
-use evermind_lock::key_terms::Permissions;
+use evermind_lock::key_terms::{Permission, Permissions};
 use evermind_lock::licence::FoundKey;
 use evermind_lock::names::{Key, Owner};
 use evermind_lock::outcome::Refusal;
@@ -243,6 +243,12 @@ pub(crate) fn prefix_of(caller: &FoundKey) -> &str {
         .as_ref()
         .and_then(|terms| terms.prefix.as_ref());
     prefix.map_or("", Key::as_str)
+}
+
+/// Returns `true` if the caller's API key may hold locks.
+pub(crate) fn may_acquire(caller: &FoundKey) -> bool {
+    let terms = caller.terms.as_ref();
+    terms.is_none_or(|terms| terms.permissions.allow(Permission::Acquire))
 }
 
 pub(crate) fn permissions_of<B: Backend>(state: &AppState<B>, caller: &FoundKey) -> Permissions {

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::SessionStep;
-use evermind_lock::key_terms::Permission;
 use evermind_lock::licence::FoundKey;
 use evermind_lock::mutant;
 use evermind_protocol::{BatchOp, STATUS_QUEUED, SessionIdRequest};
@@ -35,7 +34,7 @@ use crate::contract::problem::Problem;
 use crate::operations::acquire::{Acquired, IfQueued, acquire};
 use crate::operations::{held, read, session};
 use crate::request::acceptance::Acceptance;
-use crate::request::auth::{Authentication, authenticate};
+use crate::request::auth::{Authentication, authenticate, may_acquire};
 use crate::request::body;
 use crate::request::extract::connection;
 #[cfg(test)]
@@ -120,10 +119,7 @@ pub(crate) async fn decide<B: Backend>(
 
     // 4. Reserve memory for the response, while the batch can still fail as a whole. A key that
     //    cannot hold locks must not displace extends or releases.
-    let may_hold = key
-        .terms
-        .as_ref()
-        .is_none_or(|terms| terms.permissions.allow(Permission::Acquire));
+    let may_hold = may_acquire(key);
     let permits = state
         .batches
         .reserve(&key.identity, operations.len(), may_hold)
