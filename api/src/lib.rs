@@ -41,7 +41,7 @@ pub use contract::secrets::{BOOTSTRAP_IDENTITY, Secret, SecretKind, chosen_key_f
 pub use contract::trust_rules::check_trust_rule;
 pub use gateway::{Gateway, GatewayClient, Operation, Outcomes};
 pub use limits::Limits;
-pub use listen::{Listen, Socket};
+pub use listen::{Listen, Socket, close_connections};
 pub use metrics::gauges::Gauges;
 pub use server::app::App;
 pub use server::cors::{BadOrigin, Origin};

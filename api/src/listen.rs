@@ -1,5 +1,6 @@
 //! Abstracts the listener, so that connections can be TCP, TLS or simulated.
 
+use std::convert::Infallible;
 use std::future::{Future, Ready, ready};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -96,17 +97,29 @@ pub(crate) async fn accept<L: Listen>(
     slots: &Arc<Slots>,
     mut serve: impl FnMut(L::Opening, IpAddr, Arc<Slot>),
 ) {
-    static FAILED: LogThrottle = LogThrottle::new();
-    let mut pause = ACCEPT_PAUSE_MIN;
     loop {
         while slots.is_clearing() {
             sleep(CLEARING_PAUSE).await;
         }
+        let (opening, from) = next_connection(listener).await;
+        serve(opening, from, Arc::new(slots.take(from)));
+    }
+}
+
+/// Closes each connection at once, for ever. In the backlog, its client would wait for a timeout
+/// before it tries another node.
+pub async fn close_connections(listener: &mut impl Listen) -> Infallible {
+    loop {
+        drop(next_connection(listener).await);
+    }
+}
+
+async fn next_connection<L: Listen>(listener: &mut L) -> (L::Opening, IpAddr) {
+    static FAILED: LogThrottle = LogThrottle::new();
+    let mut pause = ACCEPT_PAUSE_MIN;
+    loop {
         match listener.accept().await {
-            Ok((opening, from)) => {
-                pause = ACCEPT_PAUSE_MIN;
-                serve(opening, from.ip(), Arc::new(slots.take(from.ip())));
-            }
+            Ok((opening, from)) => return (opening, from.ip()),
             Err(error) => {
                 if let Some(times) = FAILED.due(()) {
                     tracing::warn!(%error, times, "failed to accept a connection");

@@ -3,9 +3,8 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use evermind_api::{App, Gateway, Listen as _};
+use evermind_api::{App, Gateway};
 use evermind_process::exit::Failure;
 use evermind_raft::node::{Node, Waiting};
 use futures_util::FutureExt as _;
@@ -16,9 +15,6 @@ use super::reload::Reloaded;
 use crate::config::{ParseUrl, ServeConfig};
 use crate::listener;
 use crate::tls::{ClientListener, Credentials};
-
-/// The pause after `accept` fails. Without it, a process without free file descriptors would spin.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) struct Listeners {
     http: ClientListener,
@@ -93,15 +89,9 @@ impl Listeners {
     }
 }
 
-/// Closes each connection at once. In the backlog, its client would wait for a timeout before it
-/// tries another node.
 async fn close_connections(redis: Option<&mut Redis>) -> Infallible {
-    let Some(redis) = redis else {
-        return std::future::pending().await;
-    };
-    loop {
-        if redis.listener.accept().await.is_err() {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
-        }
+    match redis {
+        Some(redis) => evermind_api::close_connections(&mut redis.listener).await,
+        None => std::future::pending().await,
     }
 }
