@@ -27,7 +27,7 @@ pub use self::open_files::connections_max;
 pub use self::serve::succession::check_succession;
 pub use self::serve::{Args, Environment, run};
 pub use self::settings::peer_address::{
-    HTTP_PORT, PEER_PORT, PeerAddress, REDIS_PORT_OFFSET, TlsName,
+    HTTP_PORT, PEER_PORT, PeerAddress, REDIS_PORT, REDIS_PORT_OFFSET, TlsName,
 };
 pub use self::settings::rate_limit::RateLimit;
 pub use self::settings::unknown_variables::{

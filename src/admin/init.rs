@@ -6,14 +6,12 @@ use std::process::ExitCode;
 
 use evermind_process::exit::Failure;
 use evermind_process::say;
-use evermind_server::{HTTP_PORT, PEER_PORT, PeerAddress, REDIS_PORT_OFFSET, TlsName};
+use evermind_server::{HTTP_PORT, PEER_PORT, PeerAddress, REDIS_PORT, TlsName};
 
 use super::node_file;
 use crate::cli::contexts::{self, Context, Contexts};
 use crate::cli::output;
 use crate::cli::shell;
-
-const REDIS_PORT: u16 = HTTP_PORT + REDIS_PORT_OFFSET;
 
 /// Create the configuration file for the nodes of a new cluster
 ///

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use evermind_api::MetricsAccess;
 use evermind_process::exit::Failure;
 
-use crate::settings::peer_address::{HTTP_PORT, PEER_PORT, REDIS_PORT_OFFSET};
+use crate::settings::peer_address::{HTTP_PORT, PEER_PORT, REDIS_PORT};
 
 /// An address to listen on. Its host name is resolved only once, so that the check of the security
 /// settings and the listener use the same IP addresses.
@@ -59,7 +59,7 @@ impl ListenAddress {
         });
         if !is_valid {
             let port = match flag {
-                "--redis-listen" => HTTP_PORT + REDIS_PORT_OFFSET,
+                "--redis-listen" => REDIS_PORT,
                 "--peer-listen" => PEER_PORT,
                 _ => HTTP_PORT,
             };

@@ -11,6 +11,8 @@ use serde::Deserialize;
 pub const HTTP_PORT: u16 = 7600;
 /// The distance from the HTTP port to the Redis port in the settings of `init` and `dev`.
 pub const REDIS_PORT_OFFSET: u16 = 200;
+/// The Redis port that belongs to [`HTTP_PORT`].
+pub const REDIS_PORT: u16 = HTTP_PORT + REDIS_PORT_OFFSET;
 /// The default port for peer traffic.
 pub const PEER_PORT: u16 = 7610;
 
