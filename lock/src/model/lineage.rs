@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::limits::FENCING_TOKEN_MAX;
+
 /// The most ancestors that a cluster records. Older ones are forgotten.
 pub const ANCESTORS_MAX: usize = 16;
 /// The most ancestors in one list from an operator. Two lists and a backup's cluster always fit.
@@ -92,11 +94,13 @@ impl Lineage {
     }
 
     /// Raises `floor`, a first fencing token that is derived from the date, above the tokens of
-    /// any ancestor that began later than that date because a clock was wrong.
-    pub fn token_floor(&self, floor: u64) -> u64 {
+    /// any ancestor that began later than that date because a clock was wrong. Returns `None` if
+    /// less than half of all tokens would be left.
+    pub fn token_floor(&self, floor: u64) -> Option<u64> {
         let firsts = self.ancestors.iter().map(|ancestor| ancestor.first_token);
         let ahead = firsts.max().filter(|first| *first >= floor);
-        ahead.map_or(floor, |first| first.saturating_add(TOKENS_ASSUMED))
+        let floor = ahead.map_or(floor, |first| first.saturating_add(TOKENS_ASSUMED));
+        (floor < FENCING_TOKEN_MAX / 2).then_some(floor)
     }
 }
 
@@ -116,7 +120,8 @@ mod tests {
         assert_eq!(new.ancestors[0], named);
         assert!(new.ancestor([6; 16]).is_some() && !new.names([6; 16]));
         assert!(new.ancestor([5; 16]).is_none());
-        assert_eq!(new.token_floor(501), 501);
-        assert_eq!(new.token_floor(500), 500 + TOKENS_ASSUMED);
+        assert_eq!(new.token_floor(501), Some(501));
+        assert_eq!(new.token_floor(500), Some(500 + TOKENS_ASSUMED));
+        assert_eq!(new.token_floor(FENCING_TOKEN_MAX / 2), None);
     }
 }

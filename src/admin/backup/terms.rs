@@ -146,14 +146,10 @@ fn given_floor(floor: u64, next_token: u64, lineage: &Lineage) -> Result<u64, Fa
 
 /// Raises the default first token above the tokens of the superseded clusters.
 fn above_ancestors(floor: u64, lineage: &Lineage) -> Result<u64, Failure> {
-    let floor = lineage.token_floor(floor);
-    if floor <= FLOOR_MAX {
-        return Ok(floor);
-    }
-    Err(
+    lineage.token_floor(floor).ok_or_else(|| {
         Failure::new("the first fencing token of an ancestor is too high")
-            .hint("use another backup"),
-    )
+            .hint("use another backup")
+    })
 }
 
 /// Computes a restored cluster's first fencing token, higher than any token of the old cluster.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use evermind_lock::audit::{AuditEntry, AuditEvent};
-use evermind_lock::limits::FENCING_TOKEN_MAX;
 use evermind_lock::lineage::Lineage;
 use evermind_lock::names::AuditText;
 use evermind_lock::table::{Frozen, Restoration};
@@ -59,11 +58,10 @@ impl Restore {
                 (old, plan.first_token, "new-cluster")
             }
         };
-        let token_floor = old.table.lineage().token_floor(token_floor);
-        if token_floor >= FENCING_TOKEN_MAX / 2 {
+        let Some(token_floor) = old.table.lineage().token_floor(token_floor) else {
             let why = "the first fencing token of an ancestor is too high";
             return Err(BootstrapError::Invalid(why.to_owned()));
-        }
+        };
         let hold_off_ms = request
             .hold_off_ms
             .unwrap_or_else(|| default_hold_off_ms(&old.table));
