@@ -68,10 +68,10 @@ impl HistoryFile {
         }
         let len = file.len()?;
         let mut offset = header.len() as u64;
-        visit(&read_frame(&*file, &mut offset)?)?;
+        visit(&read_frame(&*file, len, &mut offset)?)?;
         let image_end = offset;
         while offset < len {
-            visit(&read_frame(&*file, &mut offset)?)?;
+            visit(&read_frame(&*file, len, &mut offset)?)?;
         }
         // The last process may have exited between a rename and its sync.
         self.disk.sync_dir(&self.dir)?;
@@ -141,14 +141,14 @@ fn write_frame(file: &dyn DiskFile, offset: u64, frame: &[u8]) -> io::Result<u64
 }
 
 /// Reads the frame at `offset`, and moves `offset` to its end.
-fn read_frame(file: &dyn DiskFile, offset: &mut u64) -> io::Result<Vec<u8>> {
+fn read_frame(file: &dyn DiskFile, file_len: u64, offset: &mut u64) -> io::Result<Vec<u8>> {
     let damaged = || io::Error::other(format!("the frame at byte {offset} is damaged"));
     let mut header = [[0; 4]; 2];
     read_exact_at(file, header.as_flattened_mut(), *offset)?;
     let [len, sum] = header.map(u32::from_le_bytes);
     // Check before allocating: the length is not verified yet.
     let end = *offset + FRAME_HEADER_BYTES + u64::from(len);
-    if !(1..=IMAGE_BYTES_MAX).contains(&(len as usize)) || end > file.len()? {
+    if !(1..=IMAGE_BYTES_MAX).contains(&(len as usize)) || end > file_len {
         return Err(damaged());
     }
     let mut frame = vec![0; len as usize];
@@ -170,7 +170,7 @@ mod tests {
     fn a_length_beyond_the_file_is_refused_without_a_read() {
         let header = [u32::try_from(IMAGE_BYTES_MAX).unwrap(), 0].map(u32::to_le_bytes);
         let file = MemoryFile::new(header.concat());
-        let error = read_frame(&file, &mut 0).unwrap_err();
+        let error = read_frame(&file, FRAME_HEADER_BYTES, &mut 0).unwrap_err();
         assert_eq!(error.to_string(), "the frame at byte 0 is damaged");
     }
 }
