@@ -12,7 +12,7 @@ use evermind_storage::disk::{Disk as _, DryRunDisk, RealDisk};
 use evermind_storage::preflight;
 use nix::sys::resource::{Resource, getrlimit};
 
-use super::finding::Finding;
+use super::finding::{Finding, Severity};
 
 /// Size of each test write: about one small log batch.
 const WRITE_BYTES: usize = 4_096;
@@ -23,9 +23,9 @@ const WRITES_TIME: Duration = Duration::from_secs(3);
 const SLOW: Duration = Duration::from_millis(50);
 
 /// Free space below which a node logs warnings.
-pub(super) const LOW_BYTES: u64 = 1 << 30;
+const LOW_BYTES: u64 = 1 << 30;
 /// Free space below which the next log segment may not fit.
-pub(super) const FULL_BYTES: u64 = 32 << 20;
+const FULL_BYTES: u64 = 32 << 20;
 
 /// A certificate that expires within this time triggers a warning.
 const EXPIRES_SOON: Duration = Duration::from_hours(14 * 24);
@@ -89,12 +89,19 @@ fn of_free(free: u64, dir: &Path) -> Finding {
     const CHECK: &str = "disk space";
     let finding = format!("{} MiB free", free >> 20);
     let hint = format!("check the disk usage: du -xsh {}/*", dir.display());
-    if free < FULL_BYTES {
-        Finding::error(CHECK, finding + ": the node cannot write its log", hint)
-    } else if free < LOW_BYTES {
-        Finding::warning(CHECK, finding + ", but a node needs 1 GiB", hint)
-    } else {
-        Finding::ok(CHECK, finding)
+    match severity_of_free(free) {
+        Severity::Error => Finding::error(CHECK, finding + ": the node cannot write its log", hint),
+        Severity::Warning => Finding::warning(CHECK, finding + ", but a node needs 1 GiB", hint),
+        Severity::Ok | Severity::Note => Finding::ok(CHECK, finding),
+    }
+}
+
+/// Judges the free space of a node's disk, in bytes.
+pub(super) fn severity_of_free(free: u64) -> Severity {
+    match free {
+        ..FULL_BYTES => Severity::Error,
+        FULL_BYTES..LOW_BYTES => Severity::Warning,
+        LOW_BYTES.. => Severity::Ok,
     }
 }
 
@@ -242,7 +249,6 @@ fn of_expiry(certificate: &Certificate, now: SystemTime) -> Finding {
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
-    use crate::doctor::finding::Severity;
 
     #[test]
     fn a_slow_disk_is_named() {

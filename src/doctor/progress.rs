@@ -6,8 +6,8 @@ use evermind_client::{Client, ClusterInfo, Endpoint, MemberInfo, MemberState};
 use evermind_raft::node::Timing;
 use futures_util::future::join_all;
 
-use super::finding::Finding;
-use super::machine::{FULL_BYTES, LOW_BYTES};
+use super::finding::{Finding, Severity};
+use super::machine::severity_of_free;
 use crate::admin::cluster::views::{self, View};
 
 /// The thresholds of the alerts `EvermindVerySlowDisk` and `EvermindCpuStarved`.
@@ -108,18 +108,17 @@ fn starved_cpu(node: &ClusterInfo) -> Option<Finding> {
 }
 
 fn full_disk(node: &ClusterInfo) -> Option<Finding> {
-    const CHECK: &str = "disk space";
-    let free = node.disk_free_bytes.filter(|free| *free < LOW_BYTES)?;
+    let free = node.disk_free_bytes?;
+    let severity = severity_of_free(free);
     let message = format!(
         "the disk of {} has {} MiB free",
         node.label_of(node.id),
         free >> 20
     );
     let hint = "free at least 1 GiB: a node stops when it cannot write its log";
-    Some(if free < FULL_BYTES {
-        Finding::error(CHECK, message, hint)
-    } else {
-        Finding::warning(CHECK, message, hint)
+    (severity > Severity::Ok).then(|| Finding {
+        severity,
+        ..Finding::warning("disk space", message, hint)
     })
 }
 
