@@ -1,7 +1,7 @@
 //! The stored forms of log entries and records that are not derived, and their cluster versions.
 //!
 //! bincode writes no names, so the layout of a published version never changes
-//! (`docs/internals/adr/0010-levels.md`). New data is a variant at the end of an enum, or a new tag in
+//! (`docs/internals/adr/0010-cluster-versions.md`). New data is a variant at the end of an enum, or a new tag in
 //! the list of [`options`]. `tests/formats.txt` pins the bytes.
 
 mod action;

@@ -117,7 +117,7 @@ impl Samples {
                 writeln!(merged, "{line}").unwrap();
             } else if cluster_version(line).map_or(published.is_some(), is_published) {
                 return Err(format!(
-                    "a published format has changed, see docs/internals/adr/0010-levels.md: {line}"
+                    "a published format has changed, see docs/internals/adr/0010-cluster-versions.md: {line}"
                 ));
             }
         }
