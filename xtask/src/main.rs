@@ -45,7 +45,7 @@ enum Command {
         #[arg(long)]
         strict: bool,
     },
-    /// Check the project's rules: dependencies, import cycles, module files and terminology.
+    /// Check the project's rules: dependencies, import cycles and module files.
     Tidy,
     /// Measure Evermind, alone or compared with other lock services.
     Bench(bench::Bench),

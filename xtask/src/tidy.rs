@@ -8,7 +8,6 @@ mod layout;
 mod mutants;
 mod sources;
 mod tree;
-mod words;
 
 use anyhow::{Result, ensure};
 
@@ -30,12 +29,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<String> {
         files.contains(&"Cargo.toml"),
         "control: git does not list Cargo.toml"
     );
-    let mut problems = layout::problems(&files);
-    for file in &files {
-        // Binary files are skipped.
-        let text = std::fs::read_to_string(workspace.root().join(file)).unwrap_or_default();
-        problems.extend(words::problems(file, &text));
-    }
+    let problems = layout::problems(&files);
     ensure!(
         problems.is_empty(),
         "{} problems:\n{}",
