@@ -9,8 +9,8 @@ import (
 
 const outcomeMessageBytesMax = 256
 
-// Outcome is the result of the work under a lock. A release records it in the lock's history, unless
-// the cluster is too old for that. The zero value is a success.
+// Outcome is the result of the work under a lock. A release records it in the lock's history.
+// The zero value is a success.
 type Outcome struct {
 	// Failed is true if the work did not succeed.
 	Failed bool

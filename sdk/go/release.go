@@ -178,12 +178,7 @@ func releaseCall(key, uuid string, after time.Duration, outcome *Outcome) transp
 	if outcome != nil {
 		outcome.addTo(&body)
 	}
-	call := transport.Call{Path: transport.Release, Body: encode(body)}
-	// An older cluster has no outcomes. It has no lease above 24 h either, so that delay is enough.
-	if older := (holderBody{Key: key, UUID: uuid, After: min(afterMs, day.Milliseconds())}); older != body {
-		call.Fallback = encode(older)
-	}
-	return call
+	return transport.Call{Path: transport.Release, Body: encode(body)}
 }
 
 // sendRelease releases a lock or closes a session.

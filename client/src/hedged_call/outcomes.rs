@@ -68,15 +68,6 @@ impl HedgedCall<'_> {
             self.send(Arc::clone(&request.node), Reason::Repeat);
             return Ok(None);
         }
-        // A node of 0.2.0 refuses an outcome. The number stays: another node may have applied it.
-        if reply.status == 400
-            && let Some(body) = request.ticket.call.body_without_outcome()
-        {
-            self.call.body = Some(body);
-            self.discount(request);
-            self.send(Arc::clone(&request.node), Reason::Repeat);
-            return Ok(None);
-        }
         // Other errors are returned before the cluster registers the client id.
         if matches!(reply.status, 404 | 409 | 423) && problem.is_from_node() {
             request.answered();

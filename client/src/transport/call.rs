@@ -7,7 +7,6 @@ use bytes::Bytes;
 use evermind_protocol::BatchOp;
 use http::{HeaderValue, Method};
 use serde::Serialize;
-use serde_json::{Map, Value};
 
 use crate::acceptance::Acceptance;
 use crate::operations::Operation;
@@ -106,15 +105,6 @@ impl Call {
 
     pub(crate) fn is_release(&self) -> bool {
         self.batch_op == Some(BatchOp::Release)
-    }
-
-    /// Returns the body without its outcome, or `None` unless this is a release with an outcome.
-    pub(crate) fn body_without_outcome(&self) -> Option<Bytes> {
-        let body = self.body.as_ref().filter(|_| self.is_release())?;
-        let mut fields: Map<String, Value> = serde_json::from_slice(body).ok()?;
-        fields.remove("outcome")?;
-        fields.remove("outcomeMessage");
-        Some(Value::Object(fields).to_string().into())
     }
 
     pub(crate) fn json(mut self, body: &impl Serialize) -> Self {

@@ -2,9 +2,6 @@ package tests
 
 import (
 	"context"
-	"encoding/json"
-	"io"
-	"net/http"
 	"testing"
 	"time"
 
@@ -45,16 +42,4 @@ func TestLongLockIsConfirmedAtItsLimits(t *testing.T) {
 			t.Errorf("%s is closed for %v", key, left)
 		}
 	}
-}
-
-func TestLongDelayIsCutForAnOlderNode(t *testing.T) {
-	client := connect(t, servedBy(func(w http.ResponseWriter, r *http.Request) {
-		var body struct{ After int64 }
-		if json.NewDecoder(r.Body).Decode(&body); body.After != day.Milliseconds() {
-			http.Error(w, `{"code":"invalid_request"}`, http.StatusBadRequest)
-			return
-		}
-		io.WriteString(w, `{"released":true}`)
-	}))
-	expect(t, client.ReleaseAfter(ctx, "k", "u", evermind.Forever), nil)
 }

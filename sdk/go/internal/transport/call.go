@@ -15,8 +15,6 @@ type Call struct {
 	Path string
 	// Body is a JSON object. A call without a body is a GET.
 	Body []byte
-	// Fallback optionally replaces Body, under the same number, if a node or cluster is too old for it.
-	Fallback []byte
 	// Window is the longest wait for a lock or an event.
 	Window time.Duration
 	// WindowMax is the longest wait that the server allows. If it is set, the transport adds the

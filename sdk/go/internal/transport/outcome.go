@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"bytes"
 	"cmp"
 	"net/http"
 	"slices"
@@ -59,11 +58,6 @@ func (c *call) receive(a *attempt, reply *Reply) (least time.Duration, retry boo
 			again := c.next(nil)
 			again.alone = again.alone || reply.repeat == limitedInBatch
 			n.send(again)
-		}
-	case reply.isUnsupported() && c.Fallback != nil && !bytes.Equal(a.part.body, c.Fallback):
-		c.part = &part{body: c.Fallback}
-		if a == c.newest {
-			n.send(c.next(nil))
 		}
 	case reply.final() || reply.Code == mismatch && c.mismatched:
 		c.answeredBy = a.flight

@@ -133,11 +133,6 @@ func (r *Reply) final() bool {
 	return !r.expired() && !(r.foreign && (r.Status >= 500 || r.Status == http.StatusRequestTimeout))
 }
 
-// isUnsupported returns true if the node or its cluster may be too old for the request.
-func (r *Reply) isUnsupported() bool {
-	return r.Status == http.StatusBadRequest || r.Code == "cluster_conflict"
-}
-
 // expired returns true if the cluster no longer accepts the operation's number.
 func (r *Reply) expired() bool {
 	return r.Code == "client_expired" || r.Code == "operation_stale" || r.Code == mismatch

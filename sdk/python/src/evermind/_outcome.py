@@ -30,8 +30,3 @@ def block_outcome(error: BaseException | None) -> dict[str, Any]:
     if error is None or (isinstance(error, SystemExit) and error.code in (None, 0)):
         return {"outcome": "success"}
     return release_fields(0, "failure", type(error).__name__)
-
-
-def without_outcome(body: dict[str, Any]) -> dict[str, Any]:
-    """Return a release that a node of version 0.2.0 accepts."""
-    return {name: body[name] for name in body if name not in ("outcome", "outcomeMessage")}

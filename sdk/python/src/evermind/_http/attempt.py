@@ -62,8 +62,6 @@ class Attempt:
     """True if it must not be, or was not, part of a batch."""
     may_wait = False
     """True if the body has a window."""
-    has_outcome = False
-    """True if the body is a release with the field `outcome`."""
     is_repeat = False
     is_accepted = False
     """True once the leader has ordered the release. Its outcome follows."""
@@ -178,12 +176,8 @@ class Attempt:
     def is_final(self) -> bool:
         """Return `True` if the attempt has the outcome of its call."""
         if self.error:
-            return not (self.is_temporary() or self._is_lapsed() or self.is_outcome_refused())
+            return not (self.is_temporary() or self._is_lapsed())
         return self.is_done and not self.is_queued()
-
-    def is_outcome_refused(self) -> bool:
-        """Return `True` if the node may accept the release without the field `outcome`."""
-        return self.has_outcome and self.error is not None and self.error.status == 400
 
     def is_untrusted(self) -> bool:
         """Return `True` if the node has no certificate that the client accepts."""

@@ -115,7 +115,6 @@ class Call:
             node = self._router.choose(self._tried)
         attempt = self._newest = Attempt(request, schedule.body, node, self._waiter.wake)
         attempt.avoid = self._tried
-        attempt.has_outcome = schedule.has_outcome
         attempt.may_wait, attempt.window_end = schedule.may_wait, schedule.window_end
         attempt.is_single = self._must_be_single()
         attempt.is_repeat = is_repeat
@@ -166,10 +165,6 @@ class Call:
                 self._is_single = self._schedule.is_queued = self._request.is_uncertain = True
                 self._newest.stop()
                 self._send(is_repeat=False, node=attempt.node)
-            elif attempt.is_outcome_refused() and self._schedule.has_outcome:
-                # The number stays, because a newer node may have applied an earlier attempt.
-                self._schedule.drop_outcome()
-                self._send(is_repeat=True, node=attempt.node)
             elif attempt is self._newest and attempt.is_temporary():
                 self._retry(attempt)
         return None

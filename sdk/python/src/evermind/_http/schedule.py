@@ -5,7 +5,6 @@ import math
 from evermind._http.attempt import Attempt
 from evermind._http.backoff import ceiling, jitter
 from evermind._http.request import Request, encode
-from evermind._outcome import without_outcome
 from evermind._time import deadline, now
 
 # A waiting request gets a successor after this time, with several endpoints and with one. Both
@@ -49,13 +48,7 @@ class Schedule:
         self._overlap_after = request.overlap_after
         self.waits_until = now() + request.window
         self.expires = self.waits_until + self._timeout
-        self.has_outcome = "outcome" in (request.body or ())
         self._encode(request.window)
-
-    def drop_outcome(self) -> None:
-        """Remove the outcome from the body of a release."""
-        assert self._request.body
-        self.body, self.has_outcome = encode(without_outcome(self._request.body)), False
 
     def renew_body(self) -> bool:
         """Give the body the rest of the wait, if its window no longer fits. Return `True` then."""

@@ -1,5 +1,4 @@
 import { monotonic } from '../clock.js';
-import type { JobOutcome } from '../contract.js';
 import { EvermindError, isDecision } from '../errors.js';
 import type { Setting } from '../setting.js';
 import { TIMER_MAX, onAbort, reasonOf, timeLimit } from '../timers.js';
@@ -50,7 +49,6 @@ export class PendingCall implements QueuedCall {
   readonly #attempts = new Attempts(this);
   #hasEnded = false;
   #body: string | null;
-  #hasJobOutcome: boolean;
   #operation: Operation | undefined;
   #failures: Failures | undefined;
   /** The endpoint that must get the next request, and the endpoint that should not. */
@@ -80,7 +78,6 @@ export class PendingCall implements QueuedCall {
     this.#claimSlot = claimSlot;
     this.#wait = claimSlot && new Wait(call, start);
     this.#body = call.body ? JSON.stringify(this.#wait?.nextPart() ?? call.body) : null;
-    this.#hasJobOutcome = (call.body as JobOutcome | undefined)?.outcome != null;
     // A call that continues an acquire takes its number at once, before others fill their client id.
     if (call.affinity?.counter) this.#operation = operationFor(call, route.counters);
     this.result = new Promise((resolve, reject) => {
@@ -195,18 +192,7 @@ export class PendingCall implements QueuedCall {
     } else if (!reply || temporary) this.#onFailure(flight, outcome);
     else if (error && this.#operation && rejectsClientId(error)) this.#changeClientId(flight, outcome, reply);
     else if (flight.isBatch && isQueued(reply)) this.#onQueued(flight);
-    else if (error?.status === 400 && this.#hasJobOutcome) this.#dropJobOutcome();
     else this.#accept(flight, reply);
-  }
-
-  /** Repeats a release for a node of version 0.2.0, under the same number: another node may have applied it. */
-  #dropJobOutcome(): void {
-    this.#hasJobOutcome = false;
-    this.#body = JSON.stringify({ ...this.call.body, outcome: undefined, outcomeMessage: undefined });
-    (this.#failures ??= new Failures()).mayBeApplied = this.#mayBeApplied();
-    // Their 400 would end the call.
-    this.#attempts.closeAll();
-    this.#enqueue(false);
   }
 
   /** Even an acquire that does not wait is queued, if its uuid has a position at a lock that is being handed on. */

@@ -7,8 +7,7 @@ import java.util.Map;
 import java.util.regex.Pattern;
 
 /**
- * The result of the work under a lock. A release records it in the lock's history, unless the
- * cluster is too old for that.
+ * The result of the work under a lock. A release records it in the lock's history.
  *
  * @param isSuccess true if the work succeeded
  * @param message a text for every reader of the history, which may be empty. Control characters

@@ -25,9 +25,6 @@ public final class Call {
   /** The JSON body of a POST, or null for a GET. */
   final String body;
 
-  /** The body for a node that is too old for {@link #body}, or null. */
-  JsonObject fallback;
-
   final Moment created = Moment.now();
   Duration wait = Duration.ZERO;
   Duration windowMax = Duration.ZERO;
@@ -81,12 +78,6 @@ public final class Call {
     query.forEach(
         (name, value) -> target.add(name + "=" + URLEncoder.encode(value, StandardCharsets.UTF_8)));
     return new Call(target.toString(), null);
-  }
-
-  /** Sends another body after a 400, under the same number. */
-  public Call orElse(JsonObject olderBody) {
-    fallback = olderBody;
-    return this;
   }
 
   /** Lets an acquire wait. A wait beyond the server's limit is split into several operations. */

@@ -1,6 +1,5 @@
 package sh.evermind.internal.http;
 
-import com.grack.nanojson.JsonWriter;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -121,9 +120,6 @@ final class Failover implements TimerGroup.Member {
     }
     if (failure != null && (failure.isTemporary() || history.needsNewId(failure))) {
       onFailure(attempt, failure);
-    } else if (reply.status() == 400 && call.fallback != null && window.body().equals(call.body)) {
-      window = new Window(JsonWriter.string(call.fallback), false, null);
-      send(attempt.lane.endpoint, true);
     } else if (reply.failedWith("lock_held") && window.hasLapsed()) {
       send(attempt.lane.endpoint, true);
     } else {

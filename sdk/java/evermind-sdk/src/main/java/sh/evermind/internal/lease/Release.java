@@ -80,12 +80,8 @@ public final class Release implements TimerGroup.Member {
     if (!after.isZero()) {
       body.put("after", after.toMillis());
     }
-    if (outcome.isEmpty()) {
-      return Call.post(Call.RELEASE, body);
-    }
-    JsonObject withOutcome = new JsonObject(body);
-    withOutcome.putAll(outcome);
-    return Call.post(Call.RELEASE, withOutcome).orElse(body);
+    body.putAll(outcome);
+    return Call.post(Call.RELEASE, body);
   }
 
   /** Reports the first outcome. The returned task does nothing: a release cannot be cancelled. */
