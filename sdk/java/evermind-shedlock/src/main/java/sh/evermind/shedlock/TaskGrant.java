@@ -13,7 +13,6 @@ import sh.evermind.Grant;
 import sh.evermind.HeldLock;
 import sh.evermind.LockClient;
 import sh.evermind.errors.EvermindException;
-import sh.evermind.errors.InvalidRequestException;
 import sh.evermind.errors.LockLostException;
 import sh.evermind.errors.LockNotFoundException;
 import sh.evermind.errors.NotOwnerException;
@@ -58,27 +57,12 @@ final class TaskGrant {
       return lock.isHeld();
     }
     try {
-      setOrExtend(lease);
+      client.setLease(grant.key(), grant.uuid(), lease);
       return true;
     } catch (NotOwnerException | LockNotFoundException | LockLostException e) {
       return false;
     } catch (EvermindException | InterruptedException e) {
       throw failure("extend", grant.key(), e);
-    }
-  }
-
-  private void setOrExtend(Duration lease) throws InterruptedException {
-    try {
-      client.setLease(grant.key(), grant.uuid(), lease);
-    } catch (EvermindException e) {
-      if (!(e instanceof InvalidRequestException) && !e.code().equals("cluster_conflict")) {
-        throw e;
-      }
-      // Below cluster version 3, a lease can only grow. The smallest extension reads it.
-      Duration left = client.extend(grant.key(), grant.uuid(), Duration.ofMillis(1));
-      if (left.compareTo(lease) < 0) {
-        client.extend(grant.key(), grant.uuid(), lease.minus(left));
-      }
     }
   }
 
