@@ -50,7 +50,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] if the admin token is rejected, or the cluster version is 1.
+    /// [`Error::Refused`] if the admin token is rejected.
     pub async fn end_hold_off(&self) -> Result<(), Error> {
         let call = Call::new(Method::DELETE, "/admin/cluster/hold-off");
         self.execute(call).await

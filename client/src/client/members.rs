@@ -96,7 +96,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Code::ClusterConflict`](crate::Code::ClusterConflict) if the other voters would have no
-    /// quorum and `force` is not set, or if the cluster version is below 2.
+    /// quorum and `force` is not set.
     pub async fn change_name(&self, name: &str, request: &NameRequest) -> Result<(), Error> {
         let path = format!("/admin/cluster/names/{}", encode(name));
         self.execute(Call::new(Method::PUT, path).json(request))
