@@ -19,7 +19,7 @@ import (
 )
 
 // Version is the version of this module, which requests carry in their User-Agent.
-const Version = "0.3.0"
+const Version = "0.4.0"
 
 const (
 	// The time in which holders can unlock while the client is being closed.

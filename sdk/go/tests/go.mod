@@ -3,7 +3,7 @@ module evermind.sh/evermind/tests
 go 1.23
 
 require (
-	evermind.sh/evermind v0.3.0
+	evermind.sh/evermind v0.4.0
 	go.uber.org/goleak v1.3.0
 )
 

@@ -3,7 +3,7 @@ module evermind.sh/evermind/examples/fencing
 go 1.25.0
 
 require (
-	evermind.sh/evermind v0.3.0
+	evermind.sh/evermind v0.4.0
 	github.com/jackc/pgx/v5 v5.13.0
 )
 
