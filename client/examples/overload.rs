@@ -1,4 +1,4 @@
-//! The worker of the overload test. `tests/overload/README.md` has the protocol.
+//! The worker of the overload test. `tests/interop/overload/README.md` has the protocol.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Guards a row of Postgres with a fencing token: see `counter.rs`. This file runs that example
-//! for `tests/counter`, whose README has the protocol.
+//! for `tests/interop/counter`, whose README has the protocol.
 
 mod counter;
 mod psql;

@@ -1,7 +1,7 @@
 //! The scripts of known libraries. The comments name the releases whose scripts were read.
 //!
 //! To add a script, send it to a node that logs at the level `debug`: the log has its digest, and
-//! the error has its SHA-1. Then add the library to `tests/redis/libraries/`.
+//! the error has its SHA-1. Then add the library to `tests/interop/redis/programs/`.
 
 use evermind_lock::conditional::When::{Absent, AbsentOrEqual, Equal};
 

@@ -1,4 +1,4 @@
-//! The scripts of real libraries are tested by `tests/redis/`.
+//! The scripts of real libraries are tested by `tests/interop/redis/`.
 
 use std::ptr;
 

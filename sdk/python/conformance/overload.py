@@ -1,4 +1,4 @@
-"""The worker of tests/overload: `overload.py [--asyncio]`."""
+"""The worker of tests/interop/overload: `overload.py [--asyncio]`."""
 
 import asyncio
 import itertools

@@ -1,4 +1,4 @@
-// The SDK's worker for the overload test. tests/overload/README.md defines the protocol.
+// The SDK's worker for the overload test. tests/interop/overload/README.md defines the protocol.
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';

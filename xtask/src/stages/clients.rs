@@ -42,7 +42,7 @@ pub(super) fn counter(workspace: &Workspace, extent: Extent) -> Result<Found> {
     if workspace.has("node") && workspace.has("npm") {
         languages.push("typescript");
     }
-    let mut command = "tests/counter/main.py --seconds 25".to_owned();
+    let mut command = "python3 -m tests.interop.counter --seconds 25".to_owned();
     // By default the script needs all languages, and fails without one.
     if extent < Extent::All {
         command = format!("{command} --languages {}", languages.join(","));
@@ -52,18 +52,22 @@ pub(super) fn counter(workspace: &Workspace, extent: Extent) -> Result<Found> {
 
 /// Runs the Redis lock libraries for Python and Node.js. `.ci/run redis` runs the others.
 pub(super) fn redis(workspace: &Workspace, _: Extent) -> Result<Found> {
-    script(workspace, "tests/redis/libraries.py --quick").map(Found::Passed)
+    script(
+        workspace,
+        "python3 -m tests.interop.redis.libraries --quick",
+    )
+    .map(Found::Passed)
 }
 
 /// Checks the markers and the included files of every page, and runs the code blocks of the README.
 pub(super) fn readme(workspace: &Workspace, _: Extent) -> Result<Found> {
-    script(workspace, "tests/docs/main.py --static")?;
-    script(workspace, "tests/docs/main.py README.md").map(Found::Passed)
+    script(workspace, "python3 -m tests.interop.docs --static")?;
+    script(workspace, "python3 -m tests.interop.docs README.md").map(Found::Passed)
 }
 
 /// Runs the code blocks of the README, the tutorial and the guides.
 pub(super) fn guides(workspace: &Workspace, _: Extent) -> Result<Found> {
-    script(workspace, "tests/docs/main.py").map(Found::Passed)
+    script(workspace, "python3 -m tests.interop.docs").map(Found::Passed)
 }
 
 /// Runs a shell command with the server that the other tests built. Returns its last line, which is

@@ -1,5 +1,5 @@
-// Command overload is the Go client's worker for the overload test. tests/overload/README.md
-// defines its protocol.
+// Command overload is the Go client's worker for the overload test.
+// tests/interop/overload/README.md defines its protocol.
 package main
 
 import (

@@ -1,4 +1,4 @@
-"""Runs the example for tests/counter, whose README has the protocol."""
+"""Runs the example for tests/interop/counter, whose README has the protocol."""
 
 import sys
 

@@ -1,4 +1,4 @@
-// Command worker runs the example for tests/counter, whose README has the protocol.
+// Command worker runs the example for tests/interop/counter, whose README has the protocol.
 package main
 
 import (

@@ -8,7 +8,7 @@ import java.util.Scanner;
 import sh.evermind.Evermind;
 import sh.evermind.errors.EvermindException;
 
-/** Runs the example for tests/counter, whose README has the protocol. */
+/** Runs the example for tests/interop/counter, whose README has the protocol. */
 final class Worker {
   private static final Scanner COMMANDS = new Scanner(System.in);
 

@@ -20,7 +20,7 @@ import java.util.concurrent.atomic.LongAdder;
 import java.util.stream.IntStream;
 import sh.evermind.errors.EvermindException;
 
-/** The worker of the overload test: tests/overload/README.md defines the protocol. */
+/** The worker of the overload test: tests/interop/overload/README.md defines the protocol. */
 public final class Overload {
   private final Evermind evermind = Evermind.create();
   private final CountDownLatch go = new CountDownLatch(1);

@@ -1,0 +1,64 @@
+"""Tests the Helm chart against a real API server, with the pods as processes: see README.md."""
+
+import os
+import shutil
+import signal
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from pathlib import Path
+
+from .control_plane import ControlPlane
+from .kubelet import Kubelet
+from .network import Network
+from .release import NAMESPACE, Release
+from .steps import STEPS
+
+
+def main():
+    if len(sys.argv) < 2:
+        sys.exit("usage: python3 -m tests.interop.kubernetes EVERMIND_BINARY [STEP...]")
+    if os.getpid() != 1:
+        # When the first process of a PID namespace exits, the kernel ends all others.
+        isolated = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+        os.execvp("unshare", [*isolated, sys.executable, "-B", "-m", __package__, *sys.argv[1:]])
+    # That first process would ignore SIGTERM without a handler.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    binary, wanted = sys.argv[1], sys.argv[2:]
+    unknown = set(wanted) - {step.__name__ for step in STEPS}
+    assert not unknown, f"unknown steps: {unknown}"
+    directory = Path(tempfile.mkdtemp(prefix="evermind-kubernetes-"))
+
+    def fail(kind, error, trace, *_):
+        traceback.print_exception(kind, error, trace)
+        print(f"FAILED; the logs are in {directory}; to repeat: python3 -m {__package__} {' '.join(sys.argv[1:])}", file=sys.stderr, flush=True)
+        os._exit(1)
+
+    sys.excepthook = fail
+    threading.excepthook = lambda failure: fail(*failure)
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        del os.environ[name]
+    os.environ["HOME"] = str(directory)
+    (directory / "etc").mkdir()
+    network = Network(directory / "etc")
+    api = ControlPlane(directory)
+    labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+    api.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": labels}})
+    release = Release(Kubelet(api, network, directory, NAMESPACE, binary))
+    for step in STEPS:
+        if wanted and step is not STEPS[0] and step.__name__ not in wanted:
+            continue
+        start = time.monotonic()
+        step(release)
+        print(f"{time.monotonic() - start:4.0f} s  passed  {step.__name__}", flush=True)
+    print(f"{release.clients.cycles} cycles, {release.clients.retries} retries, no failed operation", flush=True)
+    # The threads that stand in for Kubernetes fail once their files are gone.
+    threading.excepthook = lambda _: None
+    shutil.rmtree(directory, ignore_errors=True)
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,109 @@
+"""Steps that check rendered manifests, for values whose effect needs a real kubelet or network."""
+
+import json
+
+from .commands import run
+from .release import CHART, NAME, NAMESPACE
+
+
+def render(values, name="rendered", namespace="default", chart=CHART, validation="server"):
+    """Returns the chart's objects, hooks included, after a dry run of their creation."""
+    values = json.dumps({"existingSecret": "given", **values})
+    text = run("helm", "template", name, chart, f"--namespace={namespace}", "--values=-", input=values).stdout
+    created = run("kubectl", "create", f"--dry-run={validation}", "--filename=-", '--output=jsonpath={@}{"\\n"}', input=text)
+    return [json.loads(line) for line in created.stdout.splitlines()]
+
+
+def pods(objects):
+    """Returns the pods and pod templates, by component."""
+    found = [o["spec"].get("template", o) for o in objects if o["kind"] in ("Job", "Pod", "StatefulSet")]
+    return {pod["metadata"]["labels"]["app.kubernetes.io/component"]: pod for pod in found}
+
+
+def first(objects, kind):
+    return next(o for o in objects if o["kind"] == kind)
+
+
+def selects(selector, pod):
+    return selector["matchLabels"].items() <= pod["metadata"]["labels"].items()
+
+
+# The API server admits a pod only if its service account exists.
+ACCOUNT = {"serviceAccount": {"existing": "default"}}
+
+
+def pod_settings(_):
+    limits, marks, overrides = {"cpu": "2", "memory": "1Gi"}, {"team": "a", "mesh": "on"}, {"mesh": "off"}
+    values = {"resources": {"limits": limits}, "podLabels": marks, "podAnnotations": marks}
+    found = pods(render({**ACCOUNT, **values, "jobs": {"podLabels": overrides, "podAnnotations": overrides}}))
+    assert set(found) == {"node", "bootstrap", "pre-upgrade", "pre-rollback", "test"}
+    for component, pod in found.items():
+        spec = pod["spec"]
+        wanted = marks if component == "node" else {**marks, **overrides}
+        assert all(wanted.items() <= pod["metadata"][field].items() for field in ("labels", "annotations")), pod
+        assert all(c["resources"]["limits"] == limits for c in spec["containers"] + spec.get("initContainers", [])), pod
+        assert spec["serviceAccountName"] == "default"
+        assert spec["automountServiceAccountToken"] == (component == "bootstrap")
+
+    objects = render({"serviceAccount": {"annotations": {"role": "backups"}}}, validation="client")
+    accounts = {o["metadata"]["name"]: o["metadata"]["annotations"] for o in objects if o["kind"] == "ServiceAccount"}
+    for component in ("node", "bootstrap"):
+        assert accounts[pods(objects)[component]["spec"]["serviceAccountName"]] == {"role": "backups"}
+
+
+def jobs_need_no_spare_machine(_):
+    """https://github.com/openebs/mayastor-extensions/pull/672: etcd's hook had the nodes' anti-affinity."""
+    found = pods(render(ACCOUNT))
+    (term,) = found.pop("node")["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+    assert not any("affinity" in pod["spec"] or selects(term["labelSelector"], pod) for pod in found.values())
+
+
+def network_settings(_):
+    clients = [{"namespaceSelector": {"matchLabels": {"team": "a"}}}]
+    objects = render({**ACCOUNT, "clusterDomain": "corp.test", "networkPolicy": {"enabled": True, "clients": clients}})
+    own, others = first(objects, "NetworkPolicy")["spec"]["ingress"]
+    assert all(selects(own["from"][0]["podSelector"], pod) for pod in pods(objects).values())
+    assert others == {"from": clients, "ports": [{"port": 7600, "protocol": "TCP"}]}
+    assert "rendered-evermind.default.svc.corp.test" in json.dumps(pods(objects)["node"])
+
+
+def redis_port(_):
+    assert "7800" not in json.dumps([o["spec"]["ports"] for o in render(ACCOUNT) if o["kind"] == "Service"])
+    objects = render({**ACCOUNT, "redis": {"enabled": True}, "networkPolicy": {"enabled": True}})
+    (node,) = pods(objects)["node"]["spec"]["containers"]
+    assert {"name": "EVERMIND_REDIS_LISTEN", "value": "[::]:7800"} in node["env"]
+    (name,) = [port["name"] for port in node["ports"] if port["containerPort"] == 7800]
+    for service in (o for o in objects if o["kind"] == "Service"):
+        assert (7800, name) in [(port["port"], port["targetPort"]) for port in service["spec"]["ports"]]
+    assert {"port": 7800, "protocol": "TCP"} in first(objects, "NetworkPolicy")["spec"]["ingress"][1]["ports"]
+
+
+def supersede_flag(_):
+    objects = render({**ACCOUNT, "bootstrap": {"lostCluster": "0000000a", "supersede": ["0000000a", "12345678"]}})
+    assert "--supersede=0000000a,12345678" in pods(objects)["bootstrap"]["spec"]["containers"][0]["args"]
+
+
+def names_that_are_not_yaml_strings(release):
+    release.kubectl("create", "namespace", "1234")
+    run("kubectl", "create", "serviceaccount", "5", "--namespace=1234")
+    values = {"existingSecret": "6", "tls": {"existingSecret": "7"}, "serviceAccount": {"existing": "5"}}
+    assert render(values, name="on", namespace="1234")
+
+
+def next_chart_version(release):
+    """https://github.com/hashicorp/consul-helm/issues/86: the chart's version was in an immutable field."""
+    run("helm", "package", CHART, "--version=99.0.0", "--app-version=99.0.0", cwd=release.kubelet.directory)
+    chart = release.kubelet.directory / "evermind-99.0.0.tgz"
+    wanted = first(render({}, NAME, NAMESPACE, chart, validation="client"), "StatefulSet")
+    run("kubectl", "replace", "--dry-run=server", "--filename=-", input=json.dumps(wanted))
+
+
+STEPS = [
+    pod_settings,
+    jobs_need_no_spare_machine,
+    network_settings,
+    redis_port,
+    supersede_flag,
+    names_that_are_not_yaml_strings,
+    next_chart_version,
+]

@@ -1,0 +1,77 @@
+"""Runs the lock tests of redis-py's source distribution against Evermind: see README.md."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+from ..support.process import output
+from .servers import HERE, TARGET, Evermind, python_with_redis
+
+TOOLS = ["pytest==9.0.2", "pytest-asyncio==1.3.0", "pytest-timeout==2.4.0", "PyJWT==2.10.1"]
+FILES = ["tests/test_lock.py", "tests/test_asyncio/test_lock.py"]
+TEST_COUNT = 128
+
+# The tests that must fail, each with a part of its error. A lock's lease can be set, but not reduced by an amount.
+NEGATIVE = "test_extend_lock_negative_additional_time_without_replace_keeps_existing_ttl"
+KNOWN_FAILURES = {
+    name: "a negative time cannot be added"
+    for name in [
+        f"tests/test_lock.py::TestLock::{NEGATIVE}",
+        f"tests/test_asyncio/test_lock.py::TestLock::{NEGATIVE}[single]",
+        f"tests/test_asyncio/test_lock.py::TestLock::{NEGATIVE}[pool]",
+    ]
+}
+
+
+def download(python):
+    """Returns the directory of the release in requirements.txt, and the directory of the test tools."""
+    version = re.search(r"^redis==(\S+)", (HERE / "requirements.txt").read_text(), re.MULTILINE)[1]
+    source, tools = TARGET / f"redis-{version}", TARGET / "-".join(TOOLS)
+    options = ["-q", "--disable-pip-version-check"]
+    if not tools.exists():
+        output(python, "-m", "pip", "install", *options, "--target", tools, *TOOLS)
+    if not source.exists():
+        options += ["--no-deps", "--no-binary", "redis"]
+        output(python, "-m", "pip", "download", *options, f"redis=={version}", cwd=TARGET)
+        output("tar", "xf", f"{source}.tar.gz", cwd=TARGET)
+    return source, tools
+
+
+def run(stack):
+    python = python_with_redis()
+    source, tools = download(python)
+    report = Path(stack.enter_context(tempfile.TemporaryDirectory())) / "report.json"
+    environment = {**os.environ, "PYTHONPATH": f"{tools}:{HERE / 'programs'}", "REPORT_FILE": str(report)}
+    # With a user name in the URL, the tests do not clean up.
+    url = Evermind(stack).url.replace("//default:", "//:")
+    options = ["-q", "--tb=line", "--disable-warnings", "-p", "redis_py_plugin", f"--redis-url={url}"]
+    subprocess.run([python, "-m", "pytest", *options, *FILES], cwd=source, env=environment, check=False)
+    return json.loads(report.read_text())
+
+
+def main():
+    with ExitStack() as stack:
+        report = run(stack)
+    count = len(report["outcomes"])
+    failures = {name: error for name, error in report["outcomes"].items() if error is not None}
+    problems = [f"found {count} tests, not {TEST_COUNT}"] if count != TEST_COUNT else []
+    problems += [f"{name} no longer fails" for name in KNOWN_FAILURES if name not in failures]
+    for name, error in failures.items():
+        if name not in KNOWN_FAILURES or KNOWN_FAILURES[name] not in error:
+            problems.append(f"{name} failed: {error}")
+    if problems:
+        binary = os.environ.get("EVERMIND_BIN", "evermind")
+        sys.exit("\n".join([*problems, f"FAILED; to repeat: EVERMIND_BIN={binary} python3 -m {__spec__.name}"]))
+    print(
+        f"{count - len(failures)} of redis-py's {count} lock tests passed, "
+        f"{report['adapted']} of them with a plain SET replaced; {len(failures)} failed as expected"
+    )
+
+
+if __name__ == "__main__":
+    main()

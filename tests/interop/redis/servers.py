@@ -1,0 +1,111 @@
+"""Starts Evermind and Redis, and installs redis-py."""
+
+import fcntl
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import urllib.parse
+import urllib.request
+from contextlib import contextmanager
+from pathlib import Path
+
+from ..support.cluster import Cluster
+from ..support.process import TIMEOUT_S, output, start, until
+
+HERE = Path(__file__).resolve().parent
+# Installed libraries are kept here between runs.
+TARGET = HERE.parents[2] / "target" / "redis-tests"
+
+
+class Evermind(Cluster):
+    """A development cluster of `$EVERMIND_BIN`, which ends with `stack`."""
+
+    def __init__(self, stack, nodes=3):
+        super().__init__(stack, nodes)
+        self.password = self._key
+        self.addresses = [redis_address(node) for node in self._nodes]
+        host, port = self.addresses[0]
+        self.url = f"redis://default:{self.password}@{host}:{port}"
+
+    def sentinels(self):
+        """Returns the Redis addresses with the leader's first, so that a client loses its Sentinel with its master."""
+        leader = redis_address(until("there is a leader", self._leader))
+        return sorted(self.addresses, key=lambda address: address != leader)
+
+    @contextmanager
+    def with_frozen_leader(self):
+        """Stops the leader, whose connections stay open, runs the block once there is a new leader, and resumes it."""
+        node = until("there is a leader", self._leader)
+        os.kill(node["pid"], signal.SIGSTOP)
+        try:
+            until("there is a new leader", lambda: self._leader() not in (None, node))
+            yield
+        finally:
+            os.kill(node["pid"], signal.SIGCONT)
+        until("the frozen node follows", lambda: self._status(node).get("role") == "follower")
+
+    def held_keys(self):
+        """Returns the keys of all locks, as the HTTP API lists them."""
+        keys = set()
+        query = {"limit": 1000}
+        while query.get("cursor", True):
+            url = f"{self._nodes[0]['http']}/v1/locks?{urllib.parse.urlencode(query)}"
+            request = urllib.request.Request(url, headers={"Authorization": f"Bearer {self._key}"})
+            with self._http.open(request, timeout=TIMEOUT_S) as response:
+                page = json.load(response)
+            keys.update(lock["key"] for lock in page["locks"])
+            query["cursor"] = page["cursor"]
+        return keys
+
+
+def redis_address(node):
+    """Returns the host and the Redis port of a node that `evermind dev --json` has described."""
+    command = node["command"]
+    host, port = command[command.index("--redis-listen") + 1].rsplit(":", 1)
+    return host, int(port)
+
+
+class Redis:
+    """A process of `$REDIS_SERVER`, or of `redis-server`, with the lines `config`. It ends with `stack`."""
+
+    def __init__(self, stack, *config, is_sentinel=False):
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="evermind-redis-")))
+        self.address = ("127.0.0.1", free_port())
+        self.url = "redis://{}:{}".format(*self.address)
+        lines = ["bind 127.0.0.1", f"port {self.address[1]}", f"dir {directory}", "logfile redis.log", *config]
+        # A Sentinel writes its state to this file.
+        file = directory / "redis.conf"
+        file.write_text("".join(f"{line}\n" for line in lines))
+        command = [os.environ.get("REDIS_SERVER", "redis-server"), str(file)]
+        self.process = start(stack, command + ["--sentinel"] * is_sentinel, signal.SIGKILL)
+        until("Redis listens", self._is_listening)
+
+    def _is_listening(self):
+        assert self.process.poll() is None, f"Redis exited with {self.process.returncode}"
+        with socket.socket() as probe:
+            return probe.connect_ex(self.address) == 0
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def python_with_redis():
+    """Installs requirements.txt into a virtual environment, once, and returns the path of its Python."""
+    venv = TARGET / "venv"
+    python = str(venv / "bin" / "python")
+    requirements = HERE / "requirements.txt"
+    installed = venv / "requirements.txt"
+    TARGET.mkdir(parents=True, exist_ok=True)
+    with open(TARGET / "venv.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not installed.exists() or installed.read_text() != requirements.read_text():
+            subprocess.run([sys.executable, "-m", "venv", "--clear", venv], check=True)
+            output(python, "-m", "pip", "install", "-q", "--disable-pip-version-check", "-r", requirements)
+            installed.write_text(requirements.read_text())
+    return python

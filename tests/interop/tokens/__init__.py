@@ -1,0 +1,1 @@
+"""The tests with real token issuers."""
