@@ -1,10 +1,6 @@
 """Increments one fenced counter from five languages while faults happen: see README.md."""
 
-import argparse
 import itertools
-import os
-import shlex
-import signal
 import sys
 import threading
 import time
@@ -12,10 +8,12 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
+from ..support.clients import LANGUAGES, build
 from ..support.cluster import Cluster
 from ..support.database import Database
+from ..support.entry import start_suite, to_repeat
 from ..support.process import until
-from .worker import LANGUAGES, LEASE_S, Worker, build
+from .worker import LEASE_S, Worker
 
 
 def contend(workers, cluster, paused):
@@ -94,7 +92,7 @@ def control(workers, database):
 
 
 def run(languages, seconds, stack):
-    commands = {language: build(language) for language in languages}
+    commands = {language: build(language, "counter") for language in languages}
     database = Database(stack)
     cluster = Cluster(stack)
     environment = {**cluster.environment, **database.environment}
@@ -129,17 +127,13 @@ def run(languages, seconds, stack):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = start_suite(__doc__)
     parser.add_argument("--seconds", type=float, default=25, help="minimum duration (default: 25)")
     parser.add_argument("--languages", default=",".join(LANGUAGES), help="default: %(default)s")
     arguments = parser.parse_args()
     languages = arguments.languages.split(",")
     if not set(languages) <= set(LANGUAGES):
         parser.error(f"the languages are {','.join(LANGUAGES)}")
-    if not __debug__:
-        parser.error("the checks are assertions: unset PYTHONOPTIMIZE")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sys.stdout.reconfigure(line_buffering=True)
     if left_out := [language for language in LANGUAGES if language not in languages]:
         print(f"not run: the fenced counter in {', '.join(left_out)}")
     try:
@@ -147,8 +141,7 @@ def main():
             print(run(languages, arguments.seconds, stack))
     except Exception:
         traceback.print_exc()
-        binary = shlex.quote(os.environ.get("EVERMIND_BIN", "evermind"))
-        sys.exit(f"FAILED; to repeat: EVERMIND_BIN={binary} python3 -m {__package__} {shlex.join(sys.argv[1:])}")
+        sys.exit(f"FAILED; {to_repeat(*sys.argv[1:])}")
 
 
 if __name__ == "__main__":

@@ -1,51 +1,15 @@
-"""Builds and drives the process of one language. README.md has the protocol."""
+"""Drives the process of one language. README.md has the protocol."""
 
-import json
 import signal
 import subprocess
 import time
 from collections import Counter
 from contextlib import contextmanager
-from pathlib import Path
 
-from ..support.process import output, read_line, start
+from ..support.process import read_line, start
 
-LANGUAGES = ("rust", "typescript", "python", "go", "java")
 # The lease that every worker requests.
 LEASE_S = 1
-ROOT = Path(__file__).resolve().parents[3]
-
-
-def build_example(name):
-    """Builds an example of the Rust client, and returns its path."""
-    cargo = f"cargo build --quiet --locked --example {name} --message-format json-render-diagnostics"
-    messages = map(json.loads, output(*cargo.split(), cwd=ROOT).splitlines())
-    return next(one["executable"] for one in messages if one.get("target", {}).get("name") == name)
-
-
-def build_typescript():
-    """Builds the TypeScript client, and returns the directory of its workspace."""
-    directory = ROOT / "sdk/typescript"
-    tools = directory / "node_modules/.bin"
-    if not tools.exists():
-        output("npm", "ci", "--silent", cwd=directory)
-    output(tools / "tsdown", "--no-dts", "--no-clean", "--log-level", "error", cwd=directory / "packages/sdk")
-    return directory
-
-
-def build(language):
-    """Builds the worker of a language, and returns its command."""
-    if language == "rust":
-        return [build_example("counter")]
-    if language == "typescript":
-        directory = build_typescript()
-        tools, examples = directory / "node_modules/.bin", directory / "examples"
-        # Node 20 does not run TypeScript. The package `evermind` only re-exports the client, and is not built here.
-        flags = "--bundle --packages=external --format=esm --log-level=error --outfile=dist/worker.js"
-        alias = "--alias:evermind=@evermind-sh/sdk"
-        output(tools / "esbuild", "fencing/worker.ts", alias, *flags.split(), cwd=examples)
-        return ["node", examples / "dist/worker.js"]
-    return output(ROOT / "sdk" / language / "tasks.sh", "counter").splitlines()
 
 
 class Worker:

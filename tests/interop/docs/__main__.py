@@ -1,13 +1,9 @@
 """Tests the code blocks of the README, the tutorial and the guides: see README.md."""
 
-import argparse
 import os
 import re
-import shlex
 import shutil
-import signal
 import sys
-import tempfile
 import textwrap
 import time
 import traceback
@@ -17,9 +13,10 @@ from pathlib import Path
 
 from ..support.cluster import Cluster, clean_environment
 from ..support.database import Database
-from ..support.process import output
+from ..support.entry import start_suite, to_repeat
+from ..support.process import BINARY, ROOT, output, temporary_directory
 from . import includes, project, registries
-from .page import LANGUAGES, ROOT, read
+from .page import LANGUAGES, read
 from .shell import Failure, Shell
 
 PAGES = ("README.md", "docs/start/*.md", "docs/guides/*.md", "docs/operate/deploy.md")
@@ -45,11 +42,11 @@ class Runner:
 
     def __init__(self, stack, runs, arguments):
         self._arguments = arguments
-        self._directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="evermind-docs-")))
-        self._binary = shutil.which(os.environ.get("EVERMIND_BIN", "evermind"))
-        assert self._binary, "the server was not found; hint: set EVERMIND_BIN"
+        self._directory = temporary_directory(stack, "docs")
+        binary = shutil.which(BINARY)
+        assert binary, "the server was not found; hint: set EVERMIND_BIN"
         (self._directory / "bin").mkdir()
-        (self._directory / "bin/evermind").symlink_to(os.path.abspath(self._binary))
+        (self._directory / "bin/evermind").symlink_to(os.path.abspath(binary))
         clients = {client for run in runs for client in run.clients}
         self._paths = {client: project.prepare(client, self._directory / client) for client in clients}
         self._database = Database(stack) if any(run.has_database for run in runs) else None
@@ -73,9 +70,8 @@ class Runner:
         else:
             print(f"{time.monotonic() - started:5.1f} s  {run.page.name} ({run.language})")
             return None
-        command = f"python3 -m tests.interop.docs {run.page.name} --languages {run.language}"
-        nightly = " --nightly" if self._arguments.nightly else ""
-        return f"{report}\nto repeat: EVERMIND_BIN={shlex.quote(self._binary)} {command}{nightly}"
+        nightly = ["--nightly"] if self._arguments.nightly else []
+        return f"{report}\n{to_repeat(run.page.name, '--languages', run.language, *nightly)}"
 
     def _follow(self, stack, name, run):
         directory = self._directory / name
@@ -139,7 +135,7 @@ def execute(runs, arguments):
 
 
 def parse_arguments():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = start_suite(__doc__)
     parser.add_argument("pages", nargs="*", metavar="PAGE", help=f"default: {' '.join(PAGES)}")
     parser.add_argument("--languages", type=lambda text: text.split(","), default=LANGUAGES, help=",".join(LANGUAGES))
     parser.add_argument("--nightly", action="store_true", help="also run the slow sections")
@@ -153,8 +149,6 @@ def parse_arguments():
 
 def main():
     arguments = parse_arguments()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sys.stdout.reconfigure(line_buffering=True)
     all_names = [str(path.relative_to(ROOT)) for pattern in PAGES for path in sorted(ROOT.glob(pattern))]
     names = [os.path.relpath(os.path.abspath(name), ROOT) for name in arguments.pages] or all_names
     all_blocks = [block for name in {*all_names, *names} for block in read(name).blocks]

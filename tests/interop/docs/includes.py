@@ -4,7 +4,7 @@ import re
 import textwrap
 from pathlib import Path
 
-from .page import ROOT
+from ..support.process import ROOT
 
 # The programs that pages run, for each language.
 EXAMPLES = {

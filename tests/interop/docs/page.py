@@ -2,9 +2,9 @@
 
 import re
 from dataclasses import dataclass, field
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[3]
+from ..support.process import ROOT
+
 LANGUAGES = ("shell", "typescript", "python", "go", "java")
 TABS = ("Shell", "TypeScript", "Python", "Go", "Java")
 

@@ -4,10 +4,9 @@ import shlex
 import shutil
 from pathlib import Path
 
-from ..counter.worker import build
-from ..support.process import output
+from ..support.clients import build
+from ..support.process import ROOT, output
 from .includes import EXAMPLES
-from .page import ROOT
 
 # Short-lived JVMs do not repay the optimizing compiler or a concurrent collector.
 QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData")
@@ -20,7 +19,7 @@ def prepare(language, directory):
     """
     shutil.copytree(ROOT / EXAMPLES[language], directory, ignore=shutil.ignore_patterns("__pycache__"))
     # Building the worker of the fenced counter builds the client and the driver for PostgreSQL.
-    worker = build(language)
+    worker = build(language, "counter")
     if language == "typescript":
         (directory / "package.json").write_text('{ "type": "module" }\n')
         (directory / "node_modules").symlink_to(ROOT / "sdk/typescript/node_modules")

@@ -6,7 +6,7 @@ Other people own some of these names, so such a command runs their code: see "Na
 import re
 import subprocess
 
-from .page import ROOT
+from ..support.process import ROOT
 
 # A command that fetches packages, and its arguments up to the end of the command or of the code span.
 FETCH = re.compile(

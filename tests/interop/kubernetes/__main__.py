@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import signal
 import sys
 import tempfile
 import threading
@@ -10,6 +9,7 @@ import time
 import traceback
 from pathlib import Path
 
+from ..support.entry import start_suite, to_repeat
 from .control_plane import ControlPlane
 from .kubelet import Kubelet
 from .network import Network
@@ -18,22 +18,24 @@ from .steps import STEPS
 
 
 def main():
-    if len(sys.argv) < 2:
-        sys.exit("usage: python3 -m tests.interop.kubernetes EVERMIND_BINARY [STEP...]")
+    # The first process of a PID namespace would ignore SIGTERM without the handler that this installs.
+    parser = start_suite(__doc__)
+    names = [step.__name__ for step in STEPS]
+    parser.add_argument("binary", metavar="EVERMIND_BINARY")
+    parser.add_argument("steps", nargs="*", metavar="STEP", help=f"default: {' '.join(names)}")
+    arguments = parser.parse_args()
+    binary, wanted = arguments.binary, arguments.steps
+    if not set(wanted) <= set(names):
+        parser.error(f"the steps are {' '.join(names)}")
     if os.getpid() != 1:
         # When the first process of a PID namespace exits, the kernel ends all others.
         isolated = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
         os.execvp("unshare", [*isolated, sys.executable, "-B", "-m", __package__, *sys.argv[1:]])
-    # That first process would ignore SIGTERM without a handler.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    binary, wanted = sys.argv[1], sys.argv[2:]
-    unknown = set(wanted) - {step.__name__ for step in STEPS}
-    assert not unknown, f"unknown steps: {unknown}"
     directory = Path(tempfile.mkdtemp(prefix="evermind-kubernetes-"))
 
     def fail(kind, error, trace, *_):
         traceback.print_exception(kind, error, trace)
-        print(f"FAILED; the logs are in {directory}; to repeat: python3 -m {__package__} {' '.join(sys.argv[1:])}", file=sys.stderr, flush=True)
+        print(f"FAILED; the logs are in {directory}; {to_repeat(*sys.argv[1:])}", file=sys.stderr, flush=True)
         os._exit(1)
 
     sys.excepthook = fail
@@ -52,8 +54,8 @@ def main():
             continue
         start = time.monotonic()
         step(release)
-        print(f"{time.monotonic() - start:4.0f} s  passed  {step.__name__}", flush=True)
-    print(f"{release.clients.cycles} cycles, {release.clients.retries} retries, no failed operation", flush=True)
+        print(f"{time.monotonic() - start:4.0f} s  passed  {step.__name__}")
+    print(f"{release.clients.cycles} cycles, {release.clients.retries} retries, no failed operation")
     # The threads that stand in for Kubernetes fail once their files are gone.
     threading.excepthook = lambda _: None
     shutil.rmtree(directory, ignore_errors=True)

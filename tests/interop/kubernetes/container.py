@@ -8,7 +8,7 @@ import subprocess
 import threading
 import time
 
-from .commands import run
+from ..support.process import run
 
 ENTRYPOINT = "/usr/local/bin/evermind"
 

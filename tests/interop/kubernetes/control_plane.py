@@ -8,7 +8,8 @@ import subprocess
 import urllib.error
 import urllib.request
 
-from .commands import run, until
+from ..support.http_calls import opener
+from ..support.process import run, until
 
 ADDRESS = "10.77.0.1"
 PORT = 6443
@@ -17,6 +18,11 @@ CONTROLLERS = (
     "statefulset,job,disruption,endpointslice,garbagecollector,"
     "pvc-protection,root-ca-cert-publisher,serviceaccount"
 )
+
+
+def eventually(what, condition, timeout_s=300):
+    """Waits as `until` does, but for Kubernetes: a rollout takes minutes, and a poll loads the API server."""
+    return until(what, condition, timeout_s, interval_s=0.3)
 
 
 class ControlPlane:
@@ -42,7 +48,7 @@ class ControlPlane:
             f"--service-account-key-file={key}",
             f"--service-account-signing-key-file={key}",
         )
-        until("the API server is ready", self._is_ready)
+        eventually("the API server is ready", self._is_ready)
         os.environ["KUBECONFIG"] = str(kubeconfig)
         server = f"--server=https://{ADDRESS}:{PORT}"
         run("kubectl", "config", "set-cluster", "test", server, f"--certificate-authority={self.ca}")
@@ -79,8 +85,7 @@ class ControlPlane:
 
     def _is_ready(self):
         try:
-            tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.ca))
-            self.opener = urllib.request.build_opener(tls, urllib.request.ProxyHandler({}))
+            self.opener = opener(ssl.create_default_context(cafile=self.ca))
             return self.call("GET", "/apis/rbac.authorization.k8s.io/v1/clusterroles/admin")
         except OSError:
             return None

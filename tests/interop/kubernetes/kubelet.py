@@ -6,7 +6,7 @@ import threading
 import time
 from pathlib import Path
 
-from .commands import run
+from ..support.process import run
 from .container import ENTRYPOINT
 from .control_plane import ADDRESS, PORT
 from .pod import Pod

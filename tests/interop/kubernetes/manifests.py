@@ -2,7 +2,7 @@
 
 import json
 
-from .commands import run
+from ..support.process import run
 from .release import CHART, NAME, NAMESPACE
 
 

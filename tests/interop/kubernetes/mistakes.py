@@ -2,7 +2,7 @@
 
 import json
 
-from .commands import until
+from .control_plane import eventually
 from .release import NAME
 
 WAIT = ("--wait", "--wait-for-jobs", "--timeout=10m")
@@ -12,7 +12,7 @@ def rollback_of_broken_pod(release):
     before, pods = release.voters(3), [release.pod(n) for n in (0, 1)]
     with release.clients:
         release.helm("upgrade", "--reuse-values", "--set=config.log-format=wrong")
-        until("the new pod crashes", lambda: release.pod(2).restarts)
+        eventually("the new pod crashes", lambda: release.pod(2).restarts)
         release.helm("rollback", *WAIT)
         release.kubectl("rollout", "status", f"statefulset/{NAME}")
     assert (release.voters(3), [release.pod(n) for n in (0, 1)]) == (before, pods)
@@ -49,7 +49,7 @@ def rollback_of_single_node(release):
     release.upgrade("--set=replicas=1")
     release.voters(1)
     release.helm("upgrade", "--reuse-values", "--set=config.log-format=wrong")
-    until("the new pod crashes", lambda: release.pod(0).restarts)
+    eventually("the new pod crashes", lambda: release.pod(0).restarts)
     release.helm("rollback", "--no-hooks", *WAIT)
     release.upgrade("--set=replicas=3")
     release.voters(3)

@@ -6,7 +6,7 @@ import random
 import socket
 import threading
 
-from .commands import run
+from ..support.process import run
 from .control_plane import ADDRESS
 
 

@@ -4,8 +4,8 @@ import base64
 import os
 import time
 
-from .commands import until
 from .container import Container
+from .control_plane import eventually
 
 
 class Pod:
@@ -38,7 +38,7 @@ class Pod:
         self.kubelet.network.detach(self.namespace)
         ended = {"name": spec["name"], "image": spec["image"], "state": {"terminated": {"exitCode": code}}}
         self._report("Failed" if code else "Succeeded", containerStatuses=[ended])
-        until(f"{self.name} is deleted", lambda: self.grace_s is not None, timeout_s=86_400)
+        eventually(f"{self.name} is deleted", lambda: self.grace_s is not None, timeout_s=86_400)
         self.api.call("DELETE", self.path, {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
 
     def _run_container(self, spec):
@@ -90,4 +90,4 @@ class Pod:
         return {item["path"]: decode(data[item["key"]]) for item in items}
 
     def _get(self, kind, name):
-        return until(f"{kind}/{name} exists", lambda: self.api.call("GET", f"{self.kubelet.prefix}/{kind}/{name}"))
+        return eventually(f"{kind}/{name} exists", lambda: self.api.call("GET", f"{self.kubelet.prefix}/{kind}/{name}"))

@@ -3,13 +3,13 @@
 import base64
 import json
 import os
-from pathlib import Path
 
+from ..support.process import ROOT, run
 from .clients import Clients
-from .commands import run, until
 from .container import ENTRYPOINT
+from .control_plane import eventually
 
-CHART = Path(__file__).resolve().parents[3] / "deploy/helm/evermind"
+CHART = ROOT / "deploy/helm/evermind"
 NAME = "evermind"
 NAMESPACE = "locks"
 
@@ -31,7 +31,7 @@ class Release:
 
     def uninstall(self):
         self.helm("uninstall")
-        until("the nodes are gone", lambda: not self.get("pods?labelSelector=app.kubernetes.io/component=node")["items"])
+        eventually("the nodes are gone", lambda: not self.get("pods?labelSelector=app.kubernetes.io/component=node")["items"])
 
     def kubectl(self, *arguments, check=True):
         return run("kubectl", f"--namespace={NAMESPACE}", *arguments, check=check)
@@ -45,7 +45,7 @@ class Release:
 
     def cluster_id(self):
         """Returns the id that the bootstrap Job has recorded."""
-        record = until("the cluster is recorded", lambda: self.get(f"configmaps/{NAME}-cluster"))
+        record = eventually("the cluster is recorded", lambda: self.get(f"configmaps/{NAME}-cluster"))
         return record["data"]["cluster-id"].split("/")[0]
 
     def connect(self, ca=None):
@@ -74,7 +74,7 @@ class Release:
         """Deletes a pod, and waits until its successor is ready."""
         old = self.pod(ordinal)
         self.kubectl("delete", "pod", old.name, *flags)
-        until("the pod is replaced", lambda: (new := self.pod(ordinal)) is not old and new.container and new.container.is_ready)
+        eventually("the pod is replaced", lambda: (new := self.pod(ordinal)) is not old and new.container and new.container.is_ready)
 
     def voters(self, count):
         """Waits until the pods 0 to `count` - 1 are the only members, and all vote. Returns their ids."""
@@ -89,4 +89,4 @@ class Release:
                 return None
             return [m["name"] for m in members if m["voter"]] == names == [m["name"] for m in members] and [m["id"] for m in members]
 
-        return until(f"{count} pods vote", ids)
+        return eventually(f"{count} pods vote", ids)

@@ -4,14 +4,15 @@ import json
 import socket
 import uuid
 
+from ..support.process import run
 from . import manifests, mistakes
-from .commands import run, until
+from .control_plane import eventually
 from .release import NAME, NAMESPACE
 
 
 def install(release):
     # Until then, the API server refuses every pod for another reason.
-    until("the namespace has its service account", lambda: release.get("serviceaccounts/default"))
+    eventually("the namespace has its service account", lambda: release.get("serviceaccounts/default"))
     refused = release.kubectl("run", "root", "--image=none", check=False)
     assert "violates PodSecurity" in refused.stderr, "the namespace does not enforce the restricted profile"
     release.helm("install", "--wait", "--wait-for-jobs", "--timeout=10m")
@@ -108,7 +109,7 @@ def keys_in_git(release):
     assert "post-upgrade hooks failed" in release.upgrade(keys("renamed", "other"), check=False).stderr
     assert status() == 200
     release.upgrade(keys("pods", "other"))
-    until("the token is refused", lambda: status() == 401)
+    eventually("the token is refused", lambda: status() == 401)
     release.helm("rollback", "1", "--wait", "--timeout=10m")
     assert status() == 401
     release.upgrade("--set=keys=")
@@ -118,12 +119,12 @@ def keys_in_git(release):
 def upgrade_without_failure_tolerance(release):
     pods = [release.pod(n) for n in (1, 2)]
     run("ip", "link", "set", release.pod(0).namespace, "down")
-    until("the pod is not ready", lambda: not release.pod(0).container.is_ready)
+    eventually("the pod is not ready", lambda: not release.pod(0).container.is_ready)
     refused = release.upgrade("--set=image.tag=too-early", check=False)
     assert "pre-upgrade hooks failed" in refused.stderr, refused.stderr
     assert pods == [release.pod(n) for n in (1, 2)]
     run("ip", "link", "set", release.pod(0).namespace, "up")
-    until("the pod is ready", lambda: release.pod(0).container.is_ready)
+    eventually("the pod is ready", lambda: release.pod(0).container.is_ready)
 
 
 def reinstall(release):
@@ -136,7 +137,7 @@ def reinstall(release):
 
 def all_volumes_lost(release):
     with release.clients:
-        until("a lock was granted", lambda: release.clients.holders)
+        eventually("a lock was granted", lambda: release.clients.holders)
     lost = release.cluster_id()
     release.uninstall()
     release.kubectl("delete", "pvc", "--all")
@@ -154,7 +155,7 @@ def all_volumes_lost(release):
     assert (status, problem["code"]) == (503, "restoring")
     release.command("cluster", "end-hold-off")
     with clients:
-        until("a lock was granted", lambda: clients.holders)
+        eventually("a lock was granted", lambda: clients.holders)
 
 
 def own_certificate(release):

@@ -1,10 +1,8 @@
 """Overloads each client while nodes hang, and checks its locks, time limits and resources: see README.md."""
 
-import argparse
 import itertools
 import json
 import os
-import shlex
 import shutil
 import signal
 import sys
@@ -13,7 +11,9 @@ import traceback
 from contextlib import ExitStack
 from pathlib import Path
 
-from .load import Load, build
+from ..support.entry import start_suite, to_repeat
+from ..support.process import BINARY
+from .load import Load, worker_command
 from .tls_cluster import TlsCluster
 
 # The threads of a client, from docs/internals/internal-limits.md#clients: (in all, for each endpoint).
@@ -101,23 +101,19 @@ def run(client, command, scenario, arguments):
             report = measure(stack, directory, command, scenario, arguments)
         found = problems(report, client, scenario, arguments)
         report = {"client": client, "scenario": scenario, **report, "problems": found}
-        print(json.dumps(report) if arguments.json else describe(report), flush=True)
+        print(json.dumps(report) if arguments.json else describe(report))
     except Exception:
         found = [traceback.format_exc()]
     if not found:
         shutil.rmtree(directory)
         return True
-    print(
-        f"FAILED: {'; '.join(found)}\nthe logs are in {directory}\n"
-        f"to repeat: EVERMIND_BIN={shlex.quote(arguments.binary)} python3 -m {__package__} {client} --scenario {scenario} "
-        f"--callers {arguments.callers} --locks {arguments.locks}",
-        file=sys.stderr,
-    )
+    hint = to_repeat(client, "--scenario", scenario, "--callers", arguments.callers, "--locks", arguments.locks)
+    print(f"FAILED: {'; '.join(found)}\nthe logs are in {directory}\n{hint}", file=sys.stderr)
     return False
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = start_suite(__doc__)
     parser.add_argument("clients", nargs="*", default=list(THREADS_MAX), help=f"default: {' '.join(THREADS_MAX)}")
     parser.add_argument("--scenario", choices=SCENARIOS, action="append", help="repeatable (default: all)")
     parser.add_argument("--runs", type=int, default=1, help="of each client and scenario (default: %(default)s)")
@@ -129,13 +125,12 @@ def main():
         parser.error(f"the clients are {' '.join(THREADS_MAX)}")
     if arguments.runs < 1:
         parser.error("--runs must be at least 1")
-    binary = shutil.which(os.environ.get("EVERMIND_BIN", "evermind"))
+    binary = shutil.which(BINARY)
     if not binary:
         parser.error("set EVERMIND_BIN to the path of an optimised evermind binary")
     arguments.binary = os.path.abspath(binary)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
 
-    commands = {client: build(client) for client in arguments.clients}
+    commands = {client: worker_command(client) for client in arguments.clients}
     runs = itertools.product(range(arguments.runs), commands, arguments.scenario or SCENARIOS)
     passed = [run(client, commands[client], scenario, arguments) for _, client, scenario in runs]
     print(f"{sum(passed)} of {len(passed)} runs passed", file=sys.stderr)

@@ -8,23 +8,17 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from ..counter.worker import ROOT, build_example, build_typescript
-from ..support.process import TIMEOUT_S, output, read_line, start
+from ..support.clients import build
+from ..support.process import TIMEOUT_S, read_line, start
 
 DESCRIPTORS = 1024
 SAMPLE_INTERVAL_S = 0.1
 
 
-def build(client):
+def worker_command(client):
     """Builds the worker of a client, and returns its command. A suffix of the name is a flag."""
     language, *forms = client.split("-")
-    if language == "rust":
-        command = [build_example("overload")]
-    elif language == "typescript":
-        command = ["node", build_typescript() / "conformance/overload.mjs"]
-    else:
-        command = output(ROOT / "sdk" / language / "tasks.sh", "overload").splitlines()
-    return command + [f"--{form}" for form in forms]
+    return build(language, "overload") + [f"--{form}" for form in forms]
 
 
 class Load:

@@ -1,15 +1,13 @@
 """A production cluster with TLS on loopback addresses, whose nodes can be paused."""
 
-import json
 import random
 import re
 import signal
 import ssl
 import time
-import urllib.parse
-import urllib.request
 
 from ..support.cluster import clean_environment
+from ..support.http_calls import held_keys, send
 from ..support.process import output, start, until
 
 HTTP_PORT = 7600
@@ -38,8 +36,7 @@ class TlsCluster:
         ca_file.write_text(self._command("context", "ca"))
         self._key = re.search(r"EVERMIND_API_KEY=(\S+)", self._command("context", "env"))[1]
         self._urls = [f"https://{host}:{HTTP_PORT}" for host in self._hosts]
-        https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=ca_file))
-        self._http = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
+        self._http = {"tls": ssl.create_default_context(cafile=ca_file), "timeout_s": 30}
         self.environment = {
             **clean,
             "EVERMIND_API_KEY": self._key,
@@ -65,14 +62,7 @@ class TlsCluster:
 
     def count_locks(self, node, prefix):
         """Returns the number of held locks whose keys start with `prefix`."""
-        count = 0
-        cursor = ""
-        while True:
-            page = json.loads(self._get(node, f"/v1/locks?prefix={prefix}&limit=1000{cursor}"))
-            count += len(page["locks"])
-            if not page["cursor"]:
-                return count
-            cursor = f"&cursor={urllib.parse.quote(page['cursor'])}"
+        return len(held_keys(self._urls[node], self._key, prefix, **self._http))
 
     def _command(self, *arguments):
         return output(self._binary, *arguments, **self._options)
@@ -83,10 +73,6 @@ class TlsCluster:
         return start(stack, command, signal.SIGKILL, **self._options)
 
     def _metric(self, node, series):
-        found = re.search(rf"^{re.escape(series)} (\S+)", self._get(node, "/metrics"), re.MULTILINE)
+        with send(f"{self._urls[node]}/metrics", self._key, **self._http) as response:
+            found = re.search(rf"^{re.escape(series)} (\S+)", response.read().decode(), re.MULTILINE)
         return float(found[1]) if found else 0
-
-    def _get(self, node, path):
-        request = urllib.request.Request(self._urls[node] + path, headers={"Authorization": f"Bearer {self._key}"})
-        with self._http.open(request, timeout=30) as response:
-            return response.read().decode()

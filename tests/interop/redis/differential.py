@@ -1,10 +1,11 @@
 """Sends random commands and known scripts to Evermind and to Redis 8, and compares the replies: see README.md."""
 
-import argparse
 import random
 import sys
 from contextlib import ExitStack
 
+from ..support.entry import start_suite, to_repeat
+from ..support.http_calls import held_keys
 from . import differential_probes
 from .differential_commands import COMMANDS
 from .differential_comparison import Comparison
@@ -57,7 +58,7 @@ def compare_keys(redis, evermind):
         redis.call("SELECT", database)
         prefix = f"db{database}:" if database else ""
         expected |= {prefix + key.value.decode() for key in redis.call("KEYS", "*").value}
-    got = evermind.held_keys()
+    got = set(held_keys(evermind.urls[0], evermind.api_key))
     assert expected, "no key is left to compare"
     assert got == expected, f"only Evermind has {sorted(got - expected)}, and only Redis {sorted(expected - got)}"
     return len(got)
@@ -122,7 +123,7 @@ def run(stack, count, seed):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = start_suite(__doc__)
     parser.add_argument("--count", type=int, default=100_000, help="random commands (default: %(default)s)")
     parser.add_argument("--seed", type=int, default=random.randrange(2**32), help="default: a random seed")
     arguments = parser.parse_args()
@@ -130,7 +131,7 @@ def main():
         with ExitStack() as stack:
             run(stack, arguments.count, arguments.seed)
     except Exception:
-        print(f"to repeat: python3 -m {__spec__.name} --count {arguments.count} --seed {arguments.seed}", file=sys.stderr)
+        print(to_repeat("--count", arguments.count, "--seed", arguments.seed), file=sys.stderr)
         raise
 
 

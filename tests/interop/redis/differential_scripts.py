@@ -3,11 +3,11 @@
 import re
 from typing import NamedTuple
 
+from ..support.process import ROOT
 from .differential_round import DATABASES
 from .differential_sources import sha1
-from .servers import HERE
 
-TABLE = HERE.parents[2] / "redis/src/scripts/libraries.rs"
+TABLE = ROOT / "redis/src/scripts/libraries.rs"
 ROW = re.compile(r'((?: *//[^\n]*\n)+) *\(Script::new\((\w+)(.*?)\]\),', re.DOTALL)
 # RubyGems, NuGet and Packagist have the only copies of these scripts.
 NOT_DOWNLOADED = ("redlock-rb: ", "RedLock.net 2.3, ", "Laravel, ")

@@ -1,17 +1,14 @@
 """Shows a Redis failover giving one lock to two clients, and the same program on Evermind: see README.md."""
 
-import argparse
-import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
 from contextlib import ExitStack
-from pathlib import Path
 from typing import NamedTuple
 
-from ..support.process import TIMEOUT_S, read_line, start
+from ..support.entry import start_suite, to_repeat
+from ..support.process import TIMEOUT_S, log_directory, read_line, start
 from .failover_systems import PASSWORD, EvermindCluster, RedisWithSentinel
 from .servers import HERE, python_with_redis
 
@@ -45,7 +42,7 @@ class Narrator:
         self._began = time.monotonic()
 
     def say(self, actor, text):
-        print(f"  {time.monotonic() - self._began:4.1f} s  {actor:<5}  {text}", flush=True)
+        print(f"  {time.monotonic() - self._began:4.1f} s  {actor:<5}  {text}")
 
 
 class Client:
@@ -116,7 +113,7 @@ def demonstrate(stack, directory, system, python):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = start_suite(__doc__)
     parser.add_argument("--only", choices=SYSTEMS, help="run one system")
     only = parser.parse_args().only
     python = python_with_redis()
@@ -124,16 +121,15 @@ def main():
     print("Each increments it twice. After the first round, the primary fails.")
     for name in [only] if only else SYSTEMS:
         kind, expected = SYSTEMS[name]
-        print(f"\n{kind.title}\n", flush=True)
-        directory = Path(tempfile.mkdtemp(prefix="evermind-failover-"))
+        print(f"\n{kind.title}\n")
         try:
             with ExitStack() as stack:
+                directory = log_directory(stack, "failover")
                 outcome = demonstrate(stack, directory, kind(stack, directory), python)
-            assert outcome == expected, f"expected {expected}, but got {outcome}"
+                assert outcome == expected, f"expected {expected}, but got {outcome}"
         except Exception:
-            print(f"the logs are in {directory}; to repeat: python3 -m {__spec__.name} --only {name}", file=sys.stderr)
+            print(to_repeat("--only", name), file=sys.stderr)
             raise
-        shutil.rmtree(directory)
         verdict = "No increment is lost" if outcome.counter == INCREMENTS else "An increment is lost"
         print(f"\n  Holders at once: {outcome.holders}. The counter is {outcome.counter} of {INCREMENTS}. {verdict}.")
 

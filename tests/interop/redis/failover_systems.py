@@ -4,17 +4,16 @@ Each has the `master_name` and the `sentinels` for its clients, the `names` of i
 of its `primary`.
 """
 
-import os
 import secrets
 import signal
 import socket
 from contextlib import ExitStack
 
 from ..support.cluster import clean_environment
-from ..support.process import output, start, until
+from ..support.process import BINARY, free_port, output, start, until
 from .failover_link import Link
 from .resp import Connection
-from .servers import Redis, free_port
+from .servers import Redis
 
 PASSWORD = secrets.token_hex(16)
 
@@ -74,7 +73,6 @@ class EvermindCluster:
     master_name = "evermind"
 
     def __init__(self, stack, directory):
-        binary = os.environ.get("EVERMIND_BIN", "evermind")
         peers = [("127.0.0.1", free_port()) for _ in range(3)]
         links = [Link(stack, peer) for peer in peers]
         seeds = ["{}:{}".format(*link.address) for link in links]
@@ -86,7 +84,7 @@ class EvermindCluster:
         self.names = {}
         for nth, port in enumerate(redis_ports):
             name = f"node-{nth + 1}"
-            command = [binary, "serve", "--name", name, "--data-dir", str(directory / name)]
+            command = [BINARY, "serve", "--name", name, "--data-dir", str(directory / name)]
             command += ["--listen", f"127.0.0.1:{http_ports[nth]}", "--redis-listen", f"127.0.0.1:{port}"]
             command += ["--peer-listen", "{}:{}".format(*peers[nth]), "--advertise-peer", seeds[nth]]
             command += ["--seeds", ",".join(seeds)]
@@ -94,8 +92,8 @@ class EvermindCluster:
             self._nodes[port] = (process, links[nth])
             self.names[port] = name
         url = f"http://127.0.0.1:{http_ports[0]}"
-        output(binary, "cluster", "bootstrap", *seeds, "--url", url, "--timeout", "60s", env=environment, stderr=log)
-        output(binary, "cluster", "wait", "--url", url, env=environment, stderr=log)
+        output(BINARY, "cluster", "bootstrap", *seeds, "--url", url, "--timeout", "60s", env=environment, stderr=log)
+        output(BINARY, "cluster", "wait", "--url", url, env=environment, stderr=log)
         self.sentinels = [("127.0.0.1", port) for port in redis_ports]
         self.primary = until("there is a leader", self._leader)
         # The hardest case: the clients ask the failed node first.

@@ -1,20 +1,16 @@
 """Runs unmodified Redis lock libraries against Evermind: see README.md."""
 
-import argparse
-import json
 import os
-import shlex
-import signal
 import sys
 import time
 import traceback
-import urllib.error
-import urllib.request
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
-from ..support.process import TIMEOUT_S, until
+from ..support.entry import start_suite, to_repeat
+from ..support.http_calls import call
+from ..support.process import until
 from .libraries_programs import LIBRARIES, Program, node, python
 from .resp import Connection
 from .servers import Evermind, Redis
@@ -99,14 +95,7 @@ class Scenario:
 
 def post(cluster, action, body):
     """Sends a request to the HTTP API, and returns its status."""
-    url = f"{cluster.environment['EVERMIND_BASE_URL'].split(',')[0]}/lock/{action}"
-    headers = {"Authorization": f"Bearer {cluster.password}", "Content-Type": "application/json"}
-    request = urllib.request.Request(url, json.dumps(body).encode(), headers)
-    try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT_S) as response:
-            return response.status
-    except urllib.error.HTTPError as error:
-        return error.code
+    return call(f"{cluster.urls[0]}/lock/{action}", cluster.api_key, body)[0]
 
 
 def real_redis(stack):
@@ -147,7 +136,7 @@ def run(names, arguments, stack):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = start_suite(__doc__)
     parser.add_argument("names", nargs="*", metavar="LIBRARY", help=f"default: {' '.join(LIBRARIES)}")
     parser.add_argument("--quick", action="store_true", help="only the libraries for Python and Node.js")
     modes = parser.add_mutually_exclusive_group()
@@ -156,20 +145,15 @@ def main():
     arguments = parser.parse_args()
     if not set(arguments.names) <= set(LIBRARIES):
         parser.error(f"the libraries are {' '.join(LIBRARIES)}")
-    if not __debug__:
-        parser.error("the checks are assertions: unset PYTHONOPTIMIZE")
     names = arguments.names or list(LIBRARIES)
     if arguments.quick:
         names = [name for name in names if LIBRARIES[name].install in (python, node)]
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sys.stdout.reconfigure(line_buffering=True)
     try:
         with ExitStack() as stack:
             print(run(names, arguments, stack))
     except Exception:
         traceback.print_exc()
-        binary = shlex.quote(os.environ.get("EVERMIND_BIN", "evermind"))
-        sys.exit(f"FAILED; to repeat: EVERMIND_BIN={binary} python3 -m {__spec__.name} {shlex.join(sys.argv[1:])}")
+        sys.exit(f"FAILED; {to_repeat(*sys.argv[1:])}")
 
 
 if __name__ == "__main__":

@@ -5,11 +5,10 @@ import os
 import re
 import subprocess
 import sys
-import tempfile
 from contextlib import ExitStack
-from pathlib import Path
 
-from ..support.process import output
+from ..support.entry import start_suite, to_repeat
+from ..support.process import output, temporary_directory
 from .servers import HERE, TARGET, Evermind, python_with_redis
 
 TOOLS = ["pytest==9.0.2", "pytest-asyncio==1.3.0", "pytest-timeout==2.4.0", "PyJWT==2.10.1"]
@@ -45,7 +44,7 @@ def download(python):
 def run(stack):
     python = python_with_redis()
     source, tools = download(python)
-    report = Path(stack.enter_context(tempfile.TemporaryDirectory())) / "report.json"
+    report = temporary_directory(stack, "redis-py") / "report.json"
     environment = {**os.environ, "PYTHONPATH": f"{tools}:{HERE / 'programs'}", "REPORT_FILE": str(report)}
     # With a user name in the URL, the tests do not clean up.
     url = Evermind(stack).url.replace("//default:", "//:")
@@ -55,6 +54,7 @@ def run(stack):
 
 
 def main():
+    start_suite(__doc__).parse_args()
     with ExitStack() as stack:
         report = run(stack)
     count = len(report["outcomes"])
@@ -65,8 +65,7 @@ def main():
         if name not in KNOWN_FAILURES or KNOWN_FAILURES[name] not in error:
             problems.append(f"{name} failed: {error}")
     if problems:
-        binary = os.environ.get("EVERMIND_BIN", "evermind")
-        sys.exit("\n".join([*problems, f"FAILED; to repeat: EVERMIND_BIN={binary} python3 -m {__spec__.name}"]))
+        sys.exit("\n".join([*problems, f"FAILED; {to_repeat()}"]))
     print(
         f"{count - len(failures)} of redis-py's {count} lock tests passed, "
         f"{report['adapted']} of them with a plain SET replaced; {len(failures)} failed as expected"

@@ -1,24 +1,19 @@
 """Starts Evermind and Redis, and installs redis-py."""
 
 import fcntl
-import json
 import os
 import signal
 import socket
 import subprocess
 import sys
-import tempfile
-import urllib.parse
-import urllib.request
-from contextlib import contextmanager
 from pathlib import Path
 
 from ..support.cluster import Cluster
-from ..support.process import TIMEOUT_S, output, start, until
+from ..support.process import ROOT, free_port, output, start, temporary_directory, until
 
 HERE = Path(__file__).resolve().parent
 # Installed libraries are kept here between runs.
-TARGET = HERE.parents[2] / "target" / "redis-tests"
+TARGET = ROOT / "target" / "redis-tests"
 
 
 class Evermind(Cluster):
@@ -26,40 +21,15 @@ class Evermind(Cluster):
 
     def __init__(self, stack, nodes=3):
         super().__init__(stack, nodes)
-        self.password = self._key
-        self.addresses = [redis_address(node) for node in self._nodes]
+        self.password = self.api_key
+        self.addresses = [redis_address(node) for node in self.nodes]
         host, port = self.addresses[0]
         self.url = f"redis://default:{self.password}@{host}:{port}"
 
     def sentinels(self):
         """Returns the Redis addresses with the leader's first, so that a client loses its Sentinel with its master."""
-        leader = redis_address(until("there is a leader", self._leader))
+        leader = redis_address(self.leader())
         return sorted(self.addresses, key=lambda address: address != leader)
-
-    @contextmanager
-    def with_frozen_leader(self):
-        """Stops the leader, whose connections stay open, runs the block once there is a new leader, and resumes it."""
-        node = until("there is a leader", self._leader)
-        os.kill(node["pid"], signal.SIGSTOP)
-        try:
-            until("there is a new leader", lambda: self._leader() not in (None, node))
-            yield
-        finally:
-            os.kill(node["pid"], signal.SIGCONT)
-        until("the frozen node follows", lambda: self._status(node).get("role") == "follower")
-
-    def held_keys(self):
-        """Returns the keys of all locks, as the HTTP API lists them."""
-        keys = set()
-        query = {"limit": 1000}
-        while query.get("cursor", True):
-            url = f"{self._nodes[0]['http']}/v1/locks?{urllib.parse.urlencode(query)}"
-            request = urllib.request.Request(url, headers={"Authorization": f"Bearer {self._key}"})
-            with self._http.open(request, timeout=TIMEOUT_S) as response:
-                page = json.load(response)
-            keys.update(lock["key"] for lock in page["locks"])
-            query["cursor"] = page["cursor"]
-        return keys
 
 
 def redis_address(node):
@@ -73,7 +43,7 @@ class Redis:
     """A process of `$REDIS_SERVER`, or of `redis-server`, with the lines `config`. It ends with `stack`."""
 
     def __init__(self, stack, *config, is_sentinel=False):
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="evermind-redis-")))
+        directory = temporary_directory(stack, "redis")
         self.address = ("127.0.0.1", free_port())
         self.url = "redis://{}:{}".format(*self.address)
         lines = ["bind 127.0.0.1", f"port {self.address[1]}", f"dir {directory}", "logfile redis.log", *config]
@@ -88,11 +58,6 @@ class Redis:
         assert self.process.poll() is None, f"Redis exited with {self.process.returncode}"
         with socket.socket() as probe:
             return probe.connect_ex(self.address) == 0
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
 
 
 def python_with_redis():

@@ -1,16 +1,12 @@
 """Tests trust rules with the tokens of real issuers: see README.md."""
 
-import argparse
-import os
-import shlex
-import signal
 import sys
 import time
 import traceback
 from contextlib import ExitStack
 
-from ..counter.worker import LANGUAGES
-from .jobs import driver
+from ..support.clients import LANGUAGES, build
+from ..support.entry import start_suite, to_repeat
 from .openid import rotation, short_tokens, withdrawal
 from .service_accounts import kubernetes
 
@@ -24,30 +20,25 @@ def run(name, languages):
         if STEPS[name] in (kubernetes, short_tokens):
             # A build would delay the renewals of the jobs that have started.
             for language in languages:
-                driver(language)
+                build(language, "driver")
         with ExitStack() as stack:
             STEPS[name](stack, languages)
     except Exception:
         traceback.print_exc()
-        binary = shlex.quote(os.environ.get("EVERMIND_BIN", "evermind"))
-        print(f"FAILED; to repeat: EVERMIND_BIN={binary} python3 -m {__package__} {name} --languages {','.join(languages)}")
+        print(f"FAILED; {to_repeat(name, '--languages', ','.join(languages))}")
         return False
     print(f"{time.monotonic() - started:4.0f} s  passed  {name}")
     return True
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = start_suite(__doc__)
     parser.add_argument("steps", nargs="*", metavar="STEP", help=f"default: {' '.join(STEPS)}")
     parser.add_argument("--languages", default=",".join(LANGUAGES), help="default: %(default)s")
     arguments = parser.parse_args()
     languages = arguments.languages.split(",")
     if not set(languages) <= set(LANGUAGES) or not set(arguments.steps) <= set(STEPS):
         parser.error(f"the languages are {','.join(LANGUAGES)}, and the steps {' '.join(STEPS)}")
-    if not __debug__:
-        parser.error("the checks are assertions: unset PYTHONOPTIMIZE")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sys.stdout.reconfigure(line_buffering=True)
     if left_out := [language for language in LANGUAGES if language not in languages]:
         print(f"not run: tokens in {', '.join(left_out)}")
     results = [run(name, languages) for name in arguments.steps or STEPS]

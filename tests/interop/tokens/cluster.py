@@ -1,40 +1,11 @@
-"""An Evermind cluster with trust rules, and HTTP calls."""
-
-import json
-import socket
-import tempfile
-import urllib.error
-import urllib.request
-from pathlib import Path
+"""An Evermind cluster with trust rules."""
 
 from ..support.cluster import Cluster
-from ..support.process import TIMEOUT_S, output
-
-HERE = Path(__file__).resolve().parent
+from ..support.http_calls import call
+from ..support.process import output
 
 # A node accepts a token for this long after its expiry.
 LEEWAY_S = 60
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
-
-
-def temporary_directory(stack):
-    return Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="evermind-tokens-")))
-
-
-def call(url, token, body=None, tls=None):
-    """Sends a GET, or a POST if there is a body. Returns the status and the JSON of the response."""
-    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
-    request = urllib.request.Request(url, body and json.dumps(body).encode(), headers)
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
-    try:
-        with opener.open(request, timeout=TIMEOUT_S) as response:
-            return response.status, json.load(response)
-    except urllib.error.HTTPError as error:
-        return error.code, json.load(error)
 
 
 class Evermind(Cluster):
@@ -46,15 +17,13 @@ class Evermind(Cluster):
             library = output("faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD").strip()
             variables = {"LD_PRELOAD": library, "FAKETIME": f"+{ahead_s}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
         super().__init__(stack, nodes, variables)
-        self.urls = [node["http"] for node in self._nodes]
-        self.api_key = self._key
         # A client has no static key, and cannot find one in the files of the development cluster.
         self.client_environment = {**self.environment, "XDG_CONFIG_HOME": "/dev/null", "XDG_RUNTIME_DIR": "/dev/null"}
         del self.client_environment["EVERMIND_API_KEY"], self.client_environment["EVERMIND_REDIS_URL"]
 
     def trust(self, **rule):
         """Adds a rule to the licence of `api_key`. Returns its `id`, and its `warning` if there is one."""
-        status, body = call(f"{self.urls[0]}/admin/licences/lic_1/trust-rules", self._admin_token, {"trustRule": rule})
+        status, body = call(f"{self.urls[0]}/admin/licences/lic_1/trust-rules", self.admin_token, {"trustRule": rule})
         assert status == 201, body
         return body
 

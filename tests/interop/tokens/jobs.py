@@ -1,17 +1,15 @@
 """Processes that hold one lock each: the five clients, through their conformance drivers, and `lock run`."""
 
 import json
-import os
 import signal
 import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from functools import cache
 
-from ..counter.worker import ROOT, build_example, build_typescript
-from ..support.process import TIMEOUT_S, output, read_line, start, until
+from ..support.clients import build
+from ..support.process import BINARY, TIMEOUT_S, read_line, start, until
 
 # The time for which the nodes accept a short token.
 LIFETIME_S = 10
@@ -20,23 +18,14 @@ LEASE_S = 6
 LOST = 76
 
 
-@cache
-def driver(language):
-    """Builds the conformance driver of a language, and returns its command."""
-    if language == "rust":
-        return [build_example("conformance")]
-    if language == "typescript":
-        return ["node", build_typescript() / "conformance/driver.mjs"]
-    return output(ROOT / "sdk" / language / "tasks.sh", "driver").splitlines()
-
-
 class Client:
     """Holds the lock `key`. `variables` or the `options` of the command `connect` supply the token."""
 
     def __init__(self, stack, evermind, key, language, variables=(), **options):
         self.key = key
         environment = {**evermind.client_environment, **dict(variables)}
-        self._process = start(stack, driver(language), signal.SIGKILL, env=environment, stdin=subprocess.PIPE)
+        driver = build(language, "driver")
+        self._process = start(stack, driver, signal.SIGKILL, env=environment, stdin=subprocess.PIPE)
         # On a busy machine, a new process may miss the default time limit of a call.
         self._ask("connect", timeout=30_000, **options)
         self._ask("lock", key=key, lease=LEASE_S * 1000, wait=0)
@@ -56,7 +45,7 @@ class LockRun:
 
     def __init__(self, stack, evermind, key, variables):
         self.key = key
-        command = [os.environ.get("EVERMIND_BIN", "evermind"), "lock", "run", key, f"--lease={LEASE_S}s", "--"]
+        command = [BINARY, "lock", "run", key, f"--lease={LEASE_S}s", "--"]
         command += ["sh", "-c", "echo started; cat"]
         environment = {**evermind.client_environment, **variables}
         self._process = start(stack, command, signal.SIGKILL, env=environment, stdin=subprocess.PIPE)

@@ -5,20 +5,22 @@ import json
 import signal
 import time
 import urllib.parse
-import urllib.request
 from functools import cache
+from pathlib import Path
 
-from ..support.process import TIMEOUT_S, output, read_line, start, until
-from .cluster import HERE, LEEWAY_S, Evermind, free_port, temporary_directory
+from ..support.http_calls import opener
+from ..support.process import TIMEOUT_S, free_port, output, read_line, start, temporary_directory, until
+from .cluster import LEEWAY_S, Evermind
 from .jobs import LIFETIME_S, LOST, Client, LockRun, outlast_three_tokens, project, repeating
 
+PROVIDER = Path(__file__).resolve().parent / "provider"
 # The interval at which a node fetches the keys, if no token makes it.
 FETCH_EVERY_S = 300
 
 
 @cache
 def install():
-    output("npm", "ci", "--silent", "--prefer-offline", cwd=HERE / "provider")
+    output("npm", "ci", "--silent", "--prefer-offline", cwd=PROVIDER)
 
 
 def form(lifetime_s, **fields):
@@ -31,7 +33,7 @@ class Provider:
 
     def __init__(self, stack, evermind, *keys):
         install()
-        self._stack, self._directory, self._port = stack, temporary_directory(stack), free_port()
+        self._stack, self._directory, self._port = stack, temporary_directory(stack, "tokens"), free_port()
         self.process = None
         self.restart(*keys)
         created = evermind.trust(issuer=self.url, audience="evermind", subject="job:acme/*")
@@ -42,7 +44,7 @@ class Provider:
         """Starts the provider with the signing keys of these ids."""
         if self.process:
             self.stop()
-        command = ["node", HERE / "provider/main.js", str(self._port), *(self._directory / key for key in keys)]
+        command = ["node", PROVIDER / "main.js", str(self._port), *(self._directory / key for key in keys)]
         self.process = start(self._stack, command, signal.SIGKILL)
         self.url = read_line("the provider", self.process)
 
@@ -51,8 +53,7 @@ class Provider:
         self.process.wait()
 
     def issue(self, lifetime_s=3600, **fields):
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(f"{self.url}/token", form(lifetime_s, **fields).encode(), TIMEOUT_S) as response:
+        with opener().open(f"{self.url}/token", form(lifetime_s, **fields).encode(), TIMEOUT_S) as response:
             return json.load(response)["access_token"]
 
     def issue_by(self, key):
@@ -112,7 +113,7 @@ def short_tokens(stack, languages):
     """A job outlasts three tokens, with each client's token provider and with `EVERMIND_API_KEY_COMMAND`."""
     evermind = Evermind(stack, ahead_s=LEEWAY_S)
     provider = Provider(stack, evermind, "only")
-    volume = temporary_directory(stack)
+    volume = temporary_directory(stack, "tokens")
     command = f"curl --silent --data '{form(LIFETIME_S)}' {provider.url}/token | jq --raw-output .access_token"
     # A driver's provider returns the content of this file. The client itself does not know the file.
     with repeating(lambda: project(volume, provider.issue(LIFETIME_S)), 1):

@@ -6,8 +6,9 @@ import signal
 import ssl
 import subprocess
 
-from ..support.process import output, start, until
-from .cluster import LEEWAY_S, Evermind, call, free_port, temporary_directory
+from ..support.http_calls import call
+from ..support.process import free_port, output, start, temporary_directory, until
+from .cluster import LEEWAY_S, Evermind
 from .jobs import LIFETIME_S, LOST, Client, LockRun, outlast_three_tokens, project, repeating
 
 # The API server issues no shorter token.
@@ -18,7 +19,7 @@ class ApiServer:
     """etcd and kube-apiserver, on the loopback address. The API server's URL is its issuer."""
 
     def __init__(self, stack):
-        directory = temporary_directory(stack)
+        directory = temporary_directory(stack, "tokens")
         port, etcd, peer = free_port(), f"http://127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
         self.url, self.ca = f"https://127.0.0.1:{port}", directory / "apiserver.crt"
         self._token, self._log = secrets.token_hex(16), directory / "log"
@@ -94,7 +95,7 @@ def kubernetes(stack, languages):
         assert evermind.answers(api.issue(audience, "prod-evil"), 401, "`sub`")
     assert evermind.answers(api.issue(api.url), 401, "`aud`"), "a token for the API server itself"
 
-    volumes = temporary_directory(stack)
+    volumes = temporary_directory(stack, "tokens")
 
     def variables(name):
         return {"EVERMIND_API_KEY_FILE": str(volumes / name / "token")}

@@ -1,25 +1,22 @@
 """Compares the cycles per second of `evermind bench` with a reused token and with a static key."""
 
-import argparse
 import json
-import os
-import signal
 from contextlib import ExitStack
 from statistics import mean, stdev
 
-from ..support.process import output
+from ..support.entry import start_suite
+from ..support.process import BINARY, output
 from .cluster import Evermind
 from .openid import Provider
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = start_suite(__doc__)
     parser.add_argument("--rounds", type=int, default=10, help="pairs of runs, at least 2 (default: 10)")
     parser.add_argument("--duration", default="5s", help="of one run (default: 5s)")
     parser.add_argument("--clients", default="64", help="default: 64")
     arguments = parser.parse_args()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    command = [os.environ.get("EVERMIND_BIN", "evermind"), "bench", "--json"]
+    command = [BINARY, "bench", "--json"]
     command += ["--clients", arguments.clients, "--duration", arguments.duration]
     with ExitStack() as stack:
         evermind = Evermind(stack)
@@ -39,7 +36,7 @@ def main():
         for number in range(arguments.rounds):
             # The order alternates, so that a trend favours neither.
             pair = {name: measure(name) for name in sorted(secrets, reverse=number % 2 == 1)}
-            print(f"key {pair['key']:8.0f}   token {pair['token']:8.0f} cycles/s", flush=True)
+            print(f"key {pair['key']:8.0f}   token {pair['token']:8.0f} cycles/s")
             pairs.append(pair)
     for name, secret in secrets.items():
         rates = [pair[name] for pair in pairs]
