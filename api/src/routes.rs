@@ -126,7 +126,7 @@ documented_routes! {
     "/admin/cluster/members/{id}" => put(cluster::change);
     "/admin/cluster/leader" => post(cluster::lead);
     "/admin/cluster/hold-off" => delete(backup::end_hold_off);
-    "/admin/cluster/level" => post(cluster::raise_cluster_version);
+    "/admin/cluster/version" => post(cluster::raise_cluster_version);
     "/readyz" => get(read::readyz);
 }
 

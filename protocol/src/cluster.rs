@@ -147,7 +147,7 @@ pub struct ClusterInfo {
     /// after upgrading all nodes.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
-    pub level: u8,
+    pub cluster_version: u8,
     /// True during a membership change (joint consensus). Majorities of both the old and the new
     /// voters are then required.
     #[serde(default)]
@@ -267,7 +267,7 @@ pub struct MemberInfo {
     /// The highest cluster version that the member supports. 0 until the member has connected.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
-    pub level: u8,
+    pub max_cluster_version: u8,
     /// The member's replication lag in log entries. Null unless the responding node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub lag: Option<u64>,

@@ -71,7 +71,7 @@ pub(crate) struct Settings {
     /// Raise the cluster version once all nodes have run a newer binary for this long (at least
     /// 1s); nodes cannot be downgraded afterwards [default: only with `evermind cluster upgrade`]
     #[arg(long, value_name = "TIME", verbatim_doc_comment)]
-    pub(crate) auto_level_after: Option<AtLeast<1>>,
+    pub(crate) auto_upgrade_after: Option<AtLeast<1>>,
     /// Shared secret of the cluster's nodes, at least 16 bytes; prefer --cluster-secret-file
     #[arg(long, value_name = "SECRET")]
     pub(crate) cluster_secret: Option<String>,

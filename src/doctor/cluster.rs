@@ -176,7 +176,7 @@ fn versions(cluster: &ClusterInfo, views: &[View]) -> Finding {
         );
     }
     if let [version] = nodes.keys().collect::<Vec<_>>()[..] {
-        if *version == env!("CARGO_PKG_VERSION") && cluster.level < CLUSTER_VERSION_MAX {
+        if *version == env!("CARGO_PKG_VERSION") && cluster.cluster_version < CLUSTER_VERSION_MAX {
             return Finding::warning(
                 CHECK,
                 format!("every node runs {version}, but the cluster version has not been raised"),

@@ -47,7 +47,10 @@ fn restart_as(cluster: &TestCluster, id: u64, binary: Command) {
 }
 
 fn cluster_version(cluster: &TestCluster) -> u64 {
-    cluster.client(1).get("/v1/cluster").number("level")
+    cluster
+        .client(1)
+        .get("/v1/cluster")
+        .number("clusterVersion")
 }
 
 /// Returns `true` if this build supports a higher cluster version than the cluster has. Directly
@@ -84,7 +87,7 @@ fn every_feature_survives_a_rolling_upgrade_and_a_rollback() {
     let path = format!("/admin/licences/{}", cluster.licence("team", &json!({})).id);
     let update =
         Request::json_by("PATCH", path, &json!({ "limit": 5 })).bearer(&cluster.admin_token);
-    let raise = || cluster.admin(1, "POST", "/admin/cluster/level", &json!({}));
+    let raise = || cluster.admin(1, "POST", "/admin/cluster/version", &json!({}));
 
     let clients =
         std::env::var("EVERMIND_CLIENTS").map_or(8, |count| count.parse().expect("a number"));
@@ -111,7 +114,7 @@ fn every_feature_survives_a_rolling_upgrade_and_a_rollback() {
         cluster.succeeds("cluster upgrade");
         for id in NODES {
             until("the node has the new cluster version", WITHIN, || {
-                (cluster.status(id)?["level"] == CLUSTER_VERSION_MAX).then_some(())
+                (cluster.status(id)?["clusterVersion"] == CLUSTER_VERSION_MAX).then_some(())
             });
         }
         load.await_cycles(CYCLES);
@@ -188,7 +191,7 @@ fn each_version_installs_the_snapshot_of_the_other() {
     }
 }
 
-/// With `--auto-level-after`, the leader raises the cluster version once all nodes are upgraded.
+/// With `--auto-upgrade-after`, the leader raises the cluster version once all nodes are upgraded.
 #[test]
 fn the_leader_raises_the_cluster_version() {
     let cluster = old_cluster(&[]);
@@ -204,7 +207,7 @@ fn the_leader_raises_the_cluster_version() {
             assert_eq!(until_or(Duration::from_secs(3), is_raised), None);
         }
         let mut new = evermind();
-        new.env("EVERMIND_AUTO_LEVEL_AFTER", "1s");
+        new.env("EVERMIND_AUTO_UPGRADE_AFTER", "1s");
         restart_as(&cluster, id, new);
     }
     until("the leader raises the cluster version", WITHIN, is_raised);

@@ -67,7 +67,7 @@ metrics! {
     BACKUP_INTERVAL = "evermind_backup_interval_seconds" Gauge [] "Interval between scheduled backups",
     BACKUP_FAILURES = "evermind_backup_failures" Counter [] "Scheduled backups, and scans of the backup directory or bucket, that failed or timed out",
     BACKUP_FAILING = "evermind_backup_failing" Gauge [] "1 if this node's last scheduled backup, or its last scan of the backup directory or bucket, failed or timed out",
-    BUILD_INFO = "evermind_build_info" Gauge ["version", "level"] "Always 1; the labels are the binary's version and the cluster version (level)",
+    BUILD_INFO = "evermind_build_info" Gauge ["version", "cluster_version"] "Always 1; the labels are the binary's version and the cluster version",
     CPU = "process_cpu_seconds" Counter [] "User and system CPU time of this process",
     MEMORY = "process_resident_memory_bytes" Gauge [] "Resident memory of this process",
     OPEN_FILES = "process_open_fds" Gauge [] "Number of open file descriptors, including connections",

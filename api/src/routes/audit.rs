@@ -154,7 +154,9 @@ impl Record {
                 record.with("name", name).with("role", &wanted_role(*role))
             }
             Action::AddApiKey { identity, .. } => record.with("identity", identity),
-            Action::RaiseClusterVersion(cluster_version) => record.with("level", &cluster_version),
+            Action::RaiseClusterVersion(cluster_version) => {
+                record.with("clusterVersion", &cluster_version)
+            }
             Action::ForceRelease(force) => record
                 .with("identity", &force.resource.identity)
                 .with("lock", &quoted(&force.resource.key))

@@ -136,11 +136,11 @@ pub(crate) async fn lead<B: Backend>(
 
 /// Finish an upgrade
 ///
-/// Raises the cluster version (`level`) to the highest version that every member supports. After
+/// Raises the cluster version to the highest version that every member supports. After
 /// that, nodes cannot be downgraded to a release that does not support it. Without `force`,
 /// nothing changes unless every member responds.
 #[cfg_attr(test, utoipa::path(
-    post, path = "/admin/cluster/level", operation_id = "raiseLevel", params(param::ForceUpgrade),
+    post, path = "/admin/cluster/version", operation_id = "raiseClusterVersion", params(param::ForceUpgrade),
     responses((status = 204, description = "The cluster version is raised, or was already current")),
     extensions(("x-errors" = json!("ClusterConflict OutcomeUnknown"))),
 ))]

@@ -254,7 +254,7 @@ async fn a_backup_is_sent_as_it_is() {
 #[tokio::test]
 async fn an_upgrade_needs_a_response_from_every_member_unless_it_is_forced() {
     let server = Server::start(Answer::Apply).await;
-    let path = "/admin/cluster/level";
+    let path = "/admin/cluster/version";
     (server.fake.state).send_modify(|state| state.are_members_silent = true);
     let refused = server.admin("POST", path, None).await;
     assert_eq!(refused.error(), (409, "cluster_conflict"));

@@ -150,11 +150,11 @@ async fn the_cluster() {
             "id": 1, "clusterId": "c1c1c1c1", "role": "leader", "leader": 1, "term": 3,
             "members": [{
                 "id": 1, "name": "", "http": "http://127.0.0.1:1", "peer": "127.0.0.1:2", "voter": true, "wanted": "voter",
-                "region": "eu", "version": "0.1.0", "level": 1, "lag": null, "silenceMs": null,
+                "region": "eu", "version": "0.1.0", "maxClusterVersion": 1, "lag": null, "silenceMs": null,
                 "lagMs": null, "roundTripMs": null, "state": "healthy",
             }],
             "pendingNames": [], "voterSets": [[1]],
-            "ancestors": ["000000ab"], "appliedIndex": 9, "globalPrefix": "Evermind", "level": 1, "joint": false,
+            "ancestors": ["000000ab"], "appliedIndex": 9, "globalPrefix": "Evermind", "clusterVersion": 1, "joint": false,
             "timing": "lan", "holdOffMs": 0, "dateMs": 0, "diskStalled": false, "healthy": true, "failureTolerance": 0,
             "diskSyncMs": 0, "diskFreeBytes": null, "schedulingDelayMs": 0,
             "backups": {"intervalMs": 0, "ageMs": null, "failing": false},

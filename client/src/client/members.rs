@@ -150,7 +150,10 @@ impl Client {
     /// that do not support it can no longer start. Fails if the cluster refuses or is unreachable.
     /// Without `force`, the cluster refuses while a member is down.
     pub async fn raise_cluster_version(&self, force: bool) -> Result<(), Error> {
-        let call = Call::new(Method::POST, format!("/admin/cluster/level?force={force}"));
+        let call = Call::new(
+            Method::POST,
+            format!("/admin/cluster/version?force={force}"),
+        );
         self.execute(call).await
     }
 }

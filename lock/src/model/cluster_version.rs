@@ -1,5 +1,4 @@
-//! The cluster version, which decides the actions and records that the log may contain. The API,
-//! the metrics and the command line call it `level`.
+//! The cluster version, which decides the actions and records that the log may contain.
 //!
 //! Different releases run side by side during a rolling upgrade. Each supports a window of cluster
 //! versions. An action of a higher version enters the log only after every member supports that

@@ -232,7 +232,7 @@ impl Action {
             Action::Resume(_) => "resume",
             Action::ChangeMember(_) => "change-member",
             Action::RemoveMember(_) => "remove-member",
-            Action::RaiseClusterVersion(_) => "raise-level",
+            Action::RaiseClusterVersion(_) => "raise-cluster-version",
             Action::UpdateLicence(_) => "update-licence",
             Action::BeginAudit(_) => "begin-audit",
             Action::EndAudit { .. } => "end-audit",

@@ -72,7 +72,7 @@ fn node_info(line: &Line<'_>) -> Result<NodeInfo, String> {
     Ok(NodeInfo {
         http: line.word(3)?.to_owned(),
         peer: line.word(4)?.to_owned(),
-        cluster_version: u8::try_from(line.option("level", 5)?).unwrap(),
+        cluster_version: u8::try_from(line.option("version", 5)?).unwrap(),
         ..NodeInfo::default()
     })
 }
@@ -107,7 +107,7 @@ fn initialize(line: &Line<'_>) -> Result<Initialize, String> {
         peer: format!("{word}:2"),
     };
     Ok(Initialize {
-        cluster_version: u8::try_from(line.option("level", 5)?).unwrap(),
+        cluster_version: u8::try_from(line.option("version", 5)?).unwrap(),
         global_prefix: line.word(1)?.to_owned(),
         members: (1..).zip(line.words[2..].iter().map(member)).collect(),
         first_token: line.option("first", 1)?,
@@ -224,7 +224,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             replaces: line.given("replaces")?,
         }),
         "remove" => Action::RemoveMember(line.number(1)?),
-        "level" => Action::RaiseClusterVersion(u8::try_from(line.number(1)?).unwrap()),
+        "version" => Action::RaiseClusterVersion(u8::try_from(line.number(1)?).unwrap()),
         "create-licence" => Action::CreateLicence(CreateLicence {
             name: LicenceName::new(line.word(1)?).map_err(|e| e.to_string())?,
             identity: IdentityId::new(line.word(2)?).map_err(|e| e.to_string())?,

@@ -423,7 +423,7 @@ fn cluster_text(table: &LockTable) -> String {
     let members: String = table.members().map(member).collect();
     let cluster_version = table.cluster_version();
     format!(
-        "prefix {:?} level {cluster_version}{members}",
+        "prefix {:?} version {cluster_version}{members}",
         table.global_prefix()
     )
 }

@@ -44,7 +44,7 @@ pub struct NodeConfig {
     pub replace_dead_after: Option<Duration>,
     /// Time for which every member must run a newer binary before this node, as leader, raises the
     /// cluster version. `None` disables automatic upgrades.
-    pub auto_level_after: Option<Duration>,
+    pub auto_upgrade_after: Option<Duration>,
     /// The shared secret that authenticates peers.
     pub cluster_secret: Option<Secret>,
     /// The transport security (TLS or none) for connections to other nodes.

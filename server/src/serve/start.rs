@@ -90,7 +90,7 @@ impl Start<'_> {
             region: config.region.clone(),
             leader_preference: config.leader_preference,
             replace_dead_after: config.replace_dead_after,
-            auto_level_after: config.auto_level_after,
+            auto_upgrade_after: config.auto_upgrade_after,
             cluster_secret: config.cluster_secret.clone(),
             peer_security,
             global_prefix: config.global_prefix.clone(),

@@ -49,7 +49,7 @@ impl Summary {
                 "made": made,
                 "cluster": cluster,
                 "version": version,
-                "level": cluster_version,
+                "clusterVersion": cluster_version,
                 "term": term,
                 "logIndex": index,
                 "members": members,

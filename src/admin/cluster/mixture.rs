@@ -6,15 +6,19 @@ use evermind_client::{ClusterInfo, MemberInfo};
 
 /// Formats the cluster version, with upgrade instructions if a member supports a higher version.
 pub(super) fn cluster_version(cluster: &ClusterInfo) -> String {
-    let cluster_version = cluster.level;
-    let highest = cluster.members.iter().map(|member| member.level).max();
+    let cluster_version = cluster.cluster_version;
+    let highest = cluster
+        .members
+        .iter()
+        .map(|member| member.max_cluster_version)
+        .max();
     let Some(highest) = highest.filter(|highest| *highest > cluster_version) else {
         return format!("cluster version {cluster_version}");
     };
     let older = cluster
         .members
         .iter()
-        .filter(|member| member.level < highest);
+        .filter(|member| member.max_cluster_version < highest);
     let older: Vec<_> = older.map(MemberInfo::label).collect();
     if older.is_empty() {
         return format!(
@@ -51,13 +55,13 @@ mod tests {
     fn node(id: u64, timing: &str, cluster_versions: [u8; 2]) -> ClusterInfo {
         let member = |(id, cluster_version)| MemberInfo {
             id,
-            level: cluster_version,
+            max_cluster_version: cluster_version,
             ..MemberInfo::default()
         };
         ClusterInfo {
             id,
             timing: timing.to_owned(),
-            level: 1,
+            cluster_version: 1,
             members: (1..).zip(cluster_versions).map(member).collect(),
             ..ClusterInfo::default()
         }

@@ -153,8 +153,8 @@ impl Goal<'_> {
                     newest(name).and_then(|member| lacks(member.id, &WantedRole::Leaving));
                 Some(leaving.unwrap_or_else(|| format!("{name} is still admitted")))
             }
-            Self::Upgraded(cluster_version) => (info.level < cluster_version)
-                .then(|| format!("the cluster version is still {}", info.level)),
+            Self::Upgraded(cluster_version) => (info.cluster_version < cluster_version)
+                .then(|| format!("the cluster version is still {}", info.cluster_version)),
         }
     }
 }
@@ -210,7 +210,7 @@ mod tests {
             id,
             voter: wanted == &WantedRole::Voter,
             wanted: wanted.clone(),
-            level: 2,
+            max_cluster_version: 2,
             lag: Some(0),
             silence_ms,
             state: MemberState::Unknown,
@@ -220,7 +220,7 @@ mod tests {
             id: 1,
             role: NodeRole::Leader,
             leader: Some(1),
-            level: 1,
+            cluster_version: 1,
             members: vec![
                 member(1, &WantedRole::Voter, None),
                 member(2, &WantedRole::Voter, Some(silences_ms[0])),

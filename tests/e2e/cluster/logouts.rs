@@ -16,7 +16,7 @@ fn every_node_of_a_new_cluster_refuses_a_cookie_after_its_logout_and_a_restart()
     let cluster = TestCluster::start_named();
     let _trust = tls::trust(cluster.addresses(), &cluster.succeeds("context ca").stdout);
     assert_eq!(
-        cluster.status(cluster.leader()).unwrap()["level"],
+        cluster.status(cluster.leader()).unwrap()["clusterVersion"],
         CLUSTER_VERSION_MAX
     );
     let send = |id, request: Request| {

@@ -28,7 +28,7 @@ fn the_commands_report_stopped_and_refused_members() {
         let status = cluster.status(1)?;
         let mut members = status["members"].as_array()?.iter();
         members
-            .all(|member| member["level"].as_u64() > Some(before))
+            .all(|member| member["maxClusterVersion"].as_u64() > Some(before))
             .then_some(())
     });
     stop(&cluster, 3);

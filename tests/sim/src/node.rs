@@ -178,7 +178,7 @@ impl Machine {
             region: String::new(),
             leader_preference: self.leader_preference,
             replace_dead_after: self.replace_dead_after,
-            auto_level_after: None,
+            auto_upgrade_after: None,
             cluster_secret: Some(Secret::new(*b"a secret of the simulation")),
             peer_security: Arc::new(Plain),
             global_prefix: "Evermind".to_owned(),

@@ -85,7 +85,7 @@ export function Members({ cluster, isOperator }) {
   }
   const note = cluster && [
     `Term ${cluster.term}`,
-    `cluster version ${cluster.level}`,
+    `cluster version ${cluster.clusterVersion}`,
     cluster.role !== 'leader' && `reported by node ${cluster.id}; only the leader reports lag and contact`,
     cluster.pendingNames.length > 0 && `not yet joined: ${cluster.pendingNames.map(({ name }) => name).join(', ')}`,
   ].filter(Boolean).join(' · ');

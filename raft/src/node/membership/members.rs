@@ -49,7 +49,7 @@ pub(crate) struct Terms {
     pub(crate) timing: Timing,
     pub(crate) preference: u8,
     pub(crate) replace_dead_after: Option<Duration>,
-    pub(crate) auto_level_after: Option<Duration>,
+    pub(crate) auto_upgrade_after: Option<Duration>,
 }
 
 impl Terms {
@@ -58,7 +58,7 @@ impl Terms {
             timing,
             preference: config.leader_preference,
             replace_dead_after: config.replace_dead_after,
-            auto_level_after: config.auto_level_after,
+            auto_upgrade_after: config.auto_upgrade_after,
         }
     }
 }
@@ -200,8 +200,8 @@ impl Leader<'_> {
             if view.is_settled() {
                 stalled_since = None;
                 let watches_voters = self.terms.replace_dead_after.is_some() && view.has_spare();
-                let watches_cluster_version =
-                    self.terms.auto_level_after.is_some() && view.next_cluster_version().is_some();
+                let watches_cluster_version = self.terms.auto_upgrade_after.is_some()
+                    && view.next_cluster_version().is_some();
                 if !watches_voters
                     && !watches_cluster_version
                     && self.preferred(&view.voters).is_none()
@@ -254,7 +254,7 @@ impl Leader<'_> {
     }
 
     async fn raise_cluster_version(&self, view: &View, probation: &mut Probation) {
-        if let Some(time) = self.terms.auto_level_after
+        if let Some(time) = self.terms.auto_upgrade_after
             && let Some(cluster_version) = probation.passed(view, time, Instant::now())
             && self.directory.older_than(cluster_version).is_none()
         {

@@ -28,19 +28,22 @@ pub(super) async fn run(client: &Client, observer: &Client, force: bool) -> Resu
     })?;
     client.raise_cluster_version(force).await?;
     let cluster = wait(observer, UPGRADE_TIMEOUT, Goal::Upgraded(cluster_version)).await?;
-    Ok(cluster.level)
+    Ok(cluster.cluster_version)
 }
 
 /// Returns the highest cluster version that this binary or a member supports. Fails with the
 /// reason if the cluster is below that version, and must stay there.
 fn target(views: &[View], began: Moment, force: bool) -> Result<u8, String> {
     let cluster = views::best(views).ok_or_else(|| views::why_no_leader(views))?;
-    let cluster_versions = cluster.members.iter().map(|member| member.level);
+    let cluster_versions = cluster
+        .members
+        .iter()
+        .map(|member| member.max_cluster_version);
     let cluster_version = cluster_versions.fold(CLUSTER_VERSION_MAX, u8::max);
-    if cluster.level >= cluster_version {
+    if cluster.cluster_version >= cluster_version {
         return Ok(cluster_version);
     }
-    let is_old = |member: &MemberInfo| member.level < cluster_version;
+    let is_old = |member: &MemberInfo| member.max_cluster_version < cluster_version;
     let old = cluster.members.iter().filter_map(|recorded| {
         let reports = [views::self_report(views, recorded), recorded];
         let old = reports.into_iter().find(|report| is_old(report))?;

@@ -713,7 +713,7 @@ export interface paths {
         /**
          * Create an API key of a licence
          * @description Needs no licence key, so it also works for a built-in licence. Each request creates a new key,
-         *     which is shown only in this response. Requires cluster version 3.
+         *     which is shown only in this response.
          */
         post: operations["createLicenceApiKey"];
         delete?: never;
@@ -757,7 +757,7 @@ export interface paths {
          * Create a trust rule
          * @description Creates an API key without a secret. A request whose bearer token is a JSON Web Token that matches
          *     the rule acts as this key. It is listed and deleted like any other key. An issuer that does not
-         *     respond causes only a warning. Requires cluster version 3.
+         *     respond causes only a warning.
          */
         post: operations["createTrustRule"];
         delete?: never;
@@ -1153,7 +1153,7 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/admin/cluster/level": {
+    "/admin/cluster/version": {
         parameters: {
             query?: never;
             header?: never;
@@ -1164,11 +1164,11 @@ export interface paths {
         put?: never;
         /**
          * Finish an upgrade
-         * @description Raises the cluster version (`level`) to the highest version that every member supports. After
+         * @description Raises the cluster version to the highest version that every member supports. After
          *     that, nodes cannot be downgraded to a release that does not support it. Without `force`,
          *     nothing changes unless every member responds.
          */
-        post: operations["raiseLevel"];
+        post: operations["raiseClusterVersion"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1296,13 +1296,13 @@ export interface components {
             /**
              * @description Instead of `key`: a pool of 2 to 64 distinct keys, at most 4096 bytes in total. Exactly one
              *     of them is granted, as an exclusive lock, and `config.key` of the response names it. Counts
-             *     against the quota like one key. Requires cluster version 3.
+             *     against the quota like one key.
              */
             anyOf?: string[] | null;
             /**
              * Format: int64
              * @description The lease duration in ms, counted from the grant: 1 ms to 366 days, 10 s by default. A lease
-             *     above 24 h requires an exclusive lock, the `hold` permission and cluster version 3.
+             *     above 24 h requires an exclusive lock and the `hold` permission.
              * @default 10000
              */
             lease?: number | null;
@@ -1315,7 +1315,7 @@ export interface components {
             /**
              * @description If true, marks the lock as a hold, such as a deploy freeze, which any API key with the
              *     `hold` permission can force-release. Put its reason into `metadata.reason`. Requires an
-             *     exclusive lock without a session, the `hold` permission and cluster version 3.
+             *     exclusive lock without a session and the `hold` permission.
              * @default false
              */
             hold?: boolean | null;
@@ -1405,7 +1405,9 @@ export interface components {
             session?: string | null;
             /**
              * Format: int64
-             * @description Instead of `retryAttempts`, `retryDelay` and `retryJitter`: the maximum time to wait for the lock, up to 600000 ms, or 60000 ms with `keys`. With 0 the request fails immediately if the lock is held.
+             * @description Instead of `retryAttempts`, `retryDelay` and `retryJitter`: the maximum time to wait for the
+             *     lock, up to 600000 ms, or 60000 ms with `keys`. With 0 the request fails immediately if the
+             *     lock is held.
              */
             wait?: number | null;
         };
@@ -1767,7 +1769,7 @@ export interface components {
              * @description The cluster version, which determines the features that are enabled. The operator raises it
              *     after upgrading all nodes.
              */
-            level: number;
+            clusterVersion: number;
             /**
              * @description True during a membership change (joint consensus). Majorities of both the old and the new
              *     voters are then required.
@@ -1787,7 +1789,7 @@ export interface components {
             /**
              * Format: int64
              * @description The cluster's date, by which licences and API keys expire, in ms since 1970. It advances only
-             *     with log entries, so it lags in an idle cluster. Absent up to release 0.2.0.
+             *     with log entries, so it lags in an idle cluster.
              */
             dateMs?: number;
             /**
@@ -1956,11 +1958,11 @@ export interface components {
             /**
              * Format: int64
              * @description Instead of `extendBy`: the new remaining lease in ms, which may be shorter than the current
-             *     one. Requires cluster version 3.
+             *     one.
              */
             lease?: number | null;
             /**
-             * @description Instead of `extendBy`: if true, the lease no longer expires. Requires cluster version 3.
+             * @description Instead of `extendBy`: if true, the lease no longer expires.
              * @default false
              */
             noExpiry?: boolean | null;
@@ -2062,7 +2064,7 @@ export interface components {
              *     applied that entry.
              */
             clusterMs: number;
-            /** @description The node's wall-clock time, in RFC 3339 format. Release 0.2.0 omits it. */
+            /** @description The node's wall-clock time, in RFC 3339 format. */
             now?: string;
             /**
              * Format: int64
@@ -2124,8 +2126,7 @@ export interface components {
             queuedMs?: number;
             /**
              * Format: int64
-             * @description The time of the grant. Set together with `fencingToken`, except for some grants from before
-             *     cluster version 2.
+             * @description The time of the grant. Set together with `fencingToken`.
              */
             grantedMs?: number;
             /**
@@ -2639,8 +2640,7 @@ export interface components {
             outcomeMessage?: string;
             /**
              * Format: int64
-             * @description The time for which the lock was held, in ms. Set on the event that ends a grant, unless the
-             *     grant is from before cluster version 2.
+             * @description The time for which the lock was held, in ms. Set on the event that ends a grant.
              */
             heldMs?: number;
             /** @description The client's owner label, if it sent one. */
@@ -2750,12 +2750,12 @@ export interface components {
             hold?: boolean;
             /**
              * Format: int64
-             * @description The time since the grant, in ms. Absent for a grant from before cluster version 2.
+             * @description The time since the grant, in ms. Absent during a lock delay.
              */
             heldFor?: number;
             /**
-             * @description The id of the API key that acquired the lock, for example `key_7`. Absent for a grant from
-             *     before cluster version 2.
+             * @description The id of the API key that acquired the lock, for example `key_7`. Absent during a lock
+             *     delay.
              */
             apiKey?: string;
             /**
@@ -2819,7 +2819,7 @@ export interface components {
             id: number;
             /**
              * @description The member's name: a DNS name or an IP address. A node and its replacement have the same
-             *     name. Empty if the member has none, as before cluster version 2.
+             *     name. Empty if the member has none.
              */
             name: string;
             /**
@@ -2848,7 +2848,7 @@ export interface components {
              * Format: int32
              * @description The highest cluster version that the member supports. 0 until the member has connected.
              */
-            level: number;
+            maxClusterVersion: number;
             /**
              * Format: int64
              * @description The member's replication lag in log entries. Null unless the responding node is the leader.
@@ -3360,12 +3360,12 @@ export interface components {
             expiresIn: number;
             /**
              * Format: int64
-             * @description The time since the grant, in ms. Absent for a grant from before cluster version 2.
+             * @description The time since the grant, in ms. Absent during a lock delay.
              */
             heldFor?: number;
             /**
-             * @description The id of the API key that acquired the lock, for example `key_7`. Absent for a grant from
-             *     before cluster version 2.
+             * @description The id of the API key that acquired the lock, for example `key_7`. Absent during a lock
+             *     delay.
              */
             apiKey?: string;
             /**
@@ -3588,8 +3588,7 @@ export interface components {
             fencingToken?: number;
             /**
              * Format: int64
-             * @description Set for a grant: the time since the grant, in ms. Absent for a grant from before cluster
-             *     version 2.
+             * @description Set for a grant: the time since the grant, in ms.
              */
             heldFor?: number;
             /**
@@ -7673,7 +7672,7 @@ export interface operations {
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
-    raiseLevel: {
+    raiseClusterVersion: {
         parameters: {
             query?: {
                 /** @description Proceed although a member is down. It can then return only with the new release. */
