@@ -1,6 +1,6 @@
 //! The limiter that makes a tenant wait behind its own work.
 
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use tokio::time::timeout;
 
 use crate::limit::{Refusal, SemaphoreLimit};
@@ -11,7 +11,7 @@ use crate::semaphores::{Semaphores, wait};
 /// all of them.
 pub struct KeyedSemaphore {
     limit: SemaphoreLimit,
-    semaphores: Semaphores<IdentityId>,
+    semaphores: Semaphores<TenantId>,
 }
 
 impl KeyedSemaphore {
@@ -25,7 +25,7 @@ impl KeyedSemaphore {
 
     /// Takes `units` without waiting. Returns `None` if the tenant has too few free units, or if
     /// its earlier requests are still queued.
-    pub fn try_acquire(&self, tenant: &IdentityId, units: usize) -> Option<Permit> {
+    pub fn try_acquire(&self, tenant: &TenantId, units: usize) -> Option<Permit> {
         let semaphore = self.semaphores.get(tenant);
         let units = semaphore.try_acquire_many_owned(self.capped(units)).ok()?;
         Some(Permit(Source::Semaphore { _units: units }))
@@ -33,7 +33,7 @@ impl KeyedSemaphore {
 
     /// Waits for `units`, and fails after [`SemaphoreLimit::wait_max`]. Dropping the future leaves
     /// the queue.
-    pub async fn acquire(&self, tenant: &IdentityId, units: usize) -> Result<Permit, Refusal> {
+    pub async fn acquire(&self, tenant: &TenantId, units: usize) -> Result<Permit, Refusal> {
         let waiting = wait(self.semaphores.get(tenant), self.capped(units));
         match timeout(self.limit.wait_max, waiting).await {
             Ok(units) => Ok(Permit(Source::Semaphore { _units: units })),
@@ -57,7 +57,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_queued_request_is_not_overtaken_until_it_is_cancelled() {
         let semaphore = KeyedSemaphore::new(ACQUIRES);
-        let tenant = IdentityId::new("busy").unwrap();
+        let tenant = TenantId::new("busy").unwrap();
         let _held = semaphore.try_acquire(&tenant, 200).unwrap();
         let mut queued = Box::pin(semaphore.acquire(&tenant, 64));
         assert!(queued.as_mut().now_or_never().is_none());

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::command::LicenceId;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 
 use crate::limit::{PoolLimit, Refusal};
 
@@ -14,21 +14,21 @@ use crate::limit::{PoolLimit, Refusal};
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PoolKey {
     /// A tenant, with all its licences.
-    Tenant(IdentityId),
+    Tenant(TenantId),
     /// A licence, which the pool treats as a separate tenant.
     Licence(LicenceId),
     /// All users of an admin token together.
     Operators,
 }
 
-impl From<&IdentityId> for PoolKey {
-    fn from(tenant: &IdentityId) -> Self {
+impl From<&TenantId> for PoolKey {
+    fn from(tenant: &TenantId) -> Self {
         Self::Tenant(tenant.clone())
     }
 }
 
-impl From<Option<&IdentityId>> for PoolKey {
-    fn from(tenant: Option<&IdentityId>) -> Self {
+impl From<Option<&TenantId>> for PoolKey {
+    fn from(tenant: Option<&TenantId>) -> Self {
         tenant.map_or(Self::Operators, Self::from)
     }
 }

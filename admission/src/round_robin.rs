@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use tokio::sync::Semaphore;
 
 use crate::permit::{Permit, Source};
@@ -13,7 +13,7 @@ use crate::semaphores::{Semaphores, wait};
 /// A job passes two FIFO queues: its tenant's, and then the node's. A tenant therefore has at most
 /// one job in the node's queue. The tenant `None` stands for all operators.
 pub struct RoundRobin {
-    tenants: Semaphores<Option<IdentityId>>,
+    tenants: Semaphores<Option<TenantId>>,
     node: Arc<Semaphore>,
 }
 
@@ -28,7 +28,7 @@ impl Default for RoundRobin {
 
 impl RoundRobin {
     /// Waits until a job of `tenant` may run. Dropping the future leaves the queue.
-    pub async fn acquire(&self, tenant: Option<&IdentityId>) -> Permit {
+    pub async fn acquire(&self, tenant: Option<&TenantId>) -> Permit {
         self.acquire_after(tenant, async {}).await.0
     }
 
@@ -37,7 +37,7 @@ impl RoundRobin {
     /// queue.
     pub async fn acquire_after<T>(
         &self,
-        tenant: Option<&IdentityId>,
+        tenant: Option<&TenantId>,
         pause: impl Future<Output = T>,
     ) -> (Permit, T) {
         let first_of_tenant = wait(self.tenants.get(&tenant.cloned()), 1).await;
@@ -60,8 +60,8 @@ mod tests {
     #[test]
     fn a_tenant_with_many_jobs_delays_another_by_one() {
         let queue = RoundRobin::default();
-        let noisy = IdentityId::new("noisy").unwrap();
-        let quiet = IdentityId::new("quiet").unwrap();
+        let noisy = TenantId::new("noisy").unwrap();
+        let quiet = TenantId::new("quiet").unwrap();
         let enqueue = |tenant| {
             let mut job = Box::pin(queue.acquire(Some(tenant)));
             assert!(job.as_mut().now_or_never().is_none());
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn the_permit_is_free_again_after_the_last_job() {
         let queue = RoundRobin::default();
-        let tenant = IdentityId::new("one").unwrap();
+        let tenant = TenantId::new("one").unwrap();
         for _ in 0..3 {
             let _running = queue.acquire(Some(&tenant)).now_or_never().unwrap();
             assert!(queue.acquire(None).now_or_never().is_none());

@@ -168,7 +168,7 @@ fn round_up(ms: u64) -> u64 {
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_lock::lock_event::AcquireParams;
-    use evermind_lock::names::{IdentityId, Key, Resource};
+    use evermind_lock::names::{Key, Resource, TenantId};
 
     use super::*;
     use crate::period::Counts;
@@ -178,7 +178,7 @@ mod tests {
     fn lock(grants: u32) -> LockSummary {
         LockSummary {
             resource: Resource {
-                identity: IdentityId::new("a").unwrap(),
+                identity: TenantId::new("a").unwrap(),
                 key: Key::new("k").unwrap(),
             },
             reach_ms: 1_000_000,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasherDefault;
 
 use evermind_lock::lock_event::{LockChange, LockEvent, LockUse};
-use evermind_lock::names::{IdentityId, Resource};
+use evermind_lock::names::{Resource, TenantId};
 
 use crate::advice::{Advice, advise};
 use crate::arrivals::Arrival;
@@ -208,7 +208,7 @@ impl LockStatistics {
     pub fn summary(
         &mut self,
         slot: usize,
-        identity: &IdentityId,
+        identity: &TenantId,
         prefix: &str,
         now_ms: u64,
     ) -> Option<LockSummary> {

@@ -8,7 +8,7 @@ use evermind_lock::command::{
 };
 use evermind_lock::limits::LEASE_MS_MAX;
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
-use evermind_lock::names::{Holder, IdentityId, Key};
+use evermind_lock::names::{Holder, Key, TenantId};
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 use evermind_lock::table::{EntryContext, LockTable};
 
@@ -146,7 +146,7 @@ pub fn run(jobs: &[Job], asked: AcquireParams, watch: &mut dyn FnMut(&LockEvent)
     };
     let (hash, identity) = (
         KeyHash([7; 32]),
-        IdentityId::new("replay").expect("a valid identity"),
+        TenantId::new("replay").expect("a valid identity"),
     );
     run.apply(Action::AddApiKey { hash, identity });
     for (number, job) in jobs.iter().enumerate() {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use evermind_lock::metering::retries;
-use evermind_lock::names::{IdentityId, Key};
+use evermind_lock::names::{Key, TenantId};
 use parking_lot::Mutex;
 
 use self::by_prefix::CostsByPrefix;
@@ -25,7 +25,7 @@ const IDENTITIES_MAX: usize = 1_024;
 /// An acquire that waited for a lock and was granted or timed out.
 pub struct Wait<'a> {
     /// Tenant that owns the lock.
-    pub identity: &'a IdentityId,
+    pub identity: &'a TenantId,
     /// Key of the lock; the first key of a multi-key request.
     pub key: &'a Key,
     /// Number of keys in the request. Each key is billed.
@@ -40,7 +40,7 @@ pub struct Wait<'a> {
     pub attempts: u32,
 }
 
-type Costs = HashMap<IdentityId, CostsByPrefix>;
+type Costs = HashMap<TenantId, CostsByPrefix>;
 
 /// The quota usage of acquires that waited in the last one to two hours, by tenant, key
 /// prefix and retry settings.
@@ -95,7 +95,7 @@ impl RetryCosts {
     /// grouped by retry settings. Includes only the keys of `identity` that start with `prefix`.
     pub fn of(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         prefix: &str,
         now: Instant,
     ) -> (Duration, BTreeMap<RetrySettings, Cost>) {
@@ -150,7 +150,7 @@ mod tests {
         jitter_ms: 0,
     };
 
-    fn note(costs: &RetryCosts, identity: &IdentityId, settings: RetrySettings, waited_ms: u64) {
+    fn note(costs: &RetryCosts, identity: &TenantId, settings: RetrySettings, waited_ms: u64) {
         let window_ms = u64::from(settings.attempts) * settings.delay_ms;
         costs.note(
             &Wait {
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn the_cost_of_the_same_waits_is_known() {
         let costs = RetryCosts::new(Instant::now());
-        let acme = IdentityId::new("acme").unwrap();
+        let acme = TenantId::new("acme").unwrap();
         for waited_ms in [100, 1_200, 4_900, 5_000] {
             note(&costs, &acme, DEFAULT, waited_ms);
         }
@@ -179,7 +179,7 @@ mod tests {
         assert_eq!((cost.attempts, cost.advised_attempts), (2 + 4 + 11 + 11, 8));
         assert!(
             costs
-                .of(&IdentityId::new("other").unwrap(), "", Instant::now())
+                .of(&TenantId::new("other").unwrap(), "", Instant::now())
                 .1
                 .is_empty()
         );
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn old_waits_are_forgotten() {
         let costs = RetryCosts::new(Instant::now());
-        let acme = IdentityId::new("acme").unwrap();
+        let acme = TenantId::new("acme").unwrap();
         let turn_after = |hours| {
             let mut periods = costs.0.lock();
             let over = periods.began + PERIOD * hours;
@@ -217,7 +217,7 @@ mod tests {
     fn the_memory_is_bounded() {
         let costs = RetryCosts::new(Instant::now());
         for number in 0..=u32::try_from(IDENTITIES_MAX).unwrap() {
-            let identity = IdentityId::new(&number.to_string()).unwrap();
+            let identity = TenantId::new(&number.to_string()).unwrap();
             note(&costs, &identity, DEFAULT, 100);
         }
         let periods = costs.0.lock();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use evermind_lock::lock_event::LockEvent;
-use evermind_lock::names::{IdentityId, Resource};
+use evermind_lock::names::{Resource, TenantId};
 use parking_lot::Mutex;
 
 use crate::arrivals::Arrival;
@@ -65,7 +65,7 @@ impl SharedStatistics {
     pub fn summary(
         &self,
         slot: usize,
-        identity: &IdentityId,
+        identity: &TenantId,
         prefix: &str,
         now_ms: u64,
     ) -> Option<LockSummary> {

@@ -8,7 +8,7 @@ use evermind_advice::SharedStatistics;
 use evermind_advice::history::SharedHistory;
 use evermind_lock::command::{Acquire, Action, NodeId, Release};
 use evermind_lock::details::DetailedDecision;
-use evermind_lock::names::{IdentityId, Key};
+use evermind_lock::names::{Key, TenantId};
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
 use evermind_lock::view::{LocksPage, PageSize};
@@ -23,7 +23,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     type Pending: PendingAcquire;
 
     /// Proposes an acquire to Raft. `identity` is the lock namespace of the caller's API key.
-    fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Self::Pending;
+    fn acquire(&self, identity: &TenantId, acquire: Acquire) -> Self::Pending;
 
     /// Proposes any action other than an acquire to Raft, and waits for the state machine's result.
     /// Fails if there is no leader, the node is overloaded or stopping, the cluster version is too
@@ -35,7 +35,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// queued before it is proposed.
     fn decide_for(
         &self,
-        _identity: &IdentityId,
+        _identity: &TenantId,
         action: Action,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
         self.decide(action)
@@ -45,7 +45,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// before its commit: see [`Node::release`].
     fn release(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send;
@@ -65,7 +65,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     fn list(
         &self,
         consistency: Consistency,
-        identity: &IdentityId,
+        identity: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,
@@ -162,7 +162,7 @@ pub struct NodeStatus {
 impl Backend for Node {
     type Pending = Acquisition;
 
-    fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Acquisition {
+    fn acquire(&self, identity: &TenantId, acquire: Acquire) -> Acquisition {
         Node::acquire(self, identity, acquire)
     }
 
@@ -172,7 +172,7 @@ impl Backend for Node {
 
     fn decide_for(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         action: Action,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
         Node::decide_for(self, identity, action)
@@ -180,7 +180,7 @@ impl Backend for Node {
 
     fn release(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
@@ -203,7 +203,7 @@ impl Backend for Node {
     async fn list(
         &self,
         consistency: Consistency,
-        identity: &IdentityId,
+        identity: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,

@@ -12,7 +12,7 @@ use evermind_lock::limits::{
     HOLDER_BYTES_MAX, IDENTITY_BYTES_MAX, KEY_BYTES_MAX, KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX,
     LEASE_MS_MAX, METADATA_BYTES_MAX, OWNER_BYTES_MAX, SEVERAL_WINDOW_MS_MAX, TURNS_PER_ROUND_MAX,
 };
-use evermind_lock::names::{Holder, IdentityId, Key, LicenceName, Metadata, Owner, Resource};
+use evermind_lock::names::{Holder, Key, LicenceName, Metadata, Owner, Resource, TenantId};
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::{EntryContext, LockTable};
 
@@ -40,7 +40,7 @@ pub(crate) struct World {
 /// A licence, with an API key that has every permission.
 #[derive(Clone)]
 pub(crate) struct Tenant {
-    pub(crate) identity: IdentityId,
+    pub(crate) identity: TenantId,
     pub(crate) licence: LicenceId,
     pub(crate) secret: KeyHash,
     pub(crate) key: KeyId,
@@ -152,8 +152,8 @@ impl World {
         self.licence(identity, None)
     }
 
-    pub(crate) fn identity(&mut self) -> IdentityId {
-        IdentityId::new(&text(self.number(), IDENTITY_BYTES_MAX)).unwrap()
+    pub(crate) fn identity(&mut self) -> TenantId {
+        TenantId::new(&text(self.number(), IDENTITY_BYTES_MAX)).unwrap()
     }
 
     /// Returns a second licence of the tenant, which expires with the measured entry.
@@ -161,7 +161,7 @@ impl World {
         self.licence(tenant.identity.clone(), Some(MEASURED_MS))
     }
 
-    fn licence(&mut self, identity: IdentityId, expires_ms: Option<u64>) -> Tenant {
+    fn licence(&mut self, identity: TenantId, expires_ms: Option<u64>) -> Tenant {
         let create = self.new_licence(identity.clone(), expires_ms);
         let secret = create.key;
         let Outcome::LicenceCreated(licence) = self.must(Action::CreateLicence(create)) else {
@@ -175,7 +175,7 @@ impl World {
         }
     }
 
-    pub(crate) fn new_licence(&mut self, identity: IdentityId, ms: Option<u64>) -> CreateLicence {
+    pub(crate) fn new_licence(&mut self, identity: TenantId, ms: Option<u64>) -> CreateLicence {
         CreateLicence {
             name: LicenceName::new("team").unwrap(),
             identity,

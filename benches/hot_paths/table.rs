@@ -7,7 +7,7 @@ use evermind_lock::command::{
     Operation, Release, Stamp,
 };
 use evermind_lock::limits::{WAITERS_PER_RESOURCE_MAX, WINDOW_MS_MAX};
-use evermind_lock::names::{Holder, IdentityId, Key, Resource};
+use evermind_lock::names::{Holder, Key, Resource, TenantId};
 use evermind_lock::table::{AttachmentState, EntryContext, LockTable};
 
 use crate::BATCH;
@@ -147,7 +147,7 @@ impl Bench {
         bench.apply([Action::RaiseClusterVersion(CLUSTER_VERSION_MAX)]);
         bench.apply([Action::AddApiKey {
             hash: KeyHash([1; 32]),
-            identity: IdentityId::new("default").unwrap(),
+            identity: TenantId::new("default").unwrap(),
         }]);
         let holder = bench.holder.clone();
         bench.apply((0..OTHERS).map(|n| acquire_of(&key("other", n), &holder, DAY_MS)));
@@ -277,7 +277,7 @@ fn reattach() -> Round {
                 sequence,
             },
             resource: Resource {
-                identity: IdentityId::new("default").unwrap(),
+                identity: TenantId::new("default").unwrap(),
                 key: key.clone(),
             },
             holder,

@@ -99,7 +99,7 @@ impl Changes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::names::IdentityId;
+    use crate::names::TenantId;
     use crate::request::{KeyDigest, OperationKind};
 
     #[test]
@@ -115,7 +115,7 @@ mod tests {
         changes.members.insert(1);
         changes.idempotency.insert(IdempotencyId {
             digest: KeyDigest([1; 16]),
-            identity: IdentityId::new("acme").expect("allowed"),
+            identity: TenantId::new("acme").expect("allowed"),
             operation: OperationKind::Acquire,
         });
         let keys: Vec<_> = changes.keys().collect();

@@ -9,7 +9,7 @@
 //!
 //! ```
 //! # use evermind_lock::command::*;
-//! # use evermind_lock::names::{Holder, IdentityId, Key};
+//! # use evermind_lock::names::{Holder, TenantId, Key};
 //! # use evermind_lock::table::{EntryContext, LockTable};
 //! let mut table = LockTable::new();
 //! let mut printed = String::new();
@@ -25,7 +25,7 @@
 //!     events
 //! };
 //!
-//! let (hash, identity) = (KeyHash([7; 32]), IdentityId::new("acme")?);
+//! let (hash, identity) = (KeyHash([7; 32]), TenantId::new("acme")?);
 //! apply(Action::AddApiKey { hash, identity });
 //!
 //! let acquire = |holder: Holder| {

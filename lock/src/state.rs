@@ -28,7 +28,7 @@ use crate::ids::{NodeId, SessionId};
 use crate::key_set::KeySet;
 use crate::lineage::Lineage;
 use crate::lock_event::{AcquireParams, LockChange, LockEvent, LockUse, WaitEnd};
-use crate::names::{Holder, IdentityId, Resource};
+use crate::names::{Holder, Resource, TenantId};
 use crate::outcome::Refusal;
 
 pub(crate) mod accounts;
@@ -324,7 +324,7 @@ impl State {
 
     /// Returns `true` if `identity` (any tenant if `None`) has an expired or closed session that is
     /// not yet removed.
-    pub(crate) fn has_over_session(&self, identity: Option<&IdentityId>) -> bool {
+    pub(crate) fn has_over_session(&self, identity: Option<&TenantId>) -> bool {
         self.sessions
             .index
             .ends

@@ -2,7 +2,7 @@
 
 use evermind_api::Operation;
 use evermind_lock::conditional::Compared;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 
 use crate::commands;
 use crate::error::Error;
@@ -32,7 +32,7 @@ pub fn command(name: &[u8], args: &[&[u8]], compared: &Compared) -> Option<Trans
 /// Translates the call of a script, by its SHA-1 or its source, whose outcome is `compared`.
 pub fn script(script: &[u8], keys: &[&[u8]], args: &[&[u8]], compared: &Compared) -> Translated {
     let scripts = Scripts::default();
-    let tenant = IdentityId::new("tenant").expect("a valid name");
+    let tenant = TenantId::new("tenant").expect("a valid name");
     let script = match scripts.find(&tenant, script) {
         Some(script) => Ok(script),
         None => (scripts.load(&tenant, script))

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use data_encoding::HEXLOWER;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use parking_lot::RwLock;
 
 pub(crate) use self::script::Script;
@@ -61,14 +61,14 @@ type Loaded = VecDeque<(String, &'static Script)>;
 /// The scripts that one node can find by their SHA-1.
 #[derive(Default)]
 pub(crate) struct Scripts {
-    loaded: RwLock<BTreeMap<IdentityId, Loaded>>,
+    loaded: RwLock<BTreeMap<TenantId, Loaded>>,
 }
 
 impl Scripts {
     /// Recognises `source`, and remembers it for `tenant`. Also returns its SHA-1, in hex.
     pub(crate) fn load(
         &self,
-        tenant: &IdentityId,
+        tenant: &TenantId,
         source: &[u8],
     ) -> Result<(String, &'static Script), UnknownScript> {
         let sha1 = HEXLOWER.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, source).as_ref());
@@ -94,7 +94,7 @@ impl Scripts {
     }
 
     /// Returns the script with this SHA-1, in hex of any case.
-    pub(crate) fn find(&self, tenant: &IdentityId, sha1: &[u8]) -> Option<&'static Script> {
+    pub(crate) fn find(&self, tenant: &TenantId, sha1: &[u8]) -> Option<&'static Script> {
         libraries::with_sha1(sha1).or_else(|| {
             let tenants = self.loaded.read();
             let mut loaded = tenants.get(tenant)?.iter();

@@ -16,7 +16,7 @@ use evermind_api::{
     AdminTokens, BOOTSTRAP_IDENTITY, MetricsAccess, Origin, chosen_key_fault, hash,
 };
 use evermind_lock::command::KeyHash;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_raft::node::Timing;
 use evermind_raft::peer::{LEADER_PREFERENCE_DEFAULT, Secret};
 use evermind_redis::member_address;
@@ -57,7 +57,7 @@ pub(crate) struct ServeConfig {
     pub(crate) insecure_http: bool,
     pub(crate) insecure_peers: bool,
     pub(crate) global_prefix: String,
-    pub(crate) bootstrap_key: Option<(KeyHash, IdentityId)>,
+    pub(crate) bootstrap_key: Option<(KeyHash, TenantId)>,
     pub(crate) admin_token: Option<AdminTokens>,
     pub(crate) metrics: MetricsAccess,
     pub(crate) audit_log: Option<PathBuf>,
@@ -261,13 +261,13 @@ fn checked_prefix(text: Option<String>) -> Result<String, Failure> {
 }
 
 /// Validates the bootstrap API key, and returns its hash and tenant. The key is never stored.
-fn hashed_key(key: &str) -> Result<(KeyHash, IdentityId), Failure> {
+fn hashed_key(key: &str) -> Result<(KeyHash, TenantId), Failure> {
     if let Some(fault) = chosen_key_fault(key) {
         return Err(Failure::usage(format!("--bootstrap-api-key: {fault}"))
             .hint("to create one: printf 'evk_%s\\n' \"$(openssl rand -hex 32)\" > api-key"));
     }
     let identity =
-        IdentityId::new(BOOTSTRAP_IDENTITY).expect("BOOTSTRAP_IDENTITY is a valid identity");
+        TenantId::new(BOOTSTRAP_IDENTITY).expect("BOOTSTRAP_IDENTITY is a valid identity");
     Ok((hash(key.as_bytes()), identity))
 }
 

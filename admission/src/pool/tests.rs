@@ -3,16 +3,16 @@
 use std::iter::from_fn;
 
 use evermind_lock::command::LicenceId;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 
 use super::*;
 use crate::limits::{LIST_RESPONSES, QUEUED_LISTINGS, requests};
 
-fn tenant(number: usize) -> IdentityId {
-    IdentityId::new(&number.to_string()).unwrap()
+fn tenant(number: usize) -> TenantId {
+    TenantId::new(&number.to_string()).unwrap()
 }
 
-fn fill(pool: &Pool, tenant: Option<&IdentityId>) -> Vec<Permit> {
+fn fill(pool: &Pool, tenant: Option<&TenantId>) -> Vec<Permit> {
     from_fn(|| pool.take(tenant).ok()).collect()
 }
 

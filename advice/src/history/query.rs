@@ -1,6 +1,6 @@
 //! The selection of records.
 
-use evermind_lock::names::{IdentityId, Key, Owner};
+use evermind_lock::names::{Key, Owner, TenantId};
 
 use super::record::Record;
 
@@ -8,7 +8,7 @@ use super::record::Record;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {
     /// The tenant whose locks are read.
-    pub identity: IdentityId,
+    pub identity: TenantId,
     /// Only the lock with this key.
     pub key: Option<Key>,
     /// Only locks whose keys start with this prefix. Ignored if `key` is set.

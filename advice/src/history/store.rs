@@ -7,7 +7,7 @@ mod recording;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
 
-use evermind_lock::names::{IdentityId, Resource};
+use evermind_lock::names::{Resource, TenantId};
 use serde::{Deserialize, Serialize};
 
 pub use self::eviction::{AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_IDENTITY_MAX};
@@ -36,7 +36,7 @@ pub(super) struct Head {
 
 #[derive(Debug)]
 pub(super) struct Tenant {
-    identity: IdentityId,
+    identity: TenantId,
     pub(super) groups: Groups,
     pub(super) gaps: Gaps,
 }
@@ -52,7 +52,7 @@ pub(super) struct Store {
     pub(super) free_slots: Vec<u32>,
     pub(super) open: BTreeMap<(u32, Open), Record>,
     /// The index of each tenant in `tenants`. Bounded by the number of licences.
-    pub(super) identities: BTreeMap<IdentityId, usize>,
+    pub(super) identities: BTreeMap<TenantId, usize>,
     pub(super) tenants: Vec<Tenant>,
     /// Pairs of the binary logarithm of a tenant's memory, and the tenant's index.
     by_size: BTreeSet<(u32, usize)>,
@@ -163,7 +163,7 @@ impl Store {
         slot
     }
 
-    fn tenant(&mut self, identity: &IdentityId) -> usize {
+    fn tenant(&mut self, identity: &TenantId) -> usize {
         if let Some(index) = self.identities.get(identity) {
             return *index;
         }

@@ -7,7 +7,7 @@ use evermind_lock::lock_event::LockChange::{
     DelayEnded, Downgraded, Expired, Extended, Granted, Queued, Released, WaitEnded,
 };
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, WaitEnd};
-use evermind_lock::names::{IdentityId, Key, Owner, Resource};
+use evermind_lock::names::{Key, Owner, Resource, TenantId};
 
 use super::*;
 
@@ -23,7 +23,7 @@ struct Node {
 fn event(identity: &str, key: &str, change: LockChange) -> LockEvent {
     LockEvent {
         resource: Resource {
-            identity: IdentityId::new(identity).unwrap(),
+            identity: TenantId::new(identity).unwrap(),
             key: Key::new(key).unwrap(),
         },
         change,
@@ -39,7 +39,7 @@ fn event(identity: &str, key: &str, change: LockChange) -> LockEvent {
 fn query(identity: &str, name: &str) -> Query {
     let prefix = name.strip_suffix('*');
     Query {
-        identity: IdentityId::new(identity).unwrap(),
+        identity: TenantId::new(identity).unwrap(),
         key: prefix.is_none().then(|| Key::new(name).unwrap()),
         prefix: prefix.unwrap_or_default().to_owned(),
         filter: Filter::default(),

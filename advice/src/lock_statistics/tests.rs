@@ -1,5 +1,5 @@
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, LockUse, WaitEnd};
-use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::names::{Key, Resource, TenantId};
 use evermind_lock::outcome::HeldReason;
 
 use super::{LockStatistics, LockSummary, PERIOD_MS, RECORDS_MAX};
@@ -7,7 +7,7 @@ use crate::arrivals::ArrivalEnd;
 
 fn resource(identity: &str, key: &str) -> Resource {
     Resource {
-        identity: IdentityId::new(identity).unwrap(),
+        identity: TenantId::new(identity).unwrap(),
         key: Key::new(key).unwrap(),
     }
 }
@@ -37,7 +37,7 @@ fn happens(statistics: &mut LockStatistics, at_ms: u64, since_ms: u64, change: L
 }
 
 fn summary(statistics: &mut LockStatistics, now_ms: u64) -> LockSummary {
-    let identity = IdentityId::new("a").unwrap();
+    let identity = TenantId::new("a").unwrap();
     let summary = statistics.summary(0, &identity, "", now_ms);
     summary.unwrap()
 }
@@ -145,7 +145,7 @@ fn refusals_during_a_hold_give_no_advice() {
 fn others_do_not_see_a_lock() {
     let mut statistics = LockStatistics::new(0);
     happens(&mut statistics, 0, 0, LockChange::Granted(1, None));
-    let [own, other] = ["a", "b"].map(|identity| IdentityId::new(identity).unwrap());
+    let [own, other] = ["a", "b"].map(|identity| TenantId::new(identity).unwrap());
     assert!(statistics.summary(0, &own, "k", 0).is_some());
     assert!(statistics.summary(0, &own, "x", 0).is_none());
     assert!(statistics.summary(0, &other, "k", 0).is_none());
@@ -201,7 +201,7 @@ fn a_busy_tenant_does_not_evict_the_others() {
     contend(known, "early", 1, 1, 0);
     contend(known, "busy", 2 * RECORDS_MAX, 100, 0);
     contend(known, "late", 1, 70, 0);
-    for identity in ["early", "late"].map(|name| IdentityId::new(name).unwrap()) {
+    for identity in ["early", "late"].map(|name| TenantId::new(name).unwrap()) {
         assert!(
             (0..RECORDS_MAX).any(|at| known.summary(at, &identity, "", 0).is_some()),
             "{identity:?}"
@@ -297,7 +297,7 @@ fn the_hottest_of_a_million_locks_are_known_in_12_mib() {
     let bytes = statistics.heap_bytes();
     assert!(bytes <= 12 << 20, "{bytes} bytes");
 
-    let identity = IdentityId::new("a").unwrap();
+    let identity = TenantId::new("a").unwrap();
     let all =
         (0..RECORDS_MAX).filter_map(|at| statistics.summary(at, &identity, "", 2 * PERIOD_MS - 1));
     let mut all: Vec<(u32, usize)> = all

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use evermind_admission::{KeyedSemaphore, Permit, Pool, limits};
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_protocol::BATCH_OPERATIONS_MAX;
 use tokio::task::yield_now;
 
@@ -16,8 +16,8 @@ use crate::contract::problem::Problem;
 const _: () = assert!(limits::BATCH_STARTS.capacity == BATCH_OPERATIONS_MAX);
 
 /// The name under which all clients that are not yet authenticated share the turns of one tenant.
-static STRANGERS: LazyLock<IdentityId> =
-    LazyLock::new(|| IdentityId::new("_without-api-key").expect("the name is valid"));
+static STRANGERS: LazyLock<TenantId> =
+    LazyLock::new(|| TenantId::new("_without-api-key").expect("the name is valid"));
 
 pub(crate) struct BatchLimits {
     starts: KeyedSemaphore,
@@ -47,7 +47,7 @@ impl BatchLimits {
 
     /// Waits until `tenant` may do the work of `count` operations, which counts as at most one full
     /// batch. Fails with 429 after 500 ms.
-    pub(crate) async fn start(&self, tenant: &IdentityId, count: usize) -> Result<(), Problem> {
+    pub(crate) async fn start(&self, tenant: &TenantId, count: usize) -> Result<(), Problem> {
         let permit = self.starts.acquire(tenant, count).await?;
         // The units return after the other ready tasks have run. The batch does not wait for that.
         tokio::spawn(async move {
@@ -58,7 +58,7 @@ impl BatchLimits {
     }
 
     /// Like [`Self::start`], but waits for as long as it takes.
-    pub(crate) async fn wait_to_start(&self, tenant: &IdentityId, count: usize) {
+    pub(crate) async fn wait_to_start(&self, tenant: &TenantId, count: usize) {
         while self.start(tenant, count).await.is_err() {}
     }
 
@@ -66,7 +66,7 @@ impl BatchLimits {
     /// behind its own address, so that a flood from one address barely delays the others.
     pub(crate) async fn start_as_stranger(&self, from: IpAddr, count: usize) {
         let address = format!("_{}", network(from)).replace(['.', ':'], "-");
-        let address = IdentityId::new(&address).expect("an address has at most 45 characters");
+        let address = TenantId::new(&address).expect("an address has at most 45 characters");
         self.wait_to_start(&address, count).await;
         self.wait_to_start(&STRANGERS, count).await;
     }
@@ -75,7 +75,7 @@ impl BatchLimits {
     /// used up its share. `may_hold` is true if the API key has the `acquire` permission.
     pub(crate) fn reserve(
         &self,
-        tenant: &IdentityId,
+        tenant: &TenantId,
         count: usize,
         may_hold: bool,
     ) -> Result<BatchPermits, Problem> {
@@ -121,8 +121,8 @@ mod tests {
 
     use super::*;
 
-    fn tenant(number: usize) -> IdentityId {
-        IdentityId::new(&number.to_string()).unwrap()
+    fn tenant(number: usize) -> TenantId {
+        TenantId::new(&number.to_string()).unwrap()
     }
 
     fn fill(batches: &BatchLimits, number: usize, purpose: Purpose) -> BatchPermits {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use evermind_admission::RoundRobin;
 use evermind_admission::limits::LARGE_READS;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
@@ -38,7 +38,7 @@ pub(crate) struct TimeBudget {
     /// reads.
     paid_at: Mutex<Instant>,
     /// The latest step of each tenant; `None` is the operator. Bounded by the number of licences.
-    latest: Mutex<HashMap<Option<IdentityId>, Step>>,
+    latest: Mutex<HashMap<Option<TenantId>, Step>>,
     /// Has one more reference for each tenant that wants to run a step.
     contenders: Arc<()>,
 }
@@ -63,23 +63,19 @@ impl TimeBudget {
     }
 
     /// Runs one step of a large read once the time budget allows it. Cancel-safe.
-    pub(crate) async fn run<T>(&self, tenant: Option<&IdentityId>, step: impl FnOnce() -> T) -> T {
+    pub(crate) async fn run<T>(&self, tenant: Option<&TenantId>, step: impl FnOnce() -> T) -> T {
         self.charge(tenant, WRITE_COST, step).await
     }
 
     /// Runs the first step of a large read. Works like [`Self::run`], but charges the time budget
     /// `REQUEST_COST` instead of `WRITE_COST`. Cancel-safe.
-    pub(crate) async fn begin<T>(
-        &self,
-        tenant: Option<&IdentityId>,
-        step: impl FnOnce() -> T,
-    ) -> T {
+    pub(crate) async fn begin<T>(&self, tenant: Option<&TenantId>, step: impl FnOnce() -> T) -> T {
         self.charge(tenant, REQUEST_COST, step).await
     }
 
     async fn charge<T>(
         &self,
-        tenant: Option<&IdentityId>,
+        tenant: Option<&TenantId>,
         fixed_cost: Duration,
         step: impl FnOnce() -> T,
     ) -> T {
@@ -146,7 +142,7 @@ mod tests {
         let budget = &TimeBudget::new();
         let began = Instant::now();
         let step = |name: String| async move {
-            let tenant = IdentityId::new(&name).unwrap();
+            let tenant = TenantId::new(&name).unwrap();
             budget.run(Some(&tenant), || std::thread::sleep(STEP)).await;
         };
         join_all(names.map(step)).await;
@@ -172,7 +168,7 @@ mod tests {
 
     #[tokio::test]
     async fn another_identity_does_not_wait_for_the_backlog() {
-        let [busy, other] = ["busy", "other"].map(|name| IdentityId::new(name).unwrap());
+        let [busy, other] = ["busy", "other"].map(|name| TenantId::new(name).unwrap());
         let budget = TimeBudget::new();
         let done = Cell::new(0);
         let step = || {
@@ -190,7 +186,7 @@ mod tests {
         let budget = TimeBudget::new();
         let end = Instant::now() + Duration::from_secs(8);
         let used_ms = async |step_ms: u64| {
-            let tenant = IdentityId::new(&step_ms.to_string()).unwrap();
+            let tenant = TenantId::new(&step_ms.to_string()).unwrap();
             let cost = Duration::from_millis(step_ms);
             let mut used_ms = 0;
             while Instant::now() < end {

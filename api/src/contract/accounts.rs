@@ -4,7 +4,7 @@ use evermind_lock::command::{CreateLicence, KeyHash, LicenceId, UpdateLicence};
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::{ApiKeyView, LicenceStatus, LicenceView, Period, Usage};
 use evermind_lock::limits::ALLOWANCE_MAX;
-use evermind_lock::names::{IdentityId, Key, KeyName, LicenceName, NameError};
+use evermind_lock::names::{Key, KeyName, LicenceName, NameError, TenantId};
 use evermind_lock::trust_rule::TrustRules;
 use evermind_protocol::{
     self as protocol, ApiKeyInfo, ApiKeyRequest, CreateLicenceRequest, IssueApiKeyRequest,
@@ -75,7 +75,7 @@ pub(crate) fn new_licence(
     now_ms: u64,
 ) -> Result<CreateLicence, Problem> {
     let identity = request.identity.clone().map_or_else(new_identity, Ok)?;
-    let identity = IdentityId::new(&identity);
+    let identity = TenantId::new(&identity);
     let name = LicenceName::new(&request.name);
     Ok(CreateLicence {
         name: name.map_err(|error| Problem::invalid_name("name", &error))?,

@@ -2,7 +2,7 @@
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 use evermind_lock::command::LicenceId;
-use evermind_lock::names::{IdentityId, Key, Reason};
+use evermind_lock::names::{Key, Reason, TenantId};
 use evermind_raft::api::Consistency;
 use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer};
@@ -110,10 +110,10 @@ pub(crate) struct BlockersQuery {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DeadlocksQuery {
-    pub(crate) identity: Option<IdentityId>,
+    pub(crate) identity: Option<TenantId>,
     /// The last tenant that the previous page has searched.
     #[serde(rename = "cursor")]
-    pub(crate) after: Option<IdentityId>,
+    pub(crate) after: Option<TenantId>,
     #[serde(default = "linearizable", deserialize_with = "consistency")]
     pub(crate) consistency: Consistency,
 }
@@ -123,10 +123,10 @@ pub(crate) struct DeadlocksQuery {
 #[serde(deny_unknown_fields)]
 pub(crate) struct SessionsQuery {
     /// The tenant whose sessions are listed. Only an operator can set this parameter.
-    pub(crate) identity: Option<IdentityId>,
+    pub(crate) identity: Option<TenantId>,
     /// The tenant and the number of the last session on the previous page.
     #[serde(default, rename = "cursor", deserialize_with = "parse_session_cursor")]
-    pub(crate) after: Option<(IdentityId, u64)>,
+    pub(crate) after: Option<(TenantId, u64)>,
     #[serde(default = "default_limit", deserialize_with = "limit")]
     pub(crate) limit: usize,
     #[serde(default = "linearizable", deserialize_with = "consistency")]
@@ -206,16 +206,16 @@ fn licence_cursor<'de, D: Deserializer<'de>>(input: D) -> Result<Option<LicenceI
 }
 
 /// Returns the cursor of the page after this session. It is opaque to clients.
-pub(super) fn session_cursor((identity, number): &(IdentityId, u64)) -> String {
+pub(super) fn session_cursor((identity, number): &(TenantId, u64)) -> String {
     format!("{identity}.{number}")
 }
 
 fn parse_session_cursor<'de, D: Deserializer<'de>>(
     input: D,
-) -> Result<Option<(IdentityId, u64)>, D::Error> {
+) -> Result<Option<(TenantId, u64)>, D::Error> {
     let parse = |text: &str| {
         let (identity, number) = text.split_once('.')?;
-        Some((IdentityId::new(identity).ok()?, number.parse().ok()?))
+        Some((TenantId::new(identity).ok()?, number.parse().ok()?))
     };
     parameter(input, CURSOR, parse).map(Some)
 }

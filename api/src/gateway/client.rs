@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use evermind_lock::command::KeyId;
 use evermind_lock::conditional::Effect;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_protocol::Code;
 
 use super::pipeline::{self, Operation, Outcomes};
@@ -37,7 +37,7 @@ struct Login {
     /// Each pipeline is authenticated and admitted like a request.
     api_key: Box<[u8]>,
     key_id: KeyId,
-    tenant: IdentityId,
+    tenant: TenantId,
     token: Option<Arc<Token>>,
 }
 
@@ -73,7 +73,7 @@ impl<B: Backend> GatewayClient<B> {
     }
 
     /// Returns the tenant of the connection's API key; `None` without a valid key.
-    pub fn tenant(&self) -> Option<&IdentityId> {
+    pub fn tenant(&self) -> Option<&TenantId> {
         self.login.as_ref().map(|login| &login.tenant)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::table::LockTable;
 use evermind_raft::api::Consistency;
 use futures_util::FutureExt as _;
@@ -20,7 +20,7 @@ use crate::backend::Backend;
 const SCRAPE_TIME: Duration = Duration::from_millis(250);
 
 /// The number of deadlocks of each tenant, and `true` if its search was complete.
-type Results = BTreeMap<IdentityId, (usize, bool)>;
+type Results = BTreeMap<TenantId, (usize, bool)>;
 
 /// The results of a search that visits the tenants in turn, each with a budget of its own.
 #[derive(Default)]
@@ -46,7 +46,7 @@ impl DeadlockCounts {
 }
 
 impl Rounds {
-    fn last(&self) -> Option<&IdentityId> {
+    fn last(&self) -> Option<&TenantId> {
         self.current.keys().next_back()
     }
 
@@ -64,9 +64,7 @@ impl Rounds {
     /// Returns the deadlocks and the incomplete searches, from each tenant's newest result.
     fn totals(&self) -> (usize, usize) {
         let from = self.last().map_or(Bound::Unbounded, Bound::Excluded);
-        let older = self
-            .previous
-            .range::<IdentityId, _>((from, Bound::Unbounded));
+        let older = self.previous.range::<TenantId, _>((from, Bound::Unbounded));
         let results = self.current.iter().chain(older);
         results.fold((0, 0), |(all, incomplete), (_, (count, is_complete))| {
             (all + count, incomplete + usize::from(!is_complete))
@@ -90,7 +88,7 @@ mod tests {
     fn an_unfinished_round_keeps_the_results_of_the_identities_that_it_has_not_reached() {
         let results = |all: &[(&str, usize, bool)]| {
             let result = |&(name, count, is_complete): &(&str, _, _)| {
-                (IdentityId::new(name).unwrap(), (count, is_complete))
+                (TenantId::new(name).unwrap(), (count, is_complete))
             };
             all.iter().map(result).collect()
         };

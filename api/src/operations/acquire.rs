@@ -11,7 +11,7 @@ use evermind_lock::key_set::KeySet;
 use evermind_lock::licence::FoundKey;
 use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::mutant;
-use evermind_lock::names::{Holder, IdentityId, Key, Resource};
+use evermind_lock::names::{Holder, Key, Resource, TenantId};
 use evermind_lock::outcome::{Granted, HeldReason, Outcome, Refusal};
 use evermind_protocol::{Code, Grant};
 use serde::Serialize;
@@ -245,7 +245,7 @@ async fn decision<B: Backend>(
     }
 }
 
-pub(super) fn resource(identity: &IdentityId, key: &Key) -> Resource {
+pub(super) fn resource(identity: &TenantId, key: &Key) -> Resource {
     Resource {
         identity: identity.clone(),
         key: key.clone(),
@@ -254,7 +254,7 @@ pub(super) fn resource(identity: &IdentityId, key: &Key) -> Resource {
 
 /// Returns the value of `Evermind-Advice`: a recommended lease, if that lease differs significantly
 /// from the lease that clients request for this lock.
-fn advice<B: Backend>(state: &AppState<B>, identity: &IdentityId, key: &Key) -> Option<String> {
+fn advice<B: Backend>(state: &AppState<B>, identity: &TenantId, key: &Key) -> Option<String> {
     let resource = state.advises.then(|| resource(identity, key))?;
     let lease_ms = state
         .events

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use evermind_lock::command::{KeyId, LicenceId, NodeId};
-use evermind_lock::names::{IdentityId, Key, NodeName, Resource};
+use evermind_lock::names::{Key, NodeName, Resource, TenantId};
 use evermind_lock::outcome::Refusal;
 use evermind_protocol::Code;
 use http::request::Parts;
@@ -129,7 +129,7 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
 }
 
 /// The caller and the tenant of a route under `/v1` (API key) or `/admin` (admin token).
-pub(crate) struct TargetTenant(pub(crate) Principal, pub(crate) IdentityId);
+pub(crate) struct TargetTenant(pub(crate) Principal, pub(crate) TenantId);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetTenant {
     type Rejection = Problem;
@@ -149,7 +149,7 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetTenant {
 }
 
 /// The tenant (lock namespace) in a path like `/admin/locks/{identity}`.
-pub(crate) struct IdentityPath(pub(crate) IdentityId);
+pub(crate) struct IdentityPath(pub(crate) TenantId);
 
 impl<S: Sync> FromRequestParts<S> for IdentityPath {
     type Rejection = Problem;
@@ -159,8 +159,8 @@ impl<S: Sync> FromRequestParts<S> for IdentityPath {
     }
 }
 
-fn identity_in_path(head: &Parts) -> Result<IdentityId, Problem> {
-    let identity = IdentityId::new(third_segment(head));
+fn identity_in_path(head: &Parts) -> Result<TenantId, Problem> {
+    let identity = TenantId::new(third_segment(head));
     identity.map_err(|error| Problem::invalid(error.to_string()))
 }
 

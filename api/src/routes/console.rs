@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::extract::State;
 use data_encoding::HEXLOWER;
 use evermind_lock::command::Action;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_protocol::{Code, ConsoleTicket};
 use http::header::{AUTHORIZATION, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -197,7 +197,7 @@ async fn replicate_logout<B: Backend>(
     browser: Browser,
 ) -> Result<(), Problem> {
     // Each group counts as a tenant, so that a flood of logouts delays only that group.
-    let tenant = IdentityId::new(&HEXLOWER.encode(&browser.group.0)).expect("hex digits are valid");
+    let tenant = TenantId::new(&HEXLOWER.encode(&browser.group.0)).expect("hex digits are valid");
     let action = Action::LogOut(browser.group, browser.login);
     let decided = state.backend.decide_for(&tenant, action).await;
     if decided.is_err() {

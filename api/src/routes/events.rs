@@ -15,7 +15,7 @@ use evermind_admission::limits::SUBSCRIBERS;
 use evermind_lock::command::KeyHash;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockEvent;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::view::PageSize;
 use evermind_protocol::{Code, EventType, EventsPage};
 use evermind_raft::api::Consistency;
@@ -66,7 +66,7 @@ struct Feed<B> {
     format: Format,
     /// The tenant that is charged for the time spent on reading this stream's events. `None` if
     /// the client is an operator.
-    identity: Option<IdentityId>,
+    identity: Option<TenantId>,
     snapshot: Option<Snapshot>,
     subscription: Subscription,
     /// The newest event position that was sent to the client.

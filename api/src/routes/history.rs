@@ -9,7 +9,7 @@ use axum::extract::State;
 use evermind_advice::history::Moment;
 use evermind_lock::command::KeyId;
 use evermind_lock::key_terms::Permission;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::table::LockTable;
 use evermind_raft::api::Consistency;
 use http::Response;
@@ -72,7 +72,7 @@ pub(crate) async fn any<B: Backend>(
 async fn answer<B: Backend>(
     state: &AppState<B>,
     caller: Option<KeyId>,
-    identity: &IdentityId,
+    identity: &TenantId,
     query: HistoryQuery,
 ) -> Result<Response<Body>, Problem> {
     let cluster = &state.events.cluster_id;

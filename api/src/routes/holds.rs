@@ -7,7 +7,7 @@ use axum::extract::State;
 use evermind_lock::command::{Acquire, Claim, KeyId};
 use evermind_lock::key_terms::{KeyTerms, Permission};
 use evermind_lock::limits::{LONG_LEASE_MS_MAX, NO_EXPIRY};
-use evermind_lock::names::{IdentityId, Key, Metadata, Owner, Reason};
+use evermind_lock::names::{Key, Metadata, Owner, Reason, TenantId};
 use evermind_lock::outcome::Outcome;
 use evermind_protocol::{Code, Hold, HoldRequest};
 use evermind_raft::api::Consistency;
@@ -96,7 +96,7 @@ fn claim(wanted: &HoldRequest, who: &Principal) -> Result<Claim, Problem> {
 /// Returns a valid API key of the tenant that may hold the lock `key`.
 async fn find_api_key<B: Backend>(
     state: &AppState<B>,
-    identity: &IdentityId,
+    identity: &TenantId,
     key: &str,
 ) -> Result<KeyId, Problem> {
     // Brings the node up to date for the search.
@@ -137,7 +137,7 @@ async fn find_api_key<B: Backend>(
 
 async fn acquire<B: Backend>(
     state: &AppState<B>,
-    identity: &IdentityId,
+    identity: &TenantId,
     caller: KeyId,
     claim: Claim,
 ) -> Result<Response<Body>, Problem> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::body::Body;
 use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::limits::LEASE_MS_MAX;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::view::{LockView, PageSize};
 use evermind_protocol::DeletedApiKey;
 use evermind_raft::api::Consistency::Stale;
@@ -55,7 +55,7 @@ pub(super) async fn report<B: Backend>(
 /// Adds the long locks of `key` to `found`. Returns `false` if the list is incomplete or too long.
 async fn search<B: Backend>(
     state: &AppState<B>,
-    identity: &IdentityId,
+    identity: &TenantId,
     key: KeyId,
     found: &mut Vec<LockView>,
 ) -> bool {

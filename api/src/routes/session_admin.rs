@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{Action, CloseSession};
 use evermind_lock::key_terms::Permission;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::table::LockTable;
 use http::Response;
 
@@ -143,7 +143,7 @@ async fn force_close<B: Backend>(
     state: &Arc<AppState<B>>,
     who: &Principal,
     sender: Sender,
-    identity: IdentityId,
+    identity: TenantId,
     number: u64,
 ) -> Result<Response<Body>, Problem> {
     who.may_force(state, ALL_LOCKS)?;

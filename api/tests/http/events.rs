@@ -5,7 +5,7 @@ use std::time::Duration;
 use evermind_api::{Access, App, Limits};
 use evermind_lock::claim::LockMode;
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, SessionEnd, WaitEnd};
-use evermind_lock::names::{IdentityId, Key, Metadata, Owner, Resource};
+use evermind_lock::names::{Key, Metadata, Owner, Resource, TenantId};
 use evermind_lock::outcome::HeldReason;
 use evermind_raft::api::NodeError;
 use serde_json::json;
@@ -24,7 +24,7 @@ fn happens(fake: &Fake, log_index: u64, key: &str, change: LockChange) {
 
 fn happens_to(fake: &Fake, log_index: u64, identity: &str, key: &str, change: LockChange) {
     let resource = Resource {
-        identity: IdentityId::new(identity).unwrap(),
+        identity: TenantId::new(identity).unwrap(),
         key: Key::new(key).unwrap(),
     };
     let description = evermind_lock::command::Description {

@@ -3,7 +3,7 @@
 use evermind_advice::history::{LogPoint, Moment, Note};
 use evermind_api::{Access, Limits};
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
-use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::names::{Key, Resource, TenantId};
 use serde_json::{Value, json};
 
 use crate::support::fake::{Answer, Fake};
@@ -12,7 +12,7 @@ use crate::support::server::Server;
 /// `count` clients hold the lock for 20 ms each, with the default settings.
 fn used(fake: &Fake, identity: &str, key: &str, count: u64) {
     let resource = Resource {
-        identity: IdentityId::new(identity).unwrap(),
+        identity: TenantId::new(identity).unwrap(),
         key: Key::new(key).unwrap(),
     };
     for token in 0..count {
@@ -149,7 +149,7 @@ async fn a_grant_names_a_better_lease_if_the_operator_wants_that() {
 fn happens(fake: &Fake, at_ms: u64, key: &str, change: LockChange) {
     let event = LockEvent {
         resource: Resource {
-            identity: IdentityId::new("acme").unwrap(),
+            identity: TenantId::new("acme").unwrap(),
             key: Key::new(key).unwrap(),
         },
         change,

@@ -2,7 +2,7 @@
 
 use crate::command::{CreateTrustRule, UpdateLicence};
 use crate::ids::{KeyHash, KeyId, LicenceId};
-use crate::names::IdentityId;
+use crate::names::TenantId;
 use crate::outcome::{Limit, Refusal, RevokeReason};
 use crate::transition::Transition;
 
@@ -42,7 +42,7 @@ pub(super) fn revoke_licence(t: &mut Transition<'_>, id: LicenceId) -> Result {
     Ok(())
 }
 
-pub(super) fn add_api_key(t: &mut Transition<'_>, hash: KeyHash, identity: &IdentityId) -> Result {
+pub(super) fn add_api_key(t: &mut Transition<'_>, hash: KeyHash, identity: &TenantId) -> Result {
     let accounts = &mut t.state.accounts;
     let dropped = accounts.add_configured_key(hash, identity, t.state.wall_ms)?;
     end_waits(t, dropped);

@@ -18,7 +18,7 @@ use crate::licence::Period;
 use crate::logout::{Login, LoginGroup};
 use crate::member::Role;
 pub use crate::member::{ChangeMember, InitialMember, Initialize, JoinMember, MemberReport};
-use crate::names::{AuditText, Holder, IdentityId, LicenceName, NodeName, Reason, Resource};
+use crate::names::{AuditText, Holder, LicenceName, NodeName, Reason, Resource, TenantId};
 pub use crate::request::{Idempotency, RequestName};
 pub use crate::session::{CloseSession, SessionCommand, SessionStep};
 pub use crate::trust_rule::CreateTrustRule;
@@ -101,7 +101,7 @@ pub enum Action {
         /// The hash of the API key.
         hash: KeyHash,
         /// The tenant (lock namespace) that the API key can access.
-        identity: IdentityId,
+        identity: TenantId,
     },
     /// Creates a licence.
     CreateLicence(CreateLicence),
@@ -399,7 +399,7 @@ pub struct CreateLicence {
     /// The licence's display name. Need not be unique.
     pub name: LicenceName,
     /// The tenant (lock namespace) of the licence's API keys. Licences may share one.
-    pub identity: IdentityId,
+    pub identity: TenantId,
     /// The hash of the licence key.
     pub key: KeyHash,
     /// The quota in acquire attempts per period, up to [`crate::limits::ALLOWANCE_MAX`]; `None` is

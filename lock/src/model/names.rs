@@ -89,7 +89,7 @@ macro_rules! name {
 
 name!(
     /// The id of a tenant, which has its own namespace of locks: `[A-Za-z0-9_-]{1,64}`.
-    IdentityId,
+    TenantId,
     Identity,
     |text| (1..=IDENTITY_BYTES_MAX).contains(&text.len())
         && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
@@ -183,14 +183,14 @@ impl FromStr for NodeName {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resource {
     /// The tenant (lock namespace) that owns the lock.
-    pub identity: IdentityId,
+    pub identity: TenantId,
     /// The lock's key within the tenant.
     pub key: Key,
 }
 
 impl Resource {
     /// Returns a placeholder with an empty key, for events that concern a tenant but no lock.
-    pub fn of_identity(identity: IdentityId) -> Self {
+    pub fn of_identity(identity: TenantId) -> Self {
         Self {
             identity,
             key: Key(ArcStr::new()),

@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 use crate::client_operation::ClientOperation;
 use crate::collections::{HashKey, ShardKey};
 use crate::ids::ClientId;
-use crate::names::{IdempotencyKey, IdentityId, Key};
+use crate::names::{IdempotencyKey, Key, TenantId};
 
 /// The id and the fingerprint by which retries of a request are deduplicated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,7 +113,7 @@ pub struct IdempotencyId {
     /// this field usually differs.
     pub digest: KeyDigest,
     /// The tenant that owns the API key.
-    pub identity: IdentityId,
+    pub identity: TenantId,
     /// The operation that the key was sent with.
     pub operation: OperationKind,
 }
@@ -133,7 +133,7 @@ pub struct ClientKey {
     /// differs.
     pub client: ClientId,
     /// The tenant that owns the API key.
-    pub identity: IdentityId,
+    pub identity: TenantId,
 }
 
 impl ShardKey for ClientKey {

@@ -6,7 +6,7 @@ use crate::description::Description;
 use crate::ids::{KeyId, SessionId};
 use crate::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
 use crate::lock_event::SessionEnd;
-use crate::names::IdentityId;
+use crate::names::TenantId;
 use crate::request::Idempotency;
 
 /// A request to open, keep alive or close a session.
@@ -45,7 +45,7 @@ pub struct CloseSession {
     /// not be restricted to a prefix, and can close only its own tenant's sessions.
     pub caller: Option<KeyId>,
     /// The tenant that owns the session.
-    pub identity: IdentityId,
+    pub identity: TenantId,
     /// The session's public number: see [`crate::view::SessionView::number`].
     pub number: u64,
 }
@@ -53,7 +53,7 @@ pub struct CloseSession {
 /// The replicated state of a client session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    pub(crate) identity: IdentityId,
+    pub(crate) identity: TenantId,
     /// The public number that listings show instead of the secret id.
     pub(crate) number: u64,
     pub(crate) api_key: KeyId,
@@ -72,7 +72,7 @@ pub struct Session {
 impl Session {
     /// Returns a new session. Its number is assigned when it is stored.
     pub(crate) fn new(
-        identity: IdentityId,
+        identity: TenantId,
         api_key: KeyId,
         ttl_ms: u64,
         description: Description,

@@ -4,7 +4,7 @@ use crate::claim::{KeySelection, LockMode};
 use crate::description::Description;
 use crate::ids::KeyId;
 use crate::key_set::KeySet;
-use crate::names::{IdentityId, Key, Reason};
+use crate::names::{Key, Reason, TenantId};
 
 /// Maximum holders shown for one lock in a read or a listing.
 pub const GRANTS_SHOWN_MAX: usize = 100;
@@ -153,7 +153,7 @@ pub struct LocksPage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionView {
     /// The tenant that owns the session.
-    pub identity: IdentityId,
+    pub identity: TenantId,
     /// The public number: unique in the cluster, and higher for a later session.
     pub number: u64,
     /// The API key that opened the session.
@@ -176,7 +176,7 @@ pub struct SessionsPage {
     /// The sessions: up to the requested number, or about 1 MiB.
     pub sessions: Vec<SessionView>,
     /// The tenant and number after which the next page starts; `None` at the end.
-    pub next_after: Option<(IdentityId, u64)>,
+    pub next_after: Option<(TenantId, u64)>,
 }
 
 /// The session details that are included in the response to a keep-alive.

@@ -12,7 +12,7 @@ use crate::limits::{
     REQUEST_RECORDS_PER_ATTEMPT,
 };
 use crate::metering::Bill;
-use crate::names::{IdentityId, Key};
+use crate::names::{Key, TenantId};
 use crate::outcome::{Missing, Refusal};
 use crate::trust_rule::TrustRules;
 
@@ -45,7 +45,7 @@ pub(crate) struct Accounts {
 
 pub(crate) struct Caller {
     pub(crate) licence: LicenceId,
-    pub(crate) identity: IdentityId,
+    pub(crate) identity: TenantId,
     /// The prefix that every lock key of this API key must have, if any.
     pub(crate) prefix: Option<Key>,
     pub(crate) has_quota: bool,
@@ -193,14 +193,14 @@ impl Accounts {
         Ok(caller)
     }
 
-    pub(crate) fn identity_of(&self, key: KeyId) -> Option<&IdentityId> {
+    pub(crate) fn identity_of(&self, key: KeyId) -> Option<&TenantId> {
         let known = self.index.keys.get(&key)?;
         let licence = self.licences.get(&known.licence)?;
         Some(&licence.identity)
     }
 
     /// Returns the number of deduplication records that the quotas of a tenant allow.
-    pub(crate) fn request_records_max(&self, identity: &IdentityId) -> u128 {
+    pub(crate) fn request_records_max(&self, identity: &TenantId) -> u128 {
         let attempts = self.index.allowances.get(identity).copied().unwrap_or(0);
         u128::from(REQUEST_RECORDS_MIN) + attempts * u128::from(REQUEST_RECORDS_PER_ATTEMPT)
     }
@@ -276,7 +276,7 @@ impl Accounts {
 
     /// Returns `true` if an API key from the node configuration would be refused, because the key
     /// was deleted or the tenant's built-in licence is revoked or expired.
-    pub(crate) fn is_refused(&self, hash: &KeyHash, identity: &IdentityId, wall_ms: u64) -> bool {
+    pub(crate) fn is_refused(&self, hash: &KeyHash, identity: &TenantId, wall_ms: u64) -> bool {
         if self.index.deleted.contains(hash) {
             return true;
         }

@@ -6,7 +6,7 @@ use self::clients::Clients;
 use self::idempotency::IdempotencyRecords;
 use self::record::{Answer, DedupRecord, Lookup, RequestSlot, RequestState, SlotAt};
 use crate::collections::HashKey;
-use crate::names::{Holder, IdentityId, Key, Resource};
+use crate::names::{Holder, Key, Resource, TenantId};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::{
     ClientKey, Idempotency, IdempotencyId, KeyDigest, OperationKind, RequestId, RequestName,
@@ -33,7 +33,7 @@ impl Requests {
     }
 
     /// Returns the number of a tenant's idempotency keys, clients, and operations of clients.
-    pub(crate) fn count_of(&self, identity: &IdentityId) -> usize {
+    pub(crate) fn count_of(&self, identity: &TenantId) -> usize {
         self.keys.count_of(identity) + self.clients.count_of(identity)
     }
 
@@ -41,7 +41,7 @@ impl Requests {
     /// `is_capped`, a request that needs a new record is refused.
     pub(crate) fn look_up(
         &mut self,
-        (identity, prefix): (&IdentityId, Option<&Key>),
+        (identity, prefix): (&TenantId, Option<&Key>),
         operation: OperationKind,
         request: Idempotency,
         is_capped: bool,
@@ -68,7 +68,7 @@ impl Requests {
     /// `during_ms`, and have room for it.
     pub(crate) fn is_new(
         &self,
-        (identity, prefix): (&IdentityId, Option<&Key>),
+        (identity, prefix): (&TenantId, Option<&Key>),
         operation: OperationKind,
         request: &Idempotency,
         during_ms: Range<u64>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::limits::{POOL_RESERVE_DIVISOR, SMALL_TENANT_DIVISOR};
-use crate::names::IdentityId;
+use crate::names::TenantId;
 
 /// Returns `true` if a tenant that uses `own` units of a pool may take `new` more. The pool has
 /// `capacity` units, and all tenants together use `total`.
@@ -22,7 +22,7 @@ pub(super) fn has_room(own: usize, total: usize, new: usize, capacity: usize) ->
 /// The usage of a limited capacity that several users share, in total and per user. `K` identifies
 /// a user, which by default is a tenant.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PoolUsage<K = IdentityId> {
+pub(super) struct PoolUsage<K = TenantId> {
     all: usize,
     of_user: BTreeMap<K, usize>,
 }

@@ -17,7 +17,7 @@ use crate::ids::{KeyId, SessionId};
 use crate::limits::{
     CLAIMS_PER_SESSION_MAX, SESSION_TEXT_BYTES_MAX, SESSIONS_MAX, SESSIONS_PER_IDENTITY_MAX,
 };
-use crate::names::{IdentityId, Resource};
+use crate::names::{Resource, TenantId};
 use crate::outcome::{Limit, Refusal};
 use crate::session::Session;
 
@@ -35,10 +35,10 @@ pub(crate) struct Sessions {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     /// All sessions, ordered by the last cluster time (in ms) at which each is still open.
-    pub(crate) ends: FairQueue<IdentityId, SessionId>,
+    pub(crate) ends: FairQueue<TenantId, SessionId>,
     /// The sessions in `ends` whose cleanup may unblock a waiting client.
-    pub(crate) urgent: FairQueue<IdentityId, SessionId>,
-    by_number: BTreeMap<(IdentityId, u64), SessionId>,
+    pub(crate) urgent: FairQueue<TenantId, SessionId>,
+    by_number: BTreeMap<(TenantId, u64), SessionId>,
     claims: BTreeMap<SessionId, Claims>,
     of_identity: PoolUsage,
     of_api_key: PoolUsage<KeyId>,
@@ -112,12 +112,7 @@ impl Sessions {
     }
 
     /// Returns a session of this tenant that has neither expired nor been closed.
-    pub(crate) fn live(
-        &self,
-        id: SessionId,
-        identity: &IdentityId,
-        now_ms: u64,
-    ) -> Option<&Session> {
+    pub(crate) fn live(&self, id: SessionId, identity: &TenantId, now_ms: u64) -> Option<&Session> {
         let session = self.records.get(&id)?;
         (session.identity == *identity && session.over_ms() > now_ms).then_some(session)
     }
@@ -126,7 +121,7 @@ impl Sessions {
     pub(crate) fn usable(
         &self,
         id: SessionId,
-        identity: &IdentityId,
+        identity: &TenantId,
         now_ms: u64,
     ) -> Result<&Session, Refusal> {
         let session = self.live(id, identity, now_ms);
@@ -134,7 +129,7 @@ impl Sessions {
         session.ok_or(Refusal::SessionNotFound { attempts: 0 })
     }
 
-    pub(crate) fn with_number(&self, identity: IdentityId, number: u64) -> Option<SessionId> {
+    pub(crate) fn with_number(&self, identity: TenantId, number: u64) -> Option<SessionId> {
         self.index.by_number.get(&(identity, number)).copied()
     }
 
@@ -142,7 +137,7 @@ impl Sessions {
     /// Each comes with its count of grants and waits.
     pub(crate) fn after(
         &self,
-        after: Option<(IdentityId, u64)>,
+        after: Option<(TenantId, u64)>,
     ) -> impl Iterator<Item = (&Session, usize)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let ids = self.index.by_number.range((from, Bound::Unbounded));

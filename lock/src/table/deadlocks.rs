@@ -9,7 +9,7 @@
 use self::graph::Graph;
 use self::reader::Reader;
 use super::LockTable;
-use crate::names::{IdentityId, Resource};
+use crate::names::{Resource, TenantId};
 
 mod chain;
 mod graph;
@@ -45,7 +45,7 @@ impl LockTable {
 
     /// Returns the deadlocks among a tenant's locks whose keys start with `prefix`. Can take
     /// milliseconds in a large table.
-    pub fn deadlocks(&self, identity: &IdentityId, prefix: &str) -> Deadlocks {
+    pub fn deadlocks(&self, identity: &TenantId, prefix: &str) -> Deadlocks {
         let reader = Reader::new(&self.state, identity, prefix, SEARCH_STEPS_MAX);
         let (cycles, count) = Graph::of_identity(&reader).deadlocks();
         Deadlocks {
@@ -57,7 +57,7 @@ impl LockTable {
 
     /// Returns the first tenant after `after` that may have a deadlock: one of its sessions
     /// waits, holds permits, or holds a lock that has a waiter.
-    pub fn next_identity_with_waits(&self, after: Option<&IdentityId>) -> Option<IdentityId> {
+    pub fn next_identity_with_waits(&self, after: Option<&TenantId>) -> Option<TenantId> {
         self.state.sessions.index.urgent.next_group(after).cloned()
     }
 }

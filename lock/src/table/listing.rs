@@ -8,7 +8,7 @@ use super::Frozen;
 use crate::claim::{KeySelection, LockMode};
 use crate::description::{ClaimId, Description};
 use crate::limits::LEASE_MS_MAX;
-use crate::names::{Holder, IdentityId, Key, Resource};
+use crate::names::{Holder, Key, Resource, TenantId};
 use crate::state::locks::grant::{Grant, remaining_ms};
 use crate::state::locks::lock::Lock;
 use crate::state::sessions::end_ms;
@@ -102,7 +102,7 @@ impl Frozen {
     /// `after`. A `size` of 0 locks counts as 1. Can take milliseconds in a large table.
     pub fn locks(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,

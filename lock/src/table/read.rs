@@ -10,7 +10,7 @@ use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, OpId};
 use crate::licence::{ApiKeyView, FoundKey, FoundLicence, LicenceView};
 use crate::logout::{Login, LoginGroup};
 use crate::member::{Member, Role};
-use crate::names::{Holder, IdentityId, NodeName, Resource};
+use crate::names::{Holder, NodeName, Resource, TenantId};
 use crate::outcome::{Granted, Refusal};
 use crate::state::locks::grant::{Grant, remaining_ms};
 use crate::state::locks::waiter::Waiter;
@@ -129,7 +129,7 @@ impl LockTable {
 
     /// Returns `true` if [`crate::command::Action::AddApiKey`] would be refused, because the key
     /// was deleted or the tenant's built-in licence is revoked or expired.
-    pub fn is_refused(&self, hash: &KeyHash, identity: &IdentityId) -> bool {
+    pub fn is_refused(&self, hash: &KeyHash, identity: &TenantId) -> bool {
         let accounts = &self.state.accounts;
         accounts.is_refused(hash, identity, self.wall_ms())
     }

@@ -3,7 +3,7 @@
 use super::LockTable;
 use crate::ids::SessionId;
 use crate::limits::FORCED_RELEASES_REPORTED_MAX;
-use crate::names::IdentityId;
+use crate::names::TenantId;
 use crate::view::{PAGE_BYTES, SessionReport, SessionView, SessionsPage, shown_bytes};
 
 /// Maximum sessions that one page examines, including ended sessions that are not removed yet.
@@ -16,8 +16,8 @@ impl LockTable {
     /// complete.
     pub fn list_sessions(
         &self,
-        identity: Option<&IdentityId>,
-        after: Option<&(IdentityId, u64)>,
+        identity: Option<&TenantId>,
+        after: Option<&(TenantId, u64)>,
         limit: usize,
     ) -> SessionsPage {
         let start = identity.map(|identity| (identity.clone(), 0));

@@ -14,7 +14,7 @@ use crate::limits::COUNTER_MAX;
 use crate::lineage::Lineage;
 use crate::logout::{LoginGroup, Logouts};
 use crate::member::Member;
-use crate::names::{IdentityId, Resource};
+use crate::names::{Resource, TenantId};
 use crate::record::{
     ClaimId, ClientKey, ClientRecord, Description, ForcedRelease, IdempotencyRecord, Lock, Meta,
     NodeRecord, PinnedLimit, Record, RecordKey, Roster, Session,
@@ -459,10 +459,10 @@ impl Frozen {
 
 /// An interner, so that the records of one tenant share one allocation of its name.
 #[derive(Default)]
-struct Identities(BTreeSet<IdentityId>);
+struct Identities(BTreeSet<TenantId>);
 
 impl Identities {
-    fn shared(&mut self, identity: IdentityId) -> IdentityId {
+    fn shared(&mut self, identity: TenantId) -> TenantId {
         if let Some(known) = self.0.get(&identity) {
             return known.clone();
         }

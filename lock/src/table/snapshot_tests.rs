@@ -4,7 +4,7 @@
 
 use crate::collections::SHARDS;
 use crate::command::{Acquire, Action, Claim, Command, KeyHash, KeyId, OpId, Operation};
-use crate::names::{Holder, IdentityId, Key, Resource};
+use crate::names::{Holder, Key, Resource, TenantId};
 use crate::outcome::Outcome;
 use crate::record::RecordKey;
 use crate::table::{EntryContext, Frozen, LockTable};
@@ -12,8 +12,8 @@ use crate::view::PageSize;
 
 const LEASES: u64 = 200_000;
 
-fn identity() -> IdentityId {
-    IdentityId::new("acme").unwrap()
+fn identity() -> TenantId {
+    TenantId::new("acme").unwrap()
 }
 
 fn take(table: &mut LockTable, number: u64, holder: &str) -> Outcome {

@@ -7,11 +7,11 @@
 use super::Transition;
 use crate::ids::SessionId;
 use crate::limits::{HOLDERS_PER_COPY_UNIT, TURNS_PER_ROUND_MAX};
-use crate::names::{IdentityId, Key, Resource};
+use crate::names::{Key, Resource, TenantId};
 use crate::state::State;
 use crate::state::locks::{Due, LockQueue};
 
-fn resource(identity: &IdentityId, key: &Key) -> Resource {
+fn resource(identity: &TenantId, key: &Key) -> Resource {
     Resource {
         identity: identity.clone(),
         key: key.clone(),
@@ -29,7 +29,7 @@ impl State {
     /// Returns the next overdue grant or expiry that a client is waiting for. Searches only
     /// `identity`, or all tenants if it is `None`.
     #[inline]
-    fn urgent(&self, identity: Option<&IdentityId>) -> Option<Due> {
+    fn urgent(&self, identity: Option<&TenantId>) -> Option<Due> {
         let index = &self.locks.index;
         if let Some((identity, _, (_, key))) = index.grantable.first(identity) {
             return Some(Due::Grant(resource(identity, key)));
@@ -50,7 +50,7 @@ impl State {
     }
 
     /// Returns the tenants with overdue work that a client is waiting for. May contain duplicates.
-    fn urgent_identities(&self) -> Vec<IdentityId> {
+    fn urgent_identities(&self) -> Vec<TenantId> {
         let index = &self.locks.index;
         let now_ms = self.now_ms;
         let max = TURNS_PER_ROUND_MAX;
@@ -67,7 +67,7 @@ impl State {
     /// Returns the earliest overdue expiry that no client is waiting for, given that nothing is
     /// urgent. Searches only `identity`, or all tenants if it is `None`.
     #[inline]
-    fn routine(&self, identity: Option<&IdentityId>) -> Option<Work> {
+    fn routine(&self, identity: Option<&TenantId>) -> Option<Work> {
         let index = &self.locks.index;
         let session = self.sessions.index.ends.due(identity, self.now_ms);
         let before_ms = session.map_or(self.now_ms, |(_, ms, _)| ms);
@@ -83,7 +83,7 @@ impl State {
     }
 
     /// Returns the tenants with any overdue grant or expiry. May contain duplicates.
-    fn due_identities(&self) -> Vec<IdentityId> {
+    fn due_identities(&self) -> Vec<TenantId> {
         let index = &self.locks.index;
         let routine = self
             .sessions
@@ -113,7 +113,7 @@ impl State {
 
 /// The tenants not yet served in the current round of round-robin cleanup, in reverse order.
 #[derive(Default)]
-struct Round(Vec<IdentityId>);
+struct Round(Vec<TenantId>);
 
 impl Round {
     /// Returns the next piece of work, taking tenants in round-robin order. Each new round consists
@@ -122,8 +122,8 @@ impl Round {
     fn next<T>(
         &mut self,
         log_index: u64,
-        identities: impl Fn() -> Vec<IdentityId>,
-        work: impl Fn(&IdentityId) -> Option<T>,
+        identities: impl Fn() -> Vec<TenantId>,
+        work: impl Fn(&TenantId) -> Option<T>,
     ) -> Option<T> {
         if let Some(next) = std::iter::from_fn(|| self.0.pop()).find_map(|id| work(&id)) {
             return Some(next);

@@ -8,7 +8,7 @@ use evermind_lock::command::{
     Stamp,
 };
 use evermind_lock::mutant::{self, Mutant};
-use evermind_lock::names::{Holder, IdempotencyKey, IdentityId, Key, Resource};
+use evermind_lock::names::{Holder, IdempotencyKey, Key, Resource, TenantId};
 use evermind_lock::outcome::{Event, Granted, Outcome};
 use evermind_lock::record::RecordKey;
 use evermind_lock::table::{EntryContext, LockTable};
@@ -270,8 +270,8 @@ pub(crate) fn left_ms(outcome: &Outcome) -> Option<u64> {
     }
 }
 
-fn identity() -> IdentityId {
-    IdentityId::new("acme").expect("allowed")
+fn identity() -> TenantId {
+    TenantId::new("acme").expect("allowed")
 }
 
 fn key() -> Key {

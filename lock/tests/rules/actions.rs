@@ -12,8 +12,8 @@ use evermind_lock::licence::Period;
 use evermind_lock::logout::{Login, LoginGroup};
 use evermind_lock::member::{InitialMember, Initialize, JoinMember, NodeInfo, Role};
 use evermind_lock::names::{
-    AuditText, IdentityId, Key, KeyName, LicenceName, Metadata, NodeName, OutcomeMessage, Owner,
-    Reason,
+    AuditText, Key, KeyName, LicenceName, Metadata, NodeName, OutcomeMessage, Owner, Reason,
+    TenantId,
 };
 
 use crate::line::Line;
@@ -227,7 +227,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
         "version" => Action::RaiseClusterVersion(u8::try_from(line.number(1)?).unwrap()),
         "create-licence" => Action::CreateLicence(CreateLicence {
             name: LicenceName::new(line.word(1)?).map_err(|e| e.to_string())?,
-            identity: IdentityId::new(line.word(2)?).map_err(|e| e.to_string())?,
+            identity: TenantId::new(line.word(2)?).map_err(|e| e.to_string())?,
             key: line.hash(3)?,
             limit: line.given("limit")?,
             period: if line.words.contains(&"month") {
@@ -282,7 +282,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
         },
         "add-key" => Action::AddApiKey {
             hash: line.hash(1)?,
-            identity: IdentityId::new(line.word(2)?).map_err(|e| e.to_string())?,
+            identity: TenantId::new(line.word(2)?).map_err(|e| e.to_string())?,
         },
         other => return Err(format!("no such command: {other}")),
     })

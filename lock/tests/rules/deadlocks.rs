@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::{Party, WaitEdge};
 use proptest::prelude::*;
@@ -205,7 +205,7 @@ fn a_search_that_reaches_its_bound_reports_that_and_hides_no_other_tenant() {
     assert_eq!(deadlocks(&log, "in/"), "s2>in/a>s1 s1>in/b>s2");
     assert!(log.table.blockers(&resource("in/a"), "").is_deadlocked);
     let beta = log.table.next_identity_with_waits(Some(&identity()));
-    assert_eq!(beta, IdentityId::new("beta").ok());
+    assert_eq!(beta, TenantId::new("beta").ok());
     assert_eq!(log.table.deadlocks(&beta.unwrap(), "").count, 1);
 }
 

@@ -6,7 +6,7 @@ use evermind_lock::command::{
     Attachment, ClientId, ClientOperation, Idempotency, KeyHash, KeyId, KeySet, OpId, RequestName,
     Settled,
 };
-use evermind_lock::names::{Holder, IdempotencyKey, IdentityId, Key, Resource};
+use evermind_lock::names::{Holder, IdempotencyKey, Key, Resource, TenantId};
 
 /// The words and options of a line.
 pub(crate) struct Line<'a> {
@@ -57,7 +57,7 @@ impl Line<'_> {
     pub(crate) fn resource(&self, at: usize) -> Result<Resource, String> {
         let identity = self.options.get("identity").copied().unwrap_or("acme");
         Ok(Resource {
-            identity: IdentityId::new(identity).map_err(|e| e.to_string())?,
+            identity: TenantId::new(identity).map_err(|e| e.to_string())?,
             key: Key::new(self.word(at)?).map_err(|e| e.to_string())?,
         })
     }

@@ -1,7 +1,7 @@
 //! A table with a log, for tests that need more entries than a script.
 
 use evermind_lock::command::{Acquire, Action, Claim, Command, KeyId, OpId, Operation, Stamp};
-use evermind_lock::names::{Holder, IdentityId, Key, Resource};
+use evermind_lock::names::{Holder, Key, Resource, TenantId};
 use evermind_lock::outcome::{Event, Outcome};
 use evermind_lock::table::{EntryContext, LockTable};
 
@@ -16,8 +16,8 @@ pub(crate) struct Log {
     pub(crate) wall_ms: u64,
 }
 
-pub(crate) fn identity() -> IdentityId {
-    IdentityId::new("acme").unwrap()
+pub(crate) fn identity() -> TenantId {
+    TenantId::new("acme").unwrap()
 }
 
 pub(crate) fn resource(key: &str) -> Resource {

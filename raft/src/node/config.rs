@@ -9,7 +9,7 @@ use super::waiting::Waiting;
 use crate::peer::{Connect, Listen, PeerConfig, Secret, Tcp, Wrap};
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{KeyHash, NodeId};
-use evermind_lock::names::{IdentityId, NodeName};
+use evermind_lock::names::{NodeName, TenantId};
 use evermind_lock::table::ApplyBudget;
 use evermind_storage::blocking::BlockingExecutor;
 use evermind_storage::data_dir::{DataDirError, REPLACE_OR_RESTORE};
@@ -52,7 +52,7 @@ pub struct NodeConfig {
     /// The prefix of displayed lock names. Used only at bootstrap.
     pub global_prefix: String,
     /// The hash of an initial API key to create, and the tenant (lock namespace) that owns it.
-    pub bootstrap_key: Option<(KeyHash, IdentityId)>,
+    pub bootstrap_key: Option<(KeyHash, TenantId)>,
     /// Log compaction thresholds.
     pub log_kept: LogKept,
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use evermind_admission::limits::LISTINGS;
 use evermind_admission::{Pool, RoundRobin};
 use evermind_lock::command::{Acquire, Action, SessionStep};
-use evermind_lock::names::{IdentityId, Resource};
+use evermind_lock::names::{Resource, TenantId};
 use evermind_lock::outcome::{Decision, MemberRefusal, Outcome, Refusal};
 use evermind_lock::table::LockTable;
 use evermind_storage::blocking::BlockingExecutor;
@@ -64,7 +64,7 @@ pub(super) struct Inner {
 impl Node {
     /// Submits a request to acquire a lock in the namespace of `identity`. Dropping the returned
     /// [`Acquisition`] cancels the request, unless [`Acquisition::delivered`] was called.
-    pub fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Acquisition {
+    pub fn acquire(&self, identity: &TenantId, acquire: Acquire) -> Acquisition {
         let resource = Resource {
             identity: identity.clone(),
             key: acquire.claim.first_key().clone(),
@@ -128,7 +128,7 @@ impl Node {
     /// stays queued for 5 s.
     pub async fn decide_for(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         action: Action,
     ) -> Result<Decision, NodeError> {
         let state = &self.inner.state;
@@ -175,7 +175,7 @@ impl Node {
     /// order of their tenants.
     async fn run_listing<T: Send + 'static>(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         list: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, NodeError> {
         let Ok(queued) = self.inner.queued_listings.take(identity) else {

@@ -2,7 +2,7 @@
 
 use evermind_lock::command::{Action, Attachment, Command, Initialize, MemberReport, OpId};
 use evermind_lock::member::NodeInfo;
-use evermind_lock::names::{Holder, IdentityId, Key, Resource};
+use evermind_lock::names::{Holder, Key, Resource, TenantId};
 use evermind_raft::peer::{ForwardError, PeerRejection};
 use evermind_storage::types::Vote;
 use openraft::network::{RPCOption, RaftNetworkV2};
@@ -19,7 +19,7 @@ fn attachment(node: u64, incarnation: u64) -> Attachment {
             sequence: 1,
         },
         resource: Resource {
-            identity: IdentityId::new("tenant").unwrap(),
+            identity: TenantId::new("tenant").unwrap(),
             key: Key::new("job").unwrap(),
         },
         holder: Holder::new("holder").unwrap(),

@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicI64;
 
 use evermind_api::{Backend, Gateway};
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_raft::log_throttle::LogThrottle;
 use tokio_util::sync::CancellationToken;
 
@@ -17,7 +17,7 @@ pub(crate) struct Listener<B> {
     /// The last id for `CLIENT ID`.
     pub(super) last_id: AtomicI64,
     /// Limits each warning for each tenant.
-    pub(super) warnings: LogThrottle<(IdentityId, &'static str)>,
+    pub(super) warnings: LogThrottle<(TenantId, &'static str)>,
     pub(crate) stopping: CancellationToken,
 }
 

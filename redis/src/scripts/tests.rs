@@ -4,7 +4,7 @@ use std::ptr;
 
 use evermind_lock::conditional::{Compared, Effect, Expected, When};
 use evermind_lock::limits::NO_EXPIRY;
-use evermind_lock::names::{IdentityId, LockValue};
+use evermind_lock::names::{LockValue, TenantId};
 
 use super::script::Action;
 use super::tokens::canonical;
@@ -15,8 +15,8 @@ use crate::resp::Reply;
 const RELEASE: &str =
     "if ARGV[1] == redis.call('get', KEYS[1]) then return redis.call('del', KEYS[1]) end return 0";
 
-fn tenant(name: &str) -> IdentityId {
-    IdentityId::new(name).expect("a valid name")
+fn tenant(name: &str) -> TenantId {
+    TenantId::new(name).expect("a valid name")
 }
 
 fn call(script: &Script, keys: &[&[u8]], args: &str) -> Option<LockCommand> {

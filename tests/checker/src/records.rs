@@ -15,7 +15,7 @@ use evermind_lock::command::{Description, KeyHash, KeyId, LicenceId, NodeId, Ses
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::licence::Period;
 use evermind_lock::member::{Member, Role};
-use evermind_lock::names::{IdentityId, LicenceName, NodeName, Owner, Reason};
+use evermind_lock::names::{LicenceName, NodeName, Owner, Reason, TenantId};
 use evermind_lock::outcome::RevokeReason;
 use evermind_lock::record::RecordKey;
 use evermind_lock::table::LockTable;
@@ -91,7 +91,7 @@ pub struct RosterRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct SessionRecord {
     /// The tenant whose locks the session can hold.
-    pub identity: IdentityId,
+    pub identity: TenantId,
     /// The public number, taken from the counter of queue tickets.
     pub number: u64,
     /// The API key that opened the session.
@@ -183,7 +183,7 @@ pub struct LicenceRecord {
     /// The name given by the operator.
     pub name: LicenceName,
     /// The tenant whose locks its API keys can use.
-    pub identity: IdentityId,
+    pub identity: TenantId,
     /// The hash of the licence key; `None` for the built-in licence of configured API keys.
     pub key: Option<KeyHash>,
     /// The quota of attempts per period; `None` is unlimited.

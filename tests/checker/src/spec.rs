@@ -33,7 +33,7 @@ use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::logout::LoginGroup;
 use evermind_lock::member::Member;
-use evermind_lock::names::{Holder, IdentityId, Resource};
+use evermind_lock::names::{Holder, Resource, TenantId};
 use evermind_lock::outcome::{Decision, Event, Outcome, Refusal, RevokeReason};
 use evermind_lock::record::{ClientKey, RecordKey};
 use evermind_lock::table::EntryContext;
@@ -154,10 +154,10 @@ pub struct Model {
     licences: BTreeMap<LicenceId, LicenceRecord>,
     /// Future expiry dates of licences that were not revoked.
     dates: BTreeSet<(u64, LicenceId)>,
-    leases_of: BTreeMap<IdentityId, usize>,
+    leases_of: BTreeMap<TenantId, usize>,
     /// Number of waiters for a shared grant, by tenant.
-    sharing_of: BTreeMap<IdentityId, usize>,
-    waiters_of: BTreeMap<IdentityId, usize>,
+    sharing_of: BTreeMap<TenantId, usize>,
+    waiters_of: BTreeMap<TenantId, usize>,
     members: BTreeMap<NodeId, Member>,
     roster: RosterRecord,
     /// The expiry and the id of each ended console login.

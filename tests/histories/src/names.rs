@@ -1,7 +1,7 @@
 //! The names that numbers stand for. Histories use few numbers, so that requests meet.
 
 use evermind_lock::command::{KeyHash, KeySet, LockKeys, SessionId};
-use evermind_lock::names::{Holder, IdentityId, Key};
+use evermind_lock::names::{Holder, Key, TenantId};
 
 /// The key that is mostly used as a shared lock.
 pub(crate) const SHARED_LOCK: u64 = 0;
@@ -22,8 +22,8 @@ pub(crate) fn holder(number: u64) -> Holder {
     Holder::new(&format!("holder-{number}")).expect("a holder")
 }
 
-pub(crate) fn tenant(number: u64) -> IdentityId {
-    IdentityId::new(&format!("team-{number}")).expect("a tenant")
+pub(crate) fn tenant(number: u64) -> TenantId {
+    TenantId::new(&format!("team-{number}")).expect("a tenant")
 }
 
 pub(crate) fn session(number: u64) -> SessionId {

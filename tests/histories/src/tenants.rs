@@ -11,7 +11,7 @@
 use evermind_lock::command::{Acquire, Action, CreateLicence, KeyId, LicenceId};
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
-use evermind_lock::names::{IdentityId, Key, LicenceName, Resource};
+use evermind_lock::names::{Key, LicenceName, Resource, TenantId};
 
 use crate::log::{DAY_MS, START_MS};
 use crate::mix::Mix;
@@ -21,7 +21,7 @@ use crate::names;
 pub(crate) const FIXED_QUOTA: LicenceId = LicenceId(4);
 
 /// Returns the tenant of one of the API keys 1 to 9, with which every history starts.
-pub fn tenant_of(caller: KeyId) -> IdentityId {
+pub fn tenant_of(caller: KeyId) -> TenantId {
     names::tenant(match caller.0 {
         2 | 4 => 1,
         6 => 2,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use evermind_api::{Access, AdminTokens, App, Gateway, Limits, MetricsAccess};
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
-use evermind_lock::names::{IdentityId, NodeName};
+use evermind_lock::names::{NodeName, TenantId};
 use evermind_lock::table::ApplyBudget;
 use evermind_raft::node::{Environment, LogKept, Node, NodeConfig, Timing, Waiting};
 use evermind_raft::peer::{Connect, PeerStream, Plain, Secret};
@@ -165,7 +165,7 @@ impl Machine {
             Ok(listener) => listener,
             Err(error) => return refused(error),
         };
-        let identity = IdentityId::new(IDENTITY).expect("a valid identity");
+        let identity = TenantId::new(IDENTITY).expect("a valid identity");
         let waiting = process.seen().waiting.clone();
         let config = NodeConfig {
             name: self.name.clone(),

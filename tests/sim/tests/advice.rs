@@ -19,7 +19,7 @@ use evermind_advice::replay::{self, Job, Replay, run};
 use evermind_advice::{LockStatistics, LockSummary};
 use evermind_lock::lock_event::AcquireParams;
 use evermind_lock::metering::retries;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 
 /// The number of jobs that a node keeps for a replay.
 const JOBS: usize = 4_000;
@@ -174,7 +174,7 @@ fn watched(jobs: &[Job], asked: AcquireParams) -> (Replay, LockStatistics, LockS
             resource.get_or_insert_with(|| event.resource.clone());
         }
     });
-    let identity: IdentityId = resource.unwrap().identity;
+    let identity: TenantId = resource.unwrap().identity;
     let summary = statistics.summary(0, &identity, "", now_ms).unwrap();
     (replay, statistics, summary)
 }

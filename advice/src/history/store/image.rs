@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
-use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::names::{Key, Resource, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::{Head, Store, Tenant};
@@ -25,7 +25,7 @@ pub struct Image<'a> {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct TenantImage<'a> {
-    identity: IdentityId,
+    identity: TenantId,
     gaps: Vec<(Vec<u8>, Moment)>,
     /// Within each group, the least recently used lock comes first.
     locks: Vec<LockImage<'a>>,
@@ -82,7 +82,7 @@ impl Store {
         }
     }
 
-    fn restore_lock(&mut self, identity: IdentityId, image: LockImage<'_>) {
+    fn restore_lock(&mut self, identity: TenantId, image: LockImage<'_>) {
         let slot = self.slot(&Resource {
             identity,
             key: image.key,

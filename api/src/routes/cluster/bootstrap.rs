@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::Action;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::table::LockTable;
 use evermind_protocol::FirstKeyRequest;
 use evermind_raft::api::Consistency;
@@ -76,7 +76,7 @@ pub(crate) async fn first_key<B: Backend>(
             return Err(Problem::invalid(fault));
         }
         let hash = hash(wanted.api_key.as_bytes());
-        let identity = IdentityId::new(BOOTSTRAP_IDENTITY).expect("the identity is valid");
+        let identity = TenantId::new(BOOTSTRAP_IDENTITY).expect("the identity is valid");
         let is_known = |table: &LockTable| {
             table.api_key(&hash).is_some() || table.is_refused(&hash, &identity)
         };

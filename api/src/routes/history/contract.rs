@@ -1,7 +1,7 @@
 //! The query, the cursor and the response of a history read.
 
 use evermind_advice::history::{End, Entry, Filter, Moment, Page, Position, Query};
-use evermind_lock::names::{IdentityId, Key};
+use evermind_lock::names::{Key, TenantId};
 use evermind_protocol::{Code, EndReason, HistoryPage, HistoryRecord, JobOutcome};
 use evermind_raft::node::EventPosition;
 use serde::Deserialize;
@@ -42,7 +42,7 @@ impl HistoryQuery {
     /// Validates the query. `wall_ms` is the current date, in ms since 1970.
     pub(super) fn resolve(
         self,
-        identity: &IdentityId,
+        identity: &TenantId,
         cluster: &[u8; 16],
         wall_ms: u64,
     ) -> Result<Query, Problem> {

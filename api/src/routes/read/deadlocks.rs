@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::key_terms::Permission;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::table::{self, DEADLOCK_EDGES_MAX, LockTable, PartyKind};
 use evermind_protocol::{Blockers, Deadlock, DeadlocksPage, WaitEdge, WaitParty};
 use evermind_raft::api::Consistency;
@@ -174,7 +174,7 @@ async fn catch_up<B: Backend>(
 /// Reads this node's table as one step of the time budget of `payer`.
 async fn search<B: Backend, T>(
     state: &AppState<B>,
-    payer: Option<&IdentityId>,
+    payer: Option<&TenantId>,
     read: impl FnOnce(&LockTable) -> T + Send,
 ) -> T {
     let step = || state.find_local(|table| Some(read(table)));
@@ -182,7 +182,7 @@ async fn search<B: Backend, T>(
     found.expect("a stale read is ready at once, and never fails")
 }
 
-fn page(all: &[(Option<IdentityId>, table::Deadlocks)], cursor: Option<String>) -> DeadlocksPage {
+fn page(all: &[(Option<TenantId>, table::Deadlocks)], cursor: Option<String>) -> DeadlocksPage {
     let deadlocks = all.iter().flat_map(|(identity, found)| {
         found
             .cycles
@@ -197,9 +197,9 @@ fn page(all: &[(Option<IdentityId>, table::Deadlocks)], cursor: Option<String>) 
     }
 }
 
-fn deadlock(cycle: &[table::WaitEdge], identity: Option<&IdentityId>) -> Deadlock {
+fn deadlock(cycle: &[table::WaitEdge], identity: Option<&TenantId>) -> Deadlock {
     Deadlock {
-        identity: identity.map(IdentityId::to_string),
+        identity: identity.map(TenantId::to_string),
         cycle: cycle.iter().map(edge).collect(),
     }
 }

@@ -7,7 +7,7 @@ use axum::extract::State;
 use evermind_advice::LockSummary;
 use evermind_advice::advice::Goal;
 use evermind_lock::key_terms::Permission;
-use evermind_lock::names::{IdentityId, Resource};
+use evermind_lock::names::{Resource, TenantId};
 use http::Response;
 
 use super::check_terms;
@@ -69,8 +69,8 @@ pub(crate) async fn keys_of_any<B: Backend>(
 /// `payer` is the tenant whose limits the read counts towards, or `None` for the operator.
 async fn top_keys<B: Backend>(
     state: &AppState<B>,
-    identity: &IdentityId,
-    payer: Option<&IdentityId>,
+    identity: &TenantId,
+    payer: Option<&TenantId>,
     query: StatisticsQuery,
 ) -> Result<Response<Body>, Problem> {
     let permit = state.list_responses.take(payer)?;
@@ -124,8 +124,8 @@ pub(crate) async fn optimize_any<B: Backend>(
 
 async fn advice<B: Backend>(
     state: &AppState<B>,
-    identity: &IdentityId,
-    payer: Option<&IdentityId>,
+    identity: &TenantId,
+    payer: Option<&TenantId>,
     OptimizeQuery { prefix, goal }: OptimizeQuery,
 ) -> Result<Response<Body>, Problem> {
     let permit = state.list_responses.take(payer)?;
@@ -148,8 +148,8 @@ async fn advice<B: Backend>(
 /// start with `prefix`.
 async fn summaries<B: Backend>(
     state: &AppState<B>,
-    identity: &IdentityId,
-    payer: Option<&IdentityId>,
+    identity: &TenantId,
+    payer: Option<&TenantId>,
     prefix: &str,
 ) -> (u64, Vec<LockSummary>) {
     let statistics = &state.events.statistics;

@@ -15,7 +15,7 @@ use evermind_lock::command::{
     Stamp,
 };
 use evermind_lock::details::DetailedDecision;
-use evermind_lock::names::{IdentityId, Key, Owner, Resource};
+use evermind_lock::names::{Key, Owner, Resource, TenantId};
 use evermind_lock::outcome::{Decision, Granted, Outcome};
 use evermind_lock::table::{EntryContext, LockTable};
 use evermind_lock::view::{LocksPage, PageSize};
@@ -236,7 +236,7 @@ impl Drop for FakeAcquire {
 impl Backend for Fake {
     type Pending = FakeAcquire;
 
-    fn acquire(&self, identity: &IdentityId, request: Acquire) -> FakeAcquire {
+    fn acquire(&self, identity: &TenantId, request: Acquire) -> FakeAcquire {
         self.propose(&Action::Acquire(request.clone()));
         self.state.send_modify(|state| state.ends.begun += 1);
         FakeAcquire {
@@ -260,7 +260,7 @@ impl Backend for Fake {
 
     async fn release(
         &self,
-        _: &IdentityId,
+        _: &TenantId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> Result<Decision, NodeError> {
@@ -298,7 +298,7 @@ impl Backend for Fake {
     async fn list(
         &self,
         consistency: Consistency,
-        identity: &IdentityId,
+        identity: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,

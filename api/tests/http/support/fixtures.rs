@@ -3,7 +3,7 @@
 use evermind_api::hash;
 use evermind_lock::command::{Acquire, Action, Claim, CreateLicence, Description, KeyId};
 use evermind_lock::licence::Period;
-use evermind_lock::names::{Holder, IdentityId, Key, LicenceName, Metadata, Owner};
+use evermind_lock::names::{Holder, Key, LicenceName, Metadata, Owner, TenantId};
 
 use super::fake::Fake;
 
@@ -18,12 +18,12 @@ impl Fake {
     pub(crate) fn add_accounts(&self, api_key: &str, licence_key: &str) {
         self.apply(Action::AddApiKey {
             hash: hash(api_key.as_bytes()),
-            identity: IdentityId::new("tests").expect("a valid identity"),
+            identity: TenantId::new("tests").expect("a valid identity"),
         });
         for secret in ["second", "third", licence_key, "fifth"] {
             self.apply(Action::CreateLicence(CreateLicence {
                 name: LicenceName::new("acme team").expect("a valid name"),
-                identity: IdentityId::new("acme").expect("a valid identity"),
+                identity: TenantId::new("acme").expect("a valid identity"),
                 key: hash(secret.as_bytes()),
                 limit: Some(1_000),
                 period: Period::Month,

@@ -5,7 +5,7 @@ use evermind_lock::command::{
     Acquire, Action, Claim, CreateLicence, Extend, KeyId, KeySet, LeaseChange, LicenceId, LockKeys,
     Release, UpdateLicence,
 };
-use evermind_lock::names::{Holder, IdentityId, Key, Owner, Resource};
+use evermind_lock::names::{Holder, Key, Owner, Resource, TenantId};
 
 use super::fake::{Answer, Ends, Fake, WALL_MS};
 use super::fixtures::TESTS;
@@ -41,7 +41,7 @@ impl Fake {
     pub(crate) fn queue(&self, caller: KeyId, identity: &str, keys: &[&str]) -> u64 {
         let keys: Vec<_> = keys.iter().map(|key| Key::new(key).unwrap()).collect();
         let resource = Resource {
-            identity: IdentityId::new(identity).unwrap(),
+            identity: TenantId::new(identity).unwrap(),
             key: keys[0].clone(),
         };
         let keys = LockKeys::new(resource.key.clone(), KeySet::try_from(keys).ok());

@@ -6,7 +6,7 @@ use crate::collections::{ChunkedMap, CowMap};
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::key_terms::KeyTerms;
 use crate::licence::{ApiKey, Licence};
-use crate::names::IdentityId;
+use crate::names::TenantId;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
@@ -14,11 +14,11 @@ pub(super) struct Index {
     /// Licence ids by the hash of their licence key. Built-in licences have no such key.
     pub(super) by_key: BTreeMap<KeyHash, LicenceId>,
     /// Each tenant's built-in licence, which owns the API keys from the node configuration.
-    pub(super) built_in: BTreeMap<IdentityId, LicenceId>,
+    pub(super) built_in: BTreeMap<TenantId, LicenceId>,
     /// The API keys of each licence, in ascending order.
     pub(super) keys_of: BTreeMap<LicenceId, Vec<KeyId>>,
     /// The sum of [`Licence::allowance`] over the licences of each tenant.
-    pub(super) allowances: BTreeMap<IdentityId, u128>,
+    pub(super) allowances: BTreeMap<TenantId, u128>,
     /// Hashes of deleted API keys, so that the node configuration cannot add them again.
     pub(super) deleted: BTreeSet<KeyHash>,
     /// Active licences with an expiry date, as pairs of expiry and id.

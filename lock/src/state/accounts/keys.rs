@@ -7,7 +7,7 @@ use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::key_terms::KeyTerms;
 use crate::licence::ApiKey;
 use crate::limits::{API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX};
-use crate::names::IdentityId;
+use crate::names::TenantId;
 use crate::outcome::{Limit, Refusal};
 use crate::state::pool_usage::has_room;
 
@@ -17,7 +17,7 @@ impl Accounts {
     pub(crate) fn add_configured_key(
         &mut self,
         hash: KeyHash,
-        identity: &IdentityId,
+        identity: &TenantId,
         wall_ms: u64,
     ) -> Result<Option<KeyId>, Refusal> {
         if self.api_keys.get(&hash).is_some() {

@@ -5,7 +5,7 @@ use crate::command::{CreateLicence, UpdateLicence};
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::licence::{Licence, Period, Usage};
 use crate::limits::{ALLOWANCE_MAX, LICENCES_MAX};
-use crate::names::{IdentityId, LicenceName};
+use crate::names::{LicenceName, TenantId};
 use crate::outcome::{Limit, Refusal};
 
 impl Accounts {
@@ -40,7 +40,7 @@ impl Accounts {
     /// keys that are defined in the node configuration.
     pub(super) fn built_in(
         &mut self,
-        identity: &IdentityId,
+        identity: &TenantId,
         wall_ms: u64,
     ) -> Result<LicenceId, Refusal> {
         if let Some(id) = self.index.built_in.get(identity) {

@@ -12,7 +12,7 @@ use crate::ensure::ensure;
 use crate::limits::{
     CLIENT_OPERATIONS_MAX, CLIENT_SEQUENCE_MAX, CLIENT_SILENCE_MS, CLIENT_WAITS_MAX,
 };
-use crate::names::{Holder, IdentityId, Resource};
+use crate::names::{Holder, Resource, TenantId};
 use crate::outcome::{Limit, Refusal};
 
 /// A client's deduplication record: the outcomes of operations that it may still retry.
@@ -188,7 +188,7 @@ impl ClientRecord {
     }
 
     /// Replaces copies of the tenant string with one shared allocation, to save memory.
-    pub(crate) fn share_identity(&mut self, identity: &IdentityId) {
+    pub(crate) fn share_identity(&mut self, identity: &TenantId) {
         if self.waits() {
             Arc::make_mut(&mut self.operations).retain(|_, kept| {
                 kept.share_identity(identity);

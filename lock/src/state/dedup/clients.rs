@@ -17,7 +17,7 @@ use crate::limits::{
     CLIENT_OPENING_MS, CLIENT_OPERATIONS_IN_ALL_MAX, CLIENTS_MAX, CLIENTS_PER_IDENTITY_MAX,
     LOG_GAP_MS,
 };
-use crate::names::{Holder, IdentityId, Resource};
+use crate::names::{Holder, Resource, TenantId};
 use crate::outcome::{Limit, Refusal};
 use crate::request::{ClientKey, RequestId};
 use crate::state::changed::Changed;
@@ -114,7 +114,7 @@ impl Clients {
     }
 
     /// Returns the number of a tenant's clients plus their stored operations.
-    pub(super) fn count_of(&self, identity: &IdentityId) -> usize {
+    pub(super) fn count_of(&self, identity: &TenantId) -> usize {
         self.index.clients.own(identity) + self.index.operations.own(identity)
     }
 
@@ -158,7 +158,7 @@ impl Clients {
     /// abandoned.
     pub(crate) fn look_up(
         &mut self,
-        identity: &IdentityId,
+        identity: &TenantId,
         operation: &ClientOperation,
         fingerprint: [u8; 16],
         is_capped: bool,
@@ -208,7 +208,7 @@ impl Clients {
     /// and have room for it.
     pub(super) fn is_new(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         operation: &ClientOperation,
         until_ms: u64,
     ) -> bool {
@@ -233,7 +233,7 @@ impl Clients {
         arrived_ms.is_some_and(|ms| now_ms.saturating_sub(ms) <= CLIENT_OPENING_MS)
     }
 
-    fn has_room_for_client(&self, identity: &IdentityId) -> bool {
+    fn has_room_for_client(&self, identity: &TenantId) -> bool {
         let clients = &self.index.clients;
         clients.own(identity) < CLIENTS_PER_IDENTITY_MAX
             && clients.has_room(identity, 1, CLIENTS_MAX)
@@ -391,11 +391,11 @@ mod tests {
     fn open(tenant: &str, tenant_count: usize, each: usize) -> Result<(), Refusal> {
         let mut clients = Clients::new(HashKey::default());
         for number in 0..tenant_count {
-            let identity = IdentityId::new(&number.to_string()).unwrap();
+            let identity = TenantId::new(&number.to_string()).unwrap();
             clients.index.clients.change(&identity, 0, each);
         }
         let client = ClientKey {
-            identity: IdentityId::new(tenant).unwrap(),
+            identity: TenantId::new(tenant).unwrap(),
             client: ClientId([1; 16]),
         };
         clients.open(&client, Some(0), 0)

@@ -8,7 +8,7 @@ use super::record::{Answer, DedupRecord, Found, Lookup, RequestSlot, RequestStat
 use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
-use crate::names::IdentityId;
+use crate::names::TenantId;
 use crate::outcome::{Limit, Refusal};
 use crate::request::{IdempotencyId, RequestId};
 use crate::state::changed::Changed;
@@ -77,7 +77,7 @@ impl IdempotencyRecords {
         self.next_sequence
     }
 
-    pub(super) fn count_of(&self, identity: &IdentityId) -> usize {
+    pub(super) fn count_of(&self, identity: &TenantId) -> usize {
         self.index.usage.own(identity)
     }
 
@@ -226,12 +226,12 @@ mod tests {
     fn refusal(tenant: &str, tenant_count: usize, each: usize) -> Option<Refusal> {
         let mut records = IdempotencyRecords::new(HashKey::default());
         for number in 0..tenant_count {
-            let identity = IdentityId::new(&number.to_string()).unwrap();
+            let identity = TenantId::new(&number.to_string()).unwrap();
             records.index.usage.change(&identity, 0, each);
         }
         let id = IdempotencyId {
             digest: KeyDigest([1; 16]),
-            identity: IdentityId::new(tenant).unwrap(),
+            identity: TenantId::new(tenant).unwrap(),
             operation: OperationKind::Acquire,
         };
         records.look_up(id, [0; 16], false, 0).err()

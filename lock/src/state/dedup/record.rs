@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::SessionId;
-use crate::names::{Holder, IdentityId, Resource};
+use crate::names::{Holder, Resource, TenantId};
 use crate::outcome::Refusal;
 use crate::request::{ClientKey, IdempotencyId, OperationKind, RequestId};
 
@@ -173,7 +173,7 @@ impl DedupRecord {
     }
 
     /// Replaces a copy of the tenant string with a shared allocation, to save memory.
-    pub(crate) fn share_identity(&mut self, identity: &IdentityId) {
+    pub(crate) fn share_identity(&mut self, identity: &TenantId) {
         if let RequestState::Open { resource, .. } = &mut self.state
             && resource.identity == *identity
         {

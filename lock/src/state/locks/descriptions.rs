@@ -4,7 +4,7 @@ use crate::collections::{CowMap, HashKey};
 use crate::description::{ClaimId, Description};
 use crate::ensure::ensure;
 use crate::limits::{DESCRIPTION_BYTES_MAX, DESCRIPTION_BYTES_PER_IDENTITY_MAX};
-use crate::names::{Holder, IdentityId, Resource};
+use crate::names::{Holder, Resource, TenantId};
 use crate::outcome::Limit;
 use crate::state::changed::Changed;
 use crate::state::pool_usage::PoolUsage;
@@ -44,7 +44,7 @@ impl Descriptions {
     }
 
     /// Returns the limit that descriptions of `new_bytes` in total would exceed, if any.
-    pub(crate) fn limit_for_bytes(&self, identity: &IdentityId, new_bytes: usize) -> Option<Limit> {
+    pub(crate) fn limit_for_bytes(&self, identity: &TenantId, new_bytes: usize) -> Option<Limit> {
         if new_bytes == 0 {
             return None;
         }

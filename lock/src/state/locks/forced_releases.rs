@@ -12,7 +12,7 @@ use crate::ids::SessionId;
 use crate::limits::{
     FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX, FORCED_RELEASES_PER_LOCK_MAX,
 };
-use crate::names::{Holder, IdentityId, Owner, Reason, Resource};
+use crate::names::{Holder, Owner, Reason, Resource, TenantId};
 use crate::outcome::Refusal;
 use crate::state::changed::Changed;
 use crate::state::pool_usage::PoolUsage;
@@ -37,7 +37,7 @@ pub struct ForcedRelease {
 pub(crate) struct ForcedReleases {
     records: Arc<BTreeMap<ClaimId, ForcedRelease>>,
     /// An index of the forced releases by tenant, expiry and fencing token.
-    ends: FairQueue<IdentityId, (u64, ClaimId)>,
+    ends: FairQueue<TenantId, (u64, ClaimId)>,
     /// An index of the forced releases of session-held locks, by session and fencing token.
     of_session: BTreeMap<(SessionId, u64), ClaimId>,
     usage: PoolUsage,
@@ -207,7 +207,7 @@ mod tests {
         let mut force = |identity: &str, key: &str| {
             token += 1;
             let resource = Resource {
-                identity: IdentityId::new(identity).unwrap(),
+                identity: TenantId::new(identity).unwrap(),
                 key: Key::new(key).unwrap(),
             };
             let id = ClaimId::new(&resource, &Holder::new(&token.to_string()).unwrap());

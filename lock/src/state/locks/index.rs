@@ -6,11 +6,11 @@ use super::lock::{Lock, SharedLock};
 use super::pool_grants::{PoolGrant, PoolGrants};
 use super::usage::{Usage, Usages};
 use crate::collections::{CowMap, FairDeadlines, FairQueue};
-use crate::names::{IdentityId, Key, Resource};
+use crate::names::{Key, Resource, TenantId};
 
 /// A per-tenant queue of lock work, ordered by deadline, on which a client's response depends. Each
 /// item is a lock key with a fencing token (for a lease) or a queue ticket (for a waiter).
-pub(crate) type LockQueue = FairQueue<IdentityId, (u64, Key)>;
+pub(crate) type LockQueue = FairQueue<TenantId, (u64, Key)>;
 
 /// Indexes over all locks. A deadline in these indexes has passed only when the cluster time is
 /// strictly greater than it.
@@ -23,9 +23,9 @@ pub(crate) struct Index {
     /// The waiters that can be granted their locks now. They are due at once, so deadlines are 0.
     pub(crate) grantable: LockQueue,
     /// The earliest lease expiry of each lock that has no connected waiter.
-    pub(crate) uncontended: FairDeadlines<IdentityId, Key>,
+    pub(crate) uncontended: FairDeadlines<TenantId, Key>,
     /// Disconnected waiters, ordered by the time at which they lose their queue position.
-    pub(crate) tickets: FairDeadlines<IdentityId, Key>,
+    pub(crate) tickets: FairDeadlines<TenantId, Key>,
     /// Maps the ticket of each multi-key waiter to the keys that it could take now: the keys that
     /// are free and have this waiter first in their queue.
     ready: BTreeMap<u64, BTreeSet<Key>>,

@@ -10,7 +10,7 @@ use crate::limits::{
     LOCKS_PER_IDENTITY_MAX, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_IDENTITY_MAX,
     WAITERS_PER_RESOURCE_MAX, text_bytes,
 };
-use crate::names::{IdentityId, Resource};
+use crate::names::{Resource, TenantId};
 use crate::outcome::Limit;
 use crate::state::pool_usage::has_room;
 
@@ -50,13 +50,13 @@ impl Usage {
 /// The usage of the whole table, and of each tenant that has a grant or a waiter.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Usages {
-    pub(super) of_identity: BTreeMap<IdentityId, Usage>,
+    pub(super) of_identity: BTreeMap<TenantId, Usage>,
     pub(super) total: Usage,
 }
 
 impl Usages {
     #[inline]
-    pub(super) fn change(&mut self, identity: &IdentityId, before: Usage, after: Usage) {
+    pub(super) fn change(&mut self, identity: &TenantId, before: Usage, after: Usage) {
         if before == after {
             return;
         }
@@ -72,7 +72,7 @@ impl Usages {
     }
 
     #[inline]
-    fn own_and_total(&self, identity: &IdentityId) -> (Usage, Usage) {
+    fn own_and_total(&self, identity: &TenantId) -> (Usage, Usage) {
         let own = self.of_identity.get(identity);
         (own.copied().unwrap_or_default(), self.total)
     }
@@ -151,7 +151,7 @@ impl Locks {
 
     /// Returns the memory limit that `new` more bytes would exceed, if any.
     #[inline]
-    pub(crate) fn limit_for_bytes(&self, identity: &IdentityId, new: usize) -> Option<Limit> {
+    pub(crate) fn limit_for_bytes(&self, identity: &TenantId, new: usize) -> Option<Limit> {
         // This saves the lookup while the pool is at most half full.
         if self.index.usages.total.bytes + new <= CLAIM_BYTES_MAX / 2 || new == 0 {
             return None;
@@ -177,7 +177,7 @@ mod tests {
             ..Usage::default()
         };
         for tenant in 0..tenant_count {
-            let identity = IdentityId::new(&tenant.to_string()).unwrap();
+            let identity = TenantId::new(&tenant.to_string()).unwrap();
             locks
                 .index
                 .usages
@@ -187,7 +187,7 @@ mod tests {
     }
 
     fn limit_for(locks: &Locks, tenant: &str) -> Option<Limit> {
-        let identity = IdentityId::new(tenant).unwrap();
+        let identity = TenantId::new(tenant).unwrap();
         let key = Key::new("k").unwrap();
         let claim = Claim::exclusive(key.clone(), 1_000);
         locks.grant_limit(&Resource { identity, key }, &claim)

@@ -6,7 +6,7 @@ use super::view::{Party, PartyKind};
 use crate::claim::ClaimOptions;
 use crate::ids::SessionId;
 use crate::key_set::KeySet;
-use crate::names::{Holder, IdentityId, Key, Resource};
+use crate::names::{Holder, Key, Resource, TenantId};
 use crate::state::State;
 use crate::state::locks::grant::Grant;
 use crate::state::locks::lock::Lock;
@@ -35,7 +35,7 @@ impl Wait<'_> {
 /// A view of the table whose iterators end early once the budget is used up.
 pub(super) struct Reader<'a> {
     state: &'a State,
-    identity: &'a IdentityId,
+    identity: &'a TenantId,
     prefix: &'a str,
     /// The lowest resource that can start with the prefix.
     first: Resource,
@@ -46,7 +46,7 @@ pub(super) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub(super) fn new(
         state: &'a State,
-        identity: &'a IdentityId,
+        identity: &'a TenantId,
         prefix: &'a str,
         steps: usize,
     ) -> Self {

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use evermind_lock::command::{Action, Release, Stamp};
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::Acceptable;
 use openraft::async_runtime::{Instant as _, WatchReceiver as _};
@@ -30,7 +30,7 @@ impl Node {
     /// if this node is no longer the leader at its end.
     pub async fn release(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt),
     ) -> Result<Decision, NodeError> {

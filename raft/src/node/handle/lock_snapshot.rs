@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::SharedHistory;
-use evermind_lock::names::{IdentityId, Key};
+use evermind_lock::names::{Key, TenantId};
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_storage::data_dir::ClusterId;
 use tokio::time::timeout;
@@ -52,7 +52,7 @@ impl Node {
     /// [`NodeError::TooManyListings`] if 16 listings of this tenant are already waiting.
     pub async fn lock_snapshot(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use evermind_lock::command::{
     Action, Command, InitialMember, Initialize, KeyHash, MemberReport, NodeId,
 };
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_storage::data_dir::BootstrapPlan;
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use tokio::sync::{oneshot, watch};
@@ -38,7 +38,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(25);
 pub(crate) struct Bootstrap {
     /// The plan of the bootstrap; `None` unless this node is an initial member.
     pub(crate) plan: Option<BootstrapPlan>,
-    pub(crate) api_key: Option<(KeyHash, IdentityId)>,
+    pub(crate) api_key: Option<(KeyHash, TenantId)>,
     pub(crate) report: MemberReport,
     /// The version of a new cluster, unless a member runs an older release.
     pub(crate) cluster_version: u8,

@@ -5,7 +5,7 @@ use evermind_advice::history::Moment;
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::Description;
 use evermind_lock::lock_event::{AcquireParams, JobOutcome, LockChange, LockUse, WaitEnd};
-use evermind_lock::names::{IdentityId, Key, Metadata, OutcomeMessage, Owner, Resource};
+use evermind_lock::names::{Key, Metadata, OutcomeMessage, Owner, Resource, TenantId};
 use evermind_storage::disk::Disk;
 use evermind_storage::testing::{Fault, InlineExecutor, SimDisk};
 use futures_util::FutureExt;
@@ -59,7 +59,7 @@ fn apply(history: &LockHistory, entries: RangeInclusive<u64>) {
         };
         let event = LockEvent {
             resource: Resource {
-                identity: IdentityId::new(if run % 9 == 0 { "a" } else { "b" }).unwrap(),
+                identity: TenantId::new(if run % 9 == 0 { "a" } else { "b" }).unwrap(),
                 key: Key::new(&format!("k{}", run * run % (1 + run % 4 * 3_001))).unwrap(),
             },
             change,
@@ -188,7 +188,7 @@ fn the_metadata_of_a_multi_key_request_fills_the_queue_only_once() {
     };
     let event = |key: u8| LockEvent {
         resource: Resource {
-            identity: IdentityId::new("a").unwrap(),
+            identity: TenantId::new("a").unwrap(),
             key: Key::new(&format!("k{key}")).unwrap(),
         },
         change: LockChange::Released(1),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use evermind_lock::names::{IdentityId, Resource};
+use evermind_lock::names::{Resource, TenantId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -49,7 +49,7 @@ pub(super) struct Subscribers {
     next: u64,
     /// The subscribers that watch the locks of all tenants (operators with the admin token).
     all: Signals,
-    pub(super) of_identity: HashMap<IdentityId, ByPrefix>,
+    pub(super) of_identity: HashMap<TenantId, ByPrefix>,
 }
 
 type Signals = HashMap<u64, Arc<Signal>>;
@@ -68,7 +68,7 @@ impl ByPrefix {
 impl Subscribers {
     pub(super) fn add(
         &mut self,
-        identity: Option<&IdentityId>,
+        identity: Option<&TenantId>,
         prefix: &str,
         has_optional: bool,
     ) -> (u64, Arc<Signal>) {
@@ -90,7 +90,7 @@ impl Subscribers {
         (number, signal)
     }
 
-    pub(super) fn remove(&mut self, number: u64, identity: Option<&IdentityId>, prefix: &str) {
+    pub(super) fn remove(&mut self, number: u64, identity: Option<&TenantId>, prefix: &str) {
         let Some(identity) = identity else {
             self.all.remove(&number);
             return;

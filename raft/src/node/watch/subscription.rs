@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use evermind_admission::Permit;
 use evermind_lock::lock_event::{LockChange, LockEvent};
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 
 use super::ring::{EventPosition, LOCK_EVENTS_MAX, Ring, bytes};
 use super::subscribers::Signal;
@@ -21,7 +21,7 @@ const SEARCH_MAX: usize = 4_096;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventFilter {
     /// Only locks of this tenant; `None` for all tenants.
-    pub identity: Option<IdentityId>,
+    pub identity: Option<TenantId>,
     /// Only locks whose keys start with this prefix.
     pub prefix: String,
     /// True to match only the lock whose key equals `prefix` exactly.

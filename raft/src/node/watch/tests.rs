@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, LockUse};
-use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::names::{Key, Resource, TenantId};
 use futures_util::FutureExt as _;
 
 use super::ring::LOCK_EVENTS_MAX;
@@ -10,7 +10,7 @@ use super::{EventFilter, EventPosition, EventsLost, LockEventLog, Subscription};
 fn event(identity: &str, key: &str, token: u64) -> LockEvent {
     LockEvent {
         resource: Resource {
-            identity: IdentityId::new(identity).unwrap(),
+            identity: TenantId::new(identity).unwrap(),
             key: Key::new(key).unwrap(),
         },
         change: LockChange::Granted(token, None),
@@ -24,7 +24,7 @@ fn event(identity: &str, key: &str, token: u64) -> LockEvent {
 
 fn of(identity: &str, prefix: &str) -> EventFilter {
     EventFilter {
-        identity: Some(IdentityId::new(identity).unwrap()),
+        identity: Some(TenantId::new(identity).unwrap()),
         prefix: prefix.to_owned(),
         is_exact: false,
         has_optional: false,

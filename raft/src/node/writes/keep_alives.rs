@@ -9,7 +9,7 @@ use std::time::Duration;
 use evermind_admission::{Permit, Pool, limits};
 use evermind_lock::command::{Action, KeyId, SessionId};
 use evermind_lock::limits::KEEP_ALIVES_PER_ENTRY_MAX;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::outcome::{Decision, Outcome};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
@@ -72,7 +72,7 @@ impl KeepAlives {
     /// `permit` until the batch has a result, even if the client disconnects.
     pub(crate) async fn keep(
         &self,
-        tenant: &IdentityId,
+        tenant: &TenantId,
         caller: KeyId,
         id: SessionId,
         permit: Permit,
@@ -136,7 +136,7 @@ mod tests {
         let step = SessionStep::KeepAlive;
         let action = Action::Session(Box::new(SessionCommand { caller, id, step }));
         let is_queued = |tenant: usize| {
-            let identity = IdentityId::new(&tenant.to_string()).unwrap();
+            let identity = TenantId::new(&tenant.to_string()).unwrap();
             let admitted = write_limits.for_action(&identity, &action).try_enter();
             admitted.is_some_and(|admitted| {
                 let answer = keep_alives.keep(&identity, caller, id, admitted.permit);

@@ -13,7 +13,7 @@ use std::time::Duration;
 use evermind_admission::limits::{ACQUIRES, FORCED_CHANGES, KEEP_ALIVES, RELEASES};
 use evermind_admission::{KeyedSemaphore, Permit, Refusal, SemaphoreLimit};
 use evermind_lock::command::{Action, SessionStep};
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 
 /// A class of operations, and the index of its semaphore in [`WriteLimits`].
 #[derive(Clone, Copy)]
@@ -32,7 +32,7 @@ pub(crate) struct WriteLimits(Arc<[KeyedSemaphore; 4]>);
 #[derive(Clone)]
 pub(crate) struct ConcurrencyLimit {
     limits: WriteLimits,
-    tenant: IdentityId,
+    tenant: TenantId,
     class: Class,
     units: usize,
 }
@@ -57,12 +57,12 @@ impl WriteLimits {
         Self(Arc::new(semaphores))
     }
 
-    pub(crate) fn for_acquire(&self, tenant: &IdentityId, key_count: u32) -> ConcurrencyLimit {
+    pub(crate) fn for_acquire(&self, tenant: &TenantId, key_count: u32) -> ConcurrencyLimit {
         self.limit(tenant, Class::Acquire, key_count as usize)
     }
 
     /// Returns the limit for any action but an acquire.
-    pub(crate) fn for_action(&self, tenant: &IdentityId, action: &Action) -> ConcurrencyLimit {
+    pub(crate) fn for_action(&self, tenant: &TenantId, action: &Action) -> ConcurrencyLimit {
         let (class, units) = match action {
             Action::Extend(extend) => (Class::Release, extend.keys.count() as usize),
             Action::Release(release) => (Class::Release, release.keys.count() as usize),
@@ -82,7 +82,7 @@ impl WriteLimits {
         self.limit(tenant, class, units)
     }
 
-    fn limit(&self, tenant: &IdentityId, class: Class, units: usize) -> ConcurrencyLimit {
+    fn limit(&self, tenant: &TenantId, class: Class, units: usize) -> ConcurrencyLimit {
         ConcurrencyLimit {
             limits: self.clone(),
             tenant: tenant.clone(),
@@ -94,7 +94,7 @@ impl WriteLimits {
 
 /// If `action` is an administrative action, such as a forced release, that was requested with an
 /// API key, returns the tenant that it affects. Otherwise returns `None`.
-pub(crate) fn forcing_tenant(action: &Action) -> Option<&IdentityId> {
+pub(crate) fn forcing_tenant(action: &Action) -> Option<&TenantId> {
     match action {
         Action::ForceRelease(force) => force.caller.map(|_| &force.resource.identity),
         Action::EvictWaiter(evict) => evict.caller.map(|_| &evict.resource.identity),

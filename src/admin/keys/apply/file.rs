@@ -7,7 +7,7 @@ use data_encoding::HEXLOWER;
 use evermind_api::{check_trust_rule, hash, parse_date};
 use evermind_client::{ApiKeyInfo, Period, TrustRule};
 use evermind_lock::limits::{ALLOWANCE_MAX, TRUST_RULES_MAX};
-use evermind_lock::names::{IdentityId, Key, KeyName, LicenceName, NameError};
+use evermind_lock::names::{Key, KeyName, LicenceName, NameError, TenantId};
 use evermind_process::exit::Failure;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -163,7 +163,7 @@ impl Rule {
 impl Licence {
     fn check(&self, earlier: &[Self]) -> Result<(), String> {
         check_name("name", Some(&self.name), LicenceName::new)?;
-        check_name("identity", self.identity.as_deref(), IdentityId::new)?;
+        check_name("identity", self.identity.as_deref(), TenantId::new)?;
         if self.limit > Some(ALLOWANCE_MAX) {
             return Err(format!("limit must be at most {ALLOWANCE_MAX}"));
         }

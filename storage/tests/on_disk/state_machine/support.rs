@@ -9,7 +9,7 @@ use evermind_lock::command::{
     Acquire, Action, Claim, Command, Extend, KeyHash, KeyId, LeaseChange, OpId, Operation, Release,
     Stamp,
 };
-use evermind_lock::names::{Holder, IdentityId, Key};
+use evermind_lock::names::{Holder, Key, TenantId};
 use evermind_lock::outcome::Event;
 use evermind_lock::table::{ApplyBudget, Frozen, LockTable};
 use evermind_storage::blocking::{BlockingExecutor, Signal, ThreadExecutor};
@@ -90,7 +90,7 @@ impl Log {
             )),
             2 => EntryPayload::Normal(self.proposal(Action::AddApiKey {
                 hash: KeyHash([7; 32]),
-                identity: IdentityId::new("tests").unwrap(),
+                identity: TenantId::new("tests").unwrap(),
             })),
             _ if self.random.below(50) == 0 => EntryPayload::Blank,
             _ => {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use evermind_lock::command::{
     Action, Claim, Command, Idempotency, KeyId, KeySet, LeaseChange, OpId, RequestName, SessionId,
 };
-use evermind_lock::names::{Holder, IdentityId, Key, Resource};
+use evermind_lock::names::{Holder, Key, Resource, TenantId};
 
 use crate::history::options::Options;
 use crate::history::{Op, Record, Reply};
@@ -219,7 +219,7 @@ pub(super) struct Names<'a> {
     /// The uuids that clients chose for their acquires.
     client_uuids: HashSet<&'a str>,
     /// The tenant of every API key ever made.
-    identities: BTreeMap<KeyId, IdentityId>,
+    identities: BTreeMap<KeyId, TenantId>,
 }
 
 impl<'a> Names<'a> {

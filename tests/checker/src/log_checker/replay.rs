@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evermind_lock::command::{Action, Command, OpId};
 use evermind_lock::lock_event::{LockChange, LockEvent};
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 use evermind_lock::table::EntryContext;
 
@@ -232,7 +232,7 @@ impl Replay<'_> {
 
     /// Returns the largest backlog that was ahead of a wait since it became due. The last entry
     /// alone does not show the work that the entries before it have done.
-    fn ahead_since(&self, due_ms: u64, identity: &IdentityId, outcome: &Outcome) -> u64 {
+    fn ahead_since(&self, due_ms: u64, identity: &TenantId, outcome: &Outcome) -> u64 {
         let first = self.now_ms.partition_point(|now_ms| *now_ms < due_ms);
         let backlogs = self.backlogs[first..].iter();
         let ahead = backlogs.map(|backlog| backlog.ahead_of(identity, outcome));

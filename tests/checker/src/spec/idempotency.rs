@@ -4,7 +4,7 @@ mod clients;
 pub(super) mod nodes;
 
 use evermind_lock::command::{ClientId, Idempotency, RequestName as Name};
-use evermind_lock::names::{IdempotencyKey, IdentityId, Resource};
+use evermind_lock::names::{IdempotencyKey, Resource, TenantId};
 use evermind_lock::outcome::{Limit, Refusal};
 use evermind_lock::record::{ClientKey, IdempotencyId, KeyDigest, OperationKind, RecordKey};
 use sha2::{Digest as _, Sha256};
@@ -43,7 +43,7 @@ pub(super) enum Lookup {
     Known(KeptState),
 }
 
-fn by_digest(identity: &IdentityId, operation: OperationKind, digest: [u8; 16]) -> RecordKey {
+fn by_digest(identity: &TenantId, operation: OperationKind, digest: [u8; 16]) -> RecordKey {
     RecordKey::Idempotency(IdempotencyId {
         digest: KeyDigest(digest),
         identity: identity.clone(),
@@ -92,7 +92,7 @@ pub(super) fn name_of(caller: &Caller, idempotency: &Idempotency) -> RequestName
 
 impl Model {
     /// Returns `true` if the quotas of a tenant allow no further record for a request.
-    fn is_capped(&self, identity: &IdentityId, operation: OperationKind, has_claim: bool) -> bool {
+    fn is_capped(&self, identity: &TenantId, operation: OperationKind, has_claim: bool) -> bool {
         let own = self
             .licences
             .values()
@@ -166,7 +166,7 @@ impl Model {
 
     fn look_up_key(
         &self,
-        identity: &IdentityId,
+        identity: &TenantId,
         id: &RecordKey,
         fingerprint: [u8; 16],
     ) -> Result<Option<KeptState>, Refusal> {
@@ -182,7 +182,7 @@ impl Model {
     }
 
     /// The numbers of idempotency keys of a tenant, and of all.
-    fn key_usage(&self, identity: &IdentityId) -> (usize, usize) {
+    fn key_usage(&self, identity: &TenantId) -> (usize, usize) {
         let uses = self.idempotency.keys().filter_map(|id| match id {
             RecordKey::Idempotency(id) => Some((&id.identity, 1)),
             _ => None,
@@ -190,7 +190,7 @@ impl Model {
         usage(identity, uses)
     }
 
-    fn has_no_room_for_key(&self, identity: &IdentityId) -> bool {
+    fn has_no_room_for_key(&self, identity: &TenantId) -> bool {
         self.idempotency.len() >= IDEMPOTENCY_KEYS_MAX / 2
             && !has_room(self.key_usage(identity), 1, IDEMPOTENCY_KEYS_MAX)
     }

@@ -9,7 +9,7 @@ use evermind_lock::command::{CreateLicence, KeyHash, KeyId, LicenceId, UpdateLic
 use evermind_lock::key_set::{KeySet, LockKeys};
 use evermind_lock::key_terms::{KeyTerms, Permission};
 use evermind_lock::licence::Period;
-use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::names::{Key, Resource, TenantId};
 use evermind_lock::outcome::{Limit, Missing, Outcome, Refusal, RevokeReason};
 
 use super::limits::{
@@ -101,7 +101,7 @@ fn missing(permission: Permission) -> Missing {
 pub(super) struct Caller {
     pub(super) key: KeyId,
     pub(super) licence: LicenceId,
-    pub(super) identity: IdentityId,
+    pub(super) identity: TenantId,
     pub(super) prefix: Option<Key>,
     pub(super) may_hold: bool,
 }

@@ -3,7 +3,7 @@
 use evermind_lock::command::{Description, KeyId, SessionId};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::{LockChange, WaitEnd};
-use evermind_lock::names::{IdentityId, Resource};
+use evermind_lock::names::{Resource, TenantId};
 use evermind_lock::outcome::{Event, Limit, Missing, Outcome, Refusal};
 use evermind_lock::record::OperationKind;
 use evermind_lock::session::{CloseSession, SessionCommand, SessionStep};
@@ -132,7 +132,7 @@ impl Model {
     fn close(
         &mut self,
         id: SessionId,
-        identity: &IdentityId,
+        identity: &TenantId,
         is_forced: bool,
     ) -> Result<Outcome, Refusal> {
         let closed = Some((self.now_ms.max(1), is_forced));
@@ -164,7 +164,7 @@ impl Model {
     fn open_mut(
         &mut self,
         id: SessionId,
-        identity: &IdentityId,
+        identity: &TenantId,
     ) -> Result<&mut SessionRecord, Refusal> {
         let is_open = self.is_open(id, identity);
         self.sessions
@@ -173,7 +173,7 @@ impl Model {
             .ok_or(NOT_FOUND)
     }
 
-    fn is_open(&self, id: SessionId, identity: &IdentityId) -> bool {
+    fn is_open(&self, id: SessionId, identity: &TenantId) -> bool {
         let session = self.sessions.get(&id);
         session.is_some_and(|session| session.identity == *identity)
             && self.over_since_ms(id) > self.now_ms

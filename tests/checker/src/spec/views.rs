@@ -6,7 +6,7 @@ mod watched;
 use std::collections::{BTreeMap, BTreeSet};
 
 use evermind_lock::command::{KeyId, LicenceId, NodeId};
-use evermind_lock::names::{Holder, IdentityId, Resource};
+use evermind_lock::names::{Holder, Resource, TenantId};
 use evermind_lock::outcome::Refusal;
 use evermind_lock::record::RecordKey;
 
@@ -136,7 +136,7 @@ impl Model {
     ///
     /// # Errors
     /// If the key is not valid.
-    pub fn identity_of(&self, key: KeyId) -> Result<IdentityId, Refusal> {
+    pub fn identity_of(&self, key: KeyId) -> Result<TenantId, Refusal> {
         self.caller(key, None).map(|caller| caller.identity)
     }
 

@@ -6,11 +6,11 @@ use evermind_checker::history::Op;
 use evermind_lock::command::{
     Acquire, Action, Claim, Extend, Idempotency, KeyId, LeaseChange, Release,
 };
-use evermind_lock::names::{Holder, IdentityId, Key, Resource};
+use evermind_lock::names::{Holder, Key, Resource, TenantId};
 
 pub(crate) fn resource(key: &str) -> Resource {
     Resource {
-        identity: IdentityId::new("team").unwrap(),
+        identity: TenantId::new("team").unwrap(),
         key: Key::new(key).unwrap(),
     }
 }

@@ -13,7 +13,7 @@ use evermind_lock::command::{
     Action, Attachment, Command, Idempotency, KeyHash, KeyId, OpId, Operation, Resume, Stamp,
 };
 use evermind_lock::limits::DETACHED_MS;
-use evermind_lock::names::{Holder, IdempotencyKey, IdentityId, Resource};
+use evermind_lock::names::{Holder, IdempotencyKey, Resource, TenantId};
 use evermind_lock::outcome::{Event, Outcome, Refusal};
 use evermind_lock::table::{ApplyBudget, EntryContext, LockTable};
 use evermind_storage::entry::{EntryRecord, PayloadRecord};
@@ -82,7 +82,7 @@ impl Scenario {
             None,
             Action::AddApiKey {
                 hash: KeyHash([1; 32]),
-                identity: IdentityId::new("team").unwrap(),
+                identity: TenantId::new("team").unwrap(),
             },
         );
         scenario

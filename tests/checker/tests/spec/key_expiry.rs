@@ -6,7 +6,7 @@ use evermind_lock::command::{
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
-use evermind_lock::names::{Holder, IdentityId, Key, LicenceName};
+use evermind_lock::names::{Holder, Key, LicenceName, TenantId};
 use evermind_lock::table::{ApplyBudget, EntryContext, LockTable};
 
 const EXPIRY_MS: u64 = 1_000;
@@ -17,7 +17,7 @@ fn set_up() -> Vec<Action> {
     let licence = KeyHash([255; 32]);
     let create = Action::CreateLicence(CreateLicence {
         name: LicenceName::new("dated").unwrap(),
-        identity: IdentityId::new("team").unwrap(),
+        identity: TenantId::new("team").unwrap(),
         key: licence,
         limit: None,
         period: Period::Month,

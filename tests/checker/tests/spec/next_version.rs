@@ -1,7 +1,7 @@
 //! The action and the rule of cluster version 6. `cargo xtask upgrade` runs this.
 
 use evermind_lock::command::{Acquire, Action, Claim, KeyHash, KeyId, Release};
-use evermind_lock::names::{Holder, IdentityId, Key};
+use evermind_lock::names::{Holder, Key, TenantId};
 use evermind_lock::outcome::Outcome;
 
 use crate::request_records::Both;
@@ -36,7 +36,7 @@ fn tokens_are_skipped_only_after_the_raise() {
     let mut both = Both::new();
     both.apply(Action::AddApiKey {
         hash: KeyHash([1; 32]),
-        identity: IdentityId::new("team").unwrap(),
+        identity: TenantId::new("team").unwrap(),
     });
     assert_eq!([cycle(&mut both), cycle(&mut both)], [1, 2]);
     both.apply(Action::RaiseClusterVersion(6));

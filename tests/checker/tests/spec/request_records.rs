@@ -6,7 +6,7 @@ use evermind_lock::command::{
     KeyHash, KeyId, LeaseChange, LicenceId, OpId, Operation, Release, RequestName, Settled,
 };
 use evermind_lock::licence::Period;
-use evermind_lock::names::{Holder, IdempotencyKey, IdentityId, Key, LicenceName};
+use evermind_lock::names::{Holder, IdempotencyKey, Key, LicenceName, TenantId};
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
 use evermind_lock::table::{EntryContext, LockTable};
 
@@ -84,7 +84,7 @@ impl Both {
 pub(crate) fn licence(key: u8, limit: Option<u64>) -> Action {
     Action::CreateLicence(CreateLicence {
         name: LicenceName::new("trial").unwrap(),
-        identity: IdentityId::new("team").unwrap(),
+        identity: TenantId::new("team").unwrap(),
         key: KeyHash([key; 32]),
         limit,
         period: Period::None,

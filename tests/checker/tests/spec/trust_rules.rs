@@ -4,7 +4,7 @@ use evermind_checker::records::difference;
 use evermind_checker::stored::TableState;
 use evermind_lock::command::{Action, CreateTrustRule, KeyHash, KeyId, LicenceId};
 use evermind_lock::key_terms::{KeyTerms, Permissions};
-use evermind_lock::names::{IdentityId, TrustText};
+use evermind_lock::names::{TenantId, TrustText};
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
 use evermind_lock::trust_rule::{KeySource, Pattern, TrustRule};
 
@@ -44,7 +44,7 @@ fn rule(licence: u64, number: u64) -> Box<CreateTrustRule> {
 fn configured_key(number: u64) -> Action {
     Action::AddApiKey {
         hash: hash(number),
-        identity: IdentityId::new("team").unwrap(),
+        identity: TenantId::new("team").unwrap(),
     }
 }
 

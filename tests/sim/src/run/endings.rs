@@ -4,7 +4,7 @@ use evermind_checker::log_checker::LiveView;
 use evermind_lock::command::{Action, EvictWaiter, JoinMember, KeyHash};
 use evermind_lock::limits::CLIENT_OPENING_MS;
 use evermind_lock::member::{NodeInfo, Role};
-use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::names::{Key, Resource, TenantId};
 use evermind_lock::outcome::{MemberRefusal, Outcome, Refusal};
 
 use super::Run;
@@ -88,7 +88,7 @@ impl Run {
         let without_permission = Action::EvictWaiter(EvictWaiter {
             caller: Some(LiveView::FIRST_KEY),
             resource: Resource {
-                identity: IdentityId::new(IDENTITY).expect("a valid identity"),
+                identity: TenantId::new(IDENTITY).expect("a valid identity"),
                 key: Key::new("any").expect("a valid key"),
             },
             ticket: 1,

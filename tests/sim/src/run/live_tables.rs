@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use evermind_checker::history::{LONGEST_LEASE_MS, LockView};
 use evermind_checker::log_checker::LiveView;
 use evermind_lock::command::LicenceId;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::TenantId;
 use evermind_lock::view::PageSize;
 use evermind_raft::api::Consistency;
 use evermind_raft::node::Node;
@@ -144,7 +144,7 @@ fn running(world: &World, id: HostId) -> Option<Node> {
 
 /// Returns `None` until the node has applied the API key.
 fn view(id: HostId, node: &Node) -> Option<LiveView> {
-    let identity = IdentityId::new(IDENTITY).expect("a valid identity");
+    let identity = TenantId::new(IDENTITY).expect("a valid identity");
     let applied = node.applied_index();
     let table = node.read_local(|table| {
         table

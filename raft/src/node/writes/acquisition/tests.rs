@@ -2,7 +2,7 @@
 
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{Claim, Idempotency, KeyId};
-use evermind_lock::names::{IdempotencyKey, IdentityId, Key};
+use evermind_lock::names::{IdempotencyKey, Key, TenantId};
 use evermind_lock::outcome::{Decision, Granted, HeldReason, Refusal};
 
 use super::*;
@@ -35,7 +35,7 @@ fn resumable(is_idempotent: bool) -> Resumable {
 
 fn resource() -> Resource {
     Resource {
-        identity: IdentityId::new("i").unwrap(),
+        identity: TenantId::new("i").unwrap(),
         key: Key::new("k").unwrap(),
     }
 }

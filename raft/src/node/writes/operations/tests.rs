@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use evermind_lock::command::{Acquire, Claim};
-use evermind_lock::names::{Holder, IdentityId, Key, Resource};
+use evermind_lock::names::{Holder, Key, Resource, TenantId};
 use evermind_lock::outcome::{Decision, Granted, Outcome};
 
 use super::*;
@@ -48,7 +48,7 @@ fn acquire() -> Action {
 
 fn resource() -> Resource {
     Resource {
-        identity: IdentityId::new("i").unwrap(),
+        identity: TenantId::new("i").unwrap(),
         key: Key::new("k").unwrap(),
     }
 }

@@ -19,8 +19,8 @@ use crate::node::writes::writer::{LEADER_WAIT_MAX, Writer};
 
 const LEADER: LeaderHint = LeaderHint::Remote { leader: 2, term: 5 };
 
-fn identity(name: &str) -> IdentityId {
-    IdentityId::new(name).unwrap()
+fn identity(name: &str) -> TenantId {
+    TenantId::new(name).unwrap()
 }
 
 /// Starts a waiting acquire that weighs as much as 64 keys, so that 4 acquires reach the limit.

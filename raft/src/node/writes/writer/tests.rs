@@ -6,7 +6,7 @@ use evermind_lock::command::{
     Acquire, Attachment, Claim, KeyHash, KeyId, LockMode, Operation, Release,
 };
 use evermind_lock::details::{AcquireDetails, Blocker};
-use evermind_lock::names::{Holder, IdentityId, Key, Owner, Resource};
+use evermind_lock::names::{Holder, Key, Owner, Resource, TenantId};
 use evermind_lock::outcome::Event;
 use evermind_lock::table::EntryContext;
 use evermind_storage::state_machine::Applied;
@@ -17,7 +17,7 @@ use crate::node::writes::write_limits::Admitted;
 
 fn resource() -> Resource {
     Resource {
-        identity: IdentityId::new("i").unwrap(),
+        identity: TenantId::new("i").unwrap(),
         key: Key::new("k").unwrap(),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{KeyId, OpId, SessionId};
-use evermind_lock::names::{IdentityId, Resource};
+use evermind_lock::names::{Resource, TenantId};
 
 use crate::spec::limits::{HOLDERS_PER_UNIT, TURNS_MAX};
 use crate::spec::multi_key::locks_of;
@@ -28,13 +28,13 @@ enum Work {
 }
 
 /// Due work in the order of its deadlines, each with the last ms before it became due.
-type Queue<'a> = Vec<(&'a IdentityId, u64, Work)>;
+type Queue<'a> = Vec<(&'a TenantId, u64, Work)>;
 
 /// The tenants whose turn in the current round is still to come.
-type Round = VecDeque<IdentityId>;
+type Round = VecDeque<TenantId>;
 
 /// The first work of a tenant in a queue, or of any tenant.
-fn first_of<'a>(queue: &'a Queue<'_>, wanted: Option<&IdentityId>) -> Option<(u64, &'a Work)> {
+fn first_of<'a>(queue: &'a Queue<'_>, wanted: Option<&TenantId>) -> Option<(u64, &'a Work)> {
     let mut all = queue.iter();
     let (_, last_ms, work) = all.find(|(identity, ..)| wanted.is_none_or(|w| w == *identity))?;
     Some((*last_ms, work))

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use evermind_lock::names::{IdentityId, Resource};
+use evermind_lock::names::{Resource, TenantId};
 use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
 
 /// The expiries, grants and revocations that were due before a log entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Overdue {
-    by_identity: BTreeMap<IdentityId, u64>,
+    by_identity: BTreeMap<TenantId, u64>,
     revoked_keys: u64,
 }
 
@@ -29,7 +29,7 @@ impl Overdue {
     ///
     /// Tenants take turns at grants and timeouts. So however large another tenant's backlog
     /// is, no more of it counts than `identity` has itself. For other outcomes all of it counts.
-    pub fn ahead_of(&self, identity: &IdentityId, outcome: &Outcome) -> u64 {
+    pub fn ahead_of(&self, identity: &TenantId, outcome: &Outcome) -> u64 {
         let turns = match outcome {
             Outcome::Granted(_)
             | Outcome::Refused(Refusal::LockHeld {
@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn the_backlog_of_another_identity_excuses_one_turn_for_each_own_item() {
         let lock = |identity| Resource {
-            identity: IdentityId::new(identity).expect("a valid identity"),
+            identity: TenantId::new(identity).expect("a valid identity"),
             key: Key::new("k").expect("a valid key"),
         };
         let (honest, hostile) = (lock("honest"), lock("hostile"));

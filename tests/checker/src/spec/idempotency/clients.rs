@@ -1,7 +1,7 @@
 //! Clients that number their operations.
 
 use evermind_lock::command::{ClientId, ClientOperation};
-use evermind_lock::names::{IdentityId, Resource};
+use evermind_lock::names::{Resource, TenantId};
 use evermind_lock::outcome::{Limit, Refusal};
 use evermind_lock::record::ClientKey;
 
@@ -244,7 +244,7 @@ impl Model {
     /// The wait of an acquire has ended. Its client may have settled it.
     pub(in crate::spec) fn resolve_operation(
         &mut self,
-        identity: &IdentityId,
+        identity: &TenantId,
         client: ClientId,
         sequence: u64,
         answer: KeptAnswer,
@@ -261,14 +261,14 @@ impl Model {
         }
     }
 
-    fn client_mut(&mut self, identity: &IdentityId, client: ClientId) -> Option<&mut ClientRecord> {
+    fn client_mut(&mut self, identity: &TenantId, client: ClientId) -> Option<&mut ClientRecord> {
         let identity = identity.clone();
         self.clients.get_mut(&ClientKey { identity, client })
     }
 
     pub(in crate::spec) fn operation_mut(
         &mut self,
-        identity: &IdentityId,
+        identity: &TenantId,
         client: ClientId,
         sequence: u64,
     ) -> Option<&mut KeptRequest> {
@@ -279,7 +279,7 @@ impl Model {
 
     pub(in crate::spec) fn drop_operation(
         &mut self,
-        identity: &IdentityId,
+        identity: &TenantId,
         client: ClientId,
         sequence: u64,
     ) {

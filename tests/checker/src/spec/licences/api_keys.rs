@@ -3,7 +3,7 @@
 use evermind_lock::command::{KeyHash, KeyId, LicenceId};
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::licence::Period;
-use evermind_lock::names::{IdentityId, LicenceName};
+use evermind_lock::names::{LicenceName, TenantId};
 use evermind_lock::outcome::{Limit, Outcome, Refusal, RevokeReason};
 
 use crate::records::{ApiKeyRecord, LicenceRecord, UsageRecord};
@@ -16,7 +16,7 @@ impl Model {
     pub(in crate::spec) fn add_configured_key(
         &mut self,
         hash: KeyHash,
-        identity: IdentityId,
+        identity: TenantId,
     ) -> Outcome {
         if self.hashes.contains_key(&hash) {
             return Outcome::Done;

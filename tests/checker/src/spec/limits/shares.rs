@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Description, KeySet};
-use evermind_lock::names::{Holder, IdentityId, LockValue, Resource};
+use evermind_lock::names::{Holder, LockValue, Resource, TenantId};
 use evermind_lock::outcome::Limit;
 
 use super::{
@@ -30,8 +30,8 @@ fn allocated(length: usize) -> usize {
 pub(in crate::spec) type Usage = (usize, usize);
 
 pub(in crate::spec) fn usage<'a>(
-    identity: &IdentityId,
-    uses: impl Iterator<Item = (&'a IdentityId, usize)>,
+    identity: &TenantId,
+    uses: impl Iterator<Item = (&'a TenantId, usize)>,
 ) -> Usage {
     uses.fold((0, 0), |(own, all), (user, units)| {
         (own + if user == identity { units } else { 0 }, all + units)
@@ -51,7 +51,7 @@ pub(in crate::spec) fn text_bytes(says: &Description) -> usize {
     owner + says.metadata.as_ref().map_or(0, |text| text.as_str().len())
 }
 
-fn count_of(counts: &BTreeMap<IdentityId, usize>, identity: &IdentityId) -> Usage {
+fn count_of(counts: &BTreeMap<TenantId, usize>, identity: &TenantId) -> Usage {
     usage(identity, counts.iter().map(|(user, count)| (user, *count)))
 }
 
