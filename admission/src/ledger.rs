@@ -1,6 +1,6 @@
 //! The usage of one pool, and the rule by which tenants share it.
 //!
-//! The replicated pools have a similar rule in `lock/src/state/pool_usage.rs`. Their reserve is a
+//! The replicated pools have a similar rule in `lock/src/state/tenant_usage.rs`. Their reserve is a
 //! fraction of the pool, which would be too little for the small pools of a node.
 
 use std::collections::BTreeMap;
@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use evermind_lock::command::LicenceId;
 use evermind_lock::names::TenantId;
 
-use crate::limit::{PoolLimit, Refusal};
+use crate::limit::{FairShareLimit, Refusal};
 
-/// The owner of units of a [`Pool`](crate::Pool).
+/// The owner of units of a [`FairShare`](crate::FairShare).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PoolKey {
+pub enum FairShareKey {
     /// A tenant, with all its licences.
     Tenant(TenantId),
     /// A licence, which the pool treats as a separate tenant.
@@ -21,44 +21,44 @@ pub enum PoolKey {
     Operators,
 }
 
-impl From<&TenantId> for PoolKey {
+impl From<&TenantId> for FairShareKey {
     fn from(tenant: &TenantId) -> Self {
         Self::Tenant(tenant.clone())
     }
 }
 
-impl From<Option<&TenantId>> for PoolKey {
+impl From<Option<&TenantId>> for FairShareKey {
     fn from(tenant: Option<&TenantId>) -> Self {
         tenant.map_or(Self::Operators, Self::from)
     }
 }
 
-impl From<LicenceId> for PoolKey {
+impl From<LicenceId> for FairShareKey {
     fn from(licence: LicenceId) -> Self {
         Self::Licence(licence)
     }
 }
 
-/// A number of units of a [`Pool`](crate::Pool).
+/// A number of units of a [`FairShare`](crate::FairShare).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
     /// All units, including the long-lived ones.
     pub units: usize,
-    /// The units from [`Pool::take_long_lived`](crate::Pool::take_long_lived).
+    /// The units from [`FairShare::take_long_lived`](crate::FairShare::take_long_lived).
     pub long_lived: usize,
 }
 
 #[derive(Debug)]
 pub(crate) struct Ledger {
-    limit: PoolLimit,
+    limit: FairShareLimit,
     /// The usage of all tenants, without the operators.
     total: Usage,
     /// Has no empty entries, so the permits bound its size.
-    by_key: BTreeMap<PoolKey, Usage>,
+    by_key: BTreeMap<FairShareKey, Usage>,
 }
 
 impl Ledger {
-    pub(crate) fn new(limit: PoolLimit) -> Self {
+    pub(crate) fn new(limit: FairShareLimit) -> Self {
         Self {
             limit,
             total: Usage::default(),
@@ -66,20 +66,20 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn usage(&self, key: &PoolKey) -> Usage {
+    pub(crate) fn usage(&self, key: &FairShareKey) -> Usage {
         self.by_key.get(key).copied().unwrap_or_default()
     }
 
     /// Fails unless `key` may take `units` more units.
     pub(crate) fn check(
         &self,
-        key: &PoolKey,
+        key: &FairShareKey,
         units: usize,
         is_long_lived: bool,
     ) -> Result<(), Refusal> {
         let capacity = &self.limit.capacity;
         let usage = self.usage(key);
-        let fits = if *key == PoolKey::Operators {
+        let fits = if *key == FairShareKey::Operators {
             usage.units + units <= capacity.operators
         } else {
             usage.units + units <= capacity.tenant_max.unwrap_or(usize::MAX)
@@ -107,14 +107,20 @@ impl Ledger {
     }
 
     /// Records that a permit of `key` has changed from `old` to `new` units.
-    pub(crate) fn change(&mut self, key: &PoolKey, old: usize, new: usize, is_long_lived: bool) {
+    pub(crate) fn change(
+        &mut self,
+        key: &FairShareKey,
+        old: usize,
+        new: usize,
+        is_long_lived: bool,
+    ) {
         let change = |usage: &mut Usage| {
             usage.units = usage.units - old + new;
             if is_long_lived {
                 usage.long_lived = usage.long_lived - old + new;
             }
         };
-        if *key != PoolKey::Operators {
+        if *key != FairShareKey::Operators {
             change(&mut self.total);
         }
         let own = self.by_key.entry(key.clone()).or_default();

@@ -20,9 +20,9 @@ impl Refusal {
     }
 }
 
-/// The declaration of a [`Pool`](crate::Pool).
+/// The declaration of a [`FairShare`](crate::FairShare).
 #[derive(Debug, Clone, Copy)]
-pub struct PoolLimit {
+pub struct FairShareLimit {
     /// The unit that the pool counts, as the manual describes it.
     pub name: &'static str,
     /// The owner of a share: "tenant" or "licence".
@@ -33,7 +33,7 @@ pub struct PoolLimit {
     pub refusal: Refusal,
 }
 
-/// The size of a [`Pool`](crate::Pool), in the pool's units.
+/// The size of a [`FairShare`](crate::FairShare), in the pool's units.
 #[derive(Debug, Clone, Copy)]
 pub struct Capacity {
     /// The units that all tenants share. `None` leaves only the limit `tenant_max`.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use evermind_lock::limits::{KEEP_ALIVES_PER_ENTRY_MAX, OPEN_OPERATIONS_MAX};
 
-use crate::limit::{Capacity, PoolLimit, Refusal, RoundRobinLimit, SemaphoreLimit};
+use crate::limit::{Capacity, FairShareLimit, Refusal, RoundRobinLimit, SemaphoreLimit};
 
 /// The number of tenants that it takes to fill the reserve of a pool.
 const RESERVED_TENANTS: usize = 128;
@@ -38,10 +38,10 @@ const fn fair(shared: usize, reserved_per_tenant: usize) -> Capacity {
 ///
 /// The key is the licence, as for the rate limit, because a refusal here blocks every route. An
 /// operator can give a tenant's services separate licences, so that one cannot lock out the others.
-pub const fn requests(connections: usize) -> PoolLimit {
+pub const fn requests(connections: usize) -> FairShareLimit {
     let reserved = connections * 3 / 100;
     let unreserved = connections - reserved;
-    PoolLimit {
+    FairShareLimit {
         name: "requests with an API key in progress, counted before the body is read",
         key: "licence",
         capacity: Capacity {
@@ -59,7 +59,7 @@ pub const fn requests(connections: usize) -> PoolLimit {
 
 /// Acquires in batches. Connections bound single requests, but 256 connections could use up the
 /// node's [`OPEN_OPERATIONS_MAX`] open operations with batches.
-pub const BATCHED_ACQUIRES: PoolLimit = PoolLimit {
+pub const BATCHED_ACQUIRES: FairShareLimit = FairShareLimit {
     name: "valid acquires in batches, until the response is written; a queued acquire for 1 s longer",
     key: "tenant",
     capacity: fair(BATCHED_SHARED, BATCHED_RESERVED_PER_TENANT),
@@ -71,7 +71,7 @@ const BATCHED_SHARED: usize = 16_384;
 const BATCHED_RESERVED_PER_TENANT: usize = 48;
 
 /// The other operations in batches. They have their own pool, so acquires cannot displace them.
-pub const BATCHED_RELEASES: PoolLimit = PoolLimit {
+pub const BATCHED_RELEASES: FairShareLimit = FairShareLimit {
     name: "valid extends, releases and keep-alives in batches, until the response is written",
     ..BATCHED_ACQUIRES
 };
@@ -87,14 +87,14 @@ pub const RESPONSE_BLOCK_BYTES: usize = 4 * 1024;
 
 /// Responses to batches: 128 MiB, which is a block for each operation. Errors count too, and are
 /// often longer than their operations.
-pub const BATCH_RESPONSES: PoolLimit = PoolLimit {
+pub const BATCH_RESPONSES: FairShareLimit = FairShareLimit {
     name: "4 KiB blocks of unwritten responses to batches; a running batch counts one for each operation",
     capacity: fair(2 * BATCHED_SHARED, BATCHED_RESERVED_PER_TENANT),
     ..BATCHED_ACQUIRES
 };
 
 /// Responses to the batches of API keys that cannot hold locks, which must not displace releases.
-pub const READER_BATCH_RESPONSES: PoolLimit = PoolLimit {
+pub const READER_BATCH_RESPONSES: FairShareLimit = FairShareLimit {
     name: "such blocks for API keys without the `acquire` permission, whose operations all count as acquires",
     capacity: fair(2_048, BATCHED_RESERVED_PER_TENANT),
     ..BATCHED_ACQUIRES
@@ -102,7 +102,7 @@ pub const READER_BATCH_RESPONSES: PoolLimit = PoolLimit {
 
 /// Responses that a node buffers for slow clients. A response takes up to about 1 MiB, and the
 /// snapshot of an event stream about 4 MiB.
-pub const LIST_RESPONSES: PoolLimit = PoolLimit {
+pub const LIST_RESPONSES: FairShareLimit = FairShareLimit {
     name: "list responses that are being built or sent, and unwritten reads of one lock above 16 KiB",
     key: "tenant",
     capacity: Capacity {
@@ -116,7 +116,7 @@ pub const LIST_RESPONSES: PoolLimit = PoolLimit {
 };
 
 /// The queue of [`LISTINGS`].
-pub const QUEUED_LISTINGS: PoolLimit = PoolLimit {
+pub const QUEUED_LISTINGS: FairShareLimit = FairShareLimit {
     name: "listings that wait to run",
     key: "tenant",
     capacity: Capacity {
@@ -130,7 +130,7 @@ pub const QUEUED_LISTINGS: PoolLimit = PoolLimit {
 };
 
 /// Subscriptions to lock events.
-pub const SUBSCRIBERS: PoolLimit = PoolLimit {
+pub const SUBSCRIBERS: FairShareLimit = FairShareLimit {
     name: "clients that watch locks; a long poll until its response is written",
     key: "tenant",
     capacity: Capacity {
@@ -144,7 +144,7 @@ pub const SUBSCRIBERS: PoolLimit = PoolLimit {
 };
 
 /// The queue of the task that batches keep-alives.
-pub const QUEUED_KEEP_ALIVES: PoolLimit = PoolLimit {
+pub const QUEUED_KEEP_ALIVES: FairShareLimit = FairShareLimit {
     name: "keep-alives that wait for a log entry",
     key: "tenant",
     capacity: fair(16 * KEEP_ALIVES_PER_ENTRY_MAX, 1),

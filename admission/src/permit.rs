@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::ledger::{Ledger, PoolKey};
+use crate::ledger::{FairShareKey, Ledger};
 use crate::limit::Refusal;
 
 /// Capacity that was taken from a limiter. Dropping the permit returns it.
@@ -19,7 +19,7 @@ pub struct Permit(pub(crate) Source);
 pub(crate) enum Source {
     #[default]
     Unlimited,
-    Pool(PoolUnits),
+    FairShare(FairShareUnits),
     Semaphore {
         _units: OwnedSemaphorePermit,
     },
@@ -30,9 +30,9 @@ pub(crate) enum Source {
 }
 
 #[derive(Debug)]
-pub(crate) struct PoolUnits {
+pub(crate) struct FairShareUnits {
     pub(crate) ledger: Arc<Mutex<Ledger>>,
-    pub(crate) key: PoolKey,
+    pub(crate) key: FairShareKey,
     pub(crate) count: usize,
     pub(crate) is_long_lived: bool,
 }
@@ -44,9 +44,9 @@ struct HeldBytes<T> {
 
 impl Permit {
     /// Takes `units` more units from the permit's pool, or fails if they exceed the tenant's share.
-    /// Does nothing unless the permit is from a [`Pool`](crate::Pool).
+    /// Does nothing unless the permit is from a [`FairShare`](crate::FairShare).
     pub fn grow(&mut self, units: usize) -> Result<(), Refusal> {
-        if let Source::Pool(own) = &mut self.0 {
+        if let Source::FairShare(own) = &mut self.0 {
             let mut ledger = own.ledger.lock();
             ledger.check(&own.key, units, own.is_long_lived)?;
             ledger.change(&own.key, 0, units, own.is_long_lived);
@@ -56,22 +56,22 @@ impl Permit {
     }
 
     /// Replaces an estimate with the real number of `units`, even beyond the tenant's share. Does
-    /// nothing unless the permit is from a [`Pool`](crate::Pool).
+    /// nothing unless the permit is from a [`FairShare`](crate::FairShare).
     pub fn resize(&mut self, units: usize) {
-        if let Source::Pool(own) = &mut self.0 {
+        if let Source::FairShare(own) = &mut self.0 {
             own.resize(units);
         }
     }
 
-    /// Moves up to `units` units of a [`Pool`](crate::Pool) to a new permit.
+    /// Moves up to `units` units of a [`FairShare`](crate::FairShare) to a new permit.
     #[must_use]
     pub fn split(&mut self, units: usize) -> Self {
-        let Source::Pool(own) = &mut self.0 else {
+        let Source::FairShare(own) = &mut self.0 else {
             return Self::default();
         };
         let count = units.min(own.count);
         own.count -= count;
-        Self(Source::Pool(PoolUnits {
+        Self(Source::FairShare(FairShareUnits {
             ledger: Arc::clone(&own.ledger),
             key: own.key.clone(),
             count,
@@ -88,7 +88,7 @@ impl Permit {
     }
 }
 
-impl PoolUnits {
+impl FairShareUnits {
     fn resize(&mut self, count: usize) {
         if count != self.count {
             let mut ledger = self.ledger.lock();
@@ -98,7 +98,7 @@ impl PoolUnits {
     }
 }
 
-impl Drop for PoolUnits {
+impl Drop for FairShareUnits {
     fn drop(&mut self) {
         self.resize(0);
     }

@@ -38,9 +38,9 @@ pub(crate) mod cluster;
 pub(crate) mod dedup;
 pub(crate) mod locks;
 pub(crate) mod logouts;
-mod pool_usage;
 pub(crate) mod roster;
 pub(crate) mod sessions;
+mod tenant_usage;
 
 #[derive(Debug)]
 pub(crate) struct State {

@@ -28,7 +28,7 @@ fn response(refusal: Refusal) -> &'static str {
     }
 }
 
-fn pool_row(limit: PoolLimit) -> String {
+fn pool_row(limit: FairShareLimit) -> String {
     let capacity = limit.capacity;
     let share = match capacity.tenant_max {
         Some(max) => format!("at most {}", number(max)),

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use evermind_admission::{KeyedSemaphore, Permit, Pool, limits};
+use evermind_admission::{FairShare, KeyedSemaphore, Permit, limits};
 use evermind_lock::names::TenantId;
 use evermind_protocol::BATCH_OPERATIONS_MAX;
 use tokio::task::yield_now;
@@ -21,10 +21,10 @@ static STRANGERS: LazyLock<TenantId> =
 
 pub(crate) struct BatchLimits {
     starts: KeyedSemaphore,
-    acquires: Pool,
-    releases: Pool,
-    responses: Pool,
-    reader_responses: Pool,
+    acquires: FairShare,
+    releases: FairShare,
+    responses: FairShare,
+    reader_responses: FairShare,
 }
 
 /// The permits for the valid operations and the response of one batch.
@@ -38,10 +38,10 @@ impl BatchLimits {
     pub(crate) fn new() -> Self {
         Self {
             starts: KeyedSemaphore::new(limits::BATCH_STARTS),
-            acquires: Pool::new(limits::BATCHED_ACQUIRES),
-            releases: Pool::new(limits::BATCHED_RELEASES),
-            responses: Pool::new(limits::BATCH_RESPONSES),
-            reader_responses: Pool::new(limits::READER_BATCH_RESPONSES),
+            acquires: FairShare::new(limits::BATCHED_ACQUIRES),
+            releases: FairShare::new(limits::BATCHED_RELEASES),
+            responses: FairShare::new(limits::BATCH_RESPONSES),
+            reader_responses: FairShare::new(limits::READER_BATCH_RESPONSES),
         }
     }
 

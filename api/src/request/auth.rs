@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_admission::{Permit, Pool, Usage};
+use evermind_admission::{FairShare, Permit, Usage};
 use evermind_lock::command::{KeyHash, KeyId, LicenceId};
 use evermind_lock::key_terms::{Permission, Permissions};
 use evermind_lock::licence::FoundKey;
@@ -182,7 +182,7 @@ pub(crate) fn check_token<B: Backend>(
 }
 
 /// Admits a request, or refuses it with 429 if its licence is at the concurrency limit.
-fn admit(requests: &Pool, licence: LicenceId, purpose: Purpose) -> Result<Permit, Problem> {
+fn admit(requests: &FairShare, licence: LicenceId, purpose: Purpose) -> Result<Permit, Problem> {
     let permit = match purpose {
         Purpose::Acquire => requests.take_long_lived(licence),
         _ => requests.take(licence),

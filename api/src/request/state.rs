@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use evermind_admission::Pool;
+use evermind_admission::FairShare;
 use evermind_admission::limits::{LIST_RESPONSES, requests};
 use evermind_advice::retry_costs::RetryCosts;
 use evermind_lock::table::LockTable;
@@ -44,9 +44,9 @@ pub(crate) struct AppState<B> {
     pub(crate) refusal_log: RefusalLog,
     /// The connections of all listeners, which share the open file limit.
     pub(crate) slots: Arc<Slots>,
-    pub(crate) requests: Pool,
+    pub(crate) requests: FairShare,
     pub(crate) batches: BatchLimits,
-    pub(crate) list_responses: Pool,
+    pub(crate) list_responses: FairShare,
     pub(crate) time_budget: TimeBudget,
     pub(crate) waits_end: StopSignal,
     pub(crate) streams_end: StopSignal,
@@ -127,9 +127,9 @@ impl<B: Backend> AppState<B> {
             audited_rate: AuditedRate::new(limits.address_requests_per_second),
             refusal_log: RefusalLog::default(),
             slots: Arc::new(Slots::new(limits.connections_max)),
-            requests: Pool::new(requests(limits.connections_max)),
+            requests: FairShare::new(requests(limits.connections_max)),
             batches: BatchLimits::new(),
-            list_responses: Pool::new(LIST_RESPONSES),
+            list_responses: FairShare::new(LIST_RESPONSES),
             time_budget: TimeBudget::new(),
             waits_end: StopSignal::default(),
             streams_end: StopSignal::default(),

@@ -10,7 +10,7 @@ use super::locks::grant::Grant;
 use super::locks::grants::Grants;
 use super::locks::lock::SharedLock;
 use super::locks::{Contention, Due};
-use super::pool_usage::PoolUsage;
+use super::tenant_usage::TenantUsage;
 use crate::collections::{CowMap, FairQueue, HashKey};
 use crate::ensure::ensure;
 use crate::ids::{KeyId, SessionId};
@@ -40,9 +40,9 @@ pub(crate) struct Index {
     pub(crate) urgent: FairQueue<TenantId, SessionId>,
     by_number: BTreeMap<(TenantId, u64), SessionId>,
     claims: BTreeMap<SessionId, Claims>,
-    of_identity: PoolUsage,
-    of_api_key: PoolUsage<KeyId>,
-    text_bytes: PoolUsage,
+    of_identity: TenantUsage,
+    of_api_key: TenantUsage<KeyId>,
+    text_bytes: TenantUsage,
 }
 
 fn last_ms(session: &Session) -> u64 {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_admission::limits::LISTINGS;
-use evermind_admission::{Pool, RoundRobin};
+use evermind_admission::{FairShare, RoundRobin};
 use evermind_lock::command::{Acquire, Action, SessionStep};
 use evermind_lock::names::{Resource, TenantId};
 use evermind_lock::outcome::{Decision, MemberRefusal, Outcome, Refusal};
@@ -56,7 +56,7 @@ pub(super) struct Inner {
     pub(super) write_limits: WriteLimits,
     pub(super) timing: Timing,
     pub(super) executor: Arc<dyn BlockingExecutor>,
-    pub(super) queued_listings: Pool,
+    pub(super) queued_listings: FairShare,
     pub(super) listings: RoundRobin,
     pub(super) resources: Resources,
 }

@@ -8,7 +8,7 @@ mod ring;
 mod subscribers;
 mod subscription;
 
-use evermind_admission::{Pool, limits};
+use evermind_admission::{FairShare, limits};
 use evermind_lock::lock_event::{LockChange, LockEvent};
 use parking_lot::Mutex;
 
@@ -30,7 +30,7 @@ struct State {
     /// Index of the last entry whose events were appended.
     upto: u64,
     subscribers: Subscribers,
-    subscriber_pool: Pool,
+    subscriber_shares: FairShare,
 }
 
 impl LockEventLog {
@@ -41,7 +41,7 @@ impl LockEventLog {
             optional: Ring::new(upto),
             upto,
             subscribers: Subscribers::default(),
-            subscriber_pool: Pool::new(limits::SUBSCRIBERS),
+            subscriber_shares: FairShare::new(limits::SUBSCRIBERS),
         }))
     }
 

@@ -9,7 +9,7 @@ use crate::licence::ApiKey;
 use crate::limits::{API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX};
 use crate::names::TenantId;
 use crate::outcome::{Limit, Refusal};
-use crate::state::pool_usage::has_room;
+use crate::state::tenant_usage::has_room;
 
 impl Accounts {
     /// Adds an API key from the node configuration. If the licence has too many API keys, deletes

@@ -21,7 +21,7 @@ use crate::names::{Holder, Resource, TenantId};
 use crate::outcome::{Limit, Refusal};
 use crate::request::{ClientKey, RequestId};
 use crate::state::changed::Changed;
-use crate::state::pool_usage::PoolUsage;
+use crate::state::tenant_usage::TenantUsage;
 
 /// The most recent interval without log entries that exceeded [`LOG_GAP_MS`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,8 +55,8 @@ pub(crate) struct Clients {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     checks: ChunkedMap<ClientKey>,
-    clients: PoolUsage,
-    operations: PoolUsage,
+    clients: TenantUsage,
+    operations: TenantUsage,
     /// The clients that have abandoned an acquire which still waits.
     with_settled_waits: BTreeSet<ClientKey>,
 }

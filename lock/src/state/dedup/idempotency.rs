@@ -12,7 +12,7 @@ use crate::names::TenantId;
 use crate::outcome::{Limit, Refusal};
 use crate::request::{IdempotencyId, RequestId};
 use crate::state::changed::Changed;
-use crate::state::pool_usage::PoolUsage;
+use crate::state::tenant_usage::TenantUsage;
 
 /// The stored state of a request with an `Idempotency-Key`, from which retries are answered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub struct IdempotencyRecord {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     deadlines: ChunkedMap<IdempotencyId>,
-    usage: PoolUsage,
+    usage: TenantUsage,
 }
 
 impl Index {

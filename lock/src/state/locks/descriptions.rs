@@ -7,7 +7,7 @@ use crate::limits::{DESCRIPTION_BYTES_MAX, DESCRIPTION_BYTES_PER_IDENTITY_MAX};
 use crate::names::{Holder, Resource, TenantId};
 use crate::outcome::Limit;
 use crate::state::changed::Changed;
-use crate::state::pool_usage::PoolUsage;
+use crate::state::tenant_usage::TenantUsage;
 
 /// The owner labels and metadata of all holders and waiters. Stored apart from the locks, so that
 /// unlabelled locks use no extra memory and the record of a long queue stays small.
@@ -15,7 +15,7 @@ use crate::state::pool_usage::PoolUsage;
 pub(crate) struct Descriptions {
     records: CowMap<ClaimId, Description>,
     /// The total bytes of owner labels and metadata per tenant. Derived from the records.
-    bytes: PoolUsage,
+    bytes: TenantUsage,
     pub(crate) changed: Changed<ClaimId>,
 }
 
@@ -120,8 +120,8 @@ impl Descriptions {
     }
 }
 
-fn bytes(records: &CowMap<ClaimId, Description>) -> PoolUsage {
-    let mut bytes = PoolUsage::default();
+fn bytes(records: &CowMap<ClaimId, Description>) -> TenantUsage {
+    let mut bytes = TenantUsage::default();
     for (id, description) in records.iter() {
         bytes.change(&id.resource.identity, 0, description.bytes(&id.resource));
     }

@@ -15,7 +15,7 @@ use crate::limits::{
 use crate::names::{Holder, Owner, Reason, Resource, TenantId};
 use crate::outcome::Refusal;
 use crate::state::changed::Changed;
-use crate::state::pool_usage::PoolUsage;
+use crate::state::tenant_usage::TenantUsage;
 use crate::view::ForcedView;
 
 /// The record of a forced release, kept so that the former holder can be told the reason.
@@ -40,7 +40,7 @@ pub(crate) struct ForcedReleases {
     ends: FairQueue<TenantId, (u64, ClaimId)>,
     /// An index of the forced releases of session-held locks, by session and fencing token.
     of_session: BTreeMap<(SessionId, u64), ClaimId>,
-    usage: PoolUsage,
+    usage: TenantUsage,
     pub(crate) changed: Changed<ClaimId>,
 }
 

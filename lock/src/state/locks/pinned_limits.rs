@@ -10,7 +10,7 @@ use crate::limits::{PINNED_LIMIT_MS, PINNED_LIMITS_MAX, PINNED_LIMITS_PER_IDENTI
 use crate::names::Resource;
 use crate::outcome::Limit;
 use crate::state::changed::Changed;
-use crate::state::pool_usage::PoolUsage;
+use crate::state::tenant_usage::TenantUsage;
 
 /// A semaphore limit set by an administrative request. It overrides the limit in acquire requests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct PinnedLimit {
 pub(crate) struct PinnedLimits {
     records: CowMap<Resource, PinnedLimit>,
     ends: BTreeSet<(u64, Resource)>,
-    usage: PoolUsage,
+    usage: TenantUsage,
     pub(crate) changed: Changed<Resource>,
 }
 
@@ -35,7 +35,7 @@ impl PinnedLimits {
     }
 
     pub(crate) fn restore(records: CowMap<Resource, PinnedLimit>) -> Self {
-        let mut usage = PoolUsage::default();
+        let mut usage = TenantUsage::default();
         let mut ends = BTreeSet::new();
         for (resource, pinned) in records.iter() {
             usage.change(&resource.identity, 0, 1);

@@ -12,7 +12,7 @@ use crate::limits::{
 };
 use crate::names::{Resource, TenantId};
 use crate::outcome::Limit;
-use crate::state::pool_usage::has_room;
+use crate::state::tenant_usage::has_room;
 
 /// The number of leases, waiters and bytes used by one lock, one tenant or the whole lock table.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evermind_admission::limits::QUEUED_LISTINGS;
-use evermind_admission::{Pool, RoundRobin};
+use evermind_admission::{FairShare, RoundRobin};
 use evermind_lock::command::{MemberReport, NodeId};
 use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DataDir, DataDirError, DirLock, Enrolment};
@@ -150,7 +150,7 @@ impl Node {
             read_barrier,
             timing,
             executor: Arc::clone(&environment.executor),
-            queued_listings: Pool::new(QUEUED_LISTINGS),
+            queued_listings: FairShare::new(QUEUED_LISTINGS),
             listings: RoundRobin::default(),
             resources: Resources {
                 server: Mutex::new(server),

@@ -90,7 +90,7 @@ impl Subscription {
         after: Option<EventPosition>,
     ) -> Result<Self, EventsLost> {
         let mut state = log.0.lock();
-        let Ok(permit) = state.subscriber_pool.take(filter.identity.as_ref()) else {
+        let Ok(permit) = state.subscriber_shares.take(filter.identity.as_ref()) else {
             return Err(EventsLost::TooMany);
         };
         let position = after.unwrap_or(EventPosition::after_entry(state.upto));

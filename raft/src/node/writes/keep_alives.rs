@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use evermind_admission::{Permit, Pool, limits};
+use evermind_admission::{FairShare, Permit, limits};
 use evermind_lock::command::{Action, KeyId, SessionId};
 use evermind_lock::limits::KEEP_ALIVES_PER_ENTRY_MAX;
 use evermind_lock::names::TenantId;
@@ -33,7 +33,7 @@ type Request = ((KeyId, SessionId), (oneshot::Sender<Answer>, Permit));
 pub(crate) struct KeepAlives {
     /// Bounded by `pool`: each request comes with one of its permits.
     queue: mpsc::UnboundedSender<(Request, Permit)>,
-    pool: Pool,
+    pool: FairShare,
     is_busy: Arc<AtomicBool>,
 }
 
@@ -63,7 +63,7 @@ impl KeepAlives {
         });
         Self {
             queue,
-            pool: Pool::new(limits::QUEUED_KEEP_ALIVES),
+            pool: FairShare::new(limits::QUEUED_KEEP_ALIVES),
             is_busy,
         }
     }
@@ -127,7 +127,7 @@ mod tests {
         let (queue, requests) = mpsc::unbounded_channel();
         let keep_alives = KeepAlives {
             queue,
-            pool: Pool::new(limits::QUEUED_KEEP_ALIVES),
+            pool: FairShare::new(limits::QUEUED_KEEP_ALIVES),
             is_busy: Arc::default(),
         };
         let write_limits = WriteLimits::new(1);

@@ -138,7 +138,7 @@ const SITUATIONS: &[&str] = &[
 const BOUNDS: &str = "lock/tests/rules/bounds.rs";
 const POOLS: &str = "lock/tests/rules/pools.rs";
 const TENANTS: &str = "lock/tests/rules/tenants.rs";
-const POOL_USAGE: &str = "lock/src/state/pool_usage.rs";
+const POOL_USAGE: &str = "lock/src/state/tenant_usage.rs";
 
 /// The refusals that cannot occur in a simulated log, each with the file of its test.
 const EXEMPT: &[(&str, &str)] = &[

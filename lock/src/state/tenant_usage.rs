@@ -22,12 +22,12 @@ pub(super) fn has_room(own: usize, total: usize, new: usize, capacity: usize) ->
 /// The usage of a limited capacity that several users share, in total and per user. `K` identifies
 /// a user, which by default is a tenant.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PoolUsage<K = TenantId> {
+pub(super) struct TenantUsage<K = TenantId> {
     all: usize,
     of_user: BTreeMap<K, usize>,
 }
 
-impl<K> Default for PoolUsage<K> {
+impl<K> Default for TenantUsage<K> {
     fn default() -> Self {
         Self {
             all: 0,
@@ -36,7 +36,7 @@ impl<K> Default for PoolUsage<K> {
     }
 }
 
-impl<K: Ord + Clone> PoolUsage<K> {
+impl<K: Ord + Clone> TenantUsage<K> {
     pub(super) fn change(&mut self, user: &K, removed: usize, added: usize) {
         if removed == added {
             return;
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_hundred_greedy_tenants_leave_room_for_a_newcomer() {
-        let mut usage = PoolUsage::default();
+        let mut usage = TenantUsage::default();
         let capacity = 1 << 17;
         for tenant in 0..100 {
             while usage.has_room(&tenant, 1, capacity) {

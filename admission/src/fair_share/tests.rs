@@ -12,13 +12,13 @@ fn tenant(number: usize) -> TenantId {
     TenantId::new(&number.to_string()).unwrap()
 }
 
-fn fill(pool: &Pool, tenant: Option<&TenantId>) -> Vec<Permit> {
+fn fill(pool: &FairShare, tenant: Option<&TenantId>) -> Vec<Permit> {
     from_fn(|| pool.take(tenant).ok()).collect()
 }
 
 #[test]
 fn one_licence_leaves_connections_to_others_and_can_release_while_it_waits() {
-    let pool = Pool::new(requests(20));
+    let pool = FairShare::new(requests(20));
     let one = LicenceId(1);
     let mut acquires: Vec<_> = from_fn(|| pool.take_long_lived(one).ok()).collect();
     assert_eq!(acquires.len(), 18);
@@ -33,7 +33,7 @@ fn one_licence_leaves_connections_to_others_and_can_release_while_it_waits() {
 
 #[test]
 fn many_greedy_licences_leave_connections_to_a_newcomer_and_to_operators() {
-    let pool = Pool::new(requests(10_000));
+    let pool = FairShare::new(requests(10_000));
     let mut taken = Vec::new();
     for licence in (0..200).map(LicenceId) {
         let before = taken.len();
@@ -46,7 +46,7 @@ fn many_greedy_licences_leave_connections_to_a_newcomer_and_to_operators() {
 
 #[test]
 fn a_tenant_has_its_share_until_its_responses_are_written() {
-    let pool = Pool::new(LIST_RESPONSES);
+    let pool = FairShare::new(LIST_RESPONSES);
     let respond = |_| pool.take(&tenant(1)).unwrap().hold("{}");
     let mut unwritten: Vec<_> = (0..16).map(respond).collect();
     assert!(pool.take(&tenant(1)).is_err());
@@ -59,7 +59,7 @@ fn a_tenant_has_its_share_until_its_responses_are_written() {
 
 #[test]
 fn greedy_tenants_leave_responses_to_a_newcomer_and_to_operators() {
-    let pool = Pool::new(LIST_RESPONSES);
+    let pool = FairShare::new(LIST_RESPONSES);
     let mut taken = Vec::new();
     for number in 0..200 {
         let permits = fill(&pool, Some(&tenant(number)));
@@ -72,7 +72,7 @@ fn greedy_tenants_leave_responses_to_a_newcomer_and_to_operators() {
 
 #[test]
 fn every_tenant_can_queue_16_listings() {
-    let pool = Pool::new(QUEUED_LISTINGS);
+    let pool = FairShare::new(QUEUED_LISTINGS);
     let queue = |number| fill(&pool, Some(&tenant(number)));
     let queues: Vec<_> = (0..200).map(queue).collect();
     assert!(queues.iter().all(|queue| queue.len() == 16));
@@ -80,7 +80,7 @@ fn every_tenant_can_queue_16_listings() {
 
 #[test]
 fn a_permit_that_changed_its_size_returns_all_its_units() {
-    let pool = Pool::new(LIST_RESPONSES);
+    let pool = FairShare::new(LIST_RESPONSES);
     let mut permit = pool.empty_permit(&tenant(1));
     assert!(permit.grow(17).is_err());
     assert!(pool.0.lock().is_empty());

@@ -7,25 +7,25 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::ledger::{Ledger, PoolKey, Usage};
-use crate::limit::{PoolLimit, Refusal};
-use crate::permit::{Permit, PoolUnits, Source};
+use crate::ledger::{FairShareKey, Ledger, Usage};
+use crate::limit::{FairShareLimit, Refusal};
+use crate::permit::{FairShareUnits, Permit, Source};
 
 /// A capacity that all tenants share. A request beyond its tenant's fair share is refused at once.
 ///
 /// A tenant must use fewer units than remain free. A few tenants together could still fill the
 /// pool, so a reserve goes only to tenants that use little or nothing.
 #[derive(Debug)]
-pub struct Pool(Arc<Mutex<Ledger>>);
+pub struct FairShare(Arc<Mutex<Ledger>>);
 
-impl Pool {
+impl FairShare {
     /// Creates an empty pool.
-    pub fn new(limit: PoolLimit) -> Self {
+    pub fn new(limit: FairShareLimit) -> Self {
         Self(Arc::new(Mutex::new(Ledger::new(limit))))
     }
 
     /// Takes one unit, or fails if `key` has used up its share.
-    pub fn take(&self, key: impl Into<PoolKey>) -> Result<Permit, Refusal> {
+    pub fn take(&self, key: impl Into<FairShareKey>) -> Result<Permit, Refusal> {
         let mut permit = self.permit(key.into(), false);
         permit.grow(1)?;
         Ok(permit)
@@ -33,24 +33,24 @@ impl Pool {
 
     /// Takes one unit for work that may wait for the tenant's other work, as an acquire waits for a
     /// release. The unit does not count towards the tenant's fair share in [`Self::take`].
-    pub fn take_long_lived(&self, key: impl Into<PoolKey>) -> Result<Permit, Refusal> {
+    pub fn take_long_lived(&self, key: impl Into<FairShareKey>) -> Result<Permit, Refusal> {
         let mut permit = self.permit(key.into(), true);
         permit.grow(1)?;
         Ok(permit)
     }
 
     /// Returns a permit without units, for [`Permit::grow`].
-    pub fn empty_permit(&self, key: impl Into<PoolKey>) -> Permit {
+    pub fn empty_permit(&self, key: impl Into<FairShareKey>) -> Permit {
         self.permit(key.into(), false)
     }
 
     /// Returns the units that `key` holds.
-    pub fn usage(&self, key: impl Into<PoolKey>) -> Usage {
+    pub fn usage(&self, key: impl Into<FairShareKey>) -> Usage {
         self.0.lock().usage(&key.into())
     }
 
-    fn permit(&self, key: PoolKey, is_long_lived: bool) -> Permit {
-        Permit(Source::Pool(PoolUnits {
+    fn permit(&self, key: FairShareKey, is_long_lived: bool) -> Permit {
+        Permit(Source::FairShare(FairShareUnits {
             ledger: Arc::clone(&self.0),
             key,
             count: 0,
