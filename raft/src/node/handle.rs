@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use self::resources::Resources;
 use super::config::Timing;
 use super::consensus::Raft;
-use super::membership::history_store::HistoryStore;
+use super::membership::peer_disks::PeerDisks;
 use super::reads::read_barrier::ReadBarrier;
 use super::shared::StopReason;
 use super::state::NodeState;
@@ -50,7 +50,7 @@ pub(super) struct Inner {
     pub(super) state: Arc<NodeState>,
     pub(super) raft: Raft,
     pub(super) peers: PeerClient,
-    pub(super) histories: Arc<HistoryStore>,
+    pub(super) peer_disks: Arc<PeerDisks>,
     pub(super) read_barrier: ReadBarrier,
     pub(super) keep_alives: KeepAlives,
     pub(super) write_limits: WriteLimits,

@@ -2,8 +2,8 @@
 
 pub(super) mod admission;
 pub(super) mod enrolment;
-pub(super) mod history_store;
 pub(super) mod joining;
 pub(super) mod members;
 pub(super) mod own_name;
+pub(super) mod peer_disks;
 pub(super) mod seeds;

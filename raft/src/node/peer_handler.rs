@@ -27,8 +27,8 @@ use tokio::time::{Instant, timeout};
 
 use super::consensus::Raft;
 use super::leader::transfer::transfer;
-use super::membership::history_store::HistoryStore;
 use super::membership::joining::by_name;
+use super::membership::peer_disks::PeerDisks;
 use super::membership::seeds::{describe, succession_of};
 use super::reads::read_index::read_log_id;
 use super::shared::{Append, LeaderHint, StopReason};
@@ -45,7 +45,7 @@ pub(crate) struct Handler {
     pub(crate) raft: Raft,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) endpoint: Arc<PeerEndpoint>,
-    pub(crate) histories: Arc<HistoryStore>,
+    pub(crate) peer_disks: Arc<PeerDisks>,
     pub(crate) own: Arc<LocalMember>,
     pub(crate) vote_writes: watch::Receiver<VoteWrite>,
 }
@@ -289,7 +289,7 @@ impl PeerHandler for Handler {
         let replica = &self.state.replica;
         let applied = replica.applied_index();
         let idle = replica.table.last_change()..=applied;
-        self.histories.synced(from, entry, &idle);
+        self.peer_disks.synced(from, entry, &idle);
     }
 
     fn exchange_health(

@@ -32,7 +32,7 @@ impl Node {
             contacts: inner.state.directory.contacts(),
             addresses: inner.peers.endpoint().addresses.nodes().len(),
             connections: inner.peers.connected(),
-            disks: inner.histories.peers(),
+            disks: inner.peer_disks.peers(),
         }
     }
 }

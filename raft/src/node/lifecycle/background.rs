@@ -102,14 +102,14 @@ pub(super) fn spawn_member_tasks(
     let replica = || Arc::clone(&node.state.replica);
     let shutdown = || Arc::clone(&node.state.shutdown);
     let writer = || Arc::clone(&node.state.writer);
-    let histories = || Arc::clone(&node.histories);
+    let peer_disks = || Arc::clone(&node.peer_disks);
     let peers = || node.peers.clone();
 
     let directory = Arc::clone(&node.state.directory);
-    let members = tasks::members::run(replica(), directory, peers(), histories());
+    let members = tasks::members::run(replica(), directory, peers(), peer_disks());
     background.spawn(members);
     let synced = node.resources.log.watch_synced();
-    let history = disk_history::run(replica(), shutdown(), peers(), histories(), synced);
+    let history = disk_history::run(replica(), shutdown(), peers(), peer_disks(), synced);
     background.spawn(history);
     background.spawn(seeds.run(Arc::clone(&node.state.leadership), shutdown()));
     let endpoint = Arc::clone(node.peers.endpoint());
@@ -132,8 +132,8 @@ pub(super) fn spawn_storage_tasks(node: &Inner, snapshots: Arc<SnapshotStore>, b
     let log = || node.resources.log.clone();
 
     let leadership = Arc::clone(&state.leadership);
-    let histories = Arc::clone(&node.histories);
-    background.spawn(disk_stall::run(leadership, log(), histories));
+    let peer_disks = Arc::clone(&node.peer_disks);
+    background.spawn(disk_stall::run(leadership, log(), peer_disks));
     background.spawn(log_failure::run(Arc::clone(&state.shutdown), log()));
     let compaction = compaction::run(applied(), raft(), log(), Arc::clone(&snapshots), bytes_kept);
     background.spawn(compaction);

@@ -91,12 +91,12 @@ impl Node {
         let _ = storage.observer.0.set(Arc::clone(&state));
 
         // 3. Connect consensus and the peers.
-        let histories = storage.histories;
+        let peer_disks = storage.peer_disks;
         let admission = PeerAdmission {
             replica: Arc::clone(&state.replica),
             directory: Arc::clone(&state.directory),
             shutdown: Arc::clone(&state.shutdown),
-            histories: Arc::clone(&histories),
+            peer_disks: Arc::clone(&peer_disks),
         };
         let identity = identity(&config, &dir, storage.last);
         let mut endpoint = PeerEndpoint::new(identity, addresses, Arc::new(admission));
@@ -112,7 +112,7 @@ impl Node {
             raft: raft.clone(),
             snapshots: Arc::clone(&snapshots),
             endpoint: Arc::clone(&endpoint),
-            histories: Arc::clone(&histories),
+            peer_disks: Arc::clone(&peer_disks),
             own: Arc::clone(&own),
             vote_writes: storage.log.watch_vote_writes(),
         });
@@ -146,7 +146,7 @@ impl Node {
             state,
             raft,
             peers,
-            histories,
+            peer_disks,
             read_barrier,
             timing,
             executor: Arc::clone(&environment.executor),

@@ -16,7 +16,7 @@ use evermind_storage::state_machine::{
 };
 
 use crate::node::config::{Environment, NodeConfig, StartError};
-use crate::node::membership::history_store::HistoryStore;
+use crate::node::membership::peer_disks::PeerDisks;
 use crate::node::state::NodeState;
 
 /// Forwards state machine notifications to the [`NodeState`], which is created after the state
@@ -67,7 +67,7 @@ pub(crate) struct Storage {
     pub(crate) dir: DataDir,
     /// The newest entry in the log or a snapshot.
     pub(crate) last: Option<LogIdRecord>,
-    pub(crate) histories: Arc<HistoryStore>,
+    pub(crate) peer_disks: Arc<PeerDisks>,
     pub(crate) log: LogStore,
     pub(crate) state_machine: StateMachine,
     pub(crate) checkpointer: Checkpointer,
@@ -135,7 +135,7 @@ impl Storage {
             return Err(StartError::TooOld(cluster_version));
         }
         dir.mark_initialized(&*environment.disk)?;
-        let histories = HistoryStore::open(
+        let peer_disks = PeerDisks::open(
             Arc::clone(&environment.disk),
             Arc::clone(&environment.executor),
             dir.path().into(),
@@ -144,7 +144,7 @@ impl Storage {
         Ok(Storage {
             dir,
             last: recovered.last.max(applied).map(Into::into),
-            histories: Arc::new(histories),
+            peer_disks: Arc::new(peer_disks),
             log,
             state_machine,
             checkpointer,

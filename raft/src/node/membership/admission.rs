@@ -11,7 +11,7 @@ use openraft::base::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::history_store::HistoryStore;
+use super::peer_disks::PeerDisks;
 use crate::node::shared::{PeerDirectory, Replica, Shutdown, StopReason};
 use crate::peer::auth::origin::INCARNATION_STEP_MAX;
 use crate::peer::{Admission, Contact, PeerRejection};
@@ -23,7 +23,7 @@ pub(crate) struct PeerAdmission {
     pub(crate) replica: Arc<Replica>,
     pub(crate) directory: Arc<PeerDirectory>,
     pub(crate) shutdown: Arc<Shutdown>,
-    pub(crate) histories: Arc<HistoryStore>,
+    pub(crate) peer_disks: Arc<PeerDisks>,
 }
 
 impl PeerAdmission {
@@ -63,7 +63,7 @@ impl Admission for PeerAdmission {
                 // removed nodes.
                 self.directory.introduce(peer);
             }
-            match self.histories.meet(peer.node, &peer.history).await {
+            match self.peer_disks.meet(peer.node, &peer.history).await {
                 Ok(met) => met,
                 // The peer connects again, which repeats the write.
                 Err(error) if error.is_out_of_descriptors() => Err(PeerRejection::NotRecorded),
@@ -77,7 +77,7 @@ impl Admission for PeerAdmission {
     }
 
     fn earlier_start(&self, peer: &Contact) -> Option<u128> {
-        self.histories.earlier_start(peer.node, &peer.history)
+        self.peer_disks.earlier_start(peer.node, &peer.history)
     }
 
     fn name_of(&self, node: NodeId) -> Option<NodeName> {

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::log_throttle::LogThrottle;
-use crate::node::membership::history_store::HistoryStore;
+use crate::node::membership::peer_disks::PeerDisks;
 use crate::node::shared::{Replica, Shutdown, StopReason, with_cause};
 use crate::peer::PeerClient;
 
@@ -23,7 +23,7 @@ pub(crate) async fn run(
     replica: Arc<Replica>,
     shutdown: Arc<Shutdown>,
     peers: PeerClient,
-    histories: Arc<HistoryStore>,
+    peer_disks: Arc<PeerDisks>,
     mut synced: watch::Receiver<Option<LogId>>,
 ) {
     static DELAYED: LogThrottle = LogThrottle::new();
@@ -34,7 +34,7 @@ pub(crate) async fn run(
                     return;
                 }
             }
-            () = histories.news.notified() => {}
+            () = peer_disks.news.notified() => {}
         }
         sleep(EVERY).await;
         let on_disk = *synced.borrow_and_update();
@@ -43,7 +43,7 @@ pub(crate) async fn run(
         if let Some(applied) = applied.filter(|applied| on_disk >= Some(*applied)) {
             peers.tell_synced(applied.into());
         }
-        match histories.save().await {
+        match peer_disks.save().await {
             Ok(()) => {}
             // The disk is intact and the file is replaced atomically, so a retry is safe.
             Err(error) if error.is_out_of_descriptors() || error.is_disk_full() => {
@@ -51,7 +51,7 @@ pub(crate) async fn run(
                     let error = with_cause(&error);
                     tracing::warn!(error, times, "saving the disk history is postponed");
                 }
-                histories.news.notify_one();
+                peer_disks.news.notify_one();
             }
             Err(error) => {
                 shutdown.request(StopReason::DataDir(Arc::new(error)));

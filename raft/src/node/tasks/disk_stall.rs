@@ -9,7 +9,7 @@ use std::time::Duration;
 use evermind_storage::log::LogStore;
 use tokio::time::sleep;
 
-use crate::node::membership::history_store::HistoryStore;
+use crate::node::membership::peer_disks::PeerDisks;
 use crate::node::shared::Leadership;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -19,7 +19,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const CHECKS_MAX: u32 = 6;
 
 /// Keeps [`Leadership::disk_stalled`] up to date. Sleeps while nothing is written.
-pub(crate) async fn run(leadership: Arc<Leadership>, log: LogStore, histories: Arc<HistoryStore>) {
+pub(crate) async fn run(leadership: Arc<Leadership>, log: LogStore, peer_disks: Arc<PeerDisks>) {
     let mut log_write = PendingWrite::default();
     let mut peers_write = PendingWrite::default();
     loop {
@@ -27,12 +27,12 @@ pub(crate) async fn run(leadership: Arc<Leadership>, log: LogStore, histories: A
             tokio::select! {
                 biased;
                 () = log.write_queued() => {}
-                () = histories.write_began.notified() => {}
+                () = peer_disks.write_began.notified() => {}
             }
         }
         sleep(CHECK_EVERY).await;
         log_write.observe(log.pending_write());
-        peers_write.observe(histories.pending_write());
+        peers_write.observe(peer_disks.pending_write());
         // Replacing a file takes two syncs: one of the file, and one of its directory.
         let is_stalled = log_write.is_stalled(1) || peers_write.is_stalled(2);
         if is_stalled == leadership.is_disk_stalled() {

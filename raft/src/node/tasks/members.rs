@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use evermind_lock::member::Member;
 
-use crate::node::membership::history_store::HistoryStore;
+use crate::node::membership::peer_disks::PeerDisks;
 use crate::node::shared::{PeerDirectory, Replica};
 use crate::peer::PeerClient;
 
@@ -14,7 +14,7 @@ pub(crate) async fn run(
     replica: Arc<Replica>,
     directory: Arc<PeerDirectory>,
     peers: PeerClient,
-    histories: Arc<HistoryStore>,
+    peer_disks: Arc<PeerDisks>,
 ) {
     let mut changes = replica.members.subscribe();
     let book = &peers.endpoint().addresses;
@@ -37,7 +37,7 @@ pub(crate) async fn run(
             tracing::info!(node, "the node was removed from the cluster");
             peers.forget(node);
             directory.forget(node);
-            histories.forget(node);
+            peer_disks.forget(node);
         }
         if changes.changed().await.is_err() {
             return;

@@ -18,7 +18,7 @@ use crate::peer::PeerRejection;
 
 /// The data directory id and start count of each peer ([`PeerHistories`]), saved to disk without
 /// blocking the async runtime.
-pub(crate) struct HistoryStore {
+pub(crate) struct PeerDisks {
     disk: Arc<dyn Disk>,
     executor: Arc<dyn BlockingExecutor>,
     dir: PathBuf,
@@ -41,7 +41,7 @@ struct Known {
     starts: BTreeMap<NodeId, u64>,
 }
 
-impl HistoryStore {
+impl PeerDisks {
     /// Loads the peer records from the data directory `dir`. Blocks.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
@@ -183,9 +183,9 @@ mod tests {
     use super::*;
     use crate::node::testing::HeldExecutor;
 
-    fn open(dir: &tempfile::TempDir) -> (HistoryStore, Arc<HeldExecutor>) {
+    fn open(dir: &tempfile::TempDir) -> (PeerDisks, Arc<HeldExecutor>) {
         let held = Arc::new(HeldExecutor::default());
-        let histories = HistoryStore::open(Arc::new(RealDisk), held.clone(), dir.path().into());
+        let histories = PeerDisks::open(Arc::new(RealDisk), held.clone(), dir.path().into());
         (histories.unwrap(), held)
     }
 
