@@ -311,7 +311,7 @@ impl State {
             || self.attachments.has_stale()
             || !self.revocations.is_empty()
             || self.has_settled_waits()
-            || self.has_over_session(None)
+            || self.has_ended_session(None)
     }
 
     /// Returns the earliest expiry of a lease, session or queue entry. Deduplication records are
@@ -324,7 +324,7 @@ impl State {
 
     /// Returns `true` if `identity` (any tenant if `None`) has an expired or closed session that is
     /// not yet removed.
-    pub(crate) fn has_over_session(&self, identity: Option<&TenantId>) -> bool {
+    pub(crate) fn has_ended_session(&self, identity: Option<&TenantId>) -> bool {
         self.sessions
             .index
             .ends

@@ -51,7 +51,7 @@ pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
     if let Some((grant, sole)) = lock.and_then(|lock| lock.grants.released_by(operation)) {
         let token = grant.fencing_token;
         let (requests, now_ms) = (&mut t.state.requests, t.state.now_ms);
-        requests.free(resource, sole.names.iter(), token, now_ms);
+        requests.free(resource, sole.request_ids.iter(), token, now_ms);
         t.end_grant(resource, token, LockChange::Released);
     }
 }

@@ -36,7 +36,7 @@ pub(super) fn run(
     }
     let key = acquire.claim.first_key();
     let caller = authorize(t, acquire.caller, key, acquire.claim.options.keys.set())?;
-    if acquire.claim.is_lasting() && !caller.may_hold {
+    if acquire.claim.needs_hold_permission() && !caller.may_hold {
         return Err(Refusal::Forbidden(Missing::Hold));
     }
     let resource = Resource {

@@ -31,10 +31,10 @@ pub(super) fn attach(
 
     // 1. A waiter has a bounded number of requests and of idempotency keys.
     let new_name = request.name.as_ref();
-    let new_name = new_name.filter(|key| !waiter.names.contains(key));
+    let new_name = new_name.filter(|key| !waiter.request_ids.contains(key));
     let limit = if waiter.attached.len() >= ATTACHMENTS_PER_WAITER_MAX {
         Some(Limit::AttachmentsPerWaiter)
-    } else if new_name.is_some() && waiter.names.len() >= IDEMPOTENCY_KEYS_PER_WAITER_MAX {
+    } else if new_name.is_some() && waiter.request_ids.len() >= IDEMPOTENCY_KEYS_PER_WAITER_MAX {
         Some(Limit::IdempotencyKeysPerWaiter)
     } else if is_free {
         locks.lease_limit(&request.resource, key_count)
@@ -62,7 +62,7 @@ pub(super) fn attach(
     let new_name = new_name.cloned();
     let attached = request.attached(t);
     t.attach_request(&request.resource, ticket, attached, |waiter| {
-        waiter.names.extend(new_name);
+        waiter.request_ids.extend(new_name);
         if renews {
             renew(waiter, acquire, now_ms);
         }

@@ -50,7 +50,7 @@ impl Request<'_> {
             attached: vec![self.attached(t)].into(),
             detached: Vec::new().into(),
             ticket_expires_ms: None,
-            names: self.name.iter().cloned().collect(),
+            request_ids: self.name.iter().cloned().collect(),
             options: claim.has_options().then(|| Box::new(claim.options.clone())),
         }
     }

@@ -125,7 +125,7 @@ mod tests {
             attached: vec![request.clone(); ATTACHMENTS_PER_WAITER_MAX].into(),
             detached: vec![request; ATTACHMENTS_PER_WAITER_MAX].into(),
             ticket_expires_ms: Some(many),
-            names: names.clone(),
+            request_ids: names.clone(),
             options: None,
         };
         let longest = KEY_SET_BYTES_MAX / KEYS_PER_REQUEST_MAX;

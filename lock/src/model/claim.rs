@@ -104,7 +104,7 @@ impl Claim {
     }
 
     /// Returns `true` for a hold or a long lock, which need [`crate::key_terms::Permission::Hold`].
-    pub fn is_lasting(&self) -> bool {
+    pub fn needs_hold_permission(&self) -> bool {
         self.options.is_hold || (self.lease_ms > LEASE_MS_MAX && self.options.session.is_none())
     }
 

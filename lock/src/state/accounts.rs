@@ -318,7 +318,7 @@ impl Accounts {
         .collect()
     }
 
-    pub(crate) fn is_index_true(&self, wall_ms: u64) -> bool {
+    pub(crate) fn is_index_consistent(&self, wall_ms: u64) -> bool {
         Index::of(&self.licences, &self.api_keys, &self.key_terms, wall_ms) == self.index
     }
 

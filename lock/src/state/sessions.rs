@@ -273,7 +273,7 @@ impl Sessions {
         }
     }
 
-    pub(crate) fn is_index_true(&self, locks: &CowMap<Resource, SharedLock>) -> bool {
+    pub(crate) fn is_index_consistent(&self, locks: &CowMap<Resource, SharedLock>) -> bool {
         Self::restore(self.records.clone(), locks).index == self.index
     }
 

@@ -47,7 +47,7 @@ impl LockTable {
         let state = &self.state;
         let attachments = Attachments::of(state.locks.records(), state.node_records.records());
         ensure!(
-            state.locks.is_index_true(),
+            state.locks.is_index_consistent(),
             "the deadlines or counts do not match the locks"
         );
         ensure!(
@@ -55,25 +55,25 @@ impl LockTable {
             "the index of waiting requests does not match the wait queues"
         );
         ensure!(
-            state.requests.clients.is_index_true(),
+            state.requests.clients.is_index_consistent(),
             "the client index does not match the client records"
         );
         ensure!(
-            state.requests.keys.is_index_true(),
+            state.requests.keys.is_index_consistent(),
             "the deadlines do not match the idempotency records"
         );
         ensure!(
-            state.accounts.is_index_true(state.wall_ms),
+            state.accounts.is_index_consistent(state.wall_ms),
             "the accounts' index does not match the records"
         );
         ensure!(
-            state.sessions.is_index_true(state.locks.records()),
+            state.sessions.is_index_consistent(state.locks.records()),
             "the session index does not match the session and lock records"
         );
         ensure!(
-            state.descriptions.is_index_true()
-                && state.forced_releases.is_index_true()
-                && state.pinned_limits.is_index_true(),
+            state.descriptions.is_index_consistent()
+                && state.forced_releases.is_index_consistent()
+                && state.pinned_limits.is_index_consistent(),
             "an index does not match the descriptions, forced releases or pinned limits"
         );
         Ok(())
@@ -122,7 +122,7 @@ impl LockTable {
             let lock = state.locks.get(resource);
             let waiter = lock.and_then(|lock| lock.queue.of(holder));
             ensure!(
-                waiter.is_some_and(|waiter| waiter.names.contains(&name)),
+                waiter.is_some_and(|waiter| waiter.request_ids.contains(&name)),
                 "pending request {name:?} has no waiter in the lock's queue"
             );
         }
@@ -139,7 +139,7 @@ impl LockTable {
                 .is_some(),
             "waiter {holder} refers to an unknown licence"
         );
-        for name in &waiter.names {
+        for name in &waiter.request_ids {
             let open = self.state.requests.open(resource, name);
             ensure!(
                 open == Some((resource, holder)),

@@ -343,7 +343,7 @@ impl Frozen {
             }
             (RecordKey::Idempotency(mut id), Record::Idempotency(record)) => {
                 id.identity = identities.shared(id.identity);
-                self.add_kept(id, record)
+                self.add_dedup_record(id, record)
             }
             (RecordKey::Licence(id), Record::Licence(mut licence)) => {
                 licence.identity = identities.shared(licence.identity);
@@ -413,7 +413,7 @@ impl Frozen {
     }
 
     /// Adds an idempotency record. Returns `true` if the id was already present.
-    fn add_kept(&mut self, id: IdempotencyId, mut record: IdempotencyRecord) -> bool {
+    fn add_dedup_record(&mut self, id: IdempotencyId, mut record: IdempotencyRecord) -> bool {
         crate::mutant!(IdempotencyForgottenBySnapshot: if !record.request.is_open() { return false });
         record.request.share_identity(&id.identity);
         self.idempotency.insert(id, record).is_some()

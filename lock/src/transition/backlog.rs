@@ -107,7 +107,7 @@ impl State {
         let index = &self.locks.index;
         !(index.uncontended.has_more_due_groups(1, self.now_ms)
             || index.tickets.has_more_due_groups(0, self.now_ms)
-            || self.has_over_session(None))
+            || self.has_ended_session(None))
     }
 }
 
@@ -244,7 +244,7 @@ impl Transition<'_> {
             Due::Lease(resource, token) => {
                 let lock = self.state.locks.get(&resource);
                 let units = lock.map_or(0, |lock| lock.grants.count() / HOLDERS_PER_COPY_UNIT);
-                self.end_over(&resource, token);
+                self.remove_expired_grant(&resource, token);
                 if units > 0 && !copied.contains(&resource) {
                     self.spend_keys(u32::try_from(units).unwrap_or(u32::MAX));
                     copied.push(resource);

@@ -133,7 +133,7 @@ impl Transition<'_> {
     pub(crate) fn expire_due_sharers(&mut self, resource: &Resource) {
         let state = &*self.state;
         let lock = state.locks.get(resource);
-        let Some(lock) = lock.filter(|_| state.has_over_session(Some(&resource.identity))) else {
+        let Some(lock) = lock.filter(|_| state.has_ended_session(Some(&resource.identity))) else {
             return;
         };
         let over = lock
@@ -167,14 +167,14 @@ impl Transition<'_> {
         let keys = self.state.locks.keys_of_grant(resource, fencing_token);
         let may_clean = self.may_clean(keys.map_or(1, |keys| keys.count()));
         if may_clean {
-            self.end_over(resource, fencing_token);
+            self.remove_expired_grant(resource, fencing_token);
         }
         may_clean
     }
 
     /// Removes a grant whose lease has expired or whose session has expired or been closed. If both
     /// apply, the lock event reports the earlier cause.
-    pub(super) fn end_over(&mut self, resource: &Resource, fencing_token: u64) {
+    pub(super) fn remove_expired_grant(&mut self, resource: &Resource, fencing_token: u64) {
         let lock = self.state.locks.get(resource);
         let grant = lock.and_then(|lock| lock.grants.with_token(fencing_token));
         let session = lock.zip(grant).and_then(|(lock, grant)| {

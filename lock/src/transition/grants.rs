@@ -302,7 +302,7 @@ impl Transition<'_> {
 
 fn sole_request(request: &WaitingRequest, waiter: &Waiter) -> Option<SoleRequest> {
     let own = request.name.as_ref();
-    let others = waiter.names.iter();
+    let others = waiter.request_ids.iter();
     let others = others.filter(|key| Some(*key) != own);
     let keys = own.into_iter().chain(others).cloned();
     SoleRequest::new(request.operation, keys.collect())

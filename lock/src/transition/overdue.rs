@@ -39,7 +39,7 @@ impl Transition<'_> {
         let state = &*self.state;
         let is_settled = |name| state.requests.is_settled(resource, name);
         self.is_waiter_valid(waiter, |key| state.revocations.get(key).is_some())
-            && !(state.has_settled_waits() && waiter.names.iter().any(is_settled))
+            && !(state.has_settled_waits() && waiter.request_ids.iter().any(is_settled))
     }
 
     /// Does the checks of [`Self::is_current`], except for requests that their clients abandoned.
@@ -121,7 +121,7 @@ impl Transition<'_> {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return;
         };
-        let names = waiter.names.iter();
+        let names = waiter.request_ids.iter();
         let names = names.filter(|name| self.state.requests.is_settled(resource, name));
         let names: Vec<_> = names.cloned().collect();
         if names.is_empty() {
@@ -134,7 +134,7 @@ impl Transition<'_> {
         self.state.locks.change_waiter(resource, ticket, |waiter| {
             waiter.attached.retain(|request| !is_settled(request));
             waiter.detached.retain(|request| !is_settled(request));
-            waiter.names.retain(|name| !names.contains(name));
+            waiter.request_ids.retain(|name| !names.contains(name));
             if waiter.attached.is_empty() && waiter.ticket_expires_ms.is_none() {
                 waiter.ticket_expires_ms = Some(now_ms.saturating_add(DETACHED_MS));
             }
@@ -275,7 +275,7 @@ impl Transition<'_> {
                 let mut others = waiter.requests();
                 others.all(|other| other.name.as_ref() != Some(key))
             });
-            waiter.names.retain(|key| Some(key) != freed.as_ref());
+            waiter.request_ids.retain(|key| Some(key) != freed.as_ref());
             let is_last = waiter.requests().next().is_none();
             (waiter.attempts(at_ms), is_last, freed)
         });

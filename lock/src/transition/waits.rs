@@ -55,7 +55,7 @@ impl Transition<'_> {
         }
         // A response pays for updating one deduplication record. A disconnected request's record
         // costs as much, because each update may copy a shard for a snapshot.
-        for _ in waiter.attached.len() + waiter.detached.len()..waiter.names.len() {
+        for _ in waiter.attached.len() + waiter.detached.len()..waiter.request_ids.len() {
             self.budget = self.budget.saturating_sub(ANSWER_COST);
         }
         Some(waiter)
@@ -205,7 +205,7 @@ impl Transition<'_> {
     /// Stores `answer` in the deduplication record of each request of a waiter.
     pub(super) fn resolve_all(&mut self, resource: &Resource, waiter: &Waiter, answer: &Answer) {
         let now_ms = self.now_ms();
-        for name in &waiter.names {
+        for name in &waiter.request_ids {
             let requests = &mut self.state.requests;
             requests.resolve(resource, name, answer.clone(), now_ms);
         }
@@ -214,7 +214,7 @@ impl Transition<'_> {
     /// Deletes the deduplication records of a wait's acquires, so that retries run again.
     pub(super) fn forget_all(&mut self, resource: &Resource, waiter: &Waiter) {
         let now_ms = self.now_ms();
-        for name in &waiter.names {
+        for name in &waiter.request_ids {
             self.state.requests.remove(resource, name, now_ms);
         }
     }

@@ -361,7 +361,7 @@ impl Clients {
         Some(changed)
     }
 
-    pub(crate) fn is_index_true(&self) -> bool {
+    pub(crate) fn is_index_consistent(&self) -> bool {
         Index::of(&self.records) == self.index
     }
 

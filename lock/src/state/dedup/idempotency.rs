@@ -191,7 +191,7 @@ impl IdempotencyRecords {
         (until_ms < now_ms).then_some(id)
     }
 
-    pub(crate) fn is_index_true(&self) -> bool {
+    pub(crate) fn is_index_consistent(&self) -> bool {
         Index::of(&self.records) == self.index
     }
 

@@ -100,7 +100,7 @@ impl Descriptions {
         }
     }
 
-    pub(crate) fn is_index_true(&self) -> bool {
+    pub(crate) fn is_index_consistent(&self) -> bool {
         bytes(&self.records) == self.bytes
     }
 

@@ -178,7 +178,7 @@ impl ForcedReleases {
         }
     }
 
-    pub(crate) fn is_index_true(&self) -> bool {
+    pub(crate) fn is_index_consistent(&self) -> bool {
         let restored = Self::restore(Arc::clone(&self.records));
         restored.ends == self.ends
             && restored.of_session == self.of_session
@@ -233,6 +233,6 @@ mod tests {
                 .all(is_kept)
         );
         assert!(!is_kept(&of_lock[0]) && !is_kept(&of_identity[0]));
-        assert!(all.is_index_true());
+        assert!(all.is_index_consistent());
     }
 }

@@ -20,16 +20,16 @@ pub(crate) struct SoleRequest {
     sequence: NonZeroU64,
     /// The deduplication ids of all requests that waited for this grant, this request's id first.
     /// If a disconnect releases the lock, a retry with one of these ids acquires the lock again.
-    pub(crate) names: WaitNames,
+    pub(crate) request_ids: RequestIds,
 }
 
 impl SoleRequest {
-    pub(crate) fn new(operation: OpId, names: WaitNames) -> Option<Self> {
+    pub(crate) fn new(operation: OpId, request_ids: RequestIds) -> Option<Self> {
         Some(Self {
             node: operation.node,
             incarnation: operation.incarnation,
             sequence: NonZeroU64::new(operation.sequence)?,
-            names,
+            request_ids,
         })
     }
 
@@ -45,14 +45,14 @@ impl SoleRequest {
 /// The deduplication ids of the requests in one queue entry. A single id needs no allocation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Vec<RequestId>")]
-pub(crate) enum WaitNames {
+pub(crate) enum RequestIds {
     #[default]
     None,
     One(RequestId),
     Several(Box<[RequestId]>),
 }
 
-impl WaitNames {
+impl RequestIds {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &RequestId> {
         match self {
             Self::None => [].iter(),
@@ -62,7 +62,7 @@ impl WaitNames {
     }
 }
 
-impl FromIterator<RequestId> for WaitNames {
+impl FromIterator<RequestId> for RequestIds {
     fn from_iter<I: IntoIterator<Item = RequestId>>(names: I) -> Self {
         let mut names = names.into_iter();
         let Some(first) = names.next() else {
@@ -75,13 +75,13 @@ impl FromIterator<RequestId> for WaitNames {
     }
 }
 
-impl From<Vec<RequestId>> for WaitNames {
+impl From<Vec<RequestId>> for RequestIds {
     fn from(names: Vec<RequestId>) -> Self {
         names.into_iter().collect()
     }
 }
 
-impl Serialize for WaitNames {
+impl Serialize for RequestIds {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.iter().collect::<Vec<_>>().serialize(serializer)
     }

@@ -15,7 +15,7 @@ use crate::limits::{
 use crate::names::Holder;
 
 impl Locks {
-    pub(crate) fn is_index_true(&self) -> bool {
+    pub(crate) fn is_index_consistent(&self) -> bool {
         Index::of(&self.records) == self.index
     }
 
@@ -105,7 +105,7 @@ impl Locks {
                 ensure!(
                     waiter.attached.len() <= ATTACHMENTS_PER_WAITER_MAX
                         && waiter.detached.len() <= ATTACHMENTS_PER_WAITER_MAX
-                        && waiter.names.len() <= IDEMPOTENCY_KEYS_PER_WAITER_MAX,
+                        && waiter.request_ids.len() <= IDEMPOTENCY_KEYS_PER_WAITER_MAX,
                     "{holder} has too many requests or idempotency keys"
                 );
             }

@@ -97,7 +97,7 @@ impl PinnedLimits {
         (*until_ms < now_ms).then_some((resource, limit))
     }
 
-    pub(crate) fn is_index_true(&self) -> bool {
+    pub(crate) fn is_index_consistent(&self) -> bool {
         let restored = Self::restore(self.records.clone());
         restored.ends == self.ends && restored.usage == self.usage
     }

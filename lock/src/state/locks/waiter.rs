@@ -58,7 +58,7 @@ pub(crate) struct Waiter {
     /// The cluster time after which a disconnected waiter is removed; `None` while it is connected.
     pub(crate) ticket_expires_ms: Option<u64>,
     /// The deduplication keys of this entry's requests, including disconnected ones.
-    pub(crate) names: Vec<RequestId>,
+    pub(crate) request_ids: Vec<RequestId>,
     /// The acquire options; `None` for a plain exclusive lease.
     pub(crate) options: Option<Box<ClaimOptions>>,
 }

@@ -26,9 +26,9 @@ impl Coverage {
                 release.keys.count() > 1 || release.after_ms > 0 || release.outcome.is_some()
             }
             Action::CreateApiKey { terms, .. } => terms.is_some(),
-            other => other
-                .as_acquire()
-                .is_some_and(|acquire| !acquire.claim.is_plain() || acquire.claim.is_lasting()),
+            other => other.as_acquire().is_some_and(|acquire| {
+                !acquire.claim.is_plain() || acquire.claim.needs_hold_permission()
+            }),
         };
         let suffix = if has_options { " with options" } else { "" };
         self.count(format!("action {}{suffix}", variant(action)));

@@ -10,7 +10,7 @@ use evermind_lock::record::OperationKind;
 use super::idempotency::Lookup;
 use super::licences::Caller;
 use super::limits::{RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
-use super::long_locks::is_lasting;
+use super::long_locks::needs_hold_permission;
 use super::multi_key::queues_of;
 use super::pools::member_of;
 use super::{Model, no};
@@ -65,10 +65,11 @@ impl Model {
         resumed: Option<(u64, u32)>,
     ) -> Outcome {
         let (options, lease_ms) = Self::within_bounds(&acquire.claim);
-        let (caller, lookup) = match self.begin_acquire(acquire, is_lasting(lease_ms, &options)) {
-            Ok(found) => found,
-            Err(refusal) => return no(refusal),
-        };
+        let (caller, lookup) =
+            match self.begin_acquire(acquire, needs_hold_permission(lease_ms, &options)) {
+                Ok(found) => found,
+                Err(refusal) => return no(refusal),
+            };
         let resource = caller.lock(acquire.claim.first_key());
         let idempotency = acquire.idempotency.as_ref();
         let name = idempotency.map(|idempotency| super::idempotency::name_of(&caller, idempotency));

@@ -13,7 +13,7 @@ use super::limits::{
     FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
     FORCED_RELEASES_PER_LOCK_MAX,
 };
-use super::long_locks::is_lasting;
+use super::long_locks::needs_hold_permission;
 use super::multi_key::locks_of;
 use super::{Ends, Model, Subject, no};
 use crate::records::{ForcedReleaseRecord, HeldRecord, TableRecord};
@@ -133,7 +133,7 @@ impl Model {
                 (None, None) => no(Refusal::LockNotFound),
             };
         };
-        if only_lasting && !is_lasting(grant.length_ms.into(), &terms) {
+        if only_lasting && !needs_hold_permission(grant.length_ms.into(), &terms) {
             return no(Refusal::Forbidden(Missing::Force));
         }
         if let Some(Err(refusal)) = caller.map(|caller| caller.check_prefix(terms.keys.as_ref())) {

@@ -93,13 +93,13 @@ impl Model {
 
     /// Counts a grant or an extend towards the hold-off of a restore, unless it is meant to last.
     pub(super) fn note_grant(&mut self, left_ms: u64, terms: &OptionsRecord) {
-        if !is_lasting(left_ms, terms) {
+        if !needs_hold_permission(left_ms, terms) {
             self.note_lease(left_ms + terms.lock_delay_ms);
         }
     }
 }
 
 /// Returns `true` for a hold or a long lock.
-pub(super) fn is_lasting(lease_ms: u64, terms: &OptionsRecord) -> bool {
+pub(super) fn needs_hold_permission(lease_ms: u64, terms: &OptionsRecord) -> bool {
     terms.is_hold || lease_ms > LEASE_MS_MAX
 }

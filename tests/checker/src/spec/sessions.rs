@@ -229,7 +229,7 @@ impl Model {
     }
 
     /// Removes a grant whose lease expired or whose session ended. The event has the earlier cause.
-    pub(super) fn end_over(&mut self, resource: &Resource, token: u64) {
+    pub(super) fn remove_expired_grant(&mut self, resource: &Resource, token: u64) {
         let resource = &self.kept_under(resource);
         let holding = self.holdings.get_mut(resource);
         let held = holding.and_then(|holding| holding.held.get_mut(&token));

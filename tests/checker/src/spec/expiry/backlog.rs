@@ -99,7 +99,7 @@ impl Model {
                 let holders = self
                     .holding(&resource)
                     .map_or(0, |holding| holding.held.len());
-                self.end_over(&resource, token);
+                self.remove_expired_grant(&resource, token);
                 if holders >= HOLDERS_PER_UNIT && copied.insert(resource) {
                     (0..holders / HOLDERS_PER_UNIT).for_each(|_| self.spend());
                 }

@@ -143,7 +143,7 @@ impl Model {
             .and_then(|holding| holding.held.get(&token));
         let may_clean = self.may_clean(held.map_or(1, |held| held.terms.key_count()));
         if may_clean {
-            self.end_over(resource, token);
+            self.remove_expired_grant(resource, token);
         }
         may_clean
     }
