@@ -140,7 +140,7 @@ pub struct LockEvent<S = String, M = Metadata> {
     pub metadata: Option<M>,
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
-    pub share: LockMode,
+    pub mode: LockMode,
     /// The time of the event on the cluster's replicated clock, in ms. This is not a wall-clock
     /// time: only differences are meaningful.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -171,7 +171,7 @@ impl<S, M> LockEvent<S, M> {
             held_ms: None,
             owner: None,
             metadata: None,
-            share: LockMode::default(),
+            mode: LockMode::default(),
             cluster_ms: None,
             status: None,
         }

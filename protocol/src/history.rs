@@ -30,7 +30,7 @@ pub struct HistoryRecord {
     pub ticket: Option<u64>,
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
-    pub share: LockMode,
+    pub mode: LockMode,
     /// True if the request was for a hold.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hold: bool,

@@ -30,7 +30,7 @@ pub struct WaiterInfo<S = String, M = Metadata> {
     pub metadata: Option<M>,
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
-    pub share: LockMode,
+    pub mode: LockMode,
     /// Set for a multi-key request: its keys, except those outside the prefix of the API key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
@@ -84,7 +84,7 @@ pub struct WaitParty {
     pub owner: Option<String>,
     /// The lock mode or the number of semaphore permits.
     #[serde(flatten)]
-    pub share: LockMode,
+    pub mode: LockMode,
 }
 
 /// An edge of the wait-for graph: `waiter` waits for the lock `key`, and `blocker` is in its way.

@@ -54,7 +54,7 @@ pub struct GrantConfig<K = String, Keys = Vec<String>, U = String, O = String> {
     pub owner: Option<O>,
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
-    pub share: LockMode,
+    pub mode: LockMode,
     /// The maximum hold time in ms, if the request had one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
@@ -204,7 +204,7 @@ pub struct LockInfo<S = String, M = Metadata> {
     pub metadata: Option<M>,
     /// The mode of a shared lock, or the total number of permits held on a semaphore.
     #[serde(flatten)]
-    pub share: LockMode,
+    pub mode: LockMode,
     /// Set for a multi-key lock: its keys, except those outside the prefix of the API key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]

@@ -200,7 +200,7 @@ fn sentence(
 fn name(party: &WaitParty) -> String {
     let number = party.ticket.map(|ticket| format!("ticket {ticket}"));
     let number = number.or(party.fencing_token.map(|token| format!("token {token}")));
-    let share = match (&party.share.mode, party.share.permits, party.share.limit) {
+    let share = match (&party.mode.mode, party.mode.permits, party.mode.limit) {
         (Some(Mode::Shared), ..) => Some("shared".to_owned()),
         (_, Some(permits), Some(limit)) => Some(format!("{permits} of {limit} permits")),
         _ => None,

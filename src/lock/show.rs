@@ -47,12 +47,12 @@ fn owner(label: Option<&str>, is_released: bool) -> String {
 }
 
 fn share(lock: &LockInfo) -> String {
-    match (lock.share.permits, lock.share.limit) {
+    match (lock.mode.permits, lock.mode.limit) {
         (Some(permits), Some(limit)) => format!("{permits} of {limit} permits"),
         _ if lock.hold => "hold".to_owned(),
         _ if lock.any_of.is_some() => "pool".to_owned(),
         _ => lock
-            .share
+            .mode
             .mode
             .clone()
             .unwrap_or(Mode::Exclusive)

@@ -137,7 +137,7 @@ fn text(event: &LockEvent, time: SystemTime) -> String {
         (Some(token), _) => format!("token {token}"),
         (None, Some(ticket)) => format!("ticket {ticket}"),
         (None, None) => event
-            .share
+            .mode
             .limit
             .map_or_else(String::new, |n| format!("limit {n}")),
     };

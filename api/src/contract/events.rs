@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::decode::echo;
-use super::lock_replies::{metadata, owner, share_fields, shown_ms};
+use super::lock_replies::{metadata, mode_fields, owner, shown_ms};
 use super::problem::Problem;
 
 /// The maximum timeout of a long poll.
@@ -38,7 +38,7 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
         cluster_ms: Some(event.at_ms),
         held_ms: event.held_ms,
         hold: event.asked.is_hold && matches!(event.change, LockChange::Granted(..)),
-        share: share_fields(event.mode()),
+        mode: mode_fields(event.mode()),
         ..EventReply::new(kind(event.change))
     };
     if let Some(outcome) = &event.outcome {
@@ -63,7 +63,7 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
             (None, Some(ticket))
         }
         LockChange::LimitChanged(limit) => {
-            reply.share.limit = Some(limit);
+            reply.mode.limit = Some(limit);
             (None, None)
         }
         LockChange::SessionEnded(why) => {
@@ -89,7 +89,7 @@ pub(crate) fn held<'a>(key: &'a Key, grant: &'a GrantView) -> EventReply<'a> {
         hold: grant.is_hold,
         owner: owner(&grant.description),
         metadata: metadata(&grant.description),
-        share: share_fields(grant.mode),
+        mode: mode_fields(grant.mode),
         ..EventReply::new(EventType::Held)
     }
 }

@@ -38,20 +38,20 @@ fn key_names<'a>(keys: &'a KeySet, prefix: &str) -> Vec<&'a str> {
     names.filter(|name| name.starts_with(prefix)).collect()
 }
 
-pub(crate) fn share_fields(share: LockMode) -> protocol::LockMode {
+pub(crate) fn mode_fields(mode: LockMode) -> protocol::LockMode {
     protocol::LockMode {
-        mode: (share == LockMode::Shared).then_some(Mode::Shared),
-        permits: share.limit().map(|_| share.permits()),
-        limit: share.limit(),
+        mode: (mode == LockMode::Shared).then_some(Mode::Shared),
+        permits: mode.limit().map(|_| mode.permits()),
+        limit: mode.limit(),
     }
 }
 
 pub(crate) fn lock_info<'a>(view: &'a LockView, prefix: &str) -> LockInfo<&'a str, &'a RawValue> {
     let grant = view.oldest();
     let is_shared = grant.mode != LockMode::Exclusive;
-    let mut share = share_fields(grant.mode);
+    let mut mode = mode_fields(grant.mode);
     let permits = u32::try_from(view.permits).unwrap_or(u32::MAX);
-    share.permits = share.limit.map(|_| permits);
+    mode.permits = mode.limit.map(|_| permits);
     let holders = view.grants.iter().filter(|_| is_shared);
     LockInfo {
         key: view.key.as_str(),
@@ -66,7 +66,7 @@ pub(crate) fn lock_info<'a>(view: &'a LockView, prefix: &str) -> LockInfo<&'a st
         fifo: grant.fifo,
         owner: owner(&grant.description),
         metadata: metadata(&grant.description),
-        share,
+        mode,
         keys: grant.keys.all().map(|keys| key_names(keys, prefix)),
         any_of: grant.keys.pool().map(|pool| key_names(pool, prefix)),
         holders: holders.map(shared_holder).collect(),
@@ -83,7 +83,7 @@ fn shared_holder(grant: &GrantView) -> SharedHolder<&str, &RawValue> {
         held_for_ms: grant.held_ms,
         api_key: grant.api_key.map(key_id),
         released: grant.is_released,
-        permits: share_fields(grant.mode).permits,
+        permits: mode_fields(grant.mode).permits,
         owner: owner(&grant.description),
         metadata: metadata(&grant.description),
     }
@@ -125,7 +125,7 @@ fn waiter_info<'a>(waiter: &'a WaiterView, prefix: &str) -> WaiterInfo<&'a str, 
         connected: waiter.connected,
         owner: owner(&waiter.description),
         metadata: metadata(&waiter.description),
-        share: share_fields(waiter.mode),
+        mode: mode_fields(waiter.mode),
         any_of: waiter.keys.pool().map(|pool| key_names(pool, prefix)),
         keys: waiter.keys.all().map(|keys| key_names(keys, prefix)),
     }

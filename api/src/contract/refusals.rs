@@ -235,7 +235,7 @@ pub(crate) fn exhausted(outcome: &Outcome, config: &Config) -> Option<String> {
     let Outcome::Refused(Refusal::LockHeld { reason, .. }) = outcome else {
         return None;
     };
-    let wanted = match (&config.any_of, config.share.limit) {
+    let wanted = match (&config.any_of, config.mode.limit) {
         (Some(_), _) => "the pool has no free member".to_owned(),
         (None, Some(limit)) => {
             format!("the semaphore has too few of its {limit} permits available")
@@ -501,9 +501,9 @@ fn rule_conflict(licence: LicenceId, key: KeyId) -> Problem {
 /// its share, even if the pool is not full.
 fn limit_advice(which: Limit) -> &'static str {
     match which {
-        Limit::Waiters => ", and this identity has used its share: cancel waits, or retry later",
+        Limit::Waiters => ", and this identity has used its mode: cancel waits, or retry later",
         Limit::ClaimBytes => {
-            ", and this identity has used its share: release locks, or use fewer or shorter keys"
+            ", and this identity has used its mode: release locks, or use fewer or shorter keys"
         }
         Limit::Sessions => {
             ", or fewer if it has used its share of the cluster's sessions or of their owner labels and metadata: close unused sessions (`GET /v1/sessions` lists them)"

@@ -20,7 +20,7 @@ use uuid::{NoContext, Timestamp, Uuid};
 use super::reply::Reply;
 use super::window;
 use crate::backend::{Backend, PendingAcquire};
-use crate::contract::lock_replies::{Config, share_fields, shown_ms};
+use crate::contract::lock_replies::{Config, mode_fields, shown_ms};
 use crate::contract::lock_requests::AcquireBody;
 use crate::contract::problem::Problem;
 use crate::contract::refusals::{blocked, exhausted};
@@ -101,7 +101,7 @@ pub(crate) async fn acquire<B: Backend>(
         Err(problem) => return failed(problem, config),
     };
     let details = details.map(|details| *details).unwrap_or_default();
-    config.share.limit = details.pinned_limit.or(config.share.limit);
+    config.mode.limit = details.pinned_limit.or(config.mode.limit);
     if let Some(member) = outcome
         .granted()
         .and_then(|granted| granted.member.as_ref())
@@ -173,7 +173,7 @@ fn config(wanted: &AcquireBody) -> Config {
         uuid: wanted.uuid.clone().unwrap_or_else(new_holder),
         fifo: wanted.fifo,
         owner: claim.description.owner.clone(),
-        share: share_fields(claim.options.mode),
+        mode: mode_fields(claim.options.mode),
         max_hold: claim.options.max_hold_ms,
         lock_delay: (claim.options.lock_delay_ms > 0).then_some(claim.options.lock_delay_ms),
     }

@@ -331,9 +331,7 @@ fn lock_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
         ", fence_from: None",
         ", holders: 1, permits: 0",
     ];
-    let text = (defaults.into_iter()).fold(text, |text, absent| text.replace(absent, ""));
-    // The recorded outputs have this label.
-    Ok(text.replace(", mode:", ", share:"))
+    Ok((defaults.into_iter()).fold(text, |text, absent| text.replace(absent, "")))
 }
 
 fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {

@@ -65,11 +65,11 @@ pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
 
 /// Describes the mode of a request, unless it was exclusive throughout.
 fn mode(record: &HistoryRecord) -> Option<String> {
-    match (record.share.permits, record.share.limit) {
+    match (record.mode.permits, record.mode.limit) {
         (Some(permits), Some(limit)) => Some(format!("{permits} of {limit} permits")),
         _ if record.hold => Some("hold".to_owned()),
         _ if record.downgraded_ms.is_some() => Some("downgraded".to_owned()),
-        _ => record.share.mode.as_ref().map(ToString::to_string),
+        _ => record.mode.mode.as_ref().map(ToString::to_string),
     }
 }
 

@@ -83,7 +83,7 @@ fn events(record: &HistoryRecord) -> [LockEvent; 5] {
     let event = |kind, cluster_ms, fencing_token, ticket| LockEvent {
         key: Some(record.key.clone()),
         owner: record.owner.clone(),
-        share: record.share.clone(),
+        mode: record.mode.clone(),
         fencing_token,
         ticket,
         cluster_ms,
@@ -108,7 +108,7 @@ fn events(record: &HistoryRecord) -> [LockEvent; 5] {
     let held = record.granted_ms.zip(record.ended_ms);
     ended.held_ms = held.map(|(from_ms, to_ms)| to_ms.saturating_sub(from_ms));
     if record.downgraded_ms.is_some() {
-        (downgraded.share.mode, ended.share.mode) = (Some(Mode::Shared), Some(Mode::Shared));
+        (downgraded.mode.mode, ended.mode.mode) = (Some(Mode::Shared), Some(Mode::Shared));
     }
     [
         event(EventType::Queued, record.queued_ms, None, ticket),

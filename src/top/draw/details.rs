@@ -41,7 +41,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, area: Rect, picture: &Picture) {
 
 fn state(lock: &LockInfo) -> String {
     let holders = count(lock.holder_count.unwrap_or(1), "holder");
-    let held = match (lock.delay_ms, lock.share.permits, lock.share.limit) {
+    let held = match (lock.delay_ms, lock.mode.permits, lock.mode.limit) {
         (Some(ms), ..) => format!("expired, in its lock delay for {}", duration::show(ms)),
         (_, Some(permits), Some(limit)) => {
             format!("{holders} with {permits} of {}", count(limit, "permit"))
@@ -113,8 +113,8 @@ fn waiter((position, waiter): (u64, &WaiterInfo)) -> Cells<5> {
         format!("ticket {}", waiter.ticket),
         joined([
             (!waiter.connected).then(|| "disconnected".to_owned()),
-            waiter.share.mode.as_ref().map(ToString::to_string),
-            waiter.share.permits.map(|permits| count(permits, "permit")),
+            waiter.mode.mode.as_ref().map(ToString::to_string),
+            waiter.mode.permits.map(|permits| count(permits, "permit")),
             waiter.keys.as_deref().map(all_keys),
             waiter.any_of.as_deref().map(pool),
             waiter.metadata.as_ref().map(json),

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::contract::dates;
 use crate::contract::events::{EventCursor, wait_end};
-use crate::contract::lock_replies::share_fields;
+use crate::contract::lock_replies::mode_fields;
 use crate::contract::problem::Problem;
 use crate::contract::query::{default_limit, limit};
 
@@ -143,7 +143,7 @@ fn record(entry: &Entry) -> HistoryRecord {
         owner: entry.description.owner.as_ref().map(ToString::to_string),
         fencing_token: entry.fencing_token,
         ticket,
-        share: share_fields(entry.mode),
+        mode: mode_fields(entry.mode),
         hold: entry.is_hold,
         started_at: date(entry.started_wall_ms),
         queued_ms,

@@ -17,7 +17,7 @@ use super::check_terms;
 use crate::backend::Backend;
 use crate::contract::encode::{json_bytes, ok};
 use crate::contract::ids::session_name;
-use crate::contract::lock_replies::share_fields;
+use crate::contract::lock_replies::mode_fields;
 use crate::contract::problem::Problem;
 use crate::contract::query::{BlockersQuery, DeadlocksQuery, LockQuery};
 use crate::request::auth::{check_key, prefix_of};
@@ -225,6 +225,6 @@ fn party(party: &table::Party) -> WaitParty {
         waited_ms: ticket.map(|_| party.age_ms),
         session: party.session.map(session_name),
         owner: party.owner.as_ref().map(ToString::to_string),
-        share: share_fields(party.mode),
+        mode: mode_fields(party.mode),
     }
 }
