@@ -1,6 +1,6 @@
 //! `cargo xtask fuzz`: tries random input that an attacker or a damaged disk can produce.
 //!
-//! The targets are in `fuzz/`, each with a committed corpus. They use the stable toolchain with
+//! The targets are in `tests/fuzz/`, each with a committed corpus. They use the stable toolchain with
 //! `RUSTC_BOOTSTRAP=1`, which enables the address sanitizer, and a separate target directory,
 //! because their flags would cause everything else to be rebuilt.
 
@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::process;
 use crate::workspace::Workspace;
 
-/// The targets, as `fuzz/Cargo.toml` names them.
+/// The targets, as `tests/fuzz/Cargo.toml` names them.
 const TARGETS: [&str; 10] = [
     "peer_frames",
     "log_records",
@@ -77,7 +77,7 @@ pub(crate) fn run(workspace: &Workspace, minutes: u64, target: Option<&str>) -> 
     for row in &rows {
         for crash in &row.crashes {
             println!(
-                "replay: RUSTC_BOOTSTRAP=1 cargo fuzz run --target-dir {} {} {}",
+                "replay: RUSTC_BOOTSTRAP=1 cargo fuzz run --fuzz-dir tests/fuzz --target-dir {} {} {}",
                 build_dir.display(),
                 row.target,
                 crash.display()
@@ -88,8 +88,9 @@ pub(crate) fn run(workspace: &Workspace, minutes: u64, target: Option<&str>) -> 
 }
 
 fn cargo_fuzz(workspace: &Workspace, verb: &str, build_dir: &Path) -> std::process::Command {
-    let mut command = workspace.cargo(&["fuzz", verb, "--sanitizer", "address", "--target-dir"]);
+    let mut command = workspace.cargo(&["fuzz", verb, "--fuzz-dir", "tests/fuzz"]);
     command
+        .args(["--sanitizer", "address", "--target-dir"])
         .arg(build_dir)
         .env("RUSTC_BOOTSTRAP", "1")
         .env_remove("CARGO_TARGET_DIR");
@@ -103,10 +104,10 @@ fn fuzz(
     target: &'static str,
     minutes: u64,
 ) -> Result<Row> {
-    let committed = workspace.root().join("fuzz/corpus").join(target);
+    let committed = workspace.root().join("tests/fuzz/corpus").join(target);
     let found = build_dir.join("corpus").join(target);
     fs::create_dir_all(&found).with_context(|| format!("creating {}", found.display()))?;
-    let artifacts = workspace.root().join("fuzz/artifacts").join(target);
+    let artifacts = workspace.root().join("tests/fuzz/artifacts").join(target);
     let before = files(&artifacts)?;
 
     let mut command = cargo_fuzz(workspace, "run", build_dir);
@@ -116,7 +117,7 @@ fn fuzz(
         .args(LENGTH);
     let dictionary = workspace
         .root()
-        .join(format!("fuzz/dictionaries/{target}.dict"));
+        .join(format!("tests/fuzz/dictionaries/{target}.dict"));
     if dictionary.is_file() {
         command.arg(format!("-dict={}", dictionary.display()));
     }
@@ -212,8 +213,8 @@ mod tests {
 
     #[test]
     fn every_target_of_the_manifest_is_run() {
-        let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/Cargo.toml");
-        let manifest = fs::read_to_string(manifest).expect("fuzz/ is there");
+        let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fuzz/Cargo.toml");
+        let manifest = fs::read_to_string(manifest).expect("the manifest exists");
         let names = manifest.lines().filter_map(|line| {
             let path = line.strip_prefix("path = \"fuzz_targets/")?;
             path.strip_suffix(".rs\"")

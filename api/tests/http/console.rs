@@ -82,7 +82,7 @@ async fn the_page_loads_its_files_from_this_server() {
         }
         at += 1;
     }
-    let app = Path::new(env!("CARGO_MANIFEST_DIR")).join("../console/app");
+    let app = Path::new(env!("CARGO_MANIFEST_DIR")).join("console/app");
     let vendored = 5;
     assert_eq!(files.len(), sources(&app) + vendored, "{files:?}");
     assert_eq!(status_of(&server, "GET /console/other.js", "").await, 404);

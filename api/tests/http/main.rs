@@ -11,14 +11,14 @@ mod console;
 mod docs;
 mod documented;
 mod events;
-#[path = "../../../fuzz/src/batches.rs"]
+#[path = "../../../tests/fuzz/src/batches.rs"]
 mod fuzzed_batches;
 mod job_outcomes;
 mod keys;
 mod lock_admin;
 mod long_locks;
 mod metrics;
-#[path = "../../../fuzz/src/nested_json.rs"]
+#[path = "../../../tests/fuzz/src/nested_json.rs"]
 mod nested_json;
 mod openapi;
 mod outcomes;

@@ -52,7 +52,10 @@ fn the_command_reference_is_current() {
 
 #[test]
 fn every_exit_code_is_documented() {
-    let (page, source) = (read("docs/reference/cli.md"), read("process/src/exit.rs"));
+    let (page, source) = (
+        read("docs/reference/cli.md"),
+        read("server/process/src/exit.rs"),
+    );
     let codes = source.lines().filter_map(|line| {
         let (_, value) = line.strip_prefix("pub const ")?.split_once(": u8 = ")?;
         value.strip_suffix(';')
@@ -75,7 +78,7 @@ fn the_settings_reference_is_current() {
 #[test]
 fn the_error_reference_is_current() {
     let page = "docs/reference/errors.md";
-    let source = "protocol/src/code.rs and the descriptions below, which you can edit,";
+    let source = "api/protocol/src/code.rs and the descriptions below, which you can edit,";
     check(page, source, &errors::page(&read(page)));
 }
 

@@ -35,7 +35,7 @@ def check(page, all_blocks, update):
     for block in page.blocks:
         if not block.source:
             continue
-        is_tested_by_sdk = block.source.startswith(("sdk/", "client/")) and not language_of(block.source)
+        is_tested_by_sdk = block.source.startswith("sdk/") and not language_of(block.source)
         if not is_tested_by_sdk and not is_run(block.source, all_blocks):
             page.problems.append((block.line, f"no command of a page runs {block.source}"))
         try:

@@ -7,7 +7,7 @@ from ..support.process import ROOT
 from .differential_round import DATABASES
 from .differential_sources import sha1
 
-TABLE = ROOT / "redis/src/scripts/libraries.rs"
+TABLE = ROOT / "api/redis/src/scripts/libraries.rs"
 ROW = re.compile(r'((?: *//[^\n]*\n)+) *\(Script::new\((\w+)(.*?)\]\),', re.DOTALL)
 # RubyGems, NuGet and Packagist have the only copies of these scripts.
 NOT_DOWNLOADED = ("redlock-rb: ", "RedLock.net 2.3, ", "Laravel, ")

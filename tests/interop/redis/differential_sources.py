@@ -15,7 +15,7 @@ from pathlib import Path
 from ..support.process import output
 from .servers import TARGET
 
-# The fewest releases that have the sources in redis/src/scripts/libraries.rs, as far as these registries do.
+# The fewest releases that have the sources in api/redis/src/scripts/libraries.rs, as far as these registries do.
 PYPI = ["redis==3.3.11", "redis==6.4.0", "redis==8.2.1", "pottery==3.0.1"]
 NPM = [
     *(f"redlock@{version}" for version in ["3.1.2", "4.0.0", "4.1.0", "4.2.0", "5.0.0-beta.2"]),

@@ -15,7 +15,7 @@ pub(super) const LIST: &str = "evermind.cdx.json";
 /// The suffix of the files that `cargo cyclonedx` writes next to each manifest of the workspace.
 const WRITTEN: &str = "_bin.cdx.json";
 /// The `CycloneDX` components of the vendored JavaScript libraries.
-const VENDORED: &str = "console/vendor/components.json";
+const VENDORED: &str = "api/console/vendor/components.json";
 
 /// Returns the list of every crate in the binary, reproducibly. `date` is in seconds since 1970.
 pub(super) fn list(workspace: &Workspace, date: &str, target: &str) -> Result<String> {

@@ -23,7 +23,7 @@ use crate::workspace::Workspace;
 const CLIENTS: &[Client] = &[
     Client {
         name: "client",
-        patches: "client/mutants",
+        patches: "sdk/rust/mutants",
         test: rust_cases,
     },
     Client {

@@ -35,7 +35,7 @@ pub(super) fn clippy(workspace: &Workspace, _: Extent) -> Result<Found> {
 /// They share the target directory, and with it the dependencies that clippy has checked.
 pub(super) fn apart(workspace: &Workspace, _: Extent) -> Result<Found> {
     let target_dir = workspace.target_dir()?;
-    for name in ["fuzz", "benches/compare"] {
+    for name in ["tests/fuzz", "benches/compare"] {
         let mut command = workspace.cargo(&["check", "--locked", "--all-targets"]);
         command
             .args(["--manifest-path", &format!("{name}/Cargo.toml")])

@@ -306,7 +306,7 @@ async fn metadata_is_bounded_before_it_is_parsed() {
 
 #[test]
 fn the_fuzzer_generates_the_input_that_overflowed_the_stack() {
-    let seed = include_bytes!("../../../../fuzz/corpus/nested_bodies/reparsed-acquire");
+    let seed = include_bytes!("../../../../tests/fuzz/corpus/nested_bodies/reparsed-acquire");
     let generated = crate::nested_json::generate(seed[1], seed[2], &seed[3..]);
     let marker = "$serde_json::private::RawValue";
     let rounds = generated.matches(marker).count();

@@ -36,11 +36,11 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let source = [
             "src",
-            "process/src",
+            "server/process/src",
             "server/src",
             "storage/src",
             "raft/src",
-            "client/src",
+            "sdk/rust/src",
         ]
         .map(|dir| source(&root.join(dir)));
         for message in [

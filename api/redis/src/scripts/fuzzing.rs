@@ -1,4 +1,4 @@
-//! The steps of the recogniser, for the targets in `fuzz/`.
+//! The steps of the recogniser, for the targets in `tests/fuzz/`.
 
 use super::{recognise, tokens};
 

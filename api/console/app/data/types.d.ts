@@ -1,6 +1,6 @@
 // Types for `tsc --checkJs`. Browsers do not load this file.
 
-import type { components } from '../../../sdk/typescript/packages/sdk/src/generated/schema.js';
+import type { components } from '../../../../sdk/typescript/packages/sdk/src/generated/schema.js';
 
 export type Schemas = components['schemas'];
 

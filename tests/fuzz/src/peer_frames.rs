@@ -132,7 +132,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         }
     }
     // Every layout of an action, including those that no sample is written in.
-    for line in include_str!("../../lock/tests/formats.txt").lines() {
+    for line in include_str!("../../../lock/tests/formats.txt").lines() {
         if line.starts_with("Action::") {
             let hex = line.split(' ').nth(1).expect("a line has bytes");
             let action = data_encoding::HEXLOWER

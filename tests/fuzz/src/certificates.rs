@@ -10,7 +10,7 @@ use crate::damage::{Damage, damaged};
 
 // Included by path: `load` is private to the server crate.
 #[allow(dead_code, reason = "the server uses the rest")]
-#[path = "../../server/src/tls"]
+#[path = "../../../server/src/tls"]
 mod tls {
     mod any_name;
     mod certificate;

@@ -7,10 +7,10 @@
 mod history;
 // Shared with the tests of the log.
 #[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../../storage/tests/on_disk/log/model.rs"]
+#[path = "../../../storage/tests/on_disk/log/model.rs"]
 mod model;
 #[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../../storage/tests/on_disk/log/support.rs"]
+#[path = "../../../storage/tests/on_disk/log/support.rs"]
 mod support;
 
 use std::path::PathBuf;

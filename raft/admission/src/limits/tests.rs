@@ -6,10 +6,10 @@ use super::*;
 
 const PAGE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/../",
+    "/../../",
     "docs/reference/limits.md"
 );
-const BEGIN: &str = "<!-- Generated from admission/src/limits.rs. Do not edit. -->\n";
+const BEGIN: &str = "<!-- Generated from raft/admission/src/limits.rs. Do not edit. -->\n";
 const END: &str = "<!-- End of the generated part. -->\n";
 
 /// Formats a number with thousands separators, and 0 as an empty cell.

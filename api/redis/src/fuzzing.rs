@@ -1,4 +1,4 @@
-//! The pure parts of the listener, for the targets in `fuzz/`.
+//! The pure parts of the listener, for the targets in `tests/fuzz/`.
 
 use evermind_api::Operation;
 use evermind_lock::conditional::Compared;

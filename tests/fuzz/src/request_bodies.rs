@@ -7,10 +7,10 @@
 mod calls;
 mod contract;
 #[allow(dead_code, reason = "the HTTP tests use the rest")]
-#[path = "../../api/tests/http/support/fake.rs"]
+#[path = "../../../api/tests/http/support/fake.rs"]
 mod fake;
 #[allow(dead_code, reason = "the HTTP tests use the rest")]
-#[path = "../../api/tests/http/support/fixtures.rs"]
+#[path = "../../../api/tests/http/support/fixtures.rs"]
 mod fixtures;
 
 use std::net::IpAddr;
