@@ -2,6 +2,9 @@
 //!
 //! Nothing here is replicated. Each node fetches the issuers' keys for itself, and remembers the
 //! tokens that it has verified, so that a reused token costs one hash, like an API key.
+//!
+//! Only an operator can make a node call a URL. A token names no source of keys, and can only hasten
+//! the next fetch from a trusted issuer.
 
 pub(crate) mod discovery;
 mod issuer;

@@ -24,6 +24,14 @@
 //!
 //! Only the first two rows see `NodeState`. A task takes just the parts that it uses: `Replica`,
 //! `Leadership`, `PeerDirectory`, `Shutdown` or `Writer`.
+//!
+//! # Invariants
+//! - A node serves clients only while it hears from the leader, can connect to it, and applies what
+//!   the leader has committed.
+//! - No file operation runs on the async runtime of a serving node, so a stalled disk is detected. The
+//!   node is then not ready, and does not lead.
+//! - An idle node sleeps: no loop polls for something that an event can report. Only the health check
+//!   has a timer.
 
 mod config;
 mod consensus;

@@ -5,6 +5,8 @@
 //!
 //! A table is built from the newest snapshot, or else from the start of the log, so only those two
 //! are read. Damage and I/O errors are left for the actual opening to report.
+//!
+//! An entry is never applied under the rules of another version, so such data is always refused.
 
 use std::path::Path;
 

@@ -3,6 +3,9 @@
 //! Tenants take turns, so that the backlog of one tenant does not delay the others. Urgent work,
 //! which a waiting client depends on, comes first only within a tenant: an expiry that no waiter
 //! depends on still has watchers.
+//!
+//! Work beyond the budget is left for the next entries. `benches/bounds/` measures the most expensive
+//! known entry of each action.
 
 use super::Transition;
 use crate::ids::SessionId;

@@ -4,6 +4,8 @@
 //! 2. A background job passes them to the [`Recorder`], which updates the history and its file. It
 //!    runs when enough notes are queued, for a read, and before each checkpoint or snapshot.
 //! 3. If the history has missed entries, `tasks::history_repair` copies a better one from a peer.
+//!
+//! The history never costs a lock: an entry does not wait for it, and any loss is only a gap.
 
 mod queue;
 mod recorder;

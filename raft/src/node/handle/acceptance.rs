@@ -1,4 +1,7 @@
 //! The leader invites clients, and accepts releases before their commit.
+//!
+//! An acceptance is not an outcome: only the release's log entry decides it. The leader proposes an
+//! accepted release before every later command, and linearizable reads wait for it (ADR 17).
 
 use std::sync::atomic::Ordering;
 
