@@ -14,6 +14,7 @@ mod accepted;
 mod applied;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::task::{Context, Poll, Waker};
@@ -28,6 +29,7 @@ use tokio::time::Instant;
 
 use self::accepted::Accepted;
 pub(crate) use self::applied::FollowUps;
+use self::window::CongestionWindow;
 
 use crate::api::NodeError;
 use crate::node::shared::LeaderHint;
@@ -108,6 +110,9 @@ pub(crate) struct Operations {
     /// Internal commands waiting for room in `open`. The queue stays bounded because client
     /// requests, which give rise to these commands, are rejected while it is long.
     internal: VecDeque<Action>,
+    window: CongestionWindow,
+    /// Internal commands from this sequence number on are outside `window`, and are not sent.
+    window_end: u64,
     waits: HashMap<u64, Wait>,
     cancelled: BTreeMap<u64, Attachment>,
     /// The permit and send time of each operation that was cancelled after it was sent. The permit
@@ -130,6 +135,8 @@ impl Operations {
             progress: (1, Duration::ZERO),
             pending: 0,
             internal: VecDeque::new(),
+            window: CongestionWindow::OPEN,
+            window_end: u64::MAX,
             waits: HashMap::new(),
             cancelled: BTreeMap::new(),
             cancelled_permits: BTreeMap::new(),
@@ -292,7 +299,11 @@ impl Operations {
         let answered_below = self.answered_below;
         evermind_lock::mutant!(AllBelowAnswered: let answered_below = sequence);
         let id = self.id(sequence);
+        let is_outside_window = sequence >= self.window_end;
         let open = self.slot(sequence)?;
+        if open.expires.is_none() && is_outside_window {
+            return None;
+        }
         // Client releases are not sent either. This node would not learn their outcome, so it is
         // better to fail without effect: the client retries on another node.
         let gives_back = matches!(open.action, Action::Abandon(_) | Action::DetachNode { .. });
@@ -346,6 +357,7 @@ impl Operations {
     pub(crate) fn due(&mut self, leader: LeaderHint, now: Duration) -> Vec<u64> {
         self.cancelled_permits
             .retain(|_, (_, sent_at)| now < *sent_at + RESEND_AFTER);
+        self.move_window(now);
         let base = self.answered_below;
         // While earlier operations finish, the later ones are probably only queued, and copies would
         // congest a slow link further. TCP restarts its timer likewise (RFC 6298, section 5.3).
@@ -366,6 +378,7 @@ impl Operations {
                 continue;
             }
             match open.sent {
+                _ if open.expires.is_none() && sequence >= self.window_end => {}
                 None => due.push(sequence),
                 Some((to, at)) => {
                     let resend_after = RESEND_AFTER * (1 << open.sendings.clamp(1, 7)) / 2;
@@ -381,6 +394,20 @@ impl Operations {
             self.expire(sequence);
         }
         due
+    }
+
+    fn move_window(&mut self, now: Duration) {
+        let mut internal = (self.answered_below..)
+            .zip(&self.open)
+            .filter(|(_, slot)| slot.as_ref().is_some_and(|open| open.expires.is_none()))
+            .map(|(sequence, _)| sequence)
+            .peekable();
+        self.window_end = if internal.peek().is_some() {
+            internal.nth(self.window.size_at(now)).unwrap_or(u64::MAX)
+        } else {
+            self.window = CongestionWindow::OPEN;
+            u64::MAX
+        };
     }
 
     fn expire(&mut self, sequence: u64) {
@@ -461,6 +488,9 @@ impl Operations {
         let at = usize::try_from(sequence.checked_sub(self.answered_below)?).ok()?;
         let open = self.open.get_mut(at)?.take();
         self.pending -= usize::from(open.is_some());
+        if open.as_ref().is_some_and(|open| open.expires.is_none()) {
+            self.window.command_finished();
+        }
         while let Some(None) = self.open.front() {
             self.open.pop_front();
             self.answered_below += 1;

@@ -326,3 +326,26 @@ fn lost_commands_do_not_block_later_operations() {
         Action::Expire
     );
 }
+
+#[test]
+fn after_an_outage_the_clean_up_starts_slowly_and_clients_do_not_wait_for_it() {
+    let mut operations = Operations::new(1, 1);
+    for _ in 0..20 {
+        operations.open_internal(Action::EndHoldOff);
+    }
+    assert_eq!(operations.due(LeaderHint::None, NOW).len(), 20);
+    let later = NOW + Duration::from_secs(3);
+    let (client, _answered) = open(&mut operations);
+    assert_eq!(operations.due(LEADER_2, later), [1, client.sequence]);
+    assert!(operations.send(2, LEADER_2, later).is_none());
+    assert!(operations.send(client.sequence, LEADER_2, later).is_some());
+
+    let mut round = |now| {
+        let due = operations.due(LEADER_2, now);
+        for sequence in &due {
+            operations.take(*sequence);
+        }
+        due.len()
+    };
+    assert_eq!([later; 5].map(&mut round), [1, 2, 4, 8, 5]);
+}
