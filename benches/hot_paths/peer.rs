@@ -79,14 +79,14 @@ fn request() -> AppendEntriesRequest<TypeConfig> {
 fn append_encode() -> Round {
     let request = request();
     Box::new(move |meter| {
-        let frames = meter.measure(|| append_frames(7, &request));
+        let frames = meter.measure(|| append_frames(7, &request, usize::MAX));
         assert_eq!(frames.len(), 1);
     })
 }
 
 /// Reads the same frame from a stream.
 fn append_decode() -> Round {
-    let stream = append_frames(7, &request()).concat();
+    let stream = append_frames(7, &request(), usize::MAX).concat();
     Box::new(move |meter| {
         let read = meter.measure(|| {
             let mut reader = FrameReader::new(&stream[..], FRAME_BYTES_MAX);

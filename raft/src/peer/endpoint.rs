@@ -2,6 +2,7 @@
 
 pub(super) mod accepted;
 pub(super) mod address;
+pub(super) mod append_window;
 pub(super) mod commit_notices;
 pub(super) mod config;
 mod links;

@@ -221,7 +221,7 @@ fn append(body: &[u8]) -> Result<(), MessageError> {
     let (stream, request) = read_append(body)?;
     let mut prev = request.prev_log_id;
     let mut entries = Vec::new();
-    for frame in append_frames(stream, &request) {
+    for frame in append_frames(stream, &request, usize::MAX) {
         assert!(frame.len() - 4 <= FRAME_BYTES_MAX, "{} bytes", frame.len());
         let (same, part) = read_append(&frame[5..]).expect("encoded messages can be decoded");
         assert_eq!(same, stream);
@@ -347,7 +347,7 @@ pub fn samples() -> Vec<Vec<u8>> {
         Kind::SnapshotReply.with(&SnapshotReply::Received(9)),
         Kind::SnapshotReply.with(&SnapshotReply::Done(vote)),
     ];
-    frames.extend(append_frames(5, &sample_append()));
+    frames.extend(append_frames(5, &sample_append(), usize::MAX));
     frames.extend(
         (1..)
             .zip(calls)

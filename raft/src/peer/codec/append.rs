@@ -28,18 +28,21 @@ struct AppendHead {
     entries: u32,
 }
 
-/// Encodes an append request. A large request is split into consecutive requests, one per frame.
+/// Encodes an append request. A large request is split into consecutive requests, one per frame. A
+/// frame ends with the entry that reaches `window_bytes`, which must not be 0.
 pub(crate) fn append_frames(
     stream: u64,
     request: &AppendEntriesRequest<TypeConfig>,
+    window_bytes: usize,
 ) -> Vec<Vec<u8>> {
+    let frame_bytes = window_bytes.min(APPEND_BYTES);
     let mut frames = Vec::with_capacity(1);
     let mut rest = request.entries.as_slice();
     let mut prev = request.prev_log_id;
     loop {
         let mut entries = Vec::new();
         let mut taken = 0;
-        while taken < rest.len() && entries.len() < APPEND_BYTES {
+        while taken < rest.len() && entries.len() < frame_bytes {
             put_entry(&rest[taken], &mut entries);
             taken += 1;
         }
@@ -155,7 +158,7 @@ mod tests {
 
     #[test]
     fn the_encoding_of_an_append_never_changes() {
-        let frames = append_frames(5, &request());
+        let frames = append_frames(5, &request(), usize::MAX);
         let expected: &[u8] = &[
             30, 0, 0, 0, // length
             5, // an append
@@ -166,6 +169,14 @@ mod tests {
             5, 3, 10, 0, // cluster version, term, index, blank
         ];
         assert_eq!(frames, [expected]);
+    }
+
+    #[test]
+    fn a_small_window_gives_each_entry_a_frame() {
+        let mut request = request();
+        request.entries = vec![request.entries[0].clone(); 3];
+        let frames = |window_bytes| append_frames(5, &request, window_bytes).len();
+        assert_eq!([1, usize::MAX].map(frames), [3, 1]);
     }
 
     #[test]

@@ -1,11 +1,14 @@
 //! The leader's measurements of the link to each peer.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
 use evermind_storage::recent::Recent;
 use parking_lot::Mutex;
+
+use super::append_window::AppendWindow;
 
 #[derive(Default)]
 pub(crate) struct Links(Mutex<BTreeMap<NodeId, Link>>);
@@ -14,6 +17,7 @@ pub(crate) struct Links(Mutex<BTreeMap<NodeId, Link>>);
 struct Link {
     round_trips: Recent<128>,
     snapshot_progress: u64,
+    append_window: Arc<AppendWindow>,
 }
 
 impl Links {
@@ -30,6 +34,11 @@ impl Links {
     /// A lost packet is sent again after 200 ms or more, so this also shows a loss of over 5 %.
     pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
         Some(self.0.lock().get(&node)?.round_trips.percentile(95))
+    }
+
+    /// Returns the window for entries to `node`. It outlives terms and connections.
+    pub(in crate::peer) fn append_window(&self, node: NodeId) -> Arc<AppendWindow> {
+        Arc::clone(&self.0.lock().entry(node).or_default().append_window)
     }
 
     pub(in crate::peer) fn record_snapshot_progress(&self, node: NodeId) {

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::connection::{OutboundProtocol, RequestSender};
 use crate::peer::codec::append::append_frames;
 use crate::peer::codec::messages::{AppendReply, AppendResult, Kind, MessageError, decode};
+use crate::peer::endpoint::append_window::AppendWindow;
 use crate::peer::limits::{APPEND_BYTES_IN_FLIGHT_MAX, APPENDS_IN_FLIGHT_MAX};
 use crate::peer::purpose::Purpose;
 
@@ -52,7 +53,7 @@ pub(crate) enum AppendError {
 }
 
 impl Appends {
-    /// Sends the append requests of `input`, pipelined up to the in-flight limit, and returns a
+    /// Sends the append requests of `input`, pipelined as far as `window` allows, and returns a
     /// stream of their replies, in order. Requests are sent only while the stream is polled.
     ///
     /// The stream ends after the last reply, or after the first rejection or error. It fails if an
@@ -60,6 +61,7 @@ impl Appends {
     pub(in crate::peer) fn stream<S>(
         self: Arc<Self>,
         input: S,
+        window: Arc<AppendWindow>,
         idle: Duration,
     ) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig>, AppendError>> + Send + 'static
     where
@@ -79,6 +81,7 @@ impl Appends {
             stream,
             replies,
             input: Some(input),
+            window,
             unsent: VecDeque::new(),
             permit: None,
             outstanding: 0,
@@ -144,6 +147,7 @@ struct Pipeline<S> {
     replies: mpsc::UnboundedReceiver<AppendResult>,
     /// The stream of append requests to send; `None` once that stream has ended.
     input: Option<S>,
+    window: Arc<AppendWindow>,
     unsent: VecDeque<Vec<u8>>,
     /// A slot within the limit on in-flight requests, reserved for the next frame.
     permit: Option<OwnedSemaphorePermit>,
@@ -166,6 +170,7 @@ where
                 return None;
             }
             let has_more = self.input.is_some() || !self.unsent.is_empty();
+            let may_send = has_more && self.permit.is_none() && self.has_room();
             let permits = self.connection.request_permits.clone();
             tokio::select! {
                 biased;
@@ -177,7 +182,7 @@ where
                     self.progress_at = Instant::now();
                     return Some(read(reply));
                 }
-                permit = permits.acquire_owned(), if has_more && self.permit.is_none() => {
+                permit = permits.acquire_owned(), if may_send => {
                     let Ok(permit) = permit else {
                         return Some(Err(AppendError::Lost));
                     };
@@ -188,7 +193,8 @@ where
                 {
                     match request {
                         Some(request) => {
-                            self.unsent.extend(append_frames(self.stream, &request));
+                            let bytes = self.window.bytes();
+                            self.unsent.extend(append_frames(self.stream, &request, bytes));
                         }
                         None => self.input = None,
                     }
@@ -201,6 +207,13 @@ where
                 return Some(Err(error));
             }
         }
+    }
+
+    /// Returns `true` if the window has room for another frame. A stream may always have one frame
+    /// in flight, because only its own replies wake it.
+    fn has_room(&self) -> bool {
+        let free_bytes = self.connection.kibibyte_permits.available_permits() << 10;
+        self.outstanding == 0 || APPEND_BYTES_IN_FLIGHT_MAX - free_bytes < self.window.bytes()
     }
 
     /// Sends the next queued frame. Does nothing unless `self.permit` holds an in-flight slot.

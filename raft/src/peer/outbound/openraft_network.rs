@@ -122,6 +122,8 @@ impl<S: SnapshotSource> PeerNetwork<S> {
             endpoint
                 .links
                 .record_round_trip(self.target, self.round_trip);
+            let window = endpoint.links.append_window(self.target);
+            window.observe(self.round_trip, round_trip_max(option));
         }
         reply
     }
@@ -266,7 +268,8 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
             let input = input.inspect(move |request| {
                 asked.store(request.vote.leader_id.term, Ordering::Relaxed);
             });
-            let replies = connection.stream(input, idle.max(option.soft_ttl()));
+            let window = self.client.endpoint().links.append_window(self.target);
+            let replies = connection.stream(input, window, idle.max(option.soft_ttl()));
             let replies = replies.map(move |reply| {
                 let reply = reply.map_err(|error| self.append_error(error))?;
                 match &reply {
