@@ -11,9 +11,11 @@ use tokio::time::timeout;
 
 use super::call;
 use super::messages::{EnrolReply, EnrolRequest, Succession, Survey};
+use crate::peer::auth::admission::PeerRejection;
 use crate::peer::auth::certificate::host_of;
 use crate::peer::auth::identity::Contact;
 use crate::peer::endpoint::PeerEndpoint;
+use crate::peer::handshake::HandshakeError;
 use crate::peer::outbound::{ConnectionError, authenticate};
 use crate::peer::purpose::Purpose;
 
@@ -37,6 +39,18 @@ pub(crate) enum SurveyError {
     Certificate(String),
     #[error("unexpected reply")]
     Unexpected,
+}
+
+impl SurveyError {
+    /// Returns `true` if the node runs, but speaks another version of the protocol.
+    pub(crate) fn is_incompatible(&self) -> bool {
+        matches!(
+            self,
+            Self::Connection(ConnectionError::Handshake(HandshakeError::Refused(
+                PeerRejection::UnpublishedBuild | PeerRejection::VersionMismatch
+            )))
+        )
+    }
 }
 
 /// Surveys up to [`MEMBERS_MAX`] IP addresses of `address` concurrently. Fails if none replies.

@@ -48,6 +48,11 @@ async fn by_name(node: &Newcomer<'_>) -> Option<Peers> {
     seeds.retain(|seed| seed.survey.cluster.is_some());
     let clusters: BTreeSet<_> = seeds.iter().filter_map(|s| s.survey.cluster).collect();
     let Some(&cluster) = clusters.first() else {
+        // That seed may belong to a running cluster, so a bootstrap would be the wrong advice.
+        if let Some((seed, why)) = failures.iter().find(|(_, why)| why.is_incompatible()) {
+            waiting.set_reason(format!("{name} cannot join its seed {seed}: {why}"));
+            return None;
+        }
         let silent = failures.first().map_or_else(String::new, |(seed, why)| {
             format!(" ({seed} does not respond: {why})")
         });
