@@ -172,9 +172,19 @@ pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
 impl ClaimOptions {
     /// Returns `true` if `other` differs from these options at most in its mode and lock delay.
     pub(crate) fn has_scope_of(&self, other: &Self) -> bool {
-        self.keys == other.keys
-            && self.is_hold == other.is_hold
-            && self.session == other.session
-            && self.max_hold_ms == other.max_hold_ms
+        // Without `..`, so that a new option cannot be forgotten.
+        let Self {
+            mode: _,
+            lock_delay_ms: _,
+            value: _,
+            keys,
+            is_hold,
+            session,
+            max_hold_ms,
+        } = self;
+        *keys == other.keys
+            && *is_hold == other.is_hold
+            && *session == other.session
+            && *max_hold_ms == other.max_hold_ms
     }
 }
