@@ -49,10 +49,30 @@ pub(super) fn must_be(expected: &str) -> Error {
     Error::Invalid(format!("must be {expected}"))
 }
 
-/// Truncates client input for use in an error message.
+/// Truncates client input for use in an error message. Omits input that contains an API key, a
+/// licence key or a session id, which a client may have sent in the wrong place.
 pub(crate) fn echo(text: &str) -> Cow<'_, str> {
+    if ["evk_", "evl_", "evs_"]
+        .iter()
+        .any(|prefix| text.contains(prefix))
+    {
+        return Cow::Borrowed("a secret");
+    }
     match text.char_indices().nth(ECHO_CHARS_MAX) {
         None => Cow::Borrowed(text),
         Some((end, _)) => Cow::Owned(format!("{}…", &text[..end])),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_in_the_wrong_place_is_not_quoted() {
+        assert_eq!(echo("\"1000\""), "\"1000\"");
+        for secret in ["\"evk_abc\"", "[\"evl_abc\"]", "evs_abc"] {
+            assert_eq!(echo(secret), "a secret");
+        }
     }
 }
