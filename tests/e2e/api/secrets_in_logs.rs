@@ -30,7 +30,7 @@ fn the_most_verbose_log_has_no_secret() {
     ];
     assert_eq!(
         statuses.map(|answer| answer.status),
-        [200, 200, 200, 400, 404, 400, 204, 204]
+        [200, 200, 200, 404, 404, 400, 204, 204]
     );
     cluster.client(node).settle();
 
