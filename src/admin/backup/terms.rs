@@ -44,7 +44,13 @@ pub(super) struct Terms {
     ///
     /// Required if a seed does not respond or still has data. The nodes of these clusters stop if
     /// they return, even if they have a leader. For a second attempt, also name the first.
-    #[arg(long, value_name = "ID", value_delimiter = ',', verbatim_doc_comment)]
+    /// The new cluster's fencing tokens are higher than TOKEN.
+    #[arg(
+        long,
+        value_name = "ID[/TOKEN]",
+        value_delimiter = ',',
+        verbatim_doc_comment
+    )]
     supersede: Vec<ClusterIdentity>,
     /// Dry run: print the result without writing anything
     #[arg(long)]

@@ -63,8 +63,9 @@ pub(super) struct Args {
     #[arg(long, value_name = "BACKUP")]
     from: Option<PathBuf>,
     /// With --from or --new-cluster: confirm that these clusters are stopped for good, although a seed
-    /// does not respond. Their nodes stop if they return, even if they have a leader
-    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    /// does not respond. Their nodes stop if they return, even if they have a leader. The new
+    /// cluster's fencing tokens are higher than TOKEN
+    #[arg(long, value_name = "ID[/TOKEN]", value_delimiter = ',')]
     supersede: Vec<ClusterIdentity>,
     /// Period during which the cluster grants no new locks, up to 24h [default: with --from, as for
     /// `evermind restore`; with --new-cluster, 24h; otherwise none]
