@@ -36,7 +36,7 @@ impl FromStr for ClusterIdentity {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const EXPECTED: &str = "expected ID or ID/FIRST_TOKEN, where ID has 8 hexadecimal digits";
+        const EXPECTED: &str = "expected ID or ID/TOKEN, where ID has 8 hexadecimal digits";
         let (id, first_token) = text.split_once('/').unwrap_or((text, "0"));
         if id.len() != 8 || !id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             return Err(EXPECTED);
@@ -145,8 +145,6 @@ pub struct ClusterInfo {
     pub global_prefix: String,
     /// The cluster version, which determines the features that are enabled. The operator raises it
     /// after upgrading all nodes.
-    #[serde(default)]
-    #[cfg_attr(feature = "openapi", schema(required = true))]
     pub cluster_version: u8,
     /// True during a membership change (joint consensus). Majorities of both the old and the new
     /// voters are then required.

@@ -88,7 +88,7 @@ fn the_text_of_a_server_is_escaped() {
         Some(match path {
             "/v1/cluster" => (
                 200,
-                json!({ "id": 1, "role": TEXT, "leader": 1, "term": 1, "members": [member], "appliedIndex": 1 }),
+                json!({ "id": 1, "role": TEXT, "leader": 1, "term": 1, "members": [member], "appliedIndex": 1, "clusterVersion": 5 }),
             ),
             _ => (403, json!({ "code": "forbidden", "message": TEXT })),
         })

@@ -126,7 +126,7 @@ fn one_address_shows_a_second_cluster_and_hides_a_dead_backend() {
     let stranger = Node::new(|_, _| {
         let status = json!({
             "id": 4, "clusterId": "0badcafe", "role": "leader", "leader": 4, "term": 1,
-            "members": [], "appliedIndex": 1,
+            "members": [], "appliedIndex": 1, "clusterVersion": 5,
         });
         Some((200, status))
     });
