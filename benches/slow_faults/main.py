@@ -3,6 +3,7 @@
 
 `gaps` measures the longest time between two grants. It fails if Evermind stops serving where etcd
 serves, or looks healthy without granting. `alerts` fails unless the first alert points to the fault.
+`recovery` lowers the load after 40 s, and fails unless Evermind then serves despite the fault.
 
 Needs root, EVERMIND_BIN, and the programs ip, tc, nft, strace, etcd and prometheus.
 EVERMIND_TIMING=wan selects the other timing profile.
@@ -74,9 +75,19 @@ def report_alerts(cases, _systems, results):
     print_table(["fault", "on", "first alert", "after (s)", "doctor"], rows)
 
 
+def report_recovery(cases, systems, results):
+    times = {case: [results[system, case]["after_s"] for system in systems] for case in cases}
+    rows = [[*case, *("stops" if after_s is None else str(after_s) for after_s in times[case])] for case in cases]
+    print_table(["fault", "on", *(f"{system}, ten grants after (s)" for system in systems)], rows)
+    return [case for case in cases if "evermind" in systems and results["evermind", case]["after_s"] is None]
+
+
+REPORTS = {"gaps": report_gaps, "alerts": report_alerts, "recovery": report_recovery}
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("mode", choices=["gaps", "alerts"])
+    parser.add_argument("mode", choices=REPORTS)
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS))
     parser.add_argument("--targets", nargs="+", choices=TARGETS, default=TARGETS)
     parser.add_argument("--systems", nargs="+", choices=SYSTEMS, default=list(SYSTEMS))
@@ -84,13 +95,12 @@ def main():
     parser.add_argument("--logs", type=Path, help="existing directory that receives the logs of the nodes")
     args = parser.parse_args()
     os.environ["EVERMIND_BIN"] = os.path.abspath(os.environ.get("EVERMIND_BIN") or parser.error("set EVERMIND_BIN"))
-    systems = args.systems if args.mode == "gaps" else ["evermind"]
+    systems = ["evermind"] if args.mode == "alerts" else args.systems
     cases = [(fault, on) for fault in args.faults for on in (["all"] if fault == "none" else args.targets)]
     runs = [(system, case) for case in cases for system in systems]
     with ThreadPoolExecutor(args.jobs) as pool:
         results = dict(zip(runs, pool.map(lambda run: trial([args.mode, run[0], *run[1]], args.logs), runs)))
-    report = report_gaps if args.mode == "gaps" else report_alerts
-    failed = sorted(set(report(cases, systems, results)))
+    failed = sorted(set(REPORTS[args.mode](cases, systems, results)))
     for fault, target in failed:
         print(f"FAILED: {sys.argv[0]} {args.mode} --faults {fault} --targets {target}", file=sys.stderr)
     return bool(failed)

@@ -23,6 +23,8 @@ GAP_S_MAX = 15
 # A health check may take this long to notice a change.
 GRACE_S = 10
 ALERT_WITHIN_S = 200
+OVERLOAD_S = 40
+RECOVERY_WITHIN_S = 150
 
 
 def until(find, limit_s):
@@ -106,6 +108,16 @@ def first_alerts(system):
     }
 
 
+def recovery(system, machines, is_loaded):
+    """Replaces the load with one acquire a second, and returns the time until ten were granted."""
+    time.sleep(OVERLOAD_S)
+    is_loaded.clear()
+    began = time.monotonic()
+    grants = sample(machines, 1, lambda machine: system.acquire(machine, secrets.token_hex(4)))
+    has_recovered = until(lambda: len(grants) >= 10, RECOVERY_WITHIN_S)
+    return {"after_s": round(grants[9] - began) if has_recovered else None}
+
+
 def main(mode, name, fault, target):
     create_networks()
     machines = [Machine(number) for number in (1, 2, 3)]
@@ -117,7 +129,9 @@ def main(mode, name, fault, target):
         system.acquire(machines[0], str(number))
     if mode == "alerts":
         start_prometheus(machines)
-    grants = sample(machines, 0.1, lambda machine: system.acquire(machine, secrets.token_hex(250)))
+    is_loaded = threading.Event()
+    is_loaded.set()
+    grants = sample(machines, 0.1, lambda machine: is_loaded.is_set() and system.acquire(machine, secrets.token_hex(250)))
     healthy = sample(machines, 0.33, system.is_healthy)
     assert until(lambda: len(grants) > 20, 30), "the cluster grants nothing before the fault"
     leader = until(lambda: next(filter(system.is_leader, machines), None), 30)
@@ -126,6 +140,8 @@ def main(mode, name, fault, target):
     apply({"leader": [leader], "follower": [follower], "all": machines}[target])
     if mode == "alerts":
         return first_alerts(system)
+    if mode == "recovery":
+        return recovery(system, machines, is_loaded)
     running = observe(grants, healthy, RUNNING_S)
     # If the faulty leader was replaced, a crash of its successor would repeat the row "follower".
     if target != "leader":
