@@ -111,8 +111,6 @@ pub(crate) struct Operations {
     /// requests, which give rise to these commands, are rejected while it is long.
     internal: VecDeque<Action>,
     window: CongestionWindow,
-    /// Internal commands from this sequence number on are outside `window`, and are not sent.
-    window_end: u64,
     waits: HashMap<u64, Wait>,
     cancelled: BTreeMap<u64, Attachment>,
     /// The permit and send time of each operation that was cancelled after it was sent. The permit
@@ -136,7 +134,6 @@ impl Operations {
             pending: 0,
             internal: VecDeque::new(),
             window: CongestionWindow::OPEN,
-            window_end: u64::MAX,
             waits: HashMap::new(),
             cancelled: BTreeMap::new(),
             cancelled_permits: BTreeMap::new(),
@@ -299,11 +296,7 @@ impl Operations {
         let answered_below = self.answered_below;
         evermind_lock::mutant!(AllBelowAnswered: let answered_below = sequence);
         let id = self.id(sequence);
-        let is_outside_window = sequence >= self.window_end;
         let open = self.slot(sequence)?;
-        if open.expires.is_none() && is_outside_window {
-            return None;
-        }
         // Client releases are not sent either. This node would not learn their outcome, so it is
         // better to fail without effect: the client retries on another node.
         let gives_back = matches!(open.action, Action::Abandon(_) | Action::DetachNode { .. });
@@ -357,7 +350,7 @@ impl Operations {
     pub(crate) fn due(&mut self, leader: LeaderHint, now: Duration) -> Vec<u64> {
         self.cancelled_permits
             .retain(|_, (_, sent_at)| now < *sent_at + RESEND_AFTER);
-        self.move_window(now);
+        let window_end = self.window_end(now);
         let base = self.answered_below;
         // While earlier operations finish, the later ones are probably only queued, and copies would
         // congest a slow link further. TCP restarts its timer likewise (RFC 6298, section 5.3).
@@ -378,7 +371,7 @@ impl Operations {
                 continue;
             }
             match open.sent {
-                _ if open.expires.is_none() && sequence >= self.window_end => {}
+                _ if open.expires.is_none() && open.sendings > 0 && sequence >= window_end => {}
                 None => due.push(sequence),
                 Some((to, at)) => {
                     let resend_after = RESEND_AFTER * (1 << open.sendings.clamp(1, 7)) / 2;
@@ -396,18 +389,19 @@ impl Operations {
         due
     }
 
-    fn move_window(&mut self, now: Duration) {
+    /// Returns the sequence number of the first internal command outside the congestion window.
+    fn window_end(&mut self, now: Duration) -> u64 {
         let mut internal = (self.answered_below..)
             .zip(&self.open)
             .filter(|(_, slot)| slot.as_ref().is_some_and(|open| open.expires.is_none()))
             .map(|(sequence, _)| sequence)
             .peekable();
-        self.window_end = if internal.peek().is_some() {
+        if internal.peek().is_some() {
             internal.nth(self.window.size_at(now)).unwrap_or(u64::MAX)
         } else {
             self.window = CongestionWindow::OPEN;
             u64::MAX
-        };
+        }
     }
 
     fn expire(&mut self, sequence: u64) {

@@ -328,24 +328,29 @@ fn lost_commands_do_not_block_later_operations() {
 }
 
 #[test]
-fn after_an_outage_the_clean_up_starts_slowly_and_clients_do_not_wait_for_it() {
+fn after_an_outage_the_clean_up_is_resent_slowly_and_nothing_else_waits() {
     let mut operations = Operations::new(1, 1);
     for _ in 0..20 {
-        operations.open_internal(Action::EndHoldOff);
+        let id = operations.open_internal(Action::EndHoldOff).unwrap();
+        operations.send(id.sequence, LEADER_2, NOW);
     }
-    assert_eq!(operations.due(LeaderHint::None, NOW).len(), 20);
-    let later = NOW + Duration::from_secs(3);
     let (client, _answered) = open(&mut operations);
-    assert_eq!(operations.due(LEADER_2, later), [1, client.sequence]);
-    assert!(operations.send(2, LEADER_2, later).is_none());
-    assert!(operations.send(client.sequence, LEADER_2, later).is_some());
+    operations.send(client.sequence, LEADER_2, NOW);
+    assert_eq!(operations.due(LEADER_3, NOW).len(), 21, "a quick failover");
 
-    let mut round = |now| {
-        let due = operations.due(LEADER_2, now);
+    let later = NOW + Duration::from_secs(3);
+    let unsent = operations.open_internal(Action::EndHoldOff).unwrap();
+    let due = operations.due(LEADER_3, later);
+    assert_eq!(due, [1, client.sequence, unsent.sequence]);
+
+    operations.send(unsent.sequence, LEADER_2, later);
+    operations.cancel(client.sequence);
+    let round = |now| {
+        let due = operations.due(LEADER_3, now);
         for sequence in &due {
             operations.take(*sequence);
         }
         due.len()
     };
-    assert_eq!([later; 5].map(&mut round), [1, 2, 4, 8, 5]);
+    assert_eq!([later; 5].map(round), [1, 2, 4, 8, 6]);
 }
