@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::peer::limits::APPEND_BYTES_IN_FLIGHT_MAX;
 
@@ -18,18 +19,22 @@ const BYTES_MIN: usize = 1 << 10;
 /// The base delay rises by this much with each heartbeat, so that it follows a longer route.
 const BASE_DELAY_DRIFT: Duration = Duration::from_micros(500);
 
+/// After this time without a heartbeat, the window opens again. A leader that was cut off would
+/// otherwise begin its next term, perhaps days later, with the smallest window.
+const FORGET_AFTER: Duration = Duration::from_mins(1);
+
 #[derive(Debug)]
 pub(in crate::peer) struct AppendWindow {
     bytes: AtomicUsize,
-    /// The round-trip time of the link without a queue.
-    base_delay: Mutex<Duration>,
+    /// The round-trip time of the link without a queue, and the time of the last heartbeat.
+    base_delay: Mutex<Option<(Duration, Instant)>>,
 }
 
 impl Default for AppendWindow {
     fn default() -> Self {
         Self {
             bytes: APPEND_BYTES_IN_FLIGHT_MAX.into(),
-            base_delay: Duration::MAX.into(),
+            base_delay: Mutex::default(),
         }
     }
 }
@@ -43,10 +48,15 @@ impl AppendWindow {
     /// Adapts the window to a heartbeat that took `round_trip`. A reply that takes `timeout` comes
     /// too late to renew the leader's lease.
     pub(in crate::peer) fn observe(&self, round_trip: Duration, timeout: Duration) {
-        let mut base_delay = self.base_delay.lock();
-        *base_delay = round_trip.min(base_delay.saturating_add(BASE_DELAY_DRIFT));
-        let queueing_delay = round_trip.saturating_sub(*base_delay);
-        let bytes = self.bytes();
+        let mut known = self.base_delay.lock();
+        let (base_delay, bytes) = match *known {
+            Some((base, at)) if at.elapsed() < FORGET_AFTER => {
+                (round_trip.min(base + BASE_DELAY_DRIFT), self.bytes())
+            }
+            _ => (round_trip, APPEND_BYTES_IN_FLIGHT_MAX),
+        };
+        *known = Some((base_delay, Instant::now()));
+        let queueing_delay = round_trip.saturating_sub(base_delay);
         let bytes = if round_trip >= timeout {
             BYTES_MIN
         } else if queueing_delay < timeout / 8 {
@@ -82,6 +92,15 @@ mod tests {
     fn the_window_opens_unless_heartbeats_queue() {
         assert_eq!(after(&[&[1, 400], &[200; 50]]), BYTES_MIN);
         assert_eq!(after(&[&[1, 400], &[1; 50]]), APPEND_BYTES_IN_FLIGHT_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_much_later_term_begins_with_an_open_window() {
+        let window = AppendWindow::default();
+        window.observe(TIMEOUT, TIMEOUT);
+        tokio::time::advance(FORGET_AFTER).await;
+        window.observe(Duration::ZERO, TIMEOUT);
+        assert_eq!(window.bytes(), APPEND_BYTES_IN_FLIGHT_MAX);
     }
 
     #[test]
