@@ -29,6 +29,13 @@ const PRODUCT: &[&str] = &[
     "server/process/src",
     "server/src",
     "api/protocol/src",
+    // The earlier places of moved crates. Without them, git would count a move as new code.
+    "admission/src",
+    "advice/src",
+    "client/src",
+    "process/src",
+    "protocol/src",
+    "redis/src",
     "src",
     "sdk",
     "Cargo.lock",
