@@ -53,7 +53,7 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: packages
-          path: /var/cache/evermind-ci/target-batch/packages
+          path: /var/cache/evermind-ci/target-tests/packages
           if-no-files-found: error
 
   # One job for each registry, so that a failed one can be run again alone.
