@@ -2,7 +2,7 @@
 //!
 //! `releases/VERSION.tar.gz` has a data directory, a backup, and the responses that the release
 //! gave after a start from that directory. An archive is never changed. Until this version is
-//! published its formats may change, so its archive is recorded anew for each run.
+//! published its formats may change, so its archive is recorded again for each run.
 
 mod node;
 mod recording;
