@@ -21,13 +21,17 @@ struct Link {
 }
 
 impl Links {
-    pub(in crate::peer) fn record_round_trip(&self, node: NodeId, duration: Duration) {
-        self.0
-            .lock()
-            .entry(node)
-            .or_default()
-            .round_trips
-            .record(duration);
+    /// Records the round-trip time of a heartbeat, which should have taken at most `limit`.
+    pub(in crate::peer) fn record_round_trip(
+        &self,
+        node: NodeId,
+        duration: Duration,
+        limit: Duration,
+    ) {
+        let mut links = self.0.lock();
+        let link = links.entry(node).or_default();
+        link.round_trips.record(duration);
+        link.append_window.observe(duration, limit);
     }
 
     /// Returns the 95th percentile of the round-trip times of the last 128 heartbeats to `node`.

@@ -119,11 +119,8 @@ impl<S: SnapshotSource> PeerNetwork<S> {
         let reply = self.call(call, RPCTypes::AppendEntries, within).await;
         if matches!(reply, Ok(_) | Err(RPCError::Timeout(_))) {
             self.round_trip = began.elapsed();
-            endpoint
-                .links
-                .record_round_trip(self.target, self.round_trip);
-            let window = endpoint.links.append_window(self.target);
-            window.observe(self.round_trip, round_trip_max(option));
+            let links = &endpoint.links;
+            links.record_round_trip(self.target, self.round_trip, round_trip_max(option));
         }
         reply
     }
