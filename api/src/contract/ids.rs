@@ -5,7 +5,7 @@ use data_encoding::HEXLOWER;
 use evermind_lock::command::{KeyId, LicenceId, SessionId};
 use evermind_lock::names::Key;
 
-const SESSION_PREFIX: &str = "evs_";
+pub(super) const SESSION_PREFIX: &str = "evs_";
 
 pub(crate) fn key_id(KeyId(number): KeyId) -> String {
     format!("key_{number}")

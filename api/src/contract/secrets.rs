@@ -37,7 +37,7 @@ pub enum SecretKind {
 }
 
 impl SecretKind {
-    fn prefix(self) -> &'static str {
+    pub(super) fn prefix(self) -> &'static str {
         match self {
             SecretKind::ApiKey => "evk_",
             SecretKind::LicenceKey => "evl_",

@@ -5,6 +5,9 @@ use std::fmt;
 
 use serde::de::{self, Expected, Unexpected};
 
+use crate::contract::ids::SESSION_PREFIX;
+use crate::contract::secrets::SecretKind::{ApiKey, LicenceKey};
+
 /// The maximum number of characters of client input that an error quotes.
 const ECHO_CHARS_MAX: usize = 40;
 
@@ -52,10 +55,8 @@ pub(super) fn must_be(expected: &str) -> Error {
 /// Truncates client input for use in an error message. Omits input that contains an API key, a
 /// licence key or a session id, which a client may have sent in the wrong place.
 pub(crate) fn echo(text: &str) -> Cow<'_, str> {
-    if ["evk_", "evl_", "evs_"]
-        .iter()
-        .any(|prefix| text.contains(prefix))
-    {
+    let prefixes = [ApiKey.prefix(), LicenceKey.prefix(), SESSION_PREFIX];
+    if prefixes.iter().any(|prefix| text.contains(prefix)) {
         return Cow::Borrowed("a secret");
     }
     match text.char_indices().nth(ECHO_CHARS_MAX) {
