@@ -2,7 +2,7 @@ import type { ClockWatch } from './client/clock-watch.js';
 import { warn } from './client/environment.js';
 import type { TelemetryEvent, Trouble } from './client/options.js';
 import type { ReleaseOutcome, Releases } from './client/releases.js';
-import { LEASE_MAX, LONG_LEASE_MAX, monotonic } from './clock.js';
+import { LONG_LEASE_MAX, monotonic } from './clock.js';
 import type { AcquireResponse, JobOutcome, ReleaseTerms, Reliance } from './contract.js';
 import { LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
 import type { Reply } from './http/exchange.js';
@@ -190,9 +190,8 @@ export abstract class Grant implements HeldLock {
     const { key, uuid } = this;
     const { prefix, releases, onEvent } = this.#owner;
     const delay = terms.after ?? this.#closedUntil - monotonic();
-    // A value that the server rejects would leave the lock held. An older node allows only 24 h.
-    const afterMax = this.lease > LEASE_MAX ? LONG_LEASE_MAX : LEASE_MAX;
-    const after = delay > 0 ? Math.min(Math.ceil(delay), afterMax) : undefined;
+    // A value that the server rejects would leave the lock held.
+    const after = delay > 0 ? Math.min(Math.ceil(delay), LONG_LEASE_MAX) : undefined;
     const keys = this.keys.map((each) => prefix + each);
     return releases.send({
       path: '/lock/release',
