@@ -33,7 +33,8 @@ pub struct Limits {
     /// The maximum number of open connections, excluding the [`crate::HEALTH_CONNECTIONS_MAX`]
     /// reserved for health checks. At the limit, a new connection evicts an idle connection. If
     /// none is idle, the new connection gets 503 and is closed, so that its client can try another
-    /// node instead of waiting in the listen backlog.
+    /// node instead of waiting in the listen backlog. Once the clients of locks have two thirds of
+    /// the limit, a new connection can renew and release, but its acquire gets 429.
     pub connections_max: usize,
     /// The timeout for reading a request's headers. For the first request it starts when the
     /// connection opens, and for a later request when the first byte arrives.
@@ -71,7 +72,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            connections_max: 10_000,
+            connections_max: 50_000,
             head_timeout: Duration::from_secs(5),
             body_timeout: Duration::from_secs(10),
             idle_timeout: Duration::from_secs(75),

@@ -26,6 +26,7 @@ pub use self::local_node::LocalNode;
 use self::place::{Place, default_ip, missing};
 use self::tls_source::tls_source;
 use crate::backup::Schedule;
+use crate::open_files::CONNECTIONS;
 use crate::settings::peer_address::{HTTP_PORT, PEER_PORT, PeerAddress};
 use crate::settings::rate_limit::RateLimit;
 use crate::settings::{LogFormat, Settings};
@@ -66,6 +67,8 @@ pub(crate) struct ServeConfig {
     pub(crate) cors_origins: Vec<Origin>,
     pub(crate) backups: Option<Schedule>,
     pub(crate) worker_threads: usize,
+    /// `None` follows the limit on open files.
+    pub(crate) connections_max: Option<usize>,
     pub(crate) log_format: LogFormat,
     pub(crate) log_level: String,
 }
@@ -144,6 +147,7 @@ impl ServeConfig {
                 settings.backup_keep,
             )?,
             worker_threads: worker_threads(settings.worker_threads)?,
+            connections_max: connections_max(settings.max_connections)?,
             log_format: settings.log_format.unwrap_or_default(),
             log_level: settings.log_level.unwrap_or_else(|| LOG_LEVEL.to_owned()),
         })
@@ -311,6 +315,17 @@ fn worker_threads(threads: Option<u16>) -> Result<usize, Failure> {
             .hint("omit it to use half the CPU cores")),
         None => Ok((available_parallelism().map_or(1, NonZeroUsize::get) / 2).max(1)),
     }
+}
+
+fn connections_max(connections: Option<usize>) -> Result<Option<usize>, Failure> {
+    if connections.is_none_or(|connections| CONNECTIONS.contains(&connections)) {
+        return Ok(connections);
+    }
+    let (least, most) = CONNECTIONS.into_inner();
+    Err(
+        Failure::usage(format!("--max-connections must be {least} to {most}"))
+            .hint("omit it to follow the limit on open files"),
+    )
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Divides the open file limit among clients, peers and the node itself.
 
+use std::ops::RangeInclusive;
+
 use evermind_api::{CLOSING_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX, Limits};
 use evermind_process::exit::Failure;
 
@@ -12,27 +14,35 @@ const OWN: usize = 128;
 /// File descriptors that are unavailable to client connections.
 const RESERVED: usize = PEERS + OWN + HEALTH_CONNECTIONS_MAX + CLOSING_CONNECTIONS_MAX;
 
-/// A node refuses to start if it could accept fewer connections than this.
-const CONNECTIONS_MIN: usize = 128;
+/// The range of `--max-connections`.
+pub(crate) const CONNECTIONS: RangeInclusive<usize> = 128..=1_000_000;
 
-/// Returns the number of client connections (at most 10,000) that `open_files_max` descriptors
-/// allow. If that is below 10,000, also returns the open file limit that would allow 10,000. Fails
-/// if it is below 128.
-pub fn connections_max(open_files_max: u64) -> Result<(usize, Option<usize>), Failure> {
+/// The open file limit counts as low if it allows fewer connections than this.
+const CONNECTIONS_ADVISED: usize = 10_000;
+
+/// Returns the limit on client connections: `configured`, or else as many as `open_files_max`
+/// descriptors allow, up to 50,000. If they allow fewer than 10,000, and no limit is configured,
+/// also returns the open file limit that would allow 10,000. Fails if they do not allow the
+/// configured limit, or 128 connections.
+pub fn connections_max(
+    open_files_max: u64,
+    configured: Option<usize>,
+) -> Result<(usize, Option<usize>), Failure> {
     let open_files = usize::try_from(open_files_max).unwrap_or(usize::MAX);
-    let wanted = Limits::default().connections_max;
-    let left = open_files.saturating_sub(RESERVED).min(wanted);
-    if left < CONNECTIONS_MIN {
-        let least = RESERVED + CONNECTIONS_MIN;
+    let needed = configured.unwrap_or(*CONNECTIONS.start());
+    let advised = RESERVED + configured.unwrap_or(CONNECTIONS_ADVISED);
+    if open_files < RESERVED + needed {
         return Err(Failure::new(format!(
-            "the open file limit is {open_files}, but a node needs at least {least}"
+            "the open file limit is {open_files}, but a node with {needed} connections needs at least {}",
+            RESERVED + needed
         ))
         .hint(format!(
-            "raise the limit, for example with `ulimit -n {}` or systemd's LimitNOFILE=; a node needs one file per connection plus {RESERVED}",
-            RESERVED + wanted
+            "raise the limit, for example with `ulimit -n {advised}` or systemd's LimitNOFILE=; a node needs one file per connection plus {RESERVED}"
         )));
     }
-    Ok((left, (left < wanted).then_some(RESERVED + wanted)))
+    let default = (open_files - RESERVED).min(Limits::default().connections_max);
+    let is_low = open_files < advised;
+    Ok((configured.unwrap_or(default), is_low.then_some(advised)))
 }
 
 #[cfg(test)]
@@ -51,7 +61,7 @@ mod tests {
         };
         let wanted = Limits::default().connections_max;
         assert_eq!(
-            connections_max(value("LimitNOFILE=")).unwrap(),
+            connections_max(value("LimitNOFILE="), None).unwrap(),
             (wanted, None)
         );
         assert!(value("TimeoutStopSec=") > shutdown::TIMEOUT.as_secs() + 1);
@@ -59,9 +69,18 @@ mod tests {
 
     #[test]
     fn connections_never_use_the_reserved_files() {
-        assert_eq!(connections_max(1 << 20).unwrap(), (10_000, None));
-        assert_eq!(connections_max(1024).unwrap().0, 1024 - RESERVED);
-        let failure = connections_max(600).unwrap_err();
+        assert_eq!(connections_max(1 << 20, None).unwrap(), (50_000, None));
+        assert_eq!(connections_max(20_512, None).unwrap(), (20_000, None));
+        assert_eq!(connections_max(1024, None).unwrap(), (512, Some(10_512)));
+        let failure = connections_max(600, None).unwrap_err();
         assert!(failure.hint.unwrap().contains("ulimit -n"));
+    }
+
+    #[test]
+    fn a_configured_limit_needs_its_files() {
+        assert_eq!(connections_max(1024, Some(500)).unwrap(), (500, None));
+        assert_eq!(connections_max(1 << 20, Some(90_000)).unwrap().0, 90_000);
+        let failure = connections_max(1024, Some(513)).unwrap_err();
+        assert!(failure.hint.unwrap().contains("ulimit -n 1025"));
     }
 }

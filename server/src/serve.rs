@@ -134,7 +134,8 @@ pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<
     umask(Mode::from_bits_truncate(0o077));
     disable_core_dumps();
     let open_files = raise_open_file_limit();
-    let (connections_max, wanted) = open_files::connections_max(open_files)?;
+    let (connections_max, wanted) =
+        open_files::connections_max(open_files, config.connections_max)?;
     if wanted.is_some() {
         tracing::warn!(
             open_files,

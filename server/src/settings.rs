@@ -143,6 +143,9 @@ pub(crate) struct Settings {
     /// Allowed CORS origin; repeatable; * allows any [default: none]
     #[arg(long, value_name = "SCHEME://HOST[:PORT],…", value_delimiter = ',')]
     pub(crate) cors_origin: Option<Vec<Origin>>,
+    /// Maximum number of client connections, 128 to 1000000; new clients are turned away at two thirds of it [default: the open file limit minus 512, at most 50000]
+    #[arg(long, value_name = "N")]
+    pub(crate) max_connections: Option<usize>,
     /// Existing directory, or `s3://BUCKET/PREFIX`, for scheduled backups [default: no backups]
     #[arg(long, value_name = "DIR")]
     pub(crate) backup_dir: Option<PathBuf>,

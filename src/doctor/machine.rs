@@ -159,7 +159,7 @@ fn open_files(dir: &Path) -> Finding {
         },
         |hard| ("of the node", hard),
     );
-    match connections_max(hard) {
+    match connections_max(hard, None) {
         Ok((connections, None)) => Finding::ok(
             CHECK,
             format!("the open file limit {whose} allows {connections} connections"),

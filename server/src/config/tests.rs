@@ -49,6 +49,7 @@ fn the_default_is_a_thread_for_every_second_core() {
         ..settings()
     };
     assert_eq!(ServeConfig::new(custom).unwrap().worker_threads, 1024);
+    assert!(rejected(|s| s.max_connections = Some(127)).contains("--max-connections"));
     assert!(rejected(|s| s.worker_threads = Some(0)).contains("--worker-threads"));
     assert!(rejected(|s| s.worker_threads = Some(1025)).contains("--worker-threads"));
 }

@@ -127,7 +127,7 @@ fn a_try_above_the_rate_limit_has_no_effect(cluster: &TestCluster) {
 fn both_listeners_share_the_connection_limit(cluster: &TestCluster) {
     let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
-    let (limit, _) = evermind_server::connections_max(OPEN_FILES_MAX).unwrap();
+    let (limit, _) = evermind_server::connections_max(OPEN_FILES_MAX, None).unwrap();
     let open_http = || {
         let mut connection = http::Connection::open(cluster.node(FEW_FILES).http).unwrap();
         let request = Request::get("/v1/cluster").bearer(&cluster.api_key);
