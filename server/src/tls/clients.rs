@@ -14,8 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use tokio_rustls::{Accept, TlsAcceptor};
 
 use super::credentials::Credentials;
 
@@ -38,14 +38,28 @@ impl Handshakes {
         let handle = runtime.handle().clone();
         let thread = std::thread::Builder::new().name("tls-handshakes".to_owned());
         thread
-            .spawn(move || runtime.block_on(std::future::pending::<()>()))
+            .spawn(move || {
+                lower_priority();
+                runtime.block_on(std::future::pending::<()>());
+            })
             .map_err(|error| Failure::new(format!("cannot start a thread: {error}")))?;
         Ok(Self(handle))
     }
 
     /// Runs a TLS handshake on the dedicated handshake thread. Dropping the future cancels the
     /// handshake.
-    async fn run(&self, handshake: Accept<TcpStream>) -> io::Result<TlsStream<TcpStream>> {
+    async fn run(
+        &self,
+        acceptor: TlsAcceptor,
+        stream: TcpStream,
+    ) -> io::Result<TlsStream<TcpStream>> {
+        let handshake = async move {
+            // Under overload, the client may have given up while its handshake was queued.
+            if stream.has_ended() {
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
+            acceptor.accept(stream).await
+        };
         let mut task = JoinSet::new();
         task.spawn_on(handshake, &self.0);
         let ended = task
@@ -53,6 +67,15 @@ impl Handshakes {
             .await
             .expect("the set contains the handshake task");
         ended.map_err(io::Error::other)?
+    }
+}
+
+/// Gives the calling thread about a third of a worker's share of a busy CPU, so that open connections
+/// and peers come first. Only Linux has a nice value for each thread: see setpriority(2).
+fn lower_priority() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::process::nice(5) {
+        tracing::debug!(%error, "cannot lower the priority of TLS handshakes");
     }
 }
 
@@ -116,7 +139,7 @@ async fn open(
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 || first[0] == HANDSHAKE {
         let acceptor = TlsAcceptor::from(Arc::clone(&credentials.current().accept_clients));
-        let stream = handshakes.run(acceptor.accept(stream)).await?;
+        let stream = handshakes.run(acceptor, stream).await?;
         return Ok(ClientSocket::Tls(Box::new(stream)));
     }
     let Some(refusal) = refusal else {
