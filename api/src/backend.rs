@@ -108,8 +108,8 @@ pub trait PendingAcquire: Send + 'static {
     /// for the same reasons as [`Backend::decide`].
     fn decision(&mut self) -> impl Future<Output = Result<DetailedDecision, NodeError>> + Send;
 
-    /// Makes [`PendingAcquire::decision`] also return when the acquire joins the lock's queue, with
-    /// the outcome `Queued`. The acquire then keeps its position until it is dropped.
+    /// Makes [`PendingAcquire::decision`] return the outcome `Queued` once, when the acquire joins
+    /// the lock's queue. The acquire keeps its position until it is decided or dropped.
     fn report_queued(&mut self);
 
     /// Confirms that the response was written to the client's socket.

@@ -57,6 +57,7 @@
 //! | `window-one-short` | any wait | W0 W4 |
 //! | `not-owner-as-not-found` | an extend or a release with a uuid that does not hold the lock | W3 |
 //! | `connection-closed-silently` | a request on a connection that had fifty | T1 |
+//! | `wait-is-silent` | a wait of more than a second that asks for heartbeats | T1 |
 //! | `close-without-tombstone` | an operation that arrives after its client has closed | W3 W4 |
 //! | `mark-goes-back` | two operations of one client that reach the log in another order than they were sent | W3 W4 W5 |
 //! | `silent-client-kept` | an operation of a client that was silent for a minute | W3 |
@@ -194,6 +195,7 @@ mutants! {
     WindowOneShort = "window-one-short": "an acquire waits for one retry interval less than requested";
     NotOwnerAsNotFound = "not-owner-as-not-found": "an extend or release by a client that is not the holder reports the lock as free";
     ConnectionClosedSilently = "connection-closed-silently": "a connection is closed after fifty requests without notice";
+    WaitIsSilent = "wait-is-silent": "a waiting acquire gets the head of its response, but no heartbeats";
     CloseWithoutTombstone = "close-without-tombstone": "a client's deduplication record is deleted as soon as the client closes, so late duplicates are applied";
     MarkGoesBack = "mark-goes-back": "a delayed request resets the set of sequence numbers that its client has acknowledged";
     SilentClientKept = "silent-client-kept": "the deduplication record of an idle client never expires";

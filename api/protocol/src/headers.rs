@@ -1,4 +1,4 @@
-//! The headers of the leader preference and of accepted releases.
+//! The headers of the leader preference and of early responses.
 
 /// The request header of RFC 7240. The only supported preference is [`RESPOND_ASYNC`].
 pub const PREFER: &str = "prefer";
@@ -6,7 +6,8 @@ pub const PREFER: &str = "prefer";
 /// The response header of RFC 7240. With [`RESPOND_ASYNC`], it marks a 202 as an acceptance.
 pub const PREFERENCE_APPLIED: &str = "preference-applied";
 
-/// Asks the leader to send the head of a release's response before the release is committed.
+/// Asks for the head of the response before the outcome: when a release is accepted, or an acquire
+/// is queued.
 pub const RESPOND_ASYNC: &str = "respond-async";
 
 /// The response header with which the leader invites clients. Its value is [`THIS_NODE`].

@@ -1,16 +1,19 @@
 //! The connection limit of a node, and its eviction policy.
 
 mod authenticated;
+mod lock_clients;
 mod unauthenticated;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
+use evermind_lock::command::LicenceId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::authenticated::Authenticated;
+use self::lock_clients::LockClients;
 use self::unauthenticated::Unauthenticated;
 use super::rate_limit::network;
 
@@ -39,6 +42,9 @@ const UNAUTHENTICATED_SHARE: usize = 50;
 ///
 /// A connection is never evicted while it serves a request with a valid key, because an acquire may
 /// wait for minutes.
+///
+/// Evicting a client that holds a lock would only make it connect again, and evict the next one. So
+/// new clients are turned away earlier: see [`Slot::is_surplus`].
 pub(crate) struct Slots {
     max: usize,
     /// The number of authenticated requests answered so far. A logical clock for `idle_since`.
@@ -54,6 +60,7 @@ struct State {
     /// Unauthenticated connections, ordered by their last activity.
     unauthenticated: Unauthenticated,
     authenticated: Authenticated,
+    lock_clients: LockClients,
     /// Connections beyond the limit, which may only make health checks, ordered by age.
     health: Unauthenticated,
     last_order: u64,
@@ -67,6 +74,15 @@ const IDLE: u8 = 1;
 const BUSY: u8 = 2;
 /// Connection phase: evicted. The phase never changes again.
 const EVICTED: u8 = 3;
+
+/// Connection role: it has sent no lock request with a valid key.
+const OTHER: u8 = 0;
+/// Connection role: its first lock request is in progress.
+const JOINING: u8 = 1;
+/// Connection role: like [`JOINING`], but the node is crowded.
+const SURPLUS: u8 = 2;
+/// Connection role: it may hold a lock.
+const HOLDER: u8 = 3;
 
 struct Connection {
     network: IpAddr,
@@ -83,6 +99,8 @@ pub(crate) struct Slot {
     slots: Arc<Slots>,
     connection: Arc<Connection>,
     is_health: bool,
+    /// Only the connection's own task uses it.
+    role: AtomicU8,
 }
 
 impl Slots {
@@ -134,6 +152,7 @@ impl Slots {
             slots: Arc::clone(self),
             connection,
             is_health,
+            role: AtomicU8::new(OTHER),
         }
     }
 
@@ -202,6 +221,24 @@ impl Slot {
         2 * self.slots.state.lock().used < self.slots.max
     }
 
+    /// Returns `true` during the connection's first lock request, if the node was crowded. Such a
+    /// request may keep or release a lock, but not acquire one.
+    pub(crate) fn is_surplus(&self) -> bool {
+        self.role.load(Ordering::Relaxed) == SURPLUS
+    }
+
+    /// Records that the current request, whose key was accepted, is for the locks of `licence`.
+    pub(crate) fn use_for_locks(&self, licence: LicenceId) {
+        if self.role.load(Ordering::Relaxed) != OTHER {
+            return;
+        }
+        let clients = &mut self.slots.state.lock().lock_clients;
+        let is_crowded = clients.is_crowded_for(licence, self.slots.max);
+        clients.insert(self.connection.order(), licence);
+        let role = if is_crowded { SURPLUS } else { JOINING };
+        self.role.store(role, Ordering::Relaxed);
+    }
+
     pub(crate) fn has_key(&self) -> bool {
         matches!(self.connection.phase(), IDLE | BUSY)
     }
@@ -230,12 +267,17 @@ impl Slot {
         self.connection.phase() == BUSY
     }
 
-    /// Records the end of a request. `key_refused` is true if the response rejects the request's
-    /// key.
-    pub(crate) fn end_request(&self, key_refused: bool) {
+    /// Records the end of a request. If `is_rejected`, the connection counts as unauthenticated
+    /// again.
+    pub(crate) fn end_request(&self, is_rejected: bool) {
         match self.connection.phase() {
-            IDLE | BUSY if key_refused => self.drop_key(),
+            IDLE | BUSY if is_rejected => self.drop_key(),
             BUSY => {
+                if matches!(self.role.load(Ordering::Relaxed), JOINING | SURPLUS) {
+                    self.role.store(HOLDER, Ordering::Relaxed);
+                    let clients = &mut self.slots.state.lock().lock_clients;
+                    clients.end_first_request(self.connection.order());
+                }
                 // Stored before the phase changes, because eviction compares idle connections by
                 // this value.
                 let now = 1 + self.slots.answers.fetch_add(1, Ordering::Relaxed);
@@ -252,6 +294,8 @@ impl Slot {
     fn drop_key(&self) {
         let mut state = self.slots.state.lock();
         if state.authenticated.remove(&self.connection) {
+            state.lock_clients.remove(self.connection.order());
+            self.role.store(OTHER, Ordering::Relaxed);
             let order = state.next_order();
             self.connection.order.store(order, Ordering::Relaxed);
             self.connection.phase.store(NO_KEY, Ordering::Release);
@@ -282,6 +326,7 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         let mut state = self.slots.state.lock();
+        state.lock_clients.remove(self.connection.order());
         if state.unauthenticated.remove(&self.connection)
             || state.authenticated.remove(&self.connection)
         {

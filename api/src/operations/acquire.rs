@@ -24,6 +24,7 @@ use crate::contract::lock_replies::{Config, mode_fields, shown_ms};
 use crate::contract::lock_requests::AcquireBody;
 use crate::contract::problem::Problem;
 use crate::contract::refusals::{blocked, exhausted};
+use crate::request::acceptance::{Acceptance, Accepted};
 use crate::request::auth::Authentication;
 use crate::request::respond::{self, refused};
 use crate::request::state::AppState;
@@ -34,10 +35,12 @@ use crate::request::state::AppState;
 const HEDGE_MIN: Duration = Duration::from_millis(500);
 
 /// The behaviour of an acquire that joins the queue of its lock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum IfQueued {
+#[derive(Clone, Copy)]
+pub(crate) enum IfQueued<'a> {
     /// It waits until the lock is granted or refused.
     Wait,
+    /// It completes the acceptance, and then waits.
+    Accept(&'a Acceptance),
     /// It returns [`Acquired::Queued`].
     Report,
 }
@@ -61,7 +64,7 @@ pub(crate) async fn acquire<B: Backend>(
     caller: &Authentication,
     wanted: &AcquireBody,
     idempotency: Option<Idempotency>,
-    if_queued: IfQueued,
+    if_queued: IfQueued<'_>,
 ) -> Result<(Reply<Acquired>, B::Pending), Problem> {
     let mut config = config(wanted);
     let default_owner = caller.default_owner();
@@ -82,20 +85,15 @@ pub(crate) async fn acquire<B: Backend>(
     }
     let began = Instant::now();
     let mut pending = state.backend.acquire(&caller.identity, acquire);
-    let wait_ms = match if_queued {
-        IfQueued::Wait => window_ms,
-        // A uuid that already has a ticket can be queued for an instant even without a window.
-        IfQueued::Report if window_ms == 0 => 0,
-        IfQueued::Report => {
-            pending.report_queued();
-            0
-        }
-    };
+    // A uuid that already has a ticket can be queued for an instant even without a window.
+    if window_ms > 0 && !matches!(if_queued, IfQueued::Wait) {
+        pending.report_queued();
+    }
     let DetailedDecision {
         log_index,
         outcome,
         details,
-    } = match decision(state, &mut pending, wait_ms).await {
+    } = match decision(state, &mut pending, window_ms, if_queued).await {
         Ok(decision) => decision,
         // This drops `pending`: if the lock was granted meanwhile, the grant is released.
         Err(problem) => return failed(problem, config),
@@ -120,7 +118,7 @@ pub(crate) async fn acquire<B: Backend>(
                 log_index,
             }
         }
-        Outcome::Queued if if_queued == IfQueued::Report => {
+        Outcome::Queued if matches!(if_queued, IfQueued::Report) => {
             Reply::new(log_index, Acquired::Queued { queued: true })
         }
         other => {
@@ -226,15 +224,28 @@ fn grant<B: Backend>(
     }
 }
 
-/// Waits for the decision of an acquire that may spend `wait_ms` in a queue. Fails with 503 if the
+/// Waits for the decision of an acquire whose maximum wait is `window_ms`. Fails with 503 if the
 /// server shuts down first.
 async fn decision<B: Backend>(
     state: &AppState<B>,
     pending: &mut B::Pending,
-    wait_ms: u64,
+    window_ms: u64,
+    if_queued: IfQueued<'_>,
 ) -> Result<DetailedDecision, Problem> {
+    let wait_ms = match if_queued {
+        IfQueued::Wait | IfQueued::Accept(_) => window_ms,
+        IfQueued::Report => 0,
+    };
     let bound = state.limits.answer_margin + Duration::from_millis(wait_ms);
-    let deciding = pin!(pending.decision());
+    let deciding = pin!(async {
+        loop {
+            let decision = pending.decision().await?;
+            match (&decision.outcome, if_queued) {
+                (Outcome::Queued, IfQueued::Accept(head)) => head.accept_one(Accepted::Wait),
+                _ => return Ok(decision),
+            }
+        }
+    });
     tokio::select! {
         biased;
         decision = respond::decision(bound, deciding) => decision,

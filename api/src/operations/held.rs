@@ -16,7 +16,7 @@ use crate::contract::lock_replies::shown_ms;
 use crate::contract::lock_requests::{ExtendBody, ReleaseBody};
 use crate::contract::problem::Problem;
 use crate::contract::refusals::max_hold;
-use crate::request::acceptance::Acceptance;
+use crate::request::acceptance::{Acceptance, Accepted};
 use crate::request::auth::Authentication;
 use crate::request::respond::{self, refused};
 use crate::request::state::AppState;
@@ -82,7 +82,8 @@ pub(crate) async fn release<B: Backend>(
     let identity = &caller.identity;
     let releasing = match acceptance {
         Some(acceptance) => {
-            Either::Left(backend.release(identity, release, |at| acceptance.accept_one(at)))
+            let accept = |at| acceptance.accept_one(Accepted::Releases(at));
+            Either::Left(backend.release(identity, release, accept))
         }
         None => Either::Right(backend.decide_for(identity, Action::Release(release))),
     };

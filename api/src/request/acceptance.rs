@@ -1,4 +1,4 @@
-//! Tracks whether the node has accepted all releases of a request.
+//! Tracks whether the node may send the head of a response before it has the outcome.
 
 use std::sync::Arc;
 
@@ -9,14 +9,23 @@ use parking_lot::Mutex;
 #[derive(Clone)]
 pub(crate) struct Acceptance(Arc<Mutex<State>>);
 
+/// The reason for an early head.
+#[derive(Clone, Copy)]
+pub(crate) enum Accepted {
+    /// The leader has checked and ordered the releases. It checked the first one in this state.
+    Releases(AcceptedAt),
+    /// The acquire has joined the queue of its lock.
+    Wait,
+}
+
 struct State {
-    /// The number of releases that the node has yet to accept.
+    /// The number of operations that the node has yet to accept.
     missing: usize,
-    first: Option<AcceptedAt>,
+    first: Option<Accepted>,
 }
 
 impl Acceptance {
-    /// Expects one release.
+    /// Expects one operation.
     pub(crate) fn new() -> Self {
         let state = State {
             missing: 1,
@@ -30,14 +39,14 @@ impl Acceptance {
         self.0.lock().missing = count;
     }
 
-    pub(crate) fn accept_one(&self, at: AcceptedAt) {
+    pub(crate) fn accept_one(&self, accepted: Accepted) {
         let mut state = self.0.lock();
         state.missing -= 1;
-        state.first.get_or_insert(at);
+        state.first.get_or_insert(accepted);
     }
 
-    /// Once all releases are accepted, returns the state at which the first one was.
-    pub(crate) fn complete(&self) -> Option<AcceptedAt> {
+    /// Once all operations are accepted, returns the acceptance of the first one.
+    pub(crate) fn complete(&self) -> Option<Accepted> {
         let state = self.0.lock();
         state.first.filter(|_| state.missing == 0)
     }

@@ -126,6 +126,12 @@ pub(crate) async fn authenticate_key<B: Backend>(
     }
     let permit = admit(&state.requests, caller.licence, purpose).inspect_err(note)?;
     connection.accept_key()?;
+    if matches!(purpose, Purpose::Acquire | Purpose::Keep | Purpose::Batch) {
+        connection.use_for_locks(caller.licence);
+    }
+    if purpose == Purpose::Acquire {
+        connection.check_room().inspect_err(note)?;
+    }
     Ok(Authentication::Admitted(Admitted {
         caller,
         token,

@@ -2,7 +2,9 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use evermind_lock::command::LicenceId;
 use evermind_protocol::Code;
 
 use crate::admission::slots::Slot;
@@ -26,6 +28,22 @@ impl ClientConnection {
             return Ok(());
         }
         Err(full())
+    }
+
+    /// Counts the connection as a client that uses the locks of `licence`.
+    pub(crate) fn use_for_locks(&self, licence: LicenceId) {
+        if let Some(slot) = &self.slot {
+            slot.use_for_locks(licence);
+        }
+    }
+
+    /// Fails if the node has no room for another client of the request's licence.
+    pub(crate) fn check_room(&self) -> Result<(), Problem> {
+        if !self.slot.as_ref().is_some_and(|slot| slot.is_surplus()) {
+            return Ok(());
+        }
+        let detail = "this node has no room for more clients, and keeps its last connections for those that hold locks: retry later, or raise the node's --max-connections";
+        Err(Problem::new(Code::LimitReached, detail).retry_after(Duration::from_secs(1)))
     }
 }
 

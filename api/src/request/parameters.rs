@@ -134,9 +134,9 @@ parameters! {
             retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/reference/clients.md.",
             OPERATION_BYTES_MAX, VISIBLE));
     Prefer = header("Prefer", text(
-        "With `respond-async`, the leader may answer a release, or a batch of only releases, with \
-        202 before the commit. That is no outcome: the result follows as the body. See \
-        docs/reference/spec.md."));
+        "With `respond-async`, a node may answer with 202 before it has the outcome: an acquire \
+        when it joins the queue, and releases before their commit. The outcome follows as the \
+        body. See docs/reference/spec.md."));
     Cluster = header("Evermind-Cluster", name(
         "The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` \
         header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md.",

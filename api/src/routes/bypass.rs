@@ -38,6 +38,9 @@ pub(crate) trait LockRoutes: Send + Sync {
 
     fn is_stopping(&self) -> bool;
 
+    /// Returns `true` if this node keeps up with a leader, and so would learn of a grant.
+    fn is_current(&self) -> bool;
+
     /// Returns `true` if clients should send their requests to this node.
     fn is_preferred(&self) -> bool;
 
@@ -70,6 +73,10 @@ impl<B: Backend> LockRoutes for AppState<B> {
 
     fn is_stopping(&self) -> bool {
         self.streams_end.is_reached()
+    }
+
+    fn is_current(&self) -> bool {
+        self.backend.is(Condition::Ready) && !self.is_stopping()
     }
 
     fn is_preferred(&self) -> bool {

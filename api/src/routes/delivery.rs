@@ -12,14 +12,20 @@ use parking_lot::Mutex;
 use crate::backend::PendingAcquire;
 
 /// A response extension that holds a grant that the client waited for. The connection's task takes
-/// the grant, and marks it as delivered once the whole response is written to the socket.
-#[derive(Debug, Clone)]
+/// the grant, and marks it as delivered once the whole response is written to the socket. If
+/// the head precedes the outcome, the extension is empty until the body has the outcome.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct WaitedGrant(Arc<Mutex<Option<UndeliveredGrant>>>);
 
 impl WaitedGrant {
     pub(crate) fn new(pending: impl PendingAcquire) -> Self {
         let grant = UndeliveredGrant(Box::new(pending));
         Self(Arc::new(Mutex::new(Some(grant))))
+    }
+
+    /// Takes over the grant of `other`.
+    pub(crate) fn take_from(&self, other: &Self) {
+        *self.0.lock() = other.take();
     }
 
     pub(crate) fn take(&self) -> Option<UndeliveredGrant> {

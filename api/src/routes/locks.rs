@@ -36,9 +36,12 @@ use crate::request::state::AppState;
 /// the request, minus 1% for clock drift.
 #[cfg_attr(test, utoipa::path(
     post, path = "/lock/acquire", operation_id = "acquireLock", tag = "locks",
-    params(param::Deduplication),
+    params(param::Deduplication, param::Prefer),
     request_body(content = ref("#/components/schemas/AcquireRequest")),
     responses((status = 200, description = "The lock is granted",
+        body = ref("#/components/schemas/AcquireResponse")),
+        (status = 202, description = "The acquire has joined the queue. The body is a space for \
+        each second of the wait, and then the grant or a failure",
         body = ref("#/components/schemas/AcquireResponse"))),
     extensions(("x-errors" = json!("LockHeld Evicted GrantEnded KindMismatch LimitMismatch UuidInUse
         SessionNotFound WouldDeadlock QuotaExceeded Restoring IdempotencyMismatch OperationStale
@@ -49,13 +52,16 @@ pub(crate) async fn acquire<B: Backend>(
     Extension(connection): Extension<ClientConnection>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
+    let acceptance = request.extensions().get::<Acceptance>().cloned();
     let (headers, caller, bytes) = open(&state, &connection, request, Purpose::Acquire).await?;
     let (wanted, idempotency) = read::acquire(&state, &bytes, RetryHeaders::of(&headers))?;
     // Free the request's memory, because the wait may take minutes.
     drop((headers, bytes));
+    let if_queued = acceptance.as_ref().map_or(IfQueued::Wait, IfQueued::Accept);
     let (reply, pending) =
-        acquire::acquire(&state, &caller, &wanted, idempotency, IfQueued::Wait).await?;
-    if matches!(&reply.body, Acquired::Granted(grant) if grant.waited_ms == 0) {
+        acquire::acquire(&state, &caller, &wanted, idempotency, if_queued).await?;
+    let was_queued = acceptance.is_some_and(|head| head.complete().is_some());
+    if !was_queued && matches!(&reply.body, Acquired::Granted(grant) if grant.waited_ms == 0) {
         let delivered = move || pending.delivered();
         return Ok(reply.respond(|bytes| Body::new(DeliveryBody::new(bytes, delivered))));
     }

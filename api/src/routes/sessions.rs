@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{SessionId, SessionStep};
@@ -14,6 +15,7 @@ use crate::contract::problem::Problem;
 use crate::contract::{decode, session};
 use crate::operations;
 use crate::operations::reply::Reply;
+use crate::request::connection::ClientConnection;
 use crate::request::extract::Keeper;
 #[cfg(test)]
 use crate::request::parameters as param;
@@ -37,10 +39,12 @@ use crate::request::{body, respond};
 pub(crate) async fn open<B: Backend>(
     keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
+    Extension(connection): Extension<ClientConnection>,
     headers: HeaderMap,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
+    connection.check_room()?;
     let wanted: SessionRequest<_> = decode::body(&bytes)?;
     let opened = async {
         let admitted = keeper.0.admitted()?;

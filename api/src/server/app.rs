@@ -9,7 +9,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse as _;
 use evermind_protocol::headers::{EVERMIND_PREFER, THIS_NODE};
-use http::header::{ALLOW, CACHE_CONTROL, CONNECTION, HOST, SERVER, TRANSFER_ENCODING};
+use http::header::{ALLOW, CACHE_CONTROL, CONNECTION, HOST, SERVER, TE, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Version};
 use tower_service::Service;
 use uuid::Uuid;
@@ -209,13 +209,16 @@ impl App {
         let mut response = if is_async {
             let acceptance = Acceptance::new();
             request.extensions_mut().insert(acceptance.clone());
+            let has_trailers = request.headers().contains_key(TE);
             let app = self.clone();
             let id = id.clone();
             let handler = async move {
                 app.handle(request, connection, id, CrossOrigin::default())
                     .await
             };
-            cross_origin.apply(respond_async::respond(Box::pin(handler), acceptance).await)
+            let handler = Box::pin(handler);
+            let response = respond_async::respond(handler, acceptance, &self.locks, has_trailers);
+            cross_origin.apply(response.await)
         } else {
             self.handle(request, connection, id.clone(), cross_origin)
                 .await

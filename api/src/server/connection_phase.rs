@@ -48,7 +48,7 @@ enum Phase {
     ServingRead,
     /// The response is being written.
     Response,
-    /// A streaming response is being written. It times out only if the client reads too slowly.
+    /// A streaming response is being written. It has no time limit of its own.
     Stream,
     /// Between a response and the next request.
     Idle,
@@ -142,23 +142,19 @@ impl ConnectionPhase {
         self.state.lock().phase == Phase::ServingRead
     }
 
-    /// Records the start of a response. `grant` is set if the response grants a lock that the
-    /// client waited for.
-    pub(crate) fn begin_response(&self, grant: Option<UndeliveredGrant>) {
-        let mut state = self.state.lock();
-        let half_closed = state.half_closed;
-        state.enter(Phase::Response);
-        state.half_closed = half_closed;
-        state.grant = grant;
+    /// Records the start of a response, or that only the last chunk of a stream is left to write.
+    pub(crate) fn begin_response(&self) {
+        self.state.lock().respond(Phase::Response);
     }
 
     pub(crate) fn begin_stream(&self) {
-        self.state.lock().enter(Phase::Stream);
+        self.state.lock().respond(Phase::Stream);
     }
 
-    /// Records that only the last chunk of a streaming response is left to write.
-    pub(crate) fn end_stream(&self) {
-        self.state.lock().enter(Phase::Response);
+    /// Records that the next bytes of the response grant a lock that the client waited for. The next
+    /// flush delivers the grant.
+    pub(crate) fn report_grant(&self, grant: UndeliveredGrant) {
+        self.state.lock().grant = Some(grant);
     }
 
     /// Returns `true` if the current response grants a lock that the client waited for.
@@ -217,6 +213,12 @@ impl State {
         self.give_up_at = None;
     }
 
+    /// Enters a later phase of the same request.
+    fn respond(&mut self, phase: Phase) {
+        self.phase = phase;
+        self.since = self.now;
+    }
+
     fn is_serving(&self) -> bool {
         matches!(self.phase, Phase::Serving | Phase::ServingRead)
     }
@@ -224,8 +226,7 @@ impl State {
     fn deadline(&self, limits: &Limits, has_key: bool) -> Option<Instant> {
         let allowed = match self.phase {
             Phase::Head => limits.head_timeout,
-            Phase::Serving | Phase::ServingRead => return self.give_up_at,
-            Phase::Stream => return None,
+            Phase::Serving | Phase::ServingRead | Phase::Stream => return self.give_up_at,
             // `Blocked::deadline` applies instead.
             Phase::Response if self.blocked.is_some() => return None,
             Phase::Response => limits.write_timeout,

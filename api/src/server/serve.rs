@@ -132,7 +132,7 @@ async fn connection<S: Socket>(
             let request = request.map(|body| Body::new(RequestBody::new(body, Arc::clone(phase))));
             if slot.is_health() {
                 let response = app.call_beyond_limit(request, from).await;
-                phase.begin_response(None);
+                phase.begin_response();
                 return Ok::<_, Infallible>(response);
             }
             if !slot.begin_request() {
@@ -150,14 +150,20 @@ async fn connection<S: Socket>(
                 let headers = response.headers_mut();
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
             }
+            let grant = response.extensions_mut().remove::<WaitedGrant>();
             if response.body().size_hint().exact().is_none() {
-                let stream = |body| StreamBody::new(body, Arc::clone(phase), Arc::clone(slot));
+                let stream =
+                    |body| StreamBody::new(body, Arc::clone(phase), Arc::clone(slot), grant);
                 return Ok(response.map(|body| Body::new(stream(body))));
             }
-            slot.end_request(response.extensions().get::<KeyRefused>().is_some());
+            let is_key_refused = response.extensions().get::<KeyRefused>().is_some();
+            let is_turned_away = slot.is_surplus() && !response.status().is_success();
+            slot.end_request(is_key_refused || is_turned_away);
             mutant!(ConnectionClosedSilently, one in 50: slot.close_without_eviction());
-            let grant = response.extensions().get::<WaitedGrant>();
-            phase.begin_response(grant.and_then(WaitedGrant::take));
+            phase.begin_response();
+            if let Some(grant) = grant.as_ref().and_then(WaitedGrant::take) {
+                phase.report_grant(grant);
+            }
             Ok(response)
         }
     });

@@ -10,6 +10,7 @@ use http_body::{Frame, SizeHint};
 
 use super::connection_phase::ConnectionPhase;
 use crate::admission::slots::Slot;
+use crate::routes::delivery::WaitedGrant;
 
 /// A streaming response body. Marks its connection as busy until the stream closes, so that the
 /// idle timeout does not apply between chunks.
@@ -17,12 +18,24 @@ pub(crate) struct StreamBody {
     body: Body,
     phase: Arc<ConnectionPhase>,
     slot: Arc<Slot>,
+    /// Has a grant from the moment at which the body reports it.
+    grant: Option<WaitedGrant>,
 }
 
 impl StreamBody {
-    pub(crate) fn new(body: Body, phase: Arc<ConnectionPhase>, slot: Arc<Slot>) -> Self {
+    pub(crate) fn new(
+        body: Body,
+        phase: Arc<ConnectionPhase>,
+        slot: Arc<Slot>,
+        grant: Option<WaitedGrant>,
+    ) -> Self {
         phase.begin_stream();
-        Self { body, phase, slot }
+        Self {
+            body,
+            phase,
+            slot,
+            grant,
+        }
     }
 }
 
@@ -34,7 +47,11 @@ impl http_body::Body for StreamBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        if let Some(grant) = self.grant.as_ref().and_then(WaitedGrant::take) {
+            self.phase.report_grant(grant);
+        }
+        frame
     }
 
     fn is_end_stream(&self) -> bool {
@@ -48,7 +65,7 @@ impl http_body::Body for StreamBody {
 
 impl Drop for StreamBody {
     fn drop(&mut self) {
-        self.phase.end_stream();
+        self.phase.begin_response();
         self.slot.end_request(false);
     }
 }

@@ -8,11 +8,13 @@ mod batches;
 mod bootstrap;
 mod clusters;
 mod console;
+mod crowding;
 mod docs;
 mod documented;
 mod events;
 #[path = "../../../tests/fuzz/src/batches.rs"]
 mod fuzzed_batches;
+mod heartbeats;
 mod job_outcomes;
 mod keys;
 mod lock_admin;

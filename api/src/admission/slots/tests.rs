@@ -81,7 +81,7 @@ fn assert_empty(slots: &Slots) {
                 && connections.count == 0
         );
     }
-    assert!(state.authenticated.is_empty());
+    assert!(state.authenticated.is_empty() && state.lock_clients.is_empty());
 }
 
 #[test]
@@ -188,5 +188,24 @@ fn newcomers_have_a_share_of_the_slots_while_idle_connections_have_keys() {
     let evicted: Vec<bool> = idle[..3].iter().map(is_evicted).collect();
     assert_eq!(evicted, [true, true, false], "the flood displaces its own");
     drop((idle, newcomer, flood));
+    assert_empty(&slots);
+}
+
+#[test]
+fn a_crowded_node_still_has_room_for_a_smaller_licence() {
+    let slots = Arc::new(Slots::new(9));
+    let mut taken = Vec::new();
+    let is_surplus = |licence| {
+        let slot = slots.take(address(1));
+        begin_with_key(&slot);
+        slot.use_for_locks(LicenceId(licence));
+        let is_surplus = slot.is_surplus();
+        slot.end_request(is_surplus);
+        taken.push(slot);
+        is_surplus
+    };
+    let found = [1, 1, 1, 1, 1, 1, 1, 2, 2].map(is_surplus);
+    assert_eq!(found[5..], [false, true, false, false]);
+    drop(taken);
     assert_empty(&slots);
 }

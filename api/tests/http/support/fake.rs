@@ -41,6 +41,10 @@ pub(crate) enum Answer {
     Error(NodeError),
     /// No answer until the test sets a different one.
     Wait,
+    /// Like `Wait`, but an acquire can report that it is queued.
+    Queue,
+    /// Like `Wait`, but the node is not ready.
+    Lag,
 }
 
 /// The number of acquires that were started, delivered and abandoned.
@@ -148,7 +152,9 @@ impl Fake {
                 Answer::Apply => return Ok(self.apply(action)),
                 Answer::Outcome(outcome) => return Ok(outcome),
                 Answer::Error(error) => return Err(error),
-                Answer::Wait => changes.changed().await.expect("self has the sender"),
+                Answer::Wait | Answer::Queue | Answer::Lag => {
+                    changes.changed().await.expect("self has the sender")
+                }
             }
         }
     }
@@ -201,11 +207,16 @@ pub(crate) struct FakeAcquire {
     fake: Fake,
     resource: Resource,
     request: Acquire,
+    reports_queued: bool,
     delivered: bool,
 }
 
 impl PendingAcquire for FakeAcquire {
     async fn decision(&mut self) -> Result<DetailedDecision, NodeError> {
+        let is_waiting = matches!(self.fake.state.borrow().answer, Answer::Queue);
+        if is_waiting && std::mem::take(&mut self.reports_queued) {
+            return Ok(decided(Outcome::Queued).with_details(None));
+        }
         let action = Action::Acquire(self.request.clone());
         let outcome = self.fake.outcome(action).await?;
         let table = &self.fake.state.borrow().table;
@@ -213,8 +224,9 @@ impl PendingAcquire for FakeAcquire {
         Ok(decided(outcome).with_details(details))
     }
 
-    /// The fake node always reports `Queued`.
-    fn report_queued(&mut self) {}
+    fn report_queued(&mut self) {
+        self.reports_queued = true;
+    }
 
     fn delivered(mut self) {
         self.delivered = true;
@@ -246,6 +258,7 @@ impl Backend for Fake {
                 key: request.claim.first_key().clone(),
             },
             request,
+            reports_queued: false,
             delivered: false,
         }
     }
@@ -370,7 +383,8 @@ impl Backend for Fake {
     }
 
     fn is(&self, condition: Condition) -> bool {
-        condition != Condition::SheddingKeepAlives && self.check_available().is_ok()
+        let lags = matches!(self.state.borrow().answer, Answer::Lag);
+        !lags && condition != Condition::SheddingKeepAlives && self.check_available().is_ok()
     }
 
     async fn next_leader(&self, _known: Option<NodeId>) -> NodeId {

@@ -125,13 +125,13 @@ impl Acquisition {
             .ok()
     }
 
-    /// Makes [`decision`](Self::decision) also return when the request joins the lock's queue, with
-    /// [`Outcome::Queued`]. Until it is dropped, the request stays queued and can be granted.
+    /// Makes [`decision`](Self::decision) return [`Outcome::Queued`] once, when the request joins
+    /// the lock's queue. Until it is dropped, the request stays queued and can be granted.
     pub fn report_queued(&mut self) {
         self.reports_queued = true;
     }
 
-    /// Waits until the lock is granted or refused. Cancel-safe; do not call again after it returns.
+    /// Waits until the lock is granted or refused. Cancel-safe; call it again only after `Queued`.
     ///
     /// # Errors
     /// [`NodeError::NoLeader`] after 5 s without a leader; [`NodeError::Unknown`] if there is no
@@ -159,6 +159,7 @@ impl Acquisition {
                 biased;
                 answer = writer.answer(operation) => answer,
                 log_index = queued, if self.reports_queued => {
+                    self.reports_queued = false;
                     let outcome = Outcome::Queued;
                     return Ok(DetailedDecision { log_index, outcome, details: None });
                 }

@@ -1,0 +1,51 @@
+//! A node whose connections run out.
+
+use evermind_lock::outcome::Refusal;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+
+use crate::support::fake::Answer;
+use crate::support::script::API_KEY;
+use crate::support::server::{Reply, Server, read_one, refuse};
+
+const ACQUIRE: (&str, &str) = ("/lock/acquire", r#"{"key":"k"}"#);
+const EXTEND: (&str, &str) = ("/lock/extend", r#"{"key":"k","uuid":"u","extendBy":1}"#);
+const RELEASE: (&str, &str) = ("/lock/release", r#"{"key":"k","uuid":"u"}"#);
+const SESSION: (&str, &str) = ("/v1/sessions", "{}");
+
+async fn call(stream: &mut TcpStream, (path, body): (&str, &str)) -> Reply {
+    let length = body.len();
+    let request = format!(
+        "POST {path} HTTP/1.1\r\nhost: t\r\nauthorization: Bearer {API_KEY}\r\ncontent-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}"
+    );
+    stream.write_all(request.as_bytes()).await.unwrap();
+    read_one(stream).await
+}
+
+#[tokio::test]
+async fn new_clients_are_turned_away_and_holders_are_not() {
+    let server = Server::with_slots(Answer::Grant, 30).await;
+    let mut holders = Vec::new();
+    for _ in 0..20 {
+        let mut stream = server.connect().await;
+        assert_eq!(call(&mut stream, ACQUIRE).await.status, 200);
+        holders.push(stream);
+    }
+
+    let mut newcomer = server.connect().await;
+    for request in [ACQUIRE, SESSION] {
+        let reply = call(&mut newcomer, request).await;
+        assert_eq!(reply.error(), (429, "limit_reached"));
+        assert!(reply.message().contains("--max-connections"));
+    }
+    // The clean-up of its acquire does not admit it.
+    server.fake.answer(refuse(Refusal::LockNotFound));
+    assert_eq!(call(&mut newcomer, RELEASE).await.status, 404);
+    server.fake.answer(Answer::Grant);
+    assert_eq!(call(&mut newcomer, ACQUIRE).await.status, 429);
+
+    assert_eq!(call(&mut holders[0], ACQUIRE).await.status, 200);
+    let mut from_failed_node = server.connect().await;
+    assert_eq!(call(&mut from_failed_node, EXTEND).await.status, 200);
+    assert_eq!(call(&mut from_failed_node, ACQUIRE).await.status, 200);
+}
