@@ -54,6 +54,9 @@ pub struct Health {
 /// The interval between two expiry entries in the log.
 const EXPIRY_INTERVAL_MS: u64 = 15;
 
+/// The interval between two heartbeats of a waiting acquire.
+const HEARTBEAT_INTERVAL_MS: u64 = 1_000;
+
 impl Health {
     /// The limits of the contract, on a network that delivers a message within `transit_ms`.
     pub fn new(periods: Vec<HealthyPeriod>, transit_ms: u64, ends_at_once: u64) -> Self {
@@ -98,7 +101,7 @@ pub fn check_health(history: &History, health: &Health, verdict: &mut Verdict) {
                 .violations
                 .push(Violation::new(Check::ReplyFormat, what));
         }
-        if let Some(why) = unanswered(record, health) {
+        if let Some(why) = unanswered(record, health).or_else(|| silent(record, health)) {
             let what = format!("{why}: {}", describe::record(record));
             verdict
                 .violations
@@ -124,6 +127,17 @@ fn is_unserved(call: &RedisCall, health: &Health) -> bool {
         && health.periods.iter().any(|period| {
             call.connected >= period.quiet && period.contains(call.invoked) && period.contains(due)
         })
+}
+
+/// Describes how a wait that asked for heartbeats violates T1, if it does.
+fn silent(record: &Record, health: &Health) -> Option<String> {
+    let (from, until) = record.details.silence?;
+    let due = later(from, HEARTBEAT_INTERVAL_MS + health.answers_ms);
+    let is_healthy = health.periods.iter().any(|period| {
+        record.details.connected >= period.quiet && period.contains(from) && period.contains(due)
+    });
+    let ms = (until.0 - from.0) / NS_PER_MS;
+    (is_healthy && until > due).then(|| format!("a healthy node sent no heartbeat for {ms} ms"))
 }
 
 /// Describes how a request violates T1, if it does.
@@ -288,6 +302,18 @@ mod tests {
 
     fn refused(status: u16, code: &str) -> Reply {
         Reply::refused(status, code, 1)
+    }
+
+    #[test]
+    fn t1_a_healthy_node_sends_heartbeats() {
+        let silent = |from_ms, until_ms| {
+            let mut record = record(3_600, 3_700, Reply::Unknown, Some(NoReply::Disconnected));
+            record.details.silence = Some((Moment(from_ms * MS), Moment(until_ms * MS)));
+            found(record)
+        };
+        assert_eq!(silent(6_000, 7_250), []);
+        assert_eq!(silent(6_000, 7_251), [Check::Availability]);
+        assert_eq!(silent(4_000, 7_251), [], "it began during a fault");
     }
 
     #[test]

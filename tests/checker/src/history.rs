@@ -290,6 +290,9 @@ pub struct Details {
     /// The acceptance of a release, if the client saw one.
     #[serde(default)]
     pub acceptance: Option<Acceptance>,
+    /// The start and the end of the longest time without a byte, if an acquire asked for heartbeats.
+    #[serde(default)]
+    pub silence: Option<(Moment, Moment)>,
 }
 
 /// The fields of a read that describe the oldest holder.

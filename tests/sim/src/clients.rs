@@ -87,6 +87,8 @@ pub struct Clients {
     pub began: Instant,
     /// The longest pause between two actions of a client.
     pub think_max: Duration,
+    /// True if most acquires ask for heartbeats.
+    pub has_heartbeats: bool,
 }
 
 impl Clients {

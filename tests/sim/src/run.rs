@@ -69,6 +69,9 @@ const REDIS_CLIENTS: u64 = 4;
 /// In every n-th seed from this seed on, the operator issues trust rules, and tenants send tokens.
 const TOKENS_EVERY: u64 = 2;
 const TOKENS_FROM: u64 = 12;
+/// In every n-th seed from this seed on, waiting clients ask for heartbeats.
+const HEARTBEATS_EVERY: u64 = 3;
+const HEARTBEATS_FROM: u64 = 50;
 /// Every n-th seed from this seed on ends with permanent faults, unless it has a spare node or no
 /// faults at all: see [`liveness`].
 const LIVENESS_EVERY: u64 = 3;
@@ -162,6 +165,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let rng = Rng::new(seed);
     let layout = Layout::draw(&rng.named("layout"));
     let mut world = World::with_layout(&rng, trace.clone(), layout);
+    world.clients.has_heartbeats = seed >= HEARTBEATS_FROM && seed.is_multiple_of(HEARTBEATS_EVERY);
     world.has_redis = seed >= REDIS_FROM && seed.is_multiple_of(REDIS_EVERY);
     if seed >= TOKENS_FROM && seed.is_multiple_of(TOKENS_EVERY) {
         world.clients.issued.enable_trust_rules();

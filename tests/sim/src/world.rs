@@ -123,6 +123,7 @@ impl World {
             open_everywhere: Arc::default(),
             began: Instant::now(),
             think_max: Duration::from_millis(setup.pick(&[5, 30, 200])),
+            has_heartbeats: false,
         };
         Self {
             rng: rng.clone(),

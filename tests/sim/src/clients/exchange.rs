@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use evermind_checker::history::acceptance::Acceptance;
 use evermind_checker::history::numbering::numbered;
-use evermind_checker::history::{Details, HolderView, Moment, NoReply, Record, Reply};
-use http::{HeaderName, Method, Request, Response, StatusCode, header};
+use evermind_checker::history::{Details, HolderView, Moment, NoReply, Op, Record, Reply};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -59,18 +59,16 @@ pub(super) struct Parts {
     pub(super) status: u16,
     pub(super) retry_after_s: Option<u64>,
     pub(super) log_index: Option<u64>,
-    /// True if the response was an acceptance. `status` then comes from its body.
+    /// True if the head preceded the outcome. `status` then comes from its body.
     pub(super) is_accepted: bool,
 }
 
 impl Parts {
-    fn of<B>(response: &Response<B>) -> Self {
-        let number = |name: HeaderName| {
-            let value = response.headers().get(name)?;
-            value.to_str().ok()?.parse().ok()
-        };
+    /// Reads the head of a response, or its trailers.
+    fn of(status: StatusCode, fields: &HeaderMap) -> Self {
+        let number = |name: HeaderName| fields.get(name)?.to_str().ok()?.parse().ok();
         Self {
-            status: response.status().as_u16(),
+            status: status.as_u16(),
             retry_after_s: number(header::RETRY_AFTER),
             log_index: number(HeaderName::from_static("evermind-log-index")),
             is_accepted: false,
@@ -87,6 +85,8 @@ pub(super) struct Sent {
     pub(super) connected: Moment,
     pub(super) is_batched: bool,
     pub(super) acceptance: Option<Acceptance>,
+    /// The longest time without a byte, if an acquire asked for heartbeats.
+    pub(super) silence: Option<(Moment, Moment)>,
 }
 
 /// A client's reaction to the next acceptance.
@@ -183,7 +183,14 @@ impl<'a> Exchange<'a> {
     ) -> Reply {
         let clients = self.clients;
         let api_key = clients.issued.api_key_of(question.tenant, clients.now());
-        let request = question.request(&api_key.secret, &self.clients.numbering);
+        let mut request = question.request(&api_key.secret, &self.clients.numbering);
+        // One client in four waits like a plain HTTP client.
+        let is_acquire = matches!(question.op, Op::Acquire { .. });
+        if is_acquire && clients.has_heartbeats && !self.number.is_multiple_of(4) {
+            let headers = request.headers_mut();
+            headers.insert("prefer", HeaderValue::from_static("respond-async"));
+            headers.insert(header::TE, HeaderValue::from_static("trailers"));
+        }
         let (response, sent) = self.exchange(node, request, within).await;
         let answer = response.map_or_else(Answer::none, |(parts, body)| {
             Answer::read(question, parts, &body)
@@ -224,6 +231,7 @@ impl<'a> Exchange<'a> {
                 fence_from: question.fence_from,
                 holder: answer.holder,
                 acceptance: sent.acceptance,
+                silence: sent.silence,
             },
         };
         trace!(
@@ -296,12 +304,14 @@ impl<'a> Exchange<'a> {
     ) -> (Result<(Parts, Value), NoReply>, Sent) {
         let invoked = self.clients.now();
         let prefers_async = request.headers().contains_key("prefer");
+        let asks_for_heartbeats = request.headers().contains_key(header::TE);
         let mut acceptance = None;
+        let mut heard = vec![invoked];
         self.is_preferred = false;
         let response = timeout(within, async {
             let response = self.send(node, request).await;
             let response = response.ok_or(NoReply::ConnectionClosed)?;
-            let mut parts = Parts::of(&response);
+            let mut parts = Parts::of(response.status(), response.headers());
             let headers = response.headers();
             self.is_preferred = headers.contains_key("evermind-prefer");
             if prefers_async {
@@ -314,16 +324,28 @@ impl<'a> Exchange<'a> {
                     return Err(NoReply::Disconnected);
                 }
             }
-            let body = response.into_body().collect().await;
-            let body = body.map_err(|_| NoReply::ConnectionClosed)?.to_bytes();
-            let body = serde_json::from_slice(&body).unwrap_or(Value::Null);
-            if acceptance.is_some() {
+            let is_deferred = prefers_async && response.status() == StatusCode::ACCEPTED;
+            let body = response.into_body().map_frame(|frame| {
+                heard.push(self.clients.now());
+                frame
+            });
+            let body = body.collect().await;
+            let body = body.map_err(|_| NoReply::ConnectionClosed)?;
+            if let Some(trailers) = body.trailers() {
+                parts = Parts::of(StatusCode::ACCEPTED, trailers);
+            }
+            let body = serde_json::from_slice(&body.to_bytes()).unwrap_or(Value::Null);
+            if is_deferred {
                 (parts.status, parts.is_accepted) = (Acceptance::status_of(&body), true);
             }
             Ok((parts, body))
         });
         let response = response.await.unwrap_or(Err(NoReply::Disconnected));
+        heard.push(self.clients.now());
+        let gaps = heard.windows(2).map(|pair| (pair[0], pair[1]));
+        let silence = gaps.max_by_key(|(from, until)| until.0 - from.0);
         let sent = Sent {
+            silence: silence.filter(|_| asks_for_heartbeats),
             node,
             invoked,
             connected: self.open.as_ref().map_or(invoked, |open| open.since),

@@ -123,6 +123,7 @@ impl Exchange<'_> {
         let (response, mut sent) = if batches.rng.chance(40) {
             let why = timeout(within, self.half_close(node, secret, &body)).await;
             let sent = Sent {
+                silence: None,
                 node,
                 invoked,
                 connected: invoked,
