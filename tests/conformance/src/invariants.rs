@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::expression::plain;
-use crate::journal::{Journal, Log};
+use crate::journal::{FILLER, Journal, Log};
 
 /// The server's limit on the ranges of an `Evermind-Operation` header.
 const RANGES_MAX: usize = 16;
@@ -33,6 +33,10 @@ pub(crate) fn check(journal: &Journal, credentials: &[&str]) -> Result<()> {
         ensure!(
             path == "/lock/release" || request["prefer"].is_null(),
             "{path} has a Prefer header"
+        );
+        ensure!(
+            path == FILLER || request["acceptEncoding"] == "identity",
+            "{path} has no `Accept-Encoding: identity`"
         );
         ensure!(
             path != "/readyz" || request["authorization"].is_null(),

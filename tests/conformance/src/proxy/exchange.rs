@@ -53,22 +53,30 @@ impl Exchange<'_> {
         }
     }
 
-    /// Returns the node's response, with the rules' patches. Passes on the head of a 202 at once.
+    /// Returns the node's response, with the rules' patches. Passes on the head of a 202, and
+    /// heartbeats, at once.
     async fn forward(&mut self, node: &mut BufReader<TcpStream>) -> Result<Message> {
         let mut response = Message::ok(&json!([]));
         if let Some(mut request) = self.operations.for_node() {
             if self.rule.cluster.is_some() {
                 request.set_cluster("-");
             }
-            if self.rule.role != Role::Real {
+            if self.rule.role != Role::Real && !request.is_acquire() {
                 request.set_header(PREFER, None);
             }
             node.write_all(&request.bytes("keep-alive")).await?;
             response = Message::read(node).await?;
         }
         if response.status() == Some(202) && response.is_stream() {
-            self.accept(response.clone()).await?;
-            response.read_chunks(node).await?;
+            let is_hidden = self.operations.request.is_acquire() && self.rule.hides_heartbeats();
+            if !is_hidden {
+                self.accept(response.clone()).await?;
+            }
+            while response.is_stream() {
+                if response.read_chunk(node).await? == b" " && !is_hidden {
+                    self.send_heartbeat().await?;
+                }
+            }
         }
         let journal = &self.shared.journal;
         for (index, mut result) in self.operations.node_results(&response) {
@@ -83,9 +91,18 @@ impl Exchange<'_> {
     async fn deliver(&mut self, of_node: Option<Message>) -> Result<()> {
         let rule = self.rule;
         // The node has already answered, so no later request can overtake the release.
-        if rule.accept && !self.is_accepted && self.operations.request.header(PREFER).is_some() {
+        let request = &self.operations.request;
+        let is_queued = rule.then == Some(Action::Queue) && request.is_acquire();
+        let is_accepted = is_queued || rule.accept && !request.is_acquire();
+        if is_accepted && !self.is_accepted && request.header(PREFER).is_some() {
             let head = Message::accepted(rule.accept_headers.clone());
             self.accept(head).await?;
+        }
+        if is_queued && self.is_accepted {
+            loop {
+                self.send_heartbeat().await?;
+                sleep(Duration::from_secs(1)).await;
+            }
         }
         sleep(Duration::from_millis(rule.delay_response)).await;
         match rule.then {
@@ -106,6 +123,11 @@ impl Exchange<'_> {
         self.shared.note_time(self.operations, "accepted");
         self.is_accepted = true;
         Ok(self.to_client.write_all(&head.bytes("keep-alive")).await?)
+    }
+
+    async fn send_heartbeat(&mut self) -> Result<()> {
+        self.shared.hang_if_frozen(self.operations).await;
+        Ok(self.to_client.write_all(b"1\r\n \r\n").await?)
     }
 
     async fn respond(&mut self, mut response: Message) -> Result<()> {

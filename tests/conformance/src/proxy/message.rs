@@ -50,21 +50,20 @@ impl Message {
         Ok(message)
     }
 
-    /// Reads a chunked body to its end. The message is then no longer a stream.
-    pub(super) async fn read_chunks(
+    /// Reads one chunk of the body, and returns it. After the last chunk, which is empty, the message
+    /// is no longer a stream.
+    pub(super) async fn read_chunk(
         &mut self,
         from: &mut (impl AsyncBufRead + Unpin),
-    ) -> Result<()> {
-        self.set_header(TRANSFER_ENCODING, None);
-        loop {
-            let mut chunk = vec![0; usize::from_str_radix(&read_line(from).await?, 16)?];
-            from.read_exact(&mut chunk).await?;
-            read_line(from).await?;
-            if chunk.is_empty() {
-                return Ok(());
-            }
-            self.body.extend(chunk);
+    ) -> Result<Vec<u8>> {
+        let mut chunk = vec![0; usize::from_str_radix(&read_line(from).await?, 16)?];
+        from.read_exact(&mut chunk).await?;
+        while !read_line(from).await?.is_empty() {} // Trailers.
+        if chunk.is_empty() {
+            self.set_header(TRANSFER_ENCODING, None);
         }
+        self.body.extend(&chunk);
+        Ok(chunk)
     }
 
     /// Returns the head of a 202. `headers` replace its `Preference-Applied`.
@@ -147,6 +146,10 @@ impl Message {
         self.second_word().parse().ok()
     }
 
+    pub(super) fn is_acquire(&self) -> bool {
+        self.second_word() == "/lock/acquire"
+    }
+
     pub(super) fn is_stream(&self) -> bool {
         self.header(TRANSFER_ENCODING).is_some()
     }
@@ -205,12 +208,15 @@ impl Message {
             .filter_map(|pair| pair.split_once('='))
             .map(|(name, value)| (name.to_owned(), decode(value)))
             .collect();
+        let prefer = self.header(PREFER);
         let entry = |path: &str, body: &Value, batched: bool, number: Option<(&str, &str)>| {
             let entry = json!({
                 "endpoint": endpoint, "target": target, "path": path, "query": query,
                 "body": body, "batched": batched, "cluster": self.cluster(),
-                "authorization": self.header("authorization"), "prefer": self.header(PREFER),
+                "authorization": self.header("authorization"), "prefer": prefer.filter(|_| !self.is_acquire()),
                 "traceparent": self.header("traceparent"), "userAgent": self.header("user-agent"),
+                "acceptEncoding": self.header("accept-encoding"),
+                "heartbeats": self.is_acquire() && prefer == Some("respond-async"),
             });
             with_number(entry, number)
         };

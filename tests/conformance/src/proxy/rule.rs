@@ -28,6 +28,8 @@ pub(crate) struct Rule {
     pub(crate) patch: Map<String, Value>,
     /// Closes the connection after this time without a response, in ms.
     pub(crate) cut_after: Option<u64>,
+    /// Holds back the head and the heartbeats of a waiting acquire until its outcome arrives.
+    pub(crate) buffers: bool,
     /// Acts as a node of the cluster `ID/FIRST`: refuses a request that names another cluster, and
     /// puts this value into the response. With `-`, acts as a release without `Evermind-Cluster`.
     pub(crate) cluster: Option<String>,
@@ -40,7 +42,8 @@ pub(crate) struct Rule {
     pub(crate) accept_headers: Option<BTreeMap<String, String>>,
 }
 
-/// The role that an endpoint shows. Only `Real` depends on which node leads.
+/// The role that an endpoint shows. Only `Real` depends on which node leads. The node always gets
+/// the `Prefer` of an acquire.
 #[derive(Deserialize, Clone, Copy, Default, PartialEq)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Role {
@@ -62,7 +65,8 @@ pub(crate) enum Action {
     DropResponse,
     /// Keeps the connection open. The node does not get the request.
     Hang,
-    /// Acts as a node at which the lock is held: answers `queued` in a batch, and otherwise hangs.
+    /// Acts as a node at which the lock is held: answers `queued` in a batch, and otherwise sends
+    /// heartbeats for ever.
     Queue,
     /// Holds the node's response, or the reply, back until the rule is lifted.
     Buffer,
@@ -91,6 +95,11 @@ impl Rule {
             Some(Action::DropResponse) => true,
             Some(Action::Buffer) | None => self.reply.is_none(),
         }
+    }
+
+    /// Returns `true` if the client gets nothing of a wait's response before its outcome.
+    pub(super) fn hides_heartbeats(&self) -> bool {
+        self.buffers || self.then.is_some() || self.delay_response > 0
     }
 
     /// Returns the refusal of a request that names the cluster `named`, if the rule acts as another.
