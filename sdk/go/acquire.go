@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evermind.sh/evermind/internal/clock"
+	"evermind.sh/evermind/internal/lease"
 	"evermind.sh/evermind/internal/transport"
 )
 
@@ -76,7 +77,7 @@ func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.D
 	// the connection closes, which a batch prevents.
 	call := transport.Call{
 		Path: transport.Acquire, Body: encode(t), Alone: t.ownUUID,
-		Window: wait, WindowMax: 10 * time.Minute, Timeout: timeout, Overlap: t.overlap,
+		Window: wait, WindowMax: 10 * time.Minute, Timeout: timeout, IsStale: isStale,
 	}
 	if t.Keys != nil {
 		call.WindowMax = time.Minute
@@ -110,6 +111,18 @@ func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.D
 		g.FenceFrom = g.Token
 	}
 	return g, nil
+}
+
+// isStale returns true for a grant that was waited for, and has less than two thirds of its lease left.
+// The allowance for clock drift grows with the wait: after ten minutes it is 6 s.
+func isStale(reply *transport.Reply) bool {
+	var body grantBody
+	if json.Unmarshal(reply.Body, &body) != nil || body.Waited == nil || body.ExpiresIn == nil {
+		return false
+	}
+	g := Grant{ExpiresIn: min(fromMs(*body.ExpiresIn), lease.TrustMax), waited: fromMs(*body.Waited)}
+	g.countFrom(reply.Sent)
+	return g.waited > 0 && g.Remaining() < g.ExpiresIn*2/3
 }
 
 // cleanUp releases the grant or cancels the wait that a failed acquire may have left. The release

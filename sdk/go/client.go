@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evermind.sh/evermind/internal/lease"
 	"evermind.sh/evermind/internal/reload"
 	"evermind.sh/evermind/internal/tasks"
 	"evermind.sh/evermind/internal/transport"
@@ -36,7 +35,6 @@ type Client struct {
 	telemetry     *telemetry
 	tasks         tasks.Group // Acquires, renewals, releases and reports of losses.
 	waits         waits.Slots
-	monitor       lease.Monitor
 	close         sync.Once
 
 	backgroundReleases atomic.Int32
@@ -95,7 +93,6 @@ func newClient(config Config, apiKey *reload.Value[string]) (*Client, error) {
 	if err != nil {
 		return nil, invalid("%v", err)
 	}
-	c.monitor.OnTick = c.transport.PrepareRenewals
 	return c, nil
 }
 

@@ -35,10 +35,10 @@ type Config struct {
 	// After an error or a panic, the previous token stays in use. A call without a valid token is
 	// retried until its time limit, and then fails with [ErrUnauthorized], which wraps the error.
 	TokenProvider func(context.Context) (string, error)
-	// Endpoints lists the nodes of one cluster, as http://host:port or https://host:port. The client
-	// starts at a random node, and moves to the leader if it is listed. The default is the comma-separated
-	// $EVERMIND_BASE_URL, or else the three nodes of "evermind dev". HTTP_PROXY is ignored. Each address
-	// of a name counts as a node, up to 16.
+	// Endpoints lists the nodes of one cluster, as http://host:port or https://host:port, optionally with a
+	// path. The client starts at a random node, and moves to the leader if it acquires often. The default
+	// is the comma-separated $EVERMIND_BASE_URL, or else the three nodes of "evermind dev". Each address of
+	// a name counts as a node, up to 16. Requests use the proxy of [http.ProxyFromEnvironment].
 	Endpoints []string
 	// Timeout is the time after its wait, or after its start if it has no wait, at which a call fails
 	// with [ErrUnavailable] or [ErrOutcomeUnknown]: 1 ms to 24 h. The default is 3 s. It includes
@@ -54,7 +54,7 @@ type Config struct {
 	CAFile string
 	// TLS optionally has further settings, such as a client certificate.
 	TLS *tls.Config
-	// RoundTripper optionally sends all requests, for example through a proxy. It then owns DNS, TLS
+	// RoundTripper optionally sends all requests, for example to trace them. It then owns DNS, TLS
 	// and connections, so CAFile and TLS must not be set. It must end a request whose context is done,
 	// and must not limit connections or retry: renewals would wait behind other requests. A request
 	// has the context values of its first call, and may outlive that call.

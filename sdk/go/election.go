@@ -4,11 +4,7 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"time"
 )
-
-// A frozen node cannot deliver a grant, so a candidate moves to the next node after this time.
-const candidateOverlap = 4 * time.Second
 
 // Leader is the leader of an election. The zero value means that there is none.
 type Leader struct {
@@ -26,9 +22,8 @@ type Leader struct {
 // candidate is evicted, or no retry can succeed. [WithLease] sets the time after which another
 // candidate takes over from a failed leader. An untrusted certificate counts as an outage, and is logged.
 func (c *Client) Campaign(ctx context.Context, name, value string, options ...Option) (lock *Lock, err error) {
-	moveOn := func(t *terms) error { t.overlap = candidateOverlap; return nil }
 	marker := WithMetadata(map[string]bool{"election": true}) // The console tells a standby by it.
-	options = slices.Concat([]Option{WithOwner(value), marker}, options, []Option{WithWait(Forever), moveOn})
+	options = slices.Concat([]Option{WithOwner(value), marker}, options, []Option{WithWait(Forever)})
 	err = c.persist(ctx, func() (err error) {
 		lock, err = c.Lock(ctx, name, options...)
 		return err

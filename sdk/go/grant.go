@@ -110,10 +110,10 @@ func (c *Client) SetLease(ctx context.Context, key, uuid string, remaining time.
 }
 
 // extend also returns the extension in ms that is still possible, after the refusal "max_hold". Only a
-// renewal has a hedge delay.
-func (c *Client) extend(ctx context.Context, request holderBody, hedge time.Duration) (Grant, int64, error) {
-	call := transport.Call{Path: transport.Extend, Body: encode(request), Hedge: hedge}
-	if hedge > 0 {
+// renewal is due at a monotonic time.
+func (c *Client) extend(ctx context.Context, request holderBody, due time.Duration) (Grant, int64, error) {
+	call := transport.Call{Path: transport.Extend, Body: encode(request), Deadline: due}
+	if due > 0 {
 		call.Timeout = backgroundTimeout
 	}
 	reply := c.transport.Do(ctx, call)

@@ -47,7 +47,7 @@ func (h *hold) acquire(ctx, parent context.Context) (err error) {
 	h.leaseEnd.Store(&h.grant.end)
 	h.keeper = &lease.Keeper{
 		Period: h.terms.lease(), Renew: h.renew, Expired: h.expire,
-		Tasks: &h.client.tasks, Monitor: &h.client.monitor,
+		Tasks: &h.client.tasks,
 	}
 	if err := h.register(parent); err != nil {
 		return err
@@ -76,17 +76,17 @@ func (h *hold) register(parent context.Context) error {
 }
 
 // renew extends the lease by the time used, so that at most one lease remains.
-func (h *hold) renew(ctx context.Context, hedge time.Duration) (clock.Moment, error) {
+func (h *hold) renew(ctx context.Context, due time.Duration) (clock.Moment, error) {
 	now := clock.Now()
 	began := now.Mono
 	h.renewed.Store(int64(began))
 	unused := max(0, time.Duration(h.expiry.Load())-began)
 	by := min(h.keeper.Period, h.leaseLimit()-time.Minute) - unused
 	request := holderBody{Key: h.terms.keys[0], UUID: h.grant.UUID, ExtendBy: max(1, by.Milliseconds())}
-	g, possible, err := h.client.extend(ctx, request, hedge)
+	g, possible, err := h.client.extend(ctx, request, due)
 	if 0 < possible && possible < request.ExtendBy {
 		request.ExtendBy = possible
-		g, _, err = h.client.extend(ctx, request, hedge)
+		g, _, err = h.client.extend(ctx, request, due)
 	}
 	if e, ok := err.(*Error); ok && e.Code == "max_hold" && h.keeper.IsLong() {
 		// Only the holder gets this refusal, so it confirms the lock.

@@ -81,7 +81,7 @@ func (s *session) acquire(ctx, parent context.Context, h *hold) (err error) {
 		return err
 	}
 	if t.MaxHold > 0 {
-		h.keeper = &lease.Keeper{Expired: h.expire, Monitor: &c.monitor}
+		h.keeper = &lease.Keeper{Expired: h.expire}
 	}
 	if err := h.register(parent); err != nil {
 		return err
@@ -125,9 +125,9 @@ func (s *session) endOf(h *hold, unlisted int) error {
 	return context.Cause(s.ctx)
 }
 
-func (s *session) keepAlive(ctx context.Context, hedge time.Duration) (clock.Moment, error) {
+func (s *session) keepAlive(ctx context.Context, due time.Duration) (clock.Moment, error) {
 	c := s.client
-	call := transport.Call{Path: transport.KeepAlive, Body: s.body(), Hedge: hedge, Timeout: backgroundTimeout}
+	call := transport.Call{Path: transport.KeepAlive, Body: s.body(), Deadline: due, Timeout: backgroundTimeout}
 	reply := c.transport.Do(ctx, call)
 	var body sessionBody
 	if err := decode(ctx, &reply, &body); err != nil {

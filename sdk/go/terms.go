@@ -31,7 +31,6 @@ type terms struct {
 	keys             []string // With the prefix, sorted and unique. Once a pool is granted, only its member.
 	needsAll, isPool bool
 	wait             time.Duration
-	overlap          time.Duration // See [transport.Call].
 	session          *session
 	ownUUID          bool // The uuid is the caller's, and may have held the lock before.
 

@@ -25,22 +25,19 @@ const (
 	renewAgain = 500 * time.Millisecond
 	// The time in which the cluster must confirm a lease that has expired on the wall clock only.
 	doubtMax = time.Second
-	// The bounds of a renewal's hedge delay. The minimum reaches three nodes within doubtMax.
-	hedgeMin, hedgeMax = 250 * time.Millisecond, time.Second
 )
 
 // Keeper watches one deadline. It has a goroutine only during a renewal.
 type Keeper struct {
 	// Period is the length of the lease.
 	Period time.Duration
-	// Renew renews the lease and returns the new deadline. It is nil if the deadline is fixed.
-	Renew func(ctx context.Context, hedge time.Duration) (clock.Moment, error)
+	// Renew renews the lease by the monotonic time due, and returns the new deadline. It is nil if the
+	// deadline is fixed.
+	Renew func(ctx context.Context, due time.Duration) (clock.Moment, error)
 	// Expired is called at most once, when the deadline has passed. It must not block.
 	Expired func(cause error)
 	// Tasks runs the renewals.
 	Tasks *tasks.Group
-	// Monitor reports jumps of the wall clock.
-	Monitor *Monitor
 
 	mu        sync.Mutex
 	deadline  clock.Moment
@@ -64,7 +61,7 @@ func (k *Keeper) Start(deadline clock.Moment) <-chan struct{} {
 	k.mu.Lock()
 	k.setDeadline(deadline)
 	if !k.stopped {
-		k.Monitor.add(k)
+		monitor.add(k)
 	}
 	k.mu.Unlock()
 	k.Check()
@@ -102,7 +99,7 @@ func (k *Keeper) Stop() {
 
 func (k *Keeper) stop() {
 	k.stopped = true
-	k.Monitor.remove(k)
+	monitor.remove(k)
 	if k.timer != nil {
 		k.timer.Stop()
 	}
@@ -145,7 +142,7 @@ func (k *Keeper) advance() bool {
 	case k.doubted == 0:
 		// Either the wall clock was set or the machine slept. Only the cluster can tell which.
 		k.doubted = now
-		k.renew(hedgeMin)
+		k.renew(now + doubtMax)
 	case now-k.doubted >= doubtMax:
 		return false
 	}
@@ -158,7 +155,7 @@ func (k *Keeper) advance() bool {
 			grid := min(gridMax, k.Period/100)
 			pause = min(pause, (now+due+grid).Truncate(grid)-now)
 		} else {
-			k.renew(min(max(k.Period/10, hedgeMin), hedgeMax))
+			k.renew(now + pause)
 		}
 	}
 	if k.timer == nil {
@@ -178,7 +175,7 @@ func (k *Keeper) untilRenewal(left time.Duration) time.Duration {
 }
 
 // renew starts a renewal, which replaces the one in progress.
-func (k *Keeper) renew(hedge time.Duration) {
+func (k *Keeper) renew(due time.Duration) {
 	if k.renewal != nil {
 		k.renewal.cancel()
 	}
@@ -188,7 +185,7 @@ func (k *Keeper) renew(hedge time.Duration) {
 	k.Tasks.Go(func() {
 		defer close(this.done)
 		defer cancel()
-		deadline, err := k.Renew(ctx, hedge)
+		deadline, err := k.Renew(ctx, due)
 		k.mu.Lock()
 		if k.renewal == this {
 			k.renewal, k.failure = nil, err

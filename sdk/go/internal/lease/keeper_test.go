@@ -12,9 +12,8 @@ func TestIdleKeepersShareOneTimer(t *testing.T) {
 	const keepers = 1000
 	var readings atomic.Int64
 	clock.WallOffset = func() time.Duration { readings.Add(1); return 0 }
-	var monitor Monitor
 	for range keepers {
-		k := &Keeper{Monitor: &monitor}
+		k := &Keeper{}
 		k.Start(clock.Now().Deadline(time.Hour))
 		defer k.Stop()
 	}

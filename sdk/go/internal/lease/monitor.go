@@ -12,19 +12,19 @@ import (
 // The interval at which the clocks are compared, and the smallest difference that counts as a jump.
 const tick, jumpMin = 150 * time.Millisecond, 50 * time.Millisecond
 
-// Monitor checks its keepers when the wall clock jumps, because their timers stop while the machine
-// sleeps. It has one timer, and none without keepers. The zero value is ready for use.
-type Monitor struct {
-	// OnTick, if set, is called at each interval while there are keepers. It must not block.
-	OnTick func()
-
+// clockMonitor checks its keepers when the wall clock jumps, because their timers stop while the machine
+// sleeps. It has one timer, and none without keepers.
+type clockMonitor struct {
 	mu        sync.Mutex
 	keepers   map[*Keeper]struct{}
 	isRunning bool
 	offset    time.Duration // The difference between the clocks after the last jump.
 }
 
-func (m *Monitor) add(k *Keeper) {
+// monitor serves all clients of the process.
+var monitor clockMonitor
+
+func (m *clockMonitor) add(k *Keeper) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.isRunning {
@@ -34,13 +34,13 @@ func (m *Monitor) add(k *Keeper) {
 	m.keepers[k] = struct{}{}
 }
 
-func (m *Monitor) remove(k *Keeper) {
+func (m *clockMonitor) remove(k *Keeper) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.keepers, k)
 }
 
-func (m *Monitor) compareClocks() {
+func (m *clockMonitor) compareClocks() {
 	var affected []*Keeper
 	m.mu.Lock()
 	if offset := clockOffset(); (offset - m.offset).Abs() >= jumpMin {
@@ -55,9 +55,6 @@ func (m *Monitor) compareClocks() {
 	m.mu.Unlock()
 	for _, k := range affected {
 		k.Check()
-	}
-	if m.OnTick != nil {
-		m.OnTick()
 	}
 }
 

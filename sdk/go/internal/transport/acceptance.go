@@ -11,16 +11,16 @@ import (
 const respondAsync = "respond-async"
 
 func (f *flight) prefersAsync() bool {
-	return slices.ContainsFunc(f.attempts, func(a *attempt) bool { return a.prefersAsync })
+	return f.isWait() || slices.ContainsFunc(f.attempts, func(a *attempt) bool { return a.prefersAsync })
 }
 
-// reportAcceptance notifies the calls that asked for it, if the head of a response is an acceptance.
-// The calls continue until they have an outcome. The caller does not hold the mutex.
-func (f *flight) reportAcceptance(response *http.Response) {
+// reportAcceptance notifies the calls that asked for it, and returns true, if the head of a response is
+// an acceptance. The calls continue until they have an outcome. The caller does not hold the mutex.
+func (f *flight) reportAcceptance(response *http.Response) bool {
 	t := f.lane.t
 	if response.StatusCode != http.StatusAccepted || response.Header.Get("Preference-Applied") != respondAsync ||
 		!t.cluster.admit(response) {
-		return
+		return false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -30,6 +30,7 @@ func (f *flight) reportAcceptance(response *http.Response) {
 			close(a.call.Accepted)
 		}
 	}
+	return true
 }
 
 // awaitBody gives an accepted call some time beyond its limit, for which its caller does not wait. In a
@@ -51,12 +52,12 @@ func (c *call) awaitBody() {
 // outcome is unknown.
 func deferredStatus(body []byte) int {
 	var outcome struct {
-		Released bool
-		Status   int
+		Acquired, Released bool
+		Status             int
 	}
 	err := json.Unmarshal(body, &outcome)
 	switch {
-	case err == nil && outcome.Released:
+	case err == nil && (outcome.Acquired || outcome.Released):
 		return http.StatusOK
 	case err == nil && outcome.Status >= 400:
 		return outcome.Status

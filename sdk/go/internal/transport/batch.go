@@ -115,7 +115,7 @@ func batchFailure(endpoint string, whole Reply) Reply {
 		return whole
 	case whole.Status < 500 && whole.Status != http.StatusMisdirectedRequest:
 		return Reply{repeat: batchRefused}
-	case whole.final():
+	case whole.final(): // An internal error.
 		return unreachable(endpoint, fmt.Errorf("a batch failed with HTTP %d", whole.Status))
 	}
 	return whole

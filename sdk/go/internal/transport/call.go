@@ -22,11 +22,11 @@ type Call struct {
 	WindowMax time.Duration
 	// Timeout is the time after the window at which the call fails.
 	Timeout time.Duration
-	// Hedge is the time without a response after which the next node gets the request too. The
-	// default depends on the lane.
-	Hedge time.Duration
-	// Overlap is the time after which a waiting request gets a successor, if less than the default.
-	Overlap time.Duration
+	// Deadline is the monotonic time by which a renewal must succeed, or 0. It determines the hedges.
+	Deadline time.Duration
+	// IsStale returns true if the response to a long wait has too little of its lease left. The request
+	// is then repeated, and reports the lease as it is now.
+	IsStale func(*Reply) bool
 	// Once forbids repeating a request that may have taken effect.
 	Once bool
 	// Alone forbids batching, so that a cancellation closes the connection.
@@ -42,23 +42,22 @@ type Call struct {
 type call struct {
 	Call
 	route
-	t                   *Transport
-	ctx                 context.Context
-	traceParent         string
-	waitsUntil, expires time.Duration
+	t                          *Transport
+	ctx                        context.Context
+	traceParent                string
+	began, waitsUntil, expires time.Duration
 
 	done       chan struct{}
 	ended      bool
 	reply      Reply
 	answeredBy *flight
 
-	newest      *attempt   // The only attempt that may be sent, hedged or retried.
-	open        []*attempt // The attempts in flight, oldest first.
-	origin      *node      // The node for new calls when this call began.
-	last        *node      // The node of the last request.
-	waitedAt    []*node    // The nodes that got a waiting request, the least recent first.
-	part        *part      // Nil if the next request begins a part.
-	hedges      int
+	newest      *attempt      // The only attempt that may be sent, hedged or retried.
+	open        []*attempt    // The attempts in flight, oldest first.
+	origin      *node         // The node for new calls when this call began.
+	last        *node         // The node of the last request.
+	part        *part         // Nil if the next request begins a part.
+	hedges      int           // Since the call was last known to be queued.
 	sent        int           // The requests that may have left the machine.
 	queuedUntil time.Duration // The cluster may keep a queue position until then, without a request.
 	history
@@ -79,7 +78,8 @@ type attempt struct {
 
 func (t *Transport) newCall(ctx context.Context, params Call) *call {
 	c := &call{Call: params, route: routes[params.Path], t: t, ctx: ctx, done: make(chan struct{})}
-	c.waitsUntil = clock.Mono() + min(c.Window, clock.Never)
+	c.began = clock.Mono()
+	c.waitsUntil = c.began + min(c.Window, clock.Never)
 	c.expires = c.waitsUntil + min(cmp.Or(c.Timeout, t.config.Timeout), clock.Never)
 	if t.config.TraceParent != nil {
 		c.traceParent = t.config.TraceParent(ctx)

@@ -4,105 +4,119 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"time"
 
-	"evermind.sh/evermind/internal/clock"
+	"evermind.sh/evermind/internal/reload"
 )
 
-// The time for DNS, TCP and TLS. A connection that is too late for its request serves the next.
-const dialMax = 10 * time.Second
-
-// The server closes idle connections after 75 s.
-const idleMax = time.Minute
+const (
+	// The time for DNS, TCP and TLS. A connection that is too late for its request serves the next.
+	dialMax = 10 * time.Second
+	// The dials to one node that continue without their request.
+	spareDialsMax = 6
+	// The server closes idle connections after 75 s.
+	idleMax = 70 * time.Second
+)
 
 // abortKey is the context key of the request's own context, whose cancellation net/http hides from
 // a dial.
 type abortKey struct{}
 
-// newPool returns the connections of a lane. There is no proxy, which could read the API key. The
-// dialers turn HTTP/2 off: a hedged request needs its own connection.
-func (l *lane) newPool() *http.Transport {
+// newPool returns the connections of a node. It has no limit, so a renewal never waits for another
+// request. The dialers turn HTTP/2 off: a hedged request needs its own connection.
+func (n *node) newPool(config *Config) *http.Transport {
+	settings := cmp.Or(config.TLS.Clone(), &tls.Config{})
+	settings.ServerName, settings.NextProtos = cmp.Or(settings.ServerName, n.endpoint.host), nil
+	if settings.ClientSessionCache == nil {
+		settings.ClientSessionCache = tls.NewLRUClientSessionCache(1)
+	}
 	pool := &http.Transport{
 		DialContext: func(ctx context.Context, _, target string) (net.Conn, error) {
-			return l.dial(ctx, target, nil)
+			return n.dial(ctx, target, nil)
 		},
-		DialTLSContext:         l.dialTLS,
+		DialTLSContext: func(ctx context.Context, _, target string) (net.Conn, error) {
+			if n.endpoint.proxy != nil {
+				return n.dial(ctx, target, &tls.Config{})
+			}
+			return n.dialTLS(ctx, target, settings, config.RootCAs)
+		},
 		DisableCompression:     true,
-		MaxIdleConnsPerHost:    widths[l.kind],
+		MaxIdleConnsPerHost:    widths[general] + widths[renewals] + widths[releases],
 		IdleConnTimeout:        idleMax,
 		MaxResponseHeaderBytes: 64 << 10,
 	}
-	if l.kind != waits {
-		pool.MaxConnsPerHost = widths[l.kind]
+	if n.endpoint.proxy != nil {
+		pool.Proxy, pool.TLSHandshakeTimeout = http.ProxyURL(n.endpoint.proxy), dialMax
+		pool.TLSClientConfig = inTunnel(settings, config.RootCAs)
 	}
 	return pool
 }
 
-func (l *lane) roundTripper() http.RoundTripper {
-	if custom := l.t.config.RoundTripper; custom != nil {
+// inTunnel returns the settings for handshakes that net/http makes itself. They cannot change, so a
+// callback verifies the node against the current content of the CA file.
+func inTunnel(settings *tls.Config, roots *reload.Value[*x509.CertPool]) *tls.Config {
+	if roots == nil || settings.InsecureSkipVerify {
+		return settings
+	}
+	tunnel := settings.Clone()
+	tunnel.InsecureSkipVerify = true
+	tunnel.VerifyConnection = func(state tls.ConnectionState) (err error) {
+		options := x509.VerifyOptions{DNSName: settings.ServerName, Roots: roots.Reload(), Intermediates: x509.NewCertPool()}
+		for _, intermediate := range state.PeerCertificates[1:] {
+			options.Intermediates.AddCert(intermediate)
+		}
+		if state.VerifiedChains, err = state.PeerCertificates[0].Verify(options); err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
+		}
+		if settings.VerifyConnection != nil {
+			return settings.VerifyConnection(state)
+		}
+		return nil
+	}
+	return tunnel
+}
+
+func (t *Transport) roundTripper(n *node) http.RoundTripper {
+	if custom := t.config.RoundTripper; custom != nil {
 		return custom
 	}
-	return l.pool
+	return n.pool
 }
 
-// PrepareRenewals connects the lane for renewals in the background, unless it was used recently. In
-// a process with many busy goroutines a handshake takes seconds, which a renewal does not have.
-func (t *Transport) PrepareRenewals() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	l, now := t.current.lanes[renewals], clock.Mono()
-	if now < l.warmUntil || t.config.RoundTripper != nil {
-		return
+func (n *node) dialTLS(ctx context.Context, target string, settings *tls.Config, roots *reload.Value[*x509.CertPool]) (net.Conn, error) {
+	if roots == nil {
+		return n.dial(ctx, target, settings)
 	}
-	l.warmUntil = now + dialMax + idleMax
-	t.tasks.Go(func() {
-		// net/http dials only for a request. If that is cancelled, the connection joins the pool.
-		ctx, cancel := context.WithTimeout(t.accepting, dialMax)
-		defer cancel()
-		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{ConnectStart: func(_, _ string) { cancel() }})
-		_, _ = l.checkReadiness(ctx)
-	})
-}
-
-func (l *lane) dialTLS(ctx context.Context, _, target string) (net.Conn, error) {
-	config := cmp.Or(l.t.config.TLS.Clone(), &tls.Config{})
-	config.ServerName, config.NextProtos = cmp.Or(config.ServerName, l.node.endpoint.host), nil
-	if l.t.config.RootCAs == nil {
-		return l.dial(ctx, target, config)
-	}
-	config.RootCAs = l.t.config.RootCAs.Get()
-	conn, err := l.dial(ctx, target, config)
-	if errors.As(err, new(*tls.CertificateVerificationError)) {
-		if roots := l.t.config.RootCAs.Reload(); roots != config.RootCAs {
-			config = config.Clone()
-			config.RootCAs = roots
-			return l.dial(ctx, target, config)
-		}
+	settings = settings.Clone()
+	settings.RootCAs = roots.Get()
+	conn, err := n.dial(ctx, target, settings)
+	if errors.As(err, new(*tls.CertificateVerificationError)) && roots.Reload() != settings.RootCAs {
+		return n.dialTLS(ctx, target, settings, roots)
 	}
 	return conn, err
 }
 
 // dial connects to the node at the port of target, with TLS unless config is nil.
-func (l *lane) dial(ctx context.Context, target string, config *tls.Config) (net.Conn, error) {
+func (n *node) dial(ctx context.Context, target string, config *tls.Config) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialMax)
 	defer cancel()
 	if abort, ok := ctx.Value(abortKey{}).(context.Context); ok {
 		defer context.AfterFunc(abort, func() {
 			select {
-			case l.spareDials <- struct{}{}:
+			case n.spareDials <- struct{}{}:
 				<-ctx.Done()
-				<-l.spareDials
+				<-n.spareDials
 			default:
 				cancel()
 			}
 		})()
 	}
-	if _, port, err := net.SplitHostPort(target); err == nil && l.node.address.IsValid() {
-		target = net.JoinHostPort(l.node.address.Unmap().String(), port)
+	if _, port, err := net.SplitHostPort(target); err == nil && n.address.IsValid() {
+		target = net.JoinHostPort(n.address.Unmap().String(), port)
 	}
 	if config == nil {
 		return new(net.Dialer).DialContext(ctx, "tcp", target)

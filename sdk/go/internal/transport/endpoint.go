@@ -2,9 +2,11 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -25,7 +27,8 @@ var LookUp = func(ctx context.Context, host string) ([]netip.Addr, error) {
 // endpoint is a configured URL.
 type endpoint struct {
 	url, host  string
-	isName     bool // The transport resolves the host, and has a node for each address.
+	isName     bool     // The transport resolves the host, and has a node for each address.
+	proxy      *url.URL // Nil for direct connections. A proxy resolves the host itself.
 	nextLookup time.Duration
 }
 
@@ -38,8 +41,11 @@ func (t *Transport) addEndpoints(texts []string) error {
 			return fmt.Errorf("endpoint %d must look like http://host:port or https://host:port", i+1)
 		}
 		e := &endpoint{url: strings.TrimRight(u.String(), "/"), host: u.Hostname()}
+		if e.proxy, err = http.ProxyFromEnvironment(&http.Request{URL: u}); err != nil {
+			return errors.New("HTTP_PROXY or HTTPS_PROXY is not a valid URL")
+		}
 		_, err = netip.ParseAddr(e.host)
-		e.isName = err != nil && t.config.RoundTripper == nil
+		e.isName = err != nil && e.proxy == nil && t.config.RoundTripper == nil
 		t.nodes = append(t.nodes, t.newNode(e, netip.Addr{}))
 	}
 	// Random, so that clients with the same list do not all use its first node.
@@ -98,6 +104,6 @@ func (t *Transport) setAddresses(e *endpoint, addresses []netip.Addr) {
 	}
 	for _, n := range removed {
 		n.reroute()
-		t.tasks.Go(n.closeIdle)
+		t.tasks.Go(n.pool.CloseIdleConnections)
 	}
 }

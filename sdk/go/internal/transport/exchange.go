@@ -78,6 +78,7 @@ func (f *flight) newRequest(apiKey string) (*http.Request, error) {
 		}
 	}
 	set("User-Agent", t.config.UserAgent)
+	set("Accept-Encoding", "identity") // Without the header, a proxy may choose any encoding.
 	set("Traceparent", first.call.traceParent)
 	set("Evermind-Cluster", t.cluster.name())
 	if apiKey != "" {
@@ -116,18 +117,23 @@ func (f *flight) roundTrip(apiKey string) (*http.Response, []byte, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if f.lane.needsNewConn.Swap(false) {
-		f.lane.pool.CloseIdleConnections()
+	n := f.lane.node
+	if n.needsNewConn.Swap(false) {
+		n.pool.CloseIdleConnections()
 	}
-	response, err := f.lane.roundTripper().RoundTrip(request)
+	response, err := f.lane.t.roundTripper(n).RoundTrip(request)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer response.Body.Close()
-	f.reportAcceptance(response)
+	source := io.LimitReader(response.Body, responseMax+1)
+	if f.reportAcceptance(response) && f.isWait() {
+		f.heard()
+		source = io.TeeReader(source, heartbeats{f})
+	}
 	var body bytes.Buffer
 	body.Grow(int(min(max(response.ContentLength, 0), responseMax)) + bytes.MinRead)
-	if _, err := body.ReadFrom(io.LimitReader(response.Body, responseMax+1)); err != nil {
+	if _, err := body.ReadFrom(source); err != nil {
 		return nil, nil, err
 	}
 	if body.Len() > responseMax {

@@ -13,8 +13,6 @@ import (
 const (
 	// A request of a lane is closed after this time, which frees its place.
 	requestMax = 5 * time.Second
-	// The longest request that waits for a lock, because proxies close idle requests.
-	waitingRequestMax = 25 * time.Second
 	// The time for the response to a long poll after its window.
 	pollGrace = 1500 * time.Millisecond
 )
@@ -36,7 +34,7 @@ type flight struct {
 	lateAt, closesAt time.Duration
 	abandoned        int // The attempts whose calls need no reply.
 	isConnected      bool
-	isAccepted       bool
+	isAccepted       bool // The head has arrived before the outcome.
 	isLate, ended    bool
 	callers          sync.WaitGroup // The calls that it has answered, until they return.
 }
@@ -52,7 +50,6 @@ func (l *lane) newFlight(attempts []*attempt, isBatch bool) *flight {
 	}
 	f.ctx, f.cancel = context.WithCancel(values)
 	l.flights++
-	l.warmUntil = now + dialMax + idleMax
 	for _, a := range attempts {
 		c := a.call
 		a.flight = f
@@ -60,7 +57,6 @@ func (l *lane) newFlight(attempts []*attempt, isBatch bool) *flight {
 		c.sent++
 		f.hedge = min(f.hedge, c.hedgeDelay())
 	}
-	successorAt := clock.Never
 	switch {
 	case l.kind != waits:
 		f.lateAt, f.closesAt = now+f.hedge, now+requestMax
@@ -70,13 +66,14 @@ func (l *lane) newFlight(attempts []*attempt, isBatch bool) *flight {
 		f.lateAt = f.closesAt
 	default:
 		first.keepOpen(waitingRequestsMax)
-		first.recordWait(l.node)
-		f.lateAt, f.closesAt = max(now, first.waitsUntil)+f.hedge, now+waitingRequestMax
-		successorAt = now + first.successorDelay()
+		f.lateAt, f.closesAt = first.waitLateAt(now, false), clock.Never
 	}
-	f.timer = time.AfterFunc(min(successorAt, f.lateAt, f.closesAt)-now, f.overdue)
+	f.timer = time.AfterFunc(min(f.lateAt, f.closesAt)-now, f.overdue)
 	return f
 }
+
+// isWait returns true if the request is an acquire that may wait.
+func (f *flight) isWait() bool { return f.lane.kind == waits && !f.attempts[0].call.isLongPoll() }
 
 // connected starts the request's time again, before any of it is written. In a process with many
 // busy goroutines, each round trip of a handshake takes seconds. They must count neither against the
@@ -101,27 +98,27 @@ func (f *flight) overdue() {
 	}
 	now := clock.Mono()
 	if f.isAccepted && !f.isLate && now >= f.lateAt+f.hedge {
-		// The process was frozen after its call returned. The body has probably arrived meanwhile.
-		f.lateAt, f.closesAt = now+f.hedge, now+requestMax
-		f.timer.Reset(f.hedge)
-		return
+		// The process was frozen. The body, or a heartbeat, has probably arrived meanwhile.
+		f.lateAt, f.closesAt = now+f.hedge, max(f.closesAt, now+requestMax)
 	}
-	if now >= f.lateAt {
+	if now >= f.lateAt || now >= f.closesAt {
 		if !f.isLate && (f.isConnected || f.lane.kind != renewals) {
 			// A NAT may have dropped the idle connections too, or a load balancer may lead them to the
 			// same node. Closing them would also abort a handshake for which a renewal is waiting.
-			f.lane.needsNewConn.Store(true)
+			f.lane.node.needsNewConn.Store(true)
+		}
+		if !f.isWait() || f.isAccepted && !f.isLate {
+			t.markSlow(f.lane.node)
 		}
 		f.isLate, f.lateAt = true, now+f.hedge
-		t.markSlow(f.lane.node)
-	}
-	if now >= f.closesAt {
-		f.cancel()
-		return
-	}
-	for _, a := range f.attempts {
-		if a == a.call.newest {
-			a.call.hedge(f.isLate)
+		if now >= f.closesAt {
+			f.cancel()
+			return
+		}
+		for _, a := range f.attempts {
+			if a == a.call.newest {
+				a.call.hedge()
+			}
 		}
 	}
 	f.timer.Reset(min(f.lateAt, f.closesAt) - now)
@@ -140,7 +137,7 @@ func (f *flight) run() {
 	f.timer.Stop()
 	f.lane.flights--
 	f.judgeNode(replies)
-	if first := f.attempts[0].call; response != nil && first.batchOp != "" && first.Path != KeepAlive {
+	if response != nil && !f.isAccepted && f.attempts[0].call.Path == Acquire {
 		t.seekLeader(f.lane.node, response)
 	}
 	f.callers.Add(1) // Until all replies are delivered.
@@ -176,13 +173,13 @@ func (f *flight) judgeNode(replies []Reply) {
 	}
 	switch {
 	case n.isRemoved:
-		t.tasks.Go(n.closeIdle)
+		t.tasks.Go(n.pool.CloseIdleConnections)
 	case replies[0].awaitsToken(): // The node got no request.
 	case replies[0].repeat == batchRefused:
 		f.lane.singlesUntil = clock.Mono() + singlesFor
 	case !failed:
 		if f.isLate {
-			f.lane.needsNewConn.Store(false) // The connection was only slow.
+			n.needsNewConn.Store(false) // The connection was only slow.
 		}
 		t.markResponsive(n, f.isLate)
 	case f.ctx.Err() == nil:

@@ -1,9 +1,7 @@
 package transport
 
 import (
-	"net/http"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"evermind.sh/evermind/internal/clock"
@@ -23,24 +21,17 @@ const (
 // The most requests in flight. For waits, the number beyond which an acquire starts in a batch.
 var widths = [laneCount]int{general: 16, renewals: 4, releases: 4, waits: 16}
 
-// lane has the connections and the queue for one kind of request to one node.
+// lane bounds and queues one kind of request to one node. The node's lanes share its idle connections.
 type lane struct {
 	t    *Transport
 	node *node
 	kind laneKind
-	pool *http.Transport
-	// A semaphore for the dials whose request was closed. Some must continue, or callers with short
-	// deadlines would never connect. If all did, dials that hang would fill the pool.
-	spareDials chan struct{}
-	// The next request closes the idle connections first.
-	needsNewConn atomic.Bool
 
 	// The queued attempts, oldest first. The throttled attempts need a token.
 	ready, throttled []*attempt
 	flights          int
 	hasSender        bool // A sender has been started, and has not looked at the queue yet.
 	awaitsToken      bool
-	warmUntil        time.Duration // The pool may have a connection until then.
 	singlesUntil     time.Duration
 }
 
@@ -55,6 +46,16 @@ func (l *lane) push(a *attempt) {
 		l.ready = append(l.ready, a)
 	}
 	l.startSender()
+	if l.kind == renewals && l.flights > 0 {
+		// The requests that fill the lane may have more time left than this renewal.
+		time.AfterFunc(a.call.hedgeDelay(), func() {
+			l.t.mu.Lock()
+			defer l.t.mu.Unlock()
+			if a == a.call.newest && a.flight == nil && slices.Contains(l.ready, a) {
+				l.t.markSlow(l.node)
+			}
+		})
+	}
 }
 
 func (l *lane) startSender() {

@@ -1,8 +1,10 @@
 package transport
 
 import (
+	"net/http"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"evermind.sh/evermind/internal/clock"
@@ -13,16 +15,22 @@ type node struct {
 	endpoint *endpoint
 	address  netip.Addr // Zero if the node stands for the endpoint's host, as it is written.
 	lanes    [laneCount]*lane
+	pool     *http.Transport
+	// A semaphore for the dials whose request was closed. Some must continue, or callers with short
+	// deadlines would never connect. If all did, dials that hang would use up the open files.
+	spareDials chan struct{}
+	// The next request closes the idle connections first.
+	needsNewConn atomic.Bool
 
 	markedAt  time.Duration // The monotonic time at which it was last marked as slow, or 0.
 	isRemoved bool
 }
 
 func (t *Transport) newNode(e *endpoint, address netip.Addr) *node {
-	n := &node{endpoint: e, address: address}
+	n := &node{endpoint: e, address: address, spareDials: make(chan struct{}, spareDialsMax)}
+	n.pool = n.newPool(&t.config)
 	for kind := range laneCount {
-		l := &lane{t: t, node: n, kind: kind, spareDials: make(chan struct{}, widths[kind]/4)}
-		l.pool, n.lanes[kind] = l.newPool(), l
+		n.lanes[kind] = &lane{t: t, node: n, kind: kind}
 	}
 	return n
 }
@@ -44,12 +52,6 @@ func (n *node) send(a *attempt) {
 func (n *node) reroute() {
 	for _, l := range n.lanes {
 		l.reroute()
-	}
-}
-
-func (n *node) closeIdle() {
-	for _, l := range n.lanes {
-		l.pool.CloseIdleConnections()
 	}
 }
 
@@ -89,25 +91,10 @@ func (t *Transport) best(start int, penalty func(*node) int) *node {
 
 // penalty is above 0 if the call itself has a reason to avoid a node.
 func (c *call) penalty(n *node) int {
-	switch {
-	case c.last == nil:
-		return 0
-	case c.gone != nil && slices.Contains(c.failedAt, n):
+	if c.gone != nil && c.failedAt[n] != nil {
 		return 1
-	case !c.mayBeQueued():
-		return c.requestsAt(n)
-	case n == c.last: // An open request that waits is no sign of a failure.
-		return len(c.waitedAt) + 1
-	case c.last.markedAt > 0: // Two slow nodes in a row could cost the queue position.
-		return 0
 	}
-	// A node that hangs is never marked by a waiting request, so the slow nodes get their turn too.
-	return slices.Index(c.waitedAt, n) + 1
-}
-
-func (c *call) recordWait(at *node) {
-	c.waitedAt = slices.DeleteFunc(c.waitedAt, func(n *node) bool { return n == at || n.isRemoved })
-	c.waitedAt = append(c.waitedAt, at)
+	return c.requestsAt(n)
 }
 
 func (c *call) requestsAt(n *node) (count int) {
@@ -153,7 +140,7 @@ func (t *Transport) MoveOn() {
 	// The other nodes may be busy too, or unreachable.
 	if now := clock.Mono(); now >= t.nextMove {
 		t.nextMove = now + time.Minute
-		t.nextProbe = t.nextMove // A client that returned to the node could not leave it again.
+		t.search.next = t.nextMove // A client that returned to the node could not leave it again.
 		t.markSlow(t.current)
 	}
 }

@@ -2,8 +2,9 @@ package transport
 
 import (
 	"cmp"
+	"errors"
+	"maps"
 	"net/http"
-	"slices"
 	"time"
 
 	"evermind.sh/evermind/internal/clock"
@@ -12,24 +13,22 @@ import (
 const (
 	// The first and the highest limit of a retry delay. The limit doubles after each failure.
 	backoffFirst, backoffMax = 50 * time.Millisecond, 2 * time.Second
-	// A connection that breaks after this time may have hit a proxy's idle timeout.
-	idleCutMin = 4 * time.Second
 	// The longest pause of a waiting acquire in a hold-off, which an operator may end early.
 	holdOffPoll = 5 * time.Second
-	// The time for which the cluster keeps a queue position without a request.
-	positionKept = 3 * time.Second
+	// The time for which the cluster keeps a queue position without a request, and the highest limit of
+	// a retry delay meanwhile.
+	positionKept, backoffQueued = 3 * time.Second, 250 * time.Millisecond
 )
 
 // history is the record of a call's failed attempts.
 type history struct {
-	failures int     // The failures in a row.
-	failure  *Reply  // The error for the time limit.
-	gone     *Reply  // A 410 from a node that no longer has the requested events.
-	failedAt []*node // Without duplicates.
+	failures int              // The failures in a row.
+	failure  *Reply           // The error for the time limit.
+	gone     *Reply           // A 410 from a node that no longer has the requested events.
+	failedAt map[*node]*Reply // The last failure at each node.
 
 	refusedVersion int // The first of the provider's tokens that got 401, or 0.
 
-	wasCut     bool // The connection of a waiting request broke after a while.
 	uncertain  bool // An attempt may have taken effect.
 	reached    bool // An attempt under this client id may have reached the cluster.
 	forgotten  bool // An attempt may have taken effect under a dropped client id.
@@ -44,22 +43,23 @@ func (c *call) receive(a *attempt, reply *Reply) (least time.Duration, retry boo
 	}
 	// A refusal can end just one part of a wait, if the process was paused when the next was due.
 	lapsed := reply.Code == "lock_held" && (a.part != c.part || a.part.endsWithin(0))
+	// The grant of an earlier request has expired, and the caller has never seen it.
+	isUnseen := reply.Code == "grant_ended" && c.sent > 1 && clock.Mono() < c.waitsUntil
+	isStale := reply.Code == "" && c.IsStale != nil && (a.flight.isAccepted || a.flight.isLate) && c.IsStale(reply)
 	switch {
 	case reply.repeat == queued:
 		c.queuedUntil, c.failures, c.failure = clock.Mono()+positionKept, 0, nil
 		if a == c.newest || !c.hasWaitingRequest() {
-			again := c.next(nil)
-			again.alone = true // Even without a wait: another batch would be queued again.
-			n.send(again)
+			n.send(c.next(nil))
 		}
-	case reply.repeat != noRepeat || lapsed:
-		c.uncertain = c.uncertain || reply.repeat == batchRefused
-		if a == c.newest {
+	case reply.repeat != noRepeat || lapsed || isStale:
+		c.uncertain = c.uncertain || reply.repeat == batchRefused || isStale
+		if a == c.newest || isStale {
 			again := c.next(nil)
 			again.alone = again.alone || reply.repeat == limitedInBatch
 			n.send(again)
 		}
-	case reply.final() || reply.Code == mismatch && c.mismatched:
+	case reply.final() && !isUnseen || reply.Code == mismatch && c.mismatched:
 		c.answeredBy = a.flight
 		c.answeredBy.callers.Add(1)
 		c.accept(n, reply)
@@ -80,11 +80,7 @@ func (c *call) accept(n *node, reply *Reply) {
 	if reply.decides() && c.Operation != nil {
 		c.Operation.answered()
 	}
-	// A waiting request is never late, so only this shows that its node may hang. A call from before a
-	// move must not undo the move.
-	if c.origin == c.t.current && c.requestsAt(c.origin) > 0 && !n.isRemoved {
-		c.t.current = n
-	}
+	c.leaveOrigin(n)
 	if c.isLongPoll() && !n.isRemoved {
 		c.t.watched = n
 	}
@@ -94,18 +90,20 @@ func (c *call) accept(n *node, reply *Reply) {
 // record adds a failed attempt to the history.
 func (c *call) record(n *node, reply *Reply) {
 	c.uncertain = c.uncertain || !reply.NotApplied()
-	if !slices.Contains(c.failedAt, n) {
-		c.failedAt = append(slices.DeleteFunc(c.failedAt, func(n *node) bool { return n.isRemoved }), n)
+	if c.failedAt == nil {
+		c.failedAt = map[*node]*Reply{}
 	}
+	c.failedAt[n] = reply
+	maps.DeleteFunc(c.failedAt, func(n *node, _ *Reply) bool { return n.isRemoved })
 	if reply.neverSent() {
 		c.sent--
 	} else if !reply.expired() && reply.Status != http.StatusMisdirectedRequest {
 		c.reached = true
 	}
 	switch {
-	case reply.Status == http.StatusGone:
+	case reply.Status == http.StatusGone && !reply.foreign:
 		c.gone = reply
-	case reply.expired() || reply.Status == http.StatusRequestTimeout:
+	case reply.expired() || reply.Status == http.StatusRequestTimeout || reply.Code == "grant_ended":
 	case reply.Status != 0 || c.failure == nil || c.failure.Status == 0:
 		c.failure = reply // A response explains more than a network error.
 	}
@@ -114,8 +112,9 @@ func (c *call) record(n *node, reply *Reply) {
 // fail handles the failure of the newest attempt: it ends the call, or returns the least delay.
 func (c *call) fail(a *attempt, reply *Reply) (least time.Duration, retry bool) {
 	now := clock.Mono()
-	if a.flight.lane.kind == waits && now < c.waitsUntil && !c.isLongPoll() {
-		c.waitFailed(reply, now-a.flight.sent.Mono)
+	if a.flight.isWait() && now < c.waitsUntil && !reply.neverSent() && now-a.flight.sent.Mono >= time.Second {
+		// The request was probably queued, and time in the queue is no failure.
+		c.failures, c.queuedUntil = 0, now+positionKept
 	}
 	c.failures++
 	// Retry-After counts only if it applies to every node. Other errors concern one node.
@@ -126,14 +125,17 @@ func (c *call) fail(a *attempt, reply *Reply) (least time.Duration, retry bool) 
 		c.failures, c.part = 0, nil
 	case reply.Code == "restoring" || reply.Status == http.StatusTooManyRequests:
 		least = reply.RetryAfter
+	case reply.Code == "grant_ended":
+		c.part = nil
 	}
-	// No retry brings events back, or makes a certificate valid. A pending request may succeed.
+	// No retry brings events back, or repairs a configuration. A pending request may succeed.
 	triedAll := len(c.failedAt) >= len(c.t.nodes) && len(c.open) == 0
 	switch {
 	case triedAll && c.gone != nil:
 		c.end(*c.gone)
-	case triedAll && reply.untrusted() && c.sent == 0,
-		c.Once && c.uncertain,
+	case triedAll && c.isMisconfigured(now):
+		c.end(c.withCauses(*reply))
+	case c.Once && c.uncertain,
 		least > 0 && now+least >= c.expires,
 		reply.expired() && c.Operation == nil:
 		c.end(*reply)
@@ -143,23 +145,36 @@ func (c *call) fail(a *attempt, reply *Reply) (least time.Duration, retry bool) 
 	return least, !c.ended
 }
 
-// waitFailed adapts to the failure of a request that may have been in the queue of its lock.
-func (c *call) waitFailed(reply *Reply, lasted time.Duration) {
-	if reply.neverSent() {
-		return
+// isMisconfigured returns true if every failure looks permanent. A call that has lasted longer than the
+// client's timeout, or has been queued, more likely meets a proxy that restarts.
+func (c *call) isMisconfigured(now time.Duration) bool {
+	for _, failure := range c.failedAt {
+		if !failure.looksPermanent() {
+			return false
+		}
 	}
-	// A killed leader cuts every wait once. Shorter requests would multiply the load on its successor.
-	isCut := lasted >= idleCutMin && reply.broken
-	isIdleCut := isCut && (c.wasCut || c.t.hasSoleNode())
-	c.wasCut = c.wasCut || isCut
-	if lasted >= time.Second && reply.foreign || isIdleCut {
-		// A proxy that closes waiting requests will do so again, so overlap the next one earlier.
-		c.Overlap = max(time.Second, min(cmp.Or(c.Overlap, clock.Never), lasted*4/5))
+	return c.queuedUntil == 0 && now < c.began+c.t.config.Timeout
+}
+
+// withCauses adds the failures of the other endpoints to the message of a reply.
+func (c *call) withCauses(reply Reply) Reply {
+	for _, n := range c.t.nodes {
+		failure, cause := c.failedAt[n], ""
+		switch {
+		case failure == nil && n.isUnresolved():
+			cause = "its name is not resolved; hint: check the name server"
+		case failure == nil || failure.Code == reply.Code && failure.Cause == nil:
+			continue
+		case failure.Cause != nil && !errors.Is(reply.Cause, failure.Cause):
+			cause = failure.Cause.Error()
+		case failure.Cause == nil:
+			cause = failure.Message
+		}
+		if cause != "" {
+			reply.Message += "; " + n.endpoint.url + ": " + cause
+		}
 	}
-	if lasted >= time.Second || reply.broken && c.failures == 0 {
-		// The request was probably queued, and time in the queue is no failure.
-		c.failures, c.queuedUntil = 0, clock.Mono()+positionKept
-	}
+	return reply
 }
 
 // restart continues the call under a new client id, if that is safe.
@@ -177,7 +192,12 @@ func (c *call) restart(reply *Reply) {
 
 // backoff returns the limit of the next retry delay. It leaves time for the retry itself.
 func (c *call) backoff() time.Duration {
-	limit := min(backoffFirst/2<<min(c.failures, 10), cmp.Or(c.Hedge, backoffMax))
+	limit := min(backoffFirst/2<<min(c.failures, 10), backoffMax)
+	if c.Deadline != 0 {
+		limit = min(limit, c.hedgeDelay()/2)
+	} else if clock.Mono() < c.queuedUntil {
+		limit = min(limit, backoffQueued)
+	}
 	return max(backoffFirst, min(limit, (c.expires-clock.Mono())/2))
 }
 
@@ -186,5 +206,5 @@ func (c *call) timedOut() Reply {
 	if c.Once && len(c.open) > 0 {
 		return unanswered
 	}
-	return *cmp.Or(c.gone, c.failure, &unanswered)
+	return c.withCauses(*cmp.Or(c.gone, c.failure, &unanswered))
 }

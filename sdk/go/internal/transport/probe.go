@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"time"
 
@@ -11,10 +12,12 @@ import (
 
 // See "Leader preference" in docs/reference/clients.md.
 const (
-	// The consecutive responses without the leader's header after which the client probes.
-	probeAfter = 10
+	// The client probes after this many responses to acquires, within this time, without the leader's header.
+	probeAfter, probeWindow = 10, 10 * time.Second
 	// The least time between two probes of a node, and the time limit of one.
 	probeInterval, probeMax = 10 * time.Second, 2 * time.Second
+	// Each search that fails doubles the interval, at most this often.
+	probeDoublingsMax = 6
 	// The bytes of a probe's response that are read, so that its connection can be reused.
 	probeBodyMax = 4 << 10
 )
@@ -23,18 +26,31 @@ func isPreferred(response *http.Response) bool {
 	return response.Header.Get("Evermind-Prefer") == "this-node"
 }
 
-// seekLeader counts the response of a node to lock operations, and probes the other nodes if due.
+// leaderSearch decides when a client looks for the leader. Times are on the monotonic clock.
+type leaderSearch struct {
+	unpreferred int           // The consecutive responses without the leader's header.
+	since       time.Duration // The time of the first of them.
+	doublings   int
+	next        time.Duration
+}
+
+// seekLeader counts the response of a node to acquires, and probes the other nodes if due.
 func (t *Transport) seekLeader(from *node, response *http.Response) {
+	s, now := &t.search, clock.Mono()
 	if isPreferred(response) {
-		t.unpreferred = 0
+		s.unpreferred, s.doublings = 0, 0
 		return
 	}
-	t.unpreferred++
-	now := clock.Mono()
-	if t.unpreferred < probeAfter || now < t.nextProbe || t.accepting.Err() != nil {
+	if s.unpreferred == 0 || now > s.since+probeWindow {
+		s.unpreferred, s.since = 0, now
+	}
+	s.unpreferred++
+	if s.unpreferred < probeAfter || now < s.next || t.accepting.Err() != nil {
 		return
 	}
-	t.unpreferred, t.nextProbe = 0, now+probeInterval
+	extra := probeInterval<<s.doublings - probeInterval
+	s.unpreferred, s.next = 0, now+probeInterval+extra-rand.N(extra/2+1)
+	s.doublings = min(s.doublings+1, probeDoublingsMax)
 	for _, n := range t.nodes {
 		if n != from {
 			t.tasks.Go(func() { t.probe(n) })
@@ -46,7 +62,7 @@ func (t *Transport) seekLeader(from *node, response *http.Response) {
 func (t *Transport) probe(n *node) {
 	ctx, cancel := context.WithTimeout(t.accepting, probeMax)
 	defer cancel()
-	response, err := n.lanes[general].checkReadiness(ctx)
+	response, err := t.checkReadiness(ctx, n)
 	if err != nil || response.StatusCode != http.StatusOK || !isPreferred(response) || t.cluster.isOther(response) {
 		return
 	}
@@ -59,13 +75,14 @@ func (t *Transport) probe(n *node) {
 }
 
 // checkReadiness sends GET /readyz without credentials. The body of the response is closed.
-func (l *lane) checkReadiness(ctx context.Context) (*http.Response, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, l.node.endpoint.url+"/readyz", nil)
+func (t *Transport) checkReadiness(ctx context.Context, n *node) (*http.Response, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, n.endpoint.url+"/readyz", nil)
 	if err != nil {
 		return nil, err
 	}
-	request.Header.Set("User-Agent", l.t.config.UserAgent)
-	response, err := l.roundTripper().RoundTrip(request)
+	request.Header.Set("User-Agent", t.config.UserAgent)
+	request.Header.Set("Accept-Encoding", "identity")
+	response, err := t.roundTripper(n).RoundTrip(request)
 	if err != nil {
 		return nil, err
 	}

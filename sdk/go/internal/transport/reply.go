@@ -55,7 +55,6 @@ type Reply struct {
 	Async bool
 
 	foreign bool // The response is not from a node, but for example from a proxy.
-	broken  bool // The connection broke or was refused.
 	repeat  repeatReason
 	// An earlier request may have taken effect, and this reply does not tell.
 	unresolved bool
@@ -69,7 +68,7 @@ func unreachable(endpoint string, cause error) Reply {
 	} else if errors.As(cause, new(tls.RecordHeaderError)) {
 		cause = fmt.Errorf("%w; hint: if the cluster does not use TLS, use http://", cause)
 	}
-	return Reply{Code: Unreachable, Message: "no answer from " + endpoint, Cause: cause, broken: true}
+	return Reply{Code: Unreachable, Message: "no answer from " + endpoint, Cause: cause}
 }
 
 func parseReply(status int, body []byte, retryAfterSeconds int) Reply {
@@ -127,10 +126,15 @@ func (r *Reply) final() bool {
 	case 0, http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return false
 	case http.StatusGone, http.StatusMisdirectedRequest:
-		// Another node may still have the events, or belong to the client's cluster.
-		return r.foreign
+		return false // Another node may still have the events, or belong to the client's cluster.
 	}
-	return !r.expired() && !(r.foreign && (r.Status >= 500 || r.Status == http.StatusRequestTimeout))
+	return !r.expired() && !r.foreign
+}
+
+// looksPermanent returns true if the endpoint is probably misconfigured.
+func (r *Reply) looksPermanent() bool {
+	isTemporary := r.Status >= 500 || r.Status == http.StatusRequestTimeout || r.Status == http.StatusTooManyRequests
+	return r.foreign && !isTemporary || r.untrusted()
 }
 
 // expired returns true if the cluster no longer accepts the operation's number.

@@ -62,9 +62,7 @@ type Transport struct {
 	watched  *node // The same for long polls. They gain nothing at the leader, which limits their number.
 	nextMove time.Duration
 	budget   budget
-
-	unpreferred int // The consecutive responses to lock operations without the leader's header.
-	nextProbe   time.Duration
+	search   leaderSearch
 }
 
 // New returns a transport without connecting.
@@ -147,6 +145,6 @@ func (t *Transport) Close() {
 	nodes := t.nodes
 	t.mu.Unlock()
 	for _, n := range nodes {
-		n.closeIdle()
+		n.pool.CloseIdleConnections()
 	}
 }

@@ -65,9 +65,10 @@ func TestEmptyBudgetStopsOnlyTheHedgesOfTheThirdLane(t *testing.T) {
 	requests := make(silent)
 	transport := threeNodes(t, requests)
 	transport.budget.fullAt = clock.Mono() + time.Hour
-	go transport.Do(context.Background(), Call{Path: "/v1/locks", Hedge: time.Millisecond})
+	transport.config.Timeout = 3 * time.Millisecond // The first hedge is due after a third.
+	go transport.Do(context.Background(), Call{Path: "/v1/locks", Timeout: time.Hour})
 	<-requests
-	go transport.Do(context.Background(), Call{Path: Extend, Body: []byte("{}"), Hedge: 10 * time.Millisecond})
+	go transport.Do(context.Background(), Call{Path: Extend, Body: []byte("{}"), Timeout: time.Hour, Deadline: 1})
 	for range 3 {
 		if path := <-requests; path != Extend {
 			t.Fatalf("%s was hedged without a token", path)
@@ -113,14 +114,14 @@ func TestNameKeepsAtMost16Addresses(t *testing.T) {
 func TestLateRequestRetiresIdleConnections(t *testing.T) {
 	transport := threeNodes(t, make(silent))
 	first := transport.current.lanes[general]
-	c := transport.newCall(context.Background(), Call{Path: "/v1/locks", Hedge: time.Hour, Once: true})
+	c := transport.newCall(context.Background(), Call{Path: "/v1/locks", Once: true})
 	f := first.newFlight([]*attempt{c.next(nil)}, false)
 	defer f.cancel()
 	f.lateAt = 0
-	if f.overdue(); !first.needsNewConn.Load() {
+	if f.overdue(); !first.node.needsNewConn.Load() {
 		t.Error("the next request would use an idle connection")
 	}
-	if f.judgeNode([]Reply{{Status: http.StatusOK}}); first.needsNewConn.Load() {
+	if f.judgeNode([]Reply{{Status: http.StatusOK}}); first.node.needsNewConn.Load() {
 		t.Error("the idle connections are retired although the request was answered")
 	}
 }
@@ -138,8 +139,8 @@ func TestLongPollsDoNotFollowAMove(t *testing.T) {
 	}
 }
 
-func TestWaitVisitsSlowNodesButNotTwoInARow(t *testing.T) {
-	for slow, want := range map[string]string{"": "abcabc", "c": "abcabc", "bc": "abacab"} {
+func TestSilentWaitTriesEveryNodeAndKeepsThreeRequests(t *testing.T) {
+	for slow, want := range map[string]string{"": "abc", "b": "acb"} {
 		transport := threeNodes(t, make(silent))
 		transport.mu.Lock()
 		transport.current = transport.nodes[0]
@@ -148,15 +149,15 @@ func TestWaitVisitsSlowNodesButNotTwoInARow(t *testing.T) {
 		}
 		c := transport.newCall(context.Background(), Call{Path: Acquire, Body: []byte("{}"), Window: time.Hour, Alone: true})
 		got := ""
-		for range want {
+		for range 6 {
 			transport.route(c.next(nil))
 			got += c.last.endpoint.host
 		}
+		if got[:3] != want || len(c.open) != 3 {
+			t.Errorf("with the slow nodes %q: got %s and %d requests, want %s", slow, got, len(c.open), want)
+		}
 		c.end(Reply{})
 		transport.mu.Unlock()
-		if got != want {
-			t.Errorf("with the slow nodes %q: got %s, want %s", slow, got, want)
-		}
 	}
 }
 

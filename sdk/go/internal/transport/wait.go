@@ -1,0 +1,78 @@
+package transport
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+)
+
+// See "Waiting" in docs/internals/client-protocol.md.
+const (
+	// A node sends a heartbeat each second. It is left after this silence, and up to the jitter more.
+	silence, silenceJitter = 2500 * time.Millisecond, 500 * time.Millisecond
+	// The first and the highest limit on silence if no node was heard, as behind a proxy that buffers.
+	bufferedFirst, bufferedMax = 4 * time.Second, 16 * time.Second
+	// The open requests of a waiting acquire.
+	waitingRequestsMax = 3
+)
+
+// waitLateAt returns the time at which a waiting request is late, if it stays silent from now on.
+func (c *call) waitLateAt(now time.Duration, isHeard bool) time.Duration {
+	limit := c.hedgeDelay() // The lock may be free, and the node may hang.
+	if doublings := c.hedges - max(1, len(c.t.nodes)-1); isHeard {
+		limit = silence + rand.N(silenceJitter)
+	} else if doublings >= 0 {
+		limit = min(bufferedFirst<<min(doublings, 2), bufferedMax)
+	}
+	return min(now+limit, max(now, c.waitsUntil)+c.hedgeDelay())
+}
+
+// heard records that the node still has the flight's acquire in the queue. The caller does not hold the
+// mutex.
+func (f *flight) heard() {
+	t, a := f.lane.t, f.attempts[0]
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f.ctx.Err() != nil {
+		return
+	}
+	c, now := a.call, clock.Mono()
+	c.queuedUntil = now + positionKept
+	if a.part == c.part { // Otherwise the request for the next part must still be queued.
+		c.leaveOrigin(f.lane.node)
+		c.newest, c.last, c.hedges = a, f.lane.node, 0
+		c.uncertain, c.failure, c.failedAt, c.refusedVersion = true, nil, nil, 0
+		for _, other := range slices.Clone(c.open) {
+			if other != a {
+				other.abandon()
+			}
+		}
+		if c.part.endsWithin(renewBefore) {
+			t.route(c.next(nil))
+		}
+	}
+	f.isLate, f.lateAt = false, c.waitLateAt(now, true)
+	f.timer.Reset(f.lateAt - now)
+}
+
+// heartbeats is a writer that gets the body of a waiting acquire as it arrives.
+type heartbeats struct{ flight *flight }
+
+func (h heartbeats) Write(data []byte) (int, error) {
+	if len(bytes.TrimSpace(data)) == 0 {
+		h.flight.heard()
+	}
+	return len(data), nil
+}
+
+// leaveOrigin moves new calls to a node that has responded, if the call's first node has not. A waiting
+// request without a head marks no node as slow, because a proxy may buffer it. A call from before a move
+// must not undo the move.
+func (c *call) leaveOrigin(to *node) {
+	if c.origin == c.t.current && c.requestsAt(c.origin) > 0 && !to.isRemoved {
+		c.t.current = to
+	}
+}
