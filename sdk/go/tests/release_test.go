@@ -20,7 +20,7 @@ func TestTryOfAnyKeyOutlastsItsOwnAcceptedRelease(t *testing.T) {
 	defer refuse()
 	client := connect(t, through(t, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 		switch {
-		case r.Header.Get("Prefer") == "respond-async":
+		case r.URL.Path == "/lock/release" && r.Header.Get("Prefer") == "respond-async":
 			w.Header().Set("Preference-Applied", "respond-async")
 			w.WriteHeader(http.StatusAccepted)
 			io.WriteString(w, `{"code":"outcome_unknown","status":504}`)
@@ -40,7 +40,7 @@ func TestTryOfAnyKeyOutlastsItsOwnAcceptedRelease(t *testing.T) {
 func TestUnlockInsideDoWaitsForTheCommit(t *testing.T) {
 	t.Parallel()
 	client := connect(t, through(t, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		if r.Header.Get("Prefer") != "" {
+		if r.URL.Path == "/lock/release" && r.Header.Get("Prefer") != "" {
 			t.Errorf("%s asks for an acceptance", r.URL.Path)
 		}
 		forward.ServeHTTP(w, r)

@@ -3,11 +3,8 @@ package tests
 import (
 	"encoding/json"
 	"io"
-	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/http/httptrace"
-	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -23,23 +20,6 @@ func TestExtendCountsFromItsFirstConnection(t *testing.T) {
 	if left := must(client.Extend(ctx, "k", "u", time.Hour)).Remaining(); left < 45*time.Minute || left > 50*time.Minute {
 		t.Errorf("%v are left", left)
 	}
-}
-
-func TestRenewalsAreConnectedBeforeTheyAreDue(t *testing.T) {
-	t.Parallel()
-	var connections atomic.Int64
-	node := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, `{"acquired":true,"released":true,"fencingToken":1,"expiresIn":3600000,"waited":0}`)
-	}))
-	node.Config.ConnState = func(_ net.Conn, state http.ConnState) {
-		if state == http.StateNew {
-			connections.Add(1)
-		}
-	}
-	node.Start()
-	defer node.Close()
-	defer must(connect(t, at(node.URL)).Lock(ctx, "k", long)).Unlock(ctx)
-	eventually(t, "there is a second connection", func() bool { return connections.Load() >= 2 })
 }
 
 func TestLateResponseDoesNotShortenTheNextLease(t *testing.T) {

@@ -84,8 +84,8 @@ func TestNameIsResolvedAgainAndEveryAddressIsTried(t *testing.T) {
 	_, trust := trusting(t, ca)
 	expect(t, errorOf(connect(t, at("https://example.com:"+port), trust).Get(ctx, "k")), evermind.ErrNotFound)
 
-	// The certificate has the address, but not this name.
-	err := errorOf(connect(t, at("https://locks.invalid:"+port), trust).Get(ctx, "k"))
+	// The certificate has the address, but not this name. The other addresses may be nodes that restart.
+	err := errorOf(connect(t, at("https://locks.invalid:"+port), trust, within(5*time.Second)).Get(ctx, "k"))
 	if !errors.As(err, new(x509.HostnameError)) {
 		t.Errorf("got %v", err)
 	}

@@ -24,6 +24,9 @@ var LookUp = func(ctx context.Context, host string) ([]netip.Addr, error) {
 	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 }
 
+// proxyFor returns the outbound proxy of a request. Only tests change it.
+var proxyFor = http.ProxyFromEnvironment
+
 // endpoint is a configured URL.
 type endpoint struct {
 	url, host  string
@@ -41,7 +44,7 @@ func (t *Transport) addEndpoints(texts []string) error {
 			return fmt.Errorf("endpoint %d must look like http://host:port or https://host:port", i+1)
 		}
 		e := &endpoint{url: strings.TrimRight(u.String(), "/"), host: u.Hostname()}
-		if e.proxy, err = http.ProxyFromEnvironment(&http.Request{URL: u}); err != nil {
+		if e.proxy, err = proxyFor(&http.Request{URL: u}); err != nil {
 			return errors.New("HTTP_PROXY or HTTPS_PROXY is not a valid URL")
 		}
 		_, err = netip.ParseAddr(e.host)

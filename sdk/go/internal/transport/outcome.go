@@ -104,8 +104,8 @@ func (c *call) record(n *node, reply *Reply) {
 	case reply.Status == http.StatusGone && !reply.foreign:
 		c.gone = reply
 	case reply.expired() || reply.Status == http.StatusRequestTimeout || reply.Code == "grant_ended":
-	case reply.Status != 0 || c.failure == nil || c.failure.Status == 0:
-		c.failure = reply // A response explains more than a network error.
+	case reply.Status != 0 || c.failure == nil || c.failure.Status == 0 && !c.failure.untrusted():
+		c.failure = reply // A response, or else a certificate, explains more than a network error.
 	}
 }
 

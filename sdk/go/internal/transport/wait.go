@@ -50,7 +50,7 @@ func (f *flight) heard() {
 				other.abandon()
 			}
 		}
-		if c.part.endsWithin(renewBefore) {
+		if c.part.endsWithin(renewBefore) && now-f.sent.Mono >= time.Second {
 			t.route(c.next(nil))
 		}
 	}

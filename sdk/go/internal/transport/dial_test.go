@@ -1,0 +1,94 @@
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"evermind.sh/evermind/internal/reload"
+)
+
+// gateway requires a client certificate, and reports the path and whether the session was resumed.
+func gateway(t *testing.T) *httptest.Server {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Connection", "close")
+		state := map[bool]string{false: "new", true: "resumed"}[r.TLS.DidResume]
+		io.WriteString(w, `{"`+r.URL.Path+`":"`+state+`"}`)
+	}))
+	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	return server
+}
+
+// useProxy sends all requests through a proxy with a password, which leads every tunnel to target.
+func useProxy(t *testing.T, target net.Addr) {
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		node, err := net.Dial("tcp", target.String())
+		if err != nil || r.Header.Get("Proxy-Authorization") != "Basic bWU6c2VjcmV0" {
+			w.WriteHeader(http.StatusProxyAuthRequired)
+			return
+		}
+		defer node.Close()
+		client, _, _ := http.NewResponseController(w).Hijack()
+		defer client.Close()
+		io.WriteString(client, "HTTP/1.1 200 OK\r\n\r\n")
+		go io.Copy(node, client)
+		io.Copy(client, node)
+	}))
+	proxyFor = http.ProxyURL(&url.URL{Scheme: "http", User: url.UserPassword("me", "secret"), Host: proxy.Listener.Addr().String()})
+	t.Cleanup(func() { proxyFor = http.ProxyFromEnvironment; proxy.Close() })
+}
+
+func clientOf(t *testing.T, server *httptest.Server, endpoint string, trusts bool) *Transport {
+	roots := x509.NewCertPool()
+	if trusts {
+		roots.AddCert(server.Certificate())
+	}
+	transport, err := New(Config{
+		Endpoints: []string{endpoint}, APIKey: reload.Constant("key"), Timeout: time.Minute,
+		TLS: &tls.Config{Certificates: server.TLS.Certificates}, RootCAs: reload.Constant(roots),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(transport.Close)
+	return transport
+}
+
+func expectResumption(t *testing.T, transport *Transport) {
+	t.Helper()
+	for _, state := range []string{"new", "resumed"} {
+		reply := transport.Do(context.Background(), Call{Path: "/v1/locks"})
+		if want := `{"/base/v1/locks":"` + state + `"}`; string(reply.Body) != want {
+			t.Errorf("got %s (%v), want %s", reply.Body, reply.Cause, want)
+		}
+	}
+}
+
+func TestSecondConnectionResumesTheSession(t *testing.T) {
+	server := gateway(t)
+	expectResumption(t, clientOf(t, server, server.URL+"/base/", true))
+}
+
+func TestTunnelVerifiesTheNode(t *testing.T) {
+	server := gateway(t)
+	useProxy(t, server.Listener.Addr())
+	expectResumption(t, clientOf(t, server, "https://example.com/base", true))
+	for endpoint, trusts := range map[string]bool{"https://example.com": false, "https://other.test": true} {
+		reply := clientOf(t, server, endpoint, trusts).Do(context.Background(), Call{Path: "/v1/locks"})
+		if !reply.untrusted() || strings.Contains(reply.Message+reply.Cause.Error(), "secret") {
+			t.Errorf("%s: got %q and %v, want a certificate error", endpoint, reply.Message, reply.Cause)
+		}
+	}
+}
