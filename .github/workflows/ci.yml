@@ -29,10 +29,11 @@ jobs:
       fail-fast: false
       matrix:
         # The parts of .ci/run. `faults-full` includes `faults`.
-        part: [lint, test, test-full, clients-lint, clients, clients-full, docs, faults-full, sim, upgrade, mutants, counts, nightly, slow-faults, sdks, redis, packages, kubernetes]
+        part: [lint, test, test-full, clients-lint, clients, clients-full, docs, faults-full, sim, upgrade, mutants, counts, nightly, slow-faults, sdks, fleet, redis, packages, kubernetes]
         exclude:
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'nightly' }}
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'slow-faults' }}
+          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'fleet' }}
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'sdks' }}
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'redis' }}
           - part: ${{ github.event_name == 'schedule' && 'none' || 'packages' }}

@@ -2,12 +2,14 @@
 
 import json
 import os
+import select
 import signal
+import ssl
 from contextlib import contextmanager
 from http.client import HTTPException
 
 from .http_calls import send
-from .process import BINARY, log_directory, read_line, start, until
+from .process import BINARY, TIMEOUT_S, log_directory, read_line, start, until
 
 
 def clean_environment(directory):
@@ -23,7 +25,7 @@ def clean_environment(directory):
 class Cluster:
     """The nodes of `evermind dev`, which end with `stack`. `variables` are added to their environment."""
 
-    def __init__(self, stack, nodes=3, variables=()):
+    def __init__(self, stack, nodes=3, variables=(), uses_tls=False):
         self.kills = 0
         self._stack = stack
         directory = log_directory(stack, "cluster")
@@ -31,11 +33,15 @@ class Cluster:
         log = stack.enter_context(open(f"{directory}/stderr.log", "ab"))
         self._options = {"env": {**clean, **dict(variables)}, "stderr": log}
         command = [BINARY, "dev", "--port", "0", "--nodes", str(nodes), "--json", "--data-dir", f"{directory}/data"]
+        command += ["--tls"] * uses_tls
         dev = json.loads(read_line("evermind dev", start(stack, command, signal.SIGTERM, **self._options)))
         self.nodes, self.api_key, self.admin_token = dev["nodes"], dev["apiKey"], dev["adminToken"]
         self.urls = [node["http"] for node in self.nodes]
         self.environment = {**clean, "EVERMIND_API_KEY": self.api_key, "EVERMIND_BASE_URL": ",".join(dev["endpoints"])}
         self.environment["EVERMIND_REDIS_URL"] = dev["redisUrl"]
+        self.tls = ssl.create_default_context(cafile=dev["caFile"]) if uses_tls else None
+        if uses_tls:
+            self.environment["EVERMIND_CA_FILE"] = dev["caFile"]
 
     def leader(self):
         """Waits until there is a leader, and returns its element of `nodes`."""
@@ -49,8 +55,14 @@ class Cluster:
         self.kills += 1
         until("there is a new leader", lambda: self._find_leader() not in (None, node))
         yield
-        node["pid"] = start(self._stack, node["command"], signal.SIGKILL, **self._options).pid
-        until("the killed node is back", lambda: self._status(node).get("leader"))
+        self._start_again(node)
+
+    def restart(self, node):
+        """Stops a node as a service manager does, and returns once it is back."""
+        with open(os.pidfd_open(node["pid"])) as process:
+            os.kill(node["pid"], signal.SIGTERM)
+            assert select.select([process], [], [], TIMEOUT_S)[0], "the node did not stop"
+        self._start_again(node)
 
     @contextmanager
     def with_frozen_leader(self):
@@ -64,12 +76,16 @@ class Cluster:
             os.kill(node["pid"], signal.SIGCONT)
         until("the frozen node follows", lambda: self._status(node).get("role") == "follower")
 
+    def _start_again(self, node):
+        node["pid"] = start(self._stack, node["command"], signal.SIGKILL, **self._options).pid
+        until("the node is back", lambda: self._status(node).get("leader"))
+
     def _find_leader(self):
         return next((node for node in self.nodes if self._status(node).get("role") == "leader"), None)
 
     def _status(self, node):
         try:
-            with send(f"{node['http']}/v1/cluster", self.api_key, timeout_s=2) as response:
+            with send(f"{node['http']}/v1/cluster", self.api_key, tls=self.tls, timeout_s=2) as response:
                 return json.load(response)
         except (OSError, HTTPException):
             return {}

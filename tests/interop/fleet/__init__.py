@@ -1,0 +1,1 @@
+"""A fleet of separate clients, each of which holds one lock."""

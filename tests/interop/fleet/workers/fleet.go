@@ -1,0 +1,58 @@
+// Package fleet runs many separate clients in one process. Each has its own connections and one lock.
+package fleet
+
+import (
+	"bufio"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+)
+
+// Hold starts a client, and acquires a lock. The channel is closed if the lock is lost.
+type Hold func(key string, lease time.Duration) (lost <-chan struct{}, err error)
+
+type report struct {
+	Held    int    `json:"held"` // Including the locks that were lost later.
+	Refused int    `json:"refused"`
+	Lost    int    `json:"lost"`
+	Error   string `json:"error"` // The last reason for a refusal.
+}
+
+// Run starts the clients, and prints a line of JSON for each line of its input.
+func Run(hold Hold) {
+	clients := flag.Int("clients", 1, "the number of clients")
+	lease := flag.Duration("lease", 10*time.Second, "the lease of each lock")
+	interval := flag.Duration("interval", 5*time.Millisecond, "the time between the starts of two clients")
+	flag.Parse()
+
+	var mu sync.Mutex
+	var counts report
+	update := func(change func()) {
+		mu.Lock()
+		defer mu.Unlock()
+		change()
+	}
+	run := func(key string) {
+		lost, err := hold(key, *lease)
+		if err != nil {
+			update(func() { counts.Refused, counts.Error = counts.Refused+1, err.Error() })
+			return
+		}
+		update(func() { counts.Held++ })
+		<-lost
+		update(func() { counts.Lost++ })
+	}
+	go func() {
+		ticks := time.Tick(*interval)
+		for i := range *clients {
+			<-ticks
+			go run(fmt.Sprint("fleet/", os.Getpid(), "/", i))
+		}
+	}()
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		update(func() { _ = json.NewEncoder(os.Stdout).Encode(counts) })
+	}
+}

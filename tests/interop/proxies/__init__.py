@@ -1,0 +1,1 @@
+"""Long waits behind real proxies."""
