@@ -10,6 +10,7 @@ from typing import TypeAlias
 from urllib.parse import SplitResult, urlsplit
 
 from evermind import _jwt
+from evermind._proxy import proxy_for
 from evermind._secrets import redact
 from evermind._setting import FileSetting
 from evermind._telemetry import Telemetry
@@ -40,7 +41,13 @@ class Config:
     provider: Callable[[], object] | None = None
     """The source of the API key, if it is a function."""
 
-    def __init__(self, endpoints: Endpoints, ca_file: FilePath, timeout: Duration) -> None:
+    def __init__(
+        self,
+        endpoints: Endpoints,
+        ca_file: FilePath,
+        ssl_context: ssl.SSLContext | None,
+        timeout: Duration,
+    ) -> None:
         self.timeout = seconds("timeout", timeout, 0.001, DAY)
         if endpoints is None:
             endpoints = _variable("EVERMIND_BASE_URL") or _DEV
@@ -49,13 +56,23 @@ class Config:
         self.urls = [_parse(url) for url in endpoints]
         if not self.urls:
             raise ValueError("endpoints is empty: pass a URL such as http://host:7601")
-        self.tls = None
-        if any(url.scheme == "https" for url in self.urls):
+        self.proxies = {url: proxy_for(url) for url in self.urls}
+        # gevent and truststore replace the class, so `isinstance` would refuse valid contexts.
+        if ssl_context is not None and not hasattr(ssl_context, "wrap_bio"):
+            raise TypeError(f"ssl_context must be an SSLContext, not {type(ssl_context).__name__}")
+        if ssl_context and ca_file:
+            raise ValueError("ca_file and ssl_context exclude each other: use only the context")
+        self._tls: ssl.SSLContext | FileSetting[ssl.SSLContext] | None = ssl_context
+        if not ssl_context and any(url.scheme == "https" for url in self.urls):
             ca_file = ca_file or _variable("EVERMIND_CA_FILE")
             try:
-                self.tls = FileSetting(_load_ca, ca_file)
+                self._tls = FileSetting(_load_ca, ca_file)
             except OSError as error:
                 raise ValueError(f"cannot load the CA file {ca_file}: {error}") from error
+
+    def tls(self, refresh: bool = False) -> ssl.SSLContext | None:
+        """Return the context for `https`. `refresh` checks the CA file now."""
+        return self._tls.get(refresh) if isinstance(self._tls, FileSetting) else self._tls
 
     def api_key(self, refresh: bool = False) -> str:
         """Return the API key, if any. `refresh` checks its file now."""
@@ -69,6 +86,7 @@ class ClientConfig(Config):
         self,
         endpoints: Endpoints,
         ca_file: FilePath,
+        ssl_context: ssl.SSLContext | None,
         timeout: Duration,
         *,
         api_key: str | Callable[[], object] | None,
@@ -79,7 +97,7 @@ class ClientConfig(Config):
         async_release: bool,
         telemetry: Telemetry,
     ) -> None:
-        super().__init__(endpoints, ca_file, timeout)
+        super().__init__(endpoints, ca_file, ssl_context, timeout)
         if api_key is None and not api_key_file:
             api_key = _variable("EVERMIND_API_KEY")
             api_key_file = _variable("EVERMIND_API_KEY_FILE")

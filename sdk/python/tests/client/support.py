@@ -2,6 +2,7 @@ import asyncio
 import contextlib
 import inspect
 import os
+import ssl
 import subprocess
 import sys
 import textwrap
@@ -61,6 +62,7 @@ async def close(client: evermind.Client | evermind.aio.Client) -> None:
 @contextlib.asynccontextmanager
 async def serving(
     handle: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]],
+    tls: ssl.SSLContext | None = None,
 ) -> AsyncIterator[str]:
     """Yield the address of a TCP server."""
 
@@ -69,8 +71,14 @@ async def serving(
         with contextlib.closing(writer), contextlib.suppress(*ends):
             await handle(reader, writer)
 
-    with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", 0)) as server:
+    with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", 0, ssl=tls)) as server:
         yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+
+
+async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+        while data := await reader.read(65536):
+            writer.write(data)
 
 
 def run_python(cluster: DevCluster, *arguments: str) -> str:

@@ -43,7 +43,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers["Content-Length"]))
-        if "Prefer" in self.headers:
+        if "Prefer" in self.headers and self.path == "/lock/release":
             self.server.accepted.append(self.wfile)
             self.wfile.write(ACCEPTANCE)
         else:

@@ -11,13 +11,7 @@ import evermind
 from evermind import aio
 from evermind.testing import DevCluster
 
-from .support import PATIENCE, call, close, serving
-
-
-async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    with contextlib.closing(writer), contextlib.suppress(ConnectionError):
-        while data := await reader.read(65536):
-            writer.write(data)
+from .support import PATIENCE, call, close, copy, serving
 
 
 @pytest.mark.parametrize("kind", [evermind.Client, aio.Client], ids=["blocking", "asyncio"])

@@ -1,5 +1,6 @@
 """Ctrl-C at each stage of a blocking call."""
 
+import asyncio
 import gc
 import itertools
 import math
@@ -16,8 +17,9 @@ import pytest
 
 from evermind import Client, Lock, Unavailable
 from evermind._runtime.native import start_thread
+from evermind.testing import DevCluster
 
-from .support import PATIENCE, eventually, waiting
+from .support import PATIENCE, aio_twin, eventually, waiting
 
 
 @contextmanager
@@ -86,6 +88,27 @@ def test_an_interrupt_at_any_call_leaks_no_lock(evermind_client: Client) -> None
         gc.enable()
     assert bystander.owned()
     eventually(lambda: len(client._engine.started()[1].kept) == 1)
+
+
+def test_a_block_that_nothing_can_end_is_released(
+    evermind_cluster: DevCluster, evermind_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A lease above 24 h is renewed at this interval, and cannot expire during the test.
+    monkeypatch.setattr("evermind._core.renewal._CONFIRM_EVERY", 0.05)
+    client = evermind_client
+
+    async def main() -> None:
+        async with aio_twin(evermind_cluster, client) as twin:
+            await twin.lock("k", lease=math.inf).__aenter__()
+            await asyncio.to_thread(eventually, lambda: client.get("k") is None)
+
+    with client.lock("bystander", lease=math.inf), client.session(ttl=3) as session:
+        session.lock("of-session").__enter__()
+        client.lock("k", lease=math.inf).__enter__()
+        eventually(lambda: client.get("k") is None)
+        asyncio.run(main())
+        eventually(lambda: client.get("of-session") is None)
+        assert session.remaining()
 
 
 def test_a_release_that_has_not_begun_is_sent(evermind_client: Client) -> None:

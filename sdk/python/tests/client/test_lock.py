@@ -133,9 +133,8 @@ def pool(evermind_client: Client) -> Iterator[ThreadPoolExecutor]:
 def test_a_wait_beyond_one_window_keeps_its_position(
     evermind_client: Client, pool: ThreadPoolExecutor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Each successor of a request now renews the wait.
+    # Each request is now renewed as soon as it is queued.
     monkeypatch.setattr(schedule, "_RENEW_BEFORE", acquire._WINDOW_MAX)
-    monkeypatch.setattr(schedule, "_OVERLAP_AFTER_ALONE", 0.4)
     client = evermind_client
     lease = client.acquire("k", lease=600)
     first = pool.submit(client.acquire, "k", lease=600, wait=math.inf, fifo=True)

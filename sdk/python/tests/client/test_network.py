@@ -49,6 +49,15 @@ def test_a_wrong_name_is_refused(secure: DevCluster, monkeypatch: pytest.MonkeyP
         client.get("k")
 
 
+def test_a_dead_name_server_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    has_ended = threading.Event()
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: has_ended.wait(PATIENCE))
+    client = evermind.Client("http://hangs.example", api_key="k", timeout=0.1)
+    with client, pytest.raises(evermind.Unavailable, match=r"hangs\.example .* name server"):
+        client.get("k")
+    has_ended.set()
+
+
 def test_a_hanging_lookup_delays_neither_failover_nor_exit(evermind_cluster: DevCluster) -> None:
     code = """
         import os, socket, threading, evermind
@@ -129,11 +138,12 @@ def test_a_probe_resolves_the_name_of_the_leader(monkeypatch: pytest.MonkeyPatch
             urls = f"http://{follower},http://{leader.replace('127.0.0.1', 'localhost')}"
             client = evermind.Client(urls, api_key="k", timeout=PATIENCE)
             while not (has_probed.is_set() and has_moved.is_set()):
-                await call(client.release, "k", "u")
+                with pytest.raises(evermind.EvermindError, match="not from an Evermind node"):
+                    await call(client.acquire, "k", uuid="u", wait=0)
             await close(client)
 
     # Neither a hedge nor a second round may find the leader.
-    monkeypatch.setattr("evermind._core.plain.RELEASE_HEDGE", PATIENCE)
+    monkeypatch.setattr("evermind._http.schedule.Schedule._hedge_delay", lambda *_: PATIENCE)
     monkeypatch.setattr("evermind._http.probe._PROBE_EVERY", PATIENCE)
     asyncio.run(asyncio.wait_for(main(), PATIENCE))
 

@@ -34,9 +34,8 @@ def test_nested_blocks_take_one_member_each(evermind_client: Client) -> None:
 def test_a_renewed_wait_gets_any_member(
     evermind_client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Each successor of a request now renews the wait.
+    # Each request is now renewed as soon as it is queued.
     monkeypatch.setattr(schedule, "_RENEW_BEFORE", acquire._WINDOW_MAX)
-    monkeypatch.setattr(schedule, "_OVERLAP_AFTER_ALONE", 0.4)
     with ThreadPoolExecutor() as threads, evermind_client as client:
         leases = {key: client.acquire(key, lease=600) for key in POOL.keys}
         member = threads.submit(client.acquire, POOL, lease=600, wait=math.inf)

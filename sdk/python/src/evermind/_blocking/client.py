@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import ssl
 from collections.abc import Callable, Generator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -34,6 +35,7 @@ class Client:
     renews leases and sends the batches of concurrent calls. Threads may share the client, it may
     be used after a fork, and pickling it copies its settings, including the API key. Calls are
     retried on all endpoints, and take effect once. All times are seconds or a `timedelta`.
+    The client obeys `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, but never proxies loopback.
 
     Args:
         endpoints: The URLs of some or all nodes, as a list or separated by commas. Default:
@@ -45,6 +47,8 @@ class Client:
             `EVERMIND_API_KEY`, unless there is an `api_key_file`.
         ca_file: A PEM file with the CA for `https`. Default: `EVERMIND_CA_FILE`, or else the
             system's CAs. It is read again when it changes.
+        ssl_context: The TLS settings for `https`, in place of `ca_file`, for example with a client
+            certificate. A client that has one cannot be pickled.
         prefix: Added to every key of a call, and removed from every key of a result.
         owner: The label that other clients see, 1 to 128 bytes. Default: `user@host:pid` or,
             with a JWT or a function as `api_key`, the token's subject.
@@ -69,6 +73,7 @@ class Client:
         *,
         api_key: str | Callable[[], str] | None = None,
         ca_file: FilePath = None,
+        ssl_context: ssl.SSLContext | None = None,
         prefix: str = "",
         owner: str | None = None,
         timeout: Duration = 3,
@@ -83,6 +88,7 @@ class Client:
         config = ClientConfig(
             endpoints,
             ca_file,
+            ssl_context,
             timeout,
             api_key=api_key,
             api_key_file=api_key_file,
@@ -289,6 +295,7 @@ def create_api_key(
     endpoints: Endpoints = None,
     *,
     ca_file: FilePath = None,
+    ssl_context: ssl.SSLContext | None = None,
     name: str | None = None,
     permissions: Iterable[str] | None = None,
     timeout: Duration = 3,
@@ -299,6 +306,7 @@ def create_api_key(
         licence_key: The licence (`evl_…`) from the cluster's operator.
         endpoints: As for `Client`.
         ca_file: As for `Client`.
+        ssl_context: As for `Client`.
         name: A display name.
         permissions: Some of `acquire`, `read`, `force` and `hold`. Default: the first two.
         timeout: The time limit in seconds.
@@ -306,7 +314,7 @@ def create_api_key(
     Raises:
         OutcomeUnknown: A key may have been created. The request is not repeated then.
     """
-    config = Config(endpoints, ca_file, timeout)
+    config = Config(endpoints, ca_file, ssl_context, timeout)
     runtime = ThreadRuntime()
     try:
         transport = Transport(runtime, config)

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from evermind._errors import raise_if_alarm
 from evermind._runtime import forks
 from evermind._runtime.connection import Connection, Target
+from evermind._runtime.tunnel import TunnelResponse
 
 _READ_MAX = 65_536
 
@@ -24,6 +25,10 @@ class SocketConnection(Connection):
     """The task whose caller waits for the socket. The descriptor must stay open meanwhile."""
     _socket: _socket.socket
     _tls: ssl.SSLObject | None = None
+    _tunnel: TunnelResponse | None = None
+    """The proxy's response, until the tunnel is open."""
+    _is_connected = False
+    _has_saved_session = False
     _unsent = b""
 
     def __init__(
@@ -43,7 +48,7 @@ class SocketConnection(Connection):
     @property
     def is_writing(self) -> bool:
         """True if `advance` needs a writable socket, and not a readable one."""
-        return bool(self._unsent) or not (self.is_established or self._tls)
+        return bool(self._unsent) or not self._is_connected
 
     def is_stale(self) -> bool:
         try:
@@ -60,7 +65,7 @@ class SocketConnection(Connection):
         try:
             if self._unsent:
                 self._flush()
-            elif self.is_established or self._tls:
+            elif self._is_connected:
                 self._read()
             else:
                 self._connected()
@@ -101,10 +106,19 @@ class SocketConnection(Connection):
     def _connected(self) -> None:
         if code := self._socket.getsockopt(_socket.SOL_SOCKET, _socket.SO_ERROR):
             raise OSError(code, os.strerror(code))
+        self._is_connected = True
+        if self.target.tunnel:
+            self._tunnel, self._unsent = TunnelResponse(), self.target.tunnel
+            self._flush()
+        else:
+            self._begin_handshake()
+
+    def _begin_handshake(self) -> None:
         if context := self.target.tls:
             self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+            name, session = self.target.hostname, self.target.sessions.get(context)
             self._tls = context.wrap_bio(
-                self._incoming, self._outgoing, server_hostname=self.target.hostname
+                self._incoming, self._outgoing, server_hostname=name, session=session
             )
         self._handshake()
 
@@ -132,6 +146,11 @@ class SocketConnection(Connection):
 
     def _read(self) -> None:
         data = self._socket.recv(_READ_MAX)
+        if self._tunnel:
+            if self._tunnel.feed(data):
+                self._tunnel = None
+                self._begin_handshake()
+            return
         if not self._tls or not data:
             self._receive(data)
             return
@@ -141,4 +160,14 @@ class SocketConnection(Connection):
             return
         with contextlib.suppress(ssl.SSLWantReadError):
             while self._incoming.pending and not self.is_closed:
-                self._receive(self._tls.read(_READ_MAX))
+                data = self._tls.read(_READ_MAX)
+                if not self._has_saved_session:
+                    self._save_session(self._tls)
+                self._receive(data)
+
+    def _save_session(self, tls: ssl.SSLObject) -> None:
+        """Keep the session for the next connection. Its tickets precede the first response."""
+        self._has_saved_session = True
+        if self.target.tls and (session := tls.session):
+            self.target.sessions.clear()
+            self.target.sessions[self.target.tls] = session

@@ -14,7 +14,7 @@ from evermind._http.request import Request
 from evermind._options import Terms
 from evermind._runtime.task import Waiter
 from evermind._telemetry import TelemetryEvent, guarded
-from evermind._time import LEASE_MAX, now, trusted_deadline
+from evermind._time import DAY, LEASE_MAX, now, trusted_deadline
 
 # The longest windows that the server allows, for one key or a pool, and for several keys.
 _WINDOW_MAX = 600.0
@@ -54,7 +54,6 @@ class Acquire:
     _is_reported = False
     in_block = False
     on_lost: Callable[[LockLost], object] | None = None
-    overlap_after = math.inf
     undo: Callable[[], object] | None = None
 
     def __init__(self, core: Core, terms: Terms, wait: float, is_plain: bool = False) -> None:
@@ -99,7 +98,7 @@ class Acquire:
             body["session"] = session.id
         elif core.owner:
             body.setdefault("owner", core.owner)
-        request = Request("/lock/acquire", body, overlap_after=self.overlap_after)
+        request = Request("/lock/acquire", body, is_stale=_is_stale)
         request.window_max = _MULTI_KEY_WINDOW_MAX if "keys" in body else _WINDOW_MAX
         if self._is_ours:
             self.undo = partial(_clean_up, core, terms, self.uuid, request, session)
@@ -179,6 +178,16 @@ class Acquire:
         request.window = wait
         request.timeout = limit - now() - wait if wait < math.inf else None
         return await core.transport.call(request)
+
+
+def _is_stale(grant: dict[str, Any], sent: float) -> bool:
+    """Return `True` if a grant was waited for, and has less than two thirds of its lease left.
+
+    The allowance for clock drift grows with the wait: after ten minutes it is 6 s.
+    """
+    waited_ms, expires_ms = numbers(grant, "waited", "expiresIn")
+    left = trusted_deadline(sent, expires_ms, waited_ms) - now()
+    return waited_ms > 0 and left < min(expires_ms / 1000, DAY) * 2 / 3
 
 
 def _clean_up(

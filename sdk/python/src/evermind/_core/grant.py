@@ -97,10 +97,16 @@ class Grant(ABC):
             self.core.blocks.add(self)
         return self
 
-    def warn_if_dropped(self) -> None:
-        """Warn once if the application can no longer release the lock."""
-        if self.handle and not self.handle() and not self.is_returned:
-            self.handle = None
+    def check_holder(self) -> None:
+        """Release the lock of a block that nothing can end. Warn once about any other such lock."""
+        if not self.handle or self.handle():
+            return
+        self.handle = None
+        if self in self.core.blocks:
+            # A signal handler has raised at the end of `__enter__` or the start of `__exit__`.
+            self.lose(EvermindError("its block has ended without a release", "lock_lost"))
+            self.discard()
+        elif not self.is_returned:
             message = "the lock %r is still renewed, but its object is unreachable: use `with`"
             self.core.reporter.log(logging.WARNING, message, self.names[0])
 

@@ -13,8 +13,6 @@ from evermind._time import DAY, LEASE_MAX, deadline, now, trusted_deadline
 _FILL_MARGIN = 60.0
 # A shorter lease may not outlast a round trip or a pause.
 _SHORT_LEASE = 1.0
-# A frozen node cannot deliver a grant, so a candidate asks another well within the default lease.
-_CANDIDATE_OVERLAP = 4.0
 
 
 class LeasedGrant(Grant):
@@ -55,7 +53,9 @@ class LeasedGrant(Grant):
 
     async def renew(self, by_ms: int = 0) -> float:
         """Extend the lease, and return the new deadline."""
-        self.warn_if_dropped()
+        self.check_holder()
+        if self.error:
+            raise self.error
         start, is_long = now(), self._lease > DAY
         unused = max(0, self._estimated_end - start)
         fill_max = (LEASE_MAX if is_long else DAY) - _FILL_MARGIN
@@ -89,7 +89,6 @@ async def take(acquire: Acquire) -> Grant:
 
 async def campaign(acquire: Acquire) -> Grant:
     """Acquire like `take`. A wait without a time limit also outlasts every outage."""
-    acquire.overlap_after = _CANDIDATE_OVERLAP
     if acquire.wait < math.inf:
         return await take(acquire)
     return await acquire.core.persist(lambda: take(acquire))

@@ -48,9 +48,8 @@ class Renewal:
         self._owner: Renewed | None = owner
 
     def request(self, path: str, body: dict[str, object]) -> Request:
-        """Create a request that leaves time for the other nodes if one hangs."""
-        hedge = min(max(self._span / 10, 0.25), 1)
-        self._request = Request(path, body, hedge=hedge, timeout=self.deadline - now())
+        """Create a request that continues until the deadline."""
+        self._request = Request(path, body, deadline=self.deadline, timeout=self.deadline - now())
         return self._request
 
     def review(self) -> None:

@@ -86,8 +86,8 @@ class KeptSession:
 
     async def renew(self) -> float:
         """Send a keep-alive, and return the new deadline."""
-        for grant in self.grants:
-            grant.warn_if_dropped()
+        for grant in list(self.grants):
+            grant.check_holder()
         request = self.renewal.request("/v1/sessions/keepalive", {"session": self.id})
         attempt = await self.core.transport.call(request)
         result = attempt.result

@@ -17,7 +17,7 @@ class WaitSlots:
             import resource
 
             files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-            # A wait has two connections, and briefly three.
+            # A wait has one connection, and at most three.
             is_limited = files != resource.RLIM_INFINITY
             self._size = min(_SLOTS_MAX, files // 4) if is_limited else _SLOTS_MAX
         self._holders: set[Waiter] = set()

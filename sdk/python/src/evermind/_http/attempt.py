@@ -1,6 +1,7 @@
 """One try of a call."""
 
 import json
+import socket
 import ssl
 from collections.abc import Callable
 from typing import Any, Protocol
@@ -21,12 +22,13 @@ from evermind._secrets import redact
 from evermind._time import now
 
 _EXPIRED = ("client_expired", "operation_stale", "idempotency_mismatch")
+_NAME_HINT = "; hint: check the name, and the name server"
 _CLUSTER_HINT = "; hint: check the endpoints, or restart the client if its cluster was replaced"
 
 _decode = json.JSONDecoder().decode
 
 
-def _is_plaintext(failure: BaseException | None) -> bool:
+def is_plaintext(failure: BaseException | None) -> bool:
     """Return `True` if the reply to a TLS handshake was not TLS."""
     # The reason depends on the version of OpenSSL.
     reasons = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
@@ -37,7 +39,9 @@ def _hint(failure: Exception) -> str:
     """Return the end of the message for a failure that a wrong endpoint usually causes."""
     if isinstance(failure.__cause__, ConnectionRefusedError):
         return "; hint: check that the cluster is running, and check EVERMIND_BASE_URL"
-    if _is_plaintext(failure):
+    if isinstance(failure.__cause__, socket.gaierror):
+        return _NAME_HINT
+    if is_plaintext(failure):
         return "; hint: if the cluster does not use TLS, use http://"
     if isinstance(failure.__cause__, ssl.SSLCertVerificationError):
         return "; hint: check the endpoint's name, and ca_file or EVERMIND_CA_FILE"
@@ -45,6 +49,10 @@ def _hint(failure: Exception) -> str:
 
 
 class _Exchange(Protocol):
+    deadline: float
+    spread: float
+
+    def is_connected(self) -> bool: ...
     def may_arrive(self) -> bool: ...
     def lag(self) -> float: ...
     def mark_slow(self, is_sole: bool = False) -> None: ...
@@ -64,7 +72,11 @@ class Attempt:
     """True if the body has a window."""
     is_repeat = False
     is_accepted = False
-    """True once the leader has ordered the release. Its outcome follows."""
+    """True once the cluster has ordered the release or queued the acquire. The outcome follows."""
+    heard = 0.0
+    """The time of the head or the last heartbeat of a waiting acquire, if there was one."""
+    part = 0
+    """The number of the window, within a long wait."""
     needs_token = False
     avoid: frozenset[Node] = frozenset()
     """The nodes that the call has tried."""
@@ -76,8 +88,6 @@ class Attempt:
     is_done = False
     is_foreign = False
     """True if the response is not from Evermind, but for example from a proxy."""
-    is_broken = False
-    """True if the connection broke or was refused."""
     window_end: float | None = None
     """The earliest end of this attempt's window, if the wait is longer."""
     cancel: Callable[[], object] | None = None
@@ -106,15 +116,20 @@ class Attempt:
 
     def accept(self) -> None:
         """Take an acceptance, which another member of the batch may have asked for."""
+        self.is_accepted = self.may_wait
         if self.is_open and self.prefers_async():
             assert self.request.on_accept
             self.is_accepted = True
             self.request.on_accept()
 
+    def hear(self) -> None:
+        """Record that the node still has the acquire in its queue."""
+        self.heard = now()
+        self._wake()
+
     def receive(self, outcome: Response | Exception) -> None:
         """Take a whole response, or the reason why there is none."""
         if isinstance(outcome, Exception):
-            self.is_broken = True
             message = f"no response from {self.node.name}: {outcome}{_hint(outcome)}"
             error = Unavailable(message, "unreachable")
             error.__cause__ = outcome
@@ -159,6 +174,8 @@ class Attempt:
     def overdue(self) -> EvermindError:
         """Create the error for a response that has not arrived in time."""
         message = f"no response from {self.node.name} in time"
+        if not self.node.address:
+            message = f"the name {self.node.resolver.host} was not resolved in time{_NAME_HINT}"
         if self.request.once and self.exchange:
             return OutcomeUnknown(message, "outcome_unknown")
         return Unavailable(message, "unreachable")
@@ -171,7 +188,7 @@ class Attempt:
         """Return `True` if a batch reports that the acquire has to wait."""
         if self.is_single or self.error or not self.is_done:
             return False
-        return self.request.path == "/lock/acquire" and bool(self.result.get("queued"))
+        return self.may_wait and bool(self.result.get("queued"))
 
     def is_final(self) -> bool:
         """Return `True` if the attempt has the outcome of its call."""
@@ -179,22 +196,13 @@ class Attempt:
             return not (self.is_temporary() or self._is_lapsed())
         return self.is_done and not self.is_queued()
 
-    def is_untrusted(self) -> bool:
-        """Return `True` if the node has no certificate that the client accepts."""
-        failure = self.error.__cause__ if self.error else None
-        if not failure or self.is_outdated:
-            return False
-        return isinstance(failure.__cause__, ssl.SSLCertVerificationError) or _is_plaintext(failure)
-
     def is_temporary(self) -> bool:
         """Return `True` if the attempt has failed, and another may succeed."""
         if not self.error:
             return False
         status = self.error.status
-        if status is None or self.is_outdated:
+        if status is None or self.is_outdated or self.is_foreign:
             return True
-        if self.is_foreign:
-            return status >= 500 or status in (408, 429)
         # 410: another node may still have the events. 421: it may belong to the client's cluster.
         return status in (410, 421, 429, 503, 504) or self.is_expired()
 

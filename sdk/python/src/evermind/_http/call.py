@@ -4,9 +4,10 @@ import logging
 from itertools import filterfalse
 from operator import attrgetter
 
-from evermind._errors import EvermindError, OutcomeUnknown, Unavailable
+from evermind._errors import EvermindError, Unavailable
 from evermind._http.attempt import Attempt
 from evermind._http.cluster import Cluster
+from evermind._http.history import History
 from evermind._http.node import Node
 from evermind._http.operations import Operation
 from evermind._http.request import Request
@@ -15,8 +16,8 @@ from evermind._http.schedule import Schedule
 from evermind._runtime.task import Waiter
 from evermind._time import now
 
-# A replaced waiting request stays open for this time, so that its successor is queued first.
-_HANDOVER = 1.0
+# The open requests of a waiting acquire.
+_WAITS_MAX = 3
 
 _is_open = attrgetter("is_open")
 
@@ -28,13 +29,10 @@ class Call:
     _tried: frozenset[Node] = frozenset()
     _tries = 0
     _retry_at = 0.0
-    _has_arrived = False
-    """True if an attempt under this client id may have reached the cluster."""
-    _is_forgotten = False
-    """True if an attempt may have taken effect under a client id that has expired."""
-    _has_mismatched = False
+    _heard = 0.0
+    _queued: Attempt | None = None
+    """The attempt that was heard last."""
     _has_caught_up = False
-    _gone: EvermindError | None = None
 
     def __init__(
         self, cluster: Cluster, router: Router, request: Request, operation: Operation | None
@@ -45,6 +43,8 @@ class Call:
         self._request = request
         self._operation = operation
         self._schedule = Schedule(request, cluster.config.timeout)
+        self._began = now()
+        self._history = History(request, operation)
         self._is_single = request.alone
         self._attempts: list[Attempt] = []
         self._waiter = request.waiter = Waiter()
@@ -66,9 +66,7 @@ class Call:
                 if time >= end:
                     if await self._catch_up():
                         continue
-                    raise (
-                        self._gone or self._no_token() or request.trouble or self._newest.overdue()
-                    )
+                    raise self._timed_out()
                 if time < due:
                     await self._waiter.until(min(due, end))
                 elif self._newest.is_accepted and await self._catch_up():
@@ -77,15 +75,17 @@ class Call:
                 elif self._newest.is_open:
                     self._hedge(self._newest)
                 else:
-                    self._send(is_repeat=True, is_free=schedule.is_queued)
+                    self._send(is_repeat=True, is_free=self._may_be_queued())
             raise request.aborted
         finally:
             for attempt in self._attempts:
                 attempt.stop()
 
-    def _no_token(self) -> EvermindError | None:
-        provider = self._cluster.provider
-        return provider.error() if provider and not self._newest.exchange else None
+    def _timed_out(self) -> EvermindError:
+        provider, history = self._cluster.provider, self._history
+        no_token = provider.error() if provider and not self._newest.exchange else None
+        trouble = self._request.trouble or self._newest.overdue()
+        return history.gone or no_token or history.explain(trouble)
 
     async def _catch_up(self) -> bool:
         """Wait once for responses that may be unread. Return `False` if there can be none."""
@@ -101,20 +101,23 @@ class Call:
         return True
 
     def _send(self, is_repeat: bool, is_free: bool = False, node: Node | None = None) -> None:
-        request, operation, schedule = self._request, self._operation, self._schedule
         if self._tries:
             # A single request may be waiting at a node, which a batch cannot take over.
             self._is_single |= self._newest.is_waiting()
-            if schedule.renew_body() and operation:
-                operation.renew()
+            if self._schedule.renew_body() and self._operation:
+                self._operation.renew()
+            self._close_oldest_wait()
             self._tried |= {self._newest.node}
             if self._tried.issuperset(self._router.nodes):
-                self._tried = self._busy_nodes()
-            self._retire_waits()
+                self._tried = frozenset(each.node for each in self._attempts)
+        self._add_attempt(is_repeat, is_free, node)
+
+    def _add_attempt(self, is_repeat: bool, is_free: bool, node: Node | None) -> None:
+        request, operation, schedule = self._request, self._operation, self._schedule
         if not node or node not in self._router.nodes:
             node = self._router.choose(self._tried)
         attempt = self._newest = Attempt(request, schedule.body, node, self._waiter.wake)
-        attempt.avoid = self._tried
+        attempt.avoid, attempt.part = self._tried, schedule.part
         attempt.may_wait, attempt.window_end = schedule.may_wait, schedule.window_end
         attempt.is_single = self._must_be_single()
         attempt.is_repeat = is_repeat
@@ -128,127 +131,146 @@ class Call:
     def _must_be_single(self) -> bool:
         return self._request.alone or (self._is_single and self._schedule.may_wait)
 
-    def _busy_nodes(self) -> frozenset[Node]:
-        """Return the nodes to avoid after all have been tried."""
-        waits = [each for each in self._attempts if each.is_open and each.is_waiting()]
-        if len(waits) > 1 and not self._newest.is_open:
-            # The only node without a request may be dead, and the oldest wait is about to end.
-            return frozenset((self._newest.node, waits[-1].node))
-        return frozenset(each.node for each in self._attempts)
+    def _may_be_queued(self) -> bool:
+        is_waiting = any(map(Attempt.is_waiting, self._attempts))
+        return self._schedule.may_wait and (is_waiting or now() < self._schedule.queued_until)
 
-    def _retire_waits(self) -> None:
-        """Keep one waiting request beside the next, and a second one during the handover."""
-        waits = [each for each in self._attempts if each.is_open and each.is_waiting()]
-        for attempt in waits[:-2]:
-            attempt.stop()
-        for attempt in waits[-2:-1]:
-            self._cluster.runtime.timers.call_at(now() + _HANDOVER, attempt.stop)
+    def _close_oldest_wait(self) -> None:
+        """Make room for another waiting request."""
+        waits = list(filter(Attempt.is_waiting, self._attempts))
+        if len(waits) >= _WAITS_MAX:
+            self._attempts.remove(waits[0])
+            waits[0].stop()
 
     def _due(self) -> float:
         if not self._newest.is_open:
             return self._retry_at
         nodes = len(self._router.nodes)
-        return self._schedule.hedge_time(self._newest, len(self._attempts) < nodes, nodes == 1)
+        return self._schedule.hedge_time(self._newest, nodes, len(self._attempts) < nodes)
 
     def _collect(self) -> Attempt | None:
-        """Handle the attempts that have ended. Return the one with a final response, if any."""
-        ended = list(filterfalse(_is_open, self._attempts))
+        """Handle what has happened to the attempts. Return the one with the outcome, if any."""
+        ended, stale = list(filterfalse(_is_open, self._attempts)), None
         for attempt in ended:
             self._attempts.remove(attempt)
-            if attempt.is_final():
+            if self._is_stale(attempt):
+                stale = attempt
+            elif attempt.is_final() and not self._is_unseen(attempt):
                 return attempt
+            elif attempt.is_temporary() and not attempt.is_expired():
+                self._history.failed[attempt.node] = attempt
+        if stale:
+            self._request.is_uncertain, self._schedule.hedges = True, 0
+            self._close_oldest_wait()
+            self._add_attempt(is_repeat=False, is_free=True, node=stale.node)
+            return None
+        for attempt in self._attempts[::-1]:
+            # The request of an earlier window stays open until that of the next is heard.
+            if attempt.heard > self._heard and attempt.part == self._schedule.part:
+                self._hear(attempt)
+                break
         for attempt in ended:
             if attempt.is_queued() and not self._must_be_single():
-                # The node keeps the position for a single request. Version 0.2.0 may do so even
-                # for an acquire that does not wait.
-                self._request.alone = not self._schedule.may_wait
-                self._is_single = self._schedule.is_queued = self._request.is_uncertain = True
+                # The node keeps the position for a single request.
+                self._is_single = self._request.is_uncertain = True
+                self._schedule.record_queued()
                 self._newest.stop()
                 self._send(is_repeat=False, node=attempt.node)
             elif attempt is self._newest and attempt.is_temporary():
                 self._retry(attempt)
+            elif attempt is self._newest and self._is_unseen(attempt):
+                self._retry_at = self._schedule.retry_time(attempt)
         return None
+
+    def _is_stale(self, attempt: Attempt) -> bool:
+        """Return `True` for a grant that was waited for, and has too little time left."""
+        is_stale = self._request.is_stale
+        has_waited = attempt.is_accepted or attempt is not self._newest
+        if not (is_stale and has_waited and attempt.is_final()) or attempt.error:
+            return False
+        return now() < self._schedule.expires and is_stale(attempt.result, attempt.sent)
+
+    def _is_unseen(self, attempt: Attempt) -> bool:
+        """Return `True` if the grant of an earlier request has expired, and the wait has not."""
+        has_ended = attempt.error is not None and attempt.error.code == "grant_ended"
+        return has_ended and self._tries > 1 and now() < self._schedule.waits_until
+
+    def _hear(self, attempt: Attempt) -> None:
+        """Continue with the request that is in the lock's queue, and close the others."""
+        if attempt is not self._queued:
+            self._stay_at(attempt)
+        for other in self._attempts:
+            if other is not attempt:
+                other.stop()
+        self._attempts, self._tried = [attempt], frozenset()
+        self._newest = self._queued = attempt
+        self._heard, self._has_caught_up = attempt.heard, False
+        self._request.is_uncertain, self._request.trouble = True, None
+        self._history.failed.clear()
+        self._schedule.hedges = 0
+        self._schedule.record_queued()
+        if self._schedule.needs_next_window():
+            self._send(is_repeat=False, node=attempt.node)
 
     def _hedge(self, attempt: Attempt) -> None:
         """Handle an attempt that has no response yet."""
-        schedule = self._schedule
         if not attempt.exchange:
             # It is still in the client's queue. Another node may have room.
             attempt.sent = now()
+            if not attempt.node.address:
+                self._history.failed[attempt.node] = attempt
             if len(self._attempts) < len(self._router.nodes):
                 self._attempts.pop().stop()
                 self._send(attempt.is_repeat, is_free=not attempt.needs_token)
             return
         self._request.is_uncertain = True
-        schedule.hedges += 1
-        if not attempt.is_waiting() or now() >= schedule.waits_until:
+        self._schedule.hedges += 1
+        is_wait = attempt.is_waiting() and now() < self._schedule.waits_until
+        # A wait that was never heard says nothing about its node, because a proxy may buffer it.
+        if not is_wait or attempt.heard or not attempt.exchange.is_connected():
             self._request.trouble = self._request.trouble or attempt.overdue()
+            self._history.failed[attempt.node] = attempt
             attempt.exchange.mark_slow(is_sole=len(self._router.nodes) == 1)
-            self._send(is_repeat=True)
-            return
-        schedule.record_queued()
-        is_successor = schedule.hedges > 1 or len(self._router.nodes) == 1
-        self._send(is_repeat=not is_successor, is_free=True)
+        self._send(is_repeat=True, is_free=is_wait)
 
     def _retry(self, attempt: Attempt) -> None:
         """Handle a temporary failure: set the time of the next attempt, or raise."""
         request, error = self._request, attempt.error
         assert error
-        # The code of a response explains more than a later network error.
-        if error.status or not (request.trouble and request.trouble.status == 503):
-            request.trouble = None if attempt.is_expired() else error
         if attempt.exchange:
             attempt.exchange.mark_slow()
-        if error.status == 401:
-            request.refused_token = attempt.api_key
-        if error.status == 410:
-            self._gone = error
-        if self._tries >= len(self._router.nodes) and (self._gone or attempt.is_untrusted()):
-            raise self._gone or error
-        if request.once and not attempt.had_no_effect():
-            message = f"the request may have taken effect: {error}"
-            raise OutcomeUnknown(message, "outcome_unknown") from error
-        self._request.is_uncertain |= not attempt.had_no_effect()
-        if attempt.is_expired():
-            self._restart(error)
-        else:
-            self._has_arrived |= attempt.has_arrived()
-        self._retry_at = self._schedule.retry_time(attempt, len(self._router.nodes) == 1)
+        self._history.record(attempt, error)
+        if self._history.gone and self._tries >= len(self._router.nodes):
+            raise self._history.gone
+        if self._is_misconfigured():
+            raise self._history.explain(error)
+        self._retry_at = self._schedule.retry_time(attempt)
         path = request.path.partition("?")[0]
         self._cluster.reporter.log(logging.DEBUG, "retrying %s: %s", path, error)
 
-    def _restart(self, error: EvermindError) -> None:
-        """Continue under a new client id. A uuid acquires and releases a lock only once."""
-        if error.code == "idempotency_mismatch":
-            # A clone of this process explains one mismatch, but cannot know the new id.
-            if self._has_mismatched:
-                raise error
-            self._has_mismatched = True
-        if self._operation:
-            self._operation.restart()
-        if self._request.path == "/lock/extend" and (
-            self._request.is_uncertain or self._has_arrived
-        ):
-            message = "an earlier attempt may have extended the lease"
-            raise OutcomeUnknown(message, "outcome_unknown") from error
-        self._is_forgotten |= self._request.is_uncertain
-        self._has_arrived = False
+    def _is_misconfigured(self) -> bool:
+        # An older call, or one that has been queued, more likely meets a proxy that restarts.
+        if self._schedule.queued_until or now() >= self._began + self._cluster.config.timeout:
+            return False
+        return not self._attempts and self._history.looks_permanent(self._router.nodes)
+
+    def _stay_at(self, attempt: Attempt) -> None:
+        """Move new calls to a node that has responded, if the client's first node has not."""
+        first = self._router.nodes[0]
+        # A call that has begun before a move to the leader must not undo that move.
+        if first.is_slow or (first in attempt.avoid and first is self._origin):
+            self._router.prefer(attempt.node)
 
     def _conclude(self, attempt: Attempt) -> Attempt:
         error = attempt.error
-        if attempt.is_foreign:
-            self._router.demote(attempt.node)
-        else:
-            first = self._router.nodes[0]
-            # A call that has begun before a move to the leader must not undo that move.
-            if first.is_slow or (first in attempt.avoid and first is self._origin):
-                self._router.prefer(attempt.node)
-            # Other refusals happen before the cluster records the client id.
-            if self._operation and (not error or error.status in (404, 409, 423)):
-                self._operation.answered()
-                if error and self._is_forgotten and self._request.path == "/lock/release":
-                    # The earlier attempt has probably released the lock. `error` stays set.
-                    return attempt
+        if attempt is not self._queued:
+            self._stay_at(attempt)
+        # Other refusals happen before the cluster records the client id.
+        if self._operation and (not error or error.status in (404, 409, 423)):
+            self._operation.answered()
+            if error and self._history.is_forgotten and self._request.path == "/lock/release":
+                # The earlier attempt has probably released the lock. `error` stays set.
+                return attempt
         if error:
             raise error
         self._cluster.budget.reward()

@@ -13,7 +13,8 @@ from evermind._runtime.runtime import Runtime
 from evermind._version import __version__
 
 _IDENTITY = re.compile(rb"(\w{1,64})/(\d{1,20})")
-USER_AGENT = f"User-Agent: evermind-python/{__version__}\r\n"
+# Without `Accept-Encoding`, a proxy may compress the response in any format.
+COMMON_HEADERS = f"User-Agent: evermind-python/{__version__}\r\nAccept-Encoding: identity\r\n"
 
 
 class Cluster:
@@ -33,9 +34,11 @@ class Cluster:
     def connect(self, node: Node) -> Connection:
         """Create a connection to a node that has an address."""
         assert node.address
-        tls = self.config.tls
-        context = tls.get() if tls and node.url.scheme == "https" else None
-        return self.runtime.connect(Target(*node.address, context, node.url.hostname or ""))
+        tls = self.config.tls() if node.url.scheme == "https" else None
+        # Neither certificates nor SNI have the trailing dot of an absolute name.
+        name = (node.url.hostname or "").rstrip(".")
+        target = Target(*node.address, tls, name, node.tls_sessions, node.tunnel)
+        return self.runtime.connect(target)
 
     def api_key(self) -> str:
         """Return the API key or token for the next request, if any."""
@@ -50,7 +53,7 @@ class Cluster:
 
     def headers(self, api_key: str) -> str:
         """Return the header lines of every request."""
-        headers = USER_AGENT
+        headers = COMMON_HEADERS
         if api_key:
             headers += f"Authorization: Bearer {api_key}\r\n"
         if self._id:

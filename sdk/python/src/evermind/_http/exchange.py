@@ -1,5 +1,6 @@
 """One HTTP request in flight."""
 
+import math
 import ssl
 from collections.abc import Callable
 from operator import attrgetter
@@ -17,8 +18,6 @@ from evermind._time import now
 
 # A request that cannot be waiting at its node is closed after this many seconds.
 _SILENCE_MAX = 5.0
-# The longest duration of any request, because proxies close idle connections.
-_REQUEST_MAX = 25.0
 
 _is_repeat = attrgetter("is_repeat")
 
@@ -37,6 +36,10 @@ class _Lane(Protocol):
 class Exchange:
     """A single request or a batch. Each of its attempts gets an outcome of its own."""
 
+    deadline = math.inf
+    """The earliest deadline of the renewals."""
+    spread = 0.0
+    """The random part of a hedge delay, from 0 to 1. A batch shares it, and so stays a batch."""
     _is_marked = False
     _is_accepted = False
     _timer: Timer | None = None
@@ -57,7 +60,9 @@ class Exchange:
         self._connection = lane.pool.take(self._is_repeat)
         request, limit = attempts[0].request, _SILENCE_MAX
         if self.may_wait:
-            limit = min(request.window + (request.grace or _SILENCE_MAX), _REQUEST_MAX)
+            limit = min(request.window, request.window_max or math.inf) + (request.grace or limit)
+        elif request.lane == "renewal":
+            self.deadline, self.spread = min(each.request.deadline for each in attempts), jitter()
         self._timer = lane.cluster.runtime.timers.call_at(self.sent + limit, self._expire)
 
     def start(self) -> None:
@@ -75,10 +80,15 @@ class Exchange:
         if self._is_repeat:
             cluster.reporter.emit("retry")
         headers, on_head = cluster.headers(self._api_key), None
+        wants_heartbeats = self.may_wait and self._attempts[0].request.path == "/lock/acquire"
         # Releases have their own lane, so their batches contain nothing else.
-        if any(map(Attempt.prefers_async, self._attempts)):
+        if wants_heartbeats or any(map(Attempt.prefers_async, self._attempts)):
             headers, on_head = headers + wire.PREFER_ASYNC, self._receive_head
         self._connection.send(wire.encode(self._attempts, headers), self._receive, on_head)
+
+    def is_connected(self) -> bool:
+        """Return `True` if the connection has been opened."""
+        return self._connection.is_established
 
     def may_arrive(self) -> bool:
         """Return `False` if the request has ended, and its connection is not open yet."""
@@ -130,10 +140,16 @@ class Exchange:
         return attempts
 
     def _receive_head(self, head: Response) -> None:
-        if wire.is_acceptance(head) and self._lane.cluster.accepts(head):
+        if not (wire.is_acceptance(head) and self._lane.cluster.accepts(head)):
+            return
+        if not self._is_accepted:
             self._is_accepted = True
             for attempt in self._attempts:
                 attempt.accept()
+        if self.may_wait and self._attempts and not head.body:
+            self.spread = self.spread or jitter()
+            self._lag = self._lane.cluster.runtime.timers.lag
+            self._attempts[0].hear()
 
     def _receive(self, outcome: Response | Exception) -> None:
         attempts = self._finish()
@@ -143,7 +159,7 @@ class Exchange:
         if self._is_accepted and isinstance(outcome, Response):
             outcome = wire.after_acceptance(outcome)
         if isinstance(outcome, Response):
-            if attempts and attempts[0].request.path.startswith("/lock/"):
+            if attempts and attempts[0].request.path == "/lock/acquire" and not self._is_accepted:
                 self._lane.probe.count(outcome)
             if self._is_batch and self._split(attempts, outcome):
                 return
@@ -186,6 +202,6 @@ class Exchange:
         config = self._lane.cluster.config
         if isinstance(outcome, Response):
             return outcome.status == 401 and self._lane.cluster.refuse(self._api_key)
-        if config.tls and isinstance(outcome.__cause__, ssl.SSLCertVerificationError):
-            return config.tls.get(refresh=True) is not self._connection.target.tls
+        if isinstance(outcome.__cause__, ssl.SSLCertVerificationError):
+            return config.tls(refresh=True) is not self._connection.target.tls
         return False

@@ -9,7 +9,6 @@ from evermind._http import wire
 from evermind._http.attempt import Attempt
 from evermind._http.cluster import Cluster
 from evermind._http.exchange import Exchange
-from evermind._http.node import Node
 from evermind._http.pool import Pool
 from evermind._http.probe import Probe
 from evermind._time import now
@@ -34,13 +33,13 @@ class Lane:
     """Has at most `width` requests in flight to one node, besides those that may wait there."""
 
     def __init__(
-        self, cluster: Cluster, node: Node, width: int, demote: Callable[[], None], probe: Probe
+        self, cluster: Cluster, pool: Pool, width: int, demote: Callable[[], None], probe: Probe
     ) -> None:
         self.cluster = cluster
-        self.pool = Pool(cluster, node, width)
+        self.pool = pool
         self.demote = demote
         self.probe = probe
-        self._node = node
+        self._node = pool.node
         self._width = width
         self._in_flight: set[Exchange] = set()
         self._recent: deque[Exchange] = deque(maxlen=_DIRECT_MAX)

@@ -1,14 +1,16 @@
-"""The idle connections of one lane."""
+"""The idle connections of one node, which its lanes and waits share."""
 
 from functools import partial
 
 from evermind._http.cluster import Cluster
 from evermind._http.node import Node
+from evermind._http.request import LANE_WIDTHS
 from evermind._runtime.connection import Connection
 from evermind._time import now
 
-# Less than the idle timeouts of the server (75 s) and of common load balancers (60 s).
-_IDLE_MAX = 30.0
+# A node closes an idle connection after 75 s.
+_IDLE_MAX = 70.0
+_SIZE = sum(LANE_WIDTHS.values())
 # For a hedge or retry. A NAT may have silently dropped the idle connections to all nodes.
 _REPEAT_IDLE_MAX = 1.0
 # A connection that was used this recently is not worth a system call to check it.
@@ -18,14 +20,13 @@ _HANDSHAKE_MAX = 5.0
 
 
 class Pool:
-    """Keeps up to `size` connections, and reuses the newest."""
+    """Reuses the newest connection, so that the others expire in a quiet client."""
 
     _spare: Connection | None = None
 
-    def __init__(self, cluster: Cluster, node: Node, size: int) -> None:
+    def __init__(self, cluster: Cluster, node: Node) -> None:
         self._cluster = cluster
-        self._node = node
-        self._size = size
+        self.node = node
         self._idle: list[tuple[Connection, float]] = []
 
     def take(self, is_repeat: bool) -> Connection:
@@ -37,11 +38,13 @@ class Pool:
             if age < (_REPEAT_IDLE_MAX if is_repeat else _IDLE_MAX) and not is_stale:
                 return connection
             connection.close()
-        return self._cluster.connect(self._node)
+        return self._cluster.connect(self.node)
 
     def put(self, connection: Connection) -> None:
         """Keep a connection whose request has ended."""
-        if connection.is_closed or len(self._idle) >= self._size or self._node.is_removed:
+        while self._idle and now() - self._idle[0][1] >= _IDLE_MAX:
+            self._idle.pop(0)[0].close()
+        if connection.is_closed or len(self._idle) >= _SIZE or self.node.is_removed:
             connection.close()
         else:
             self._idle.append((connection, now()))

@@ -5,14 +5,17 @@ from collections.abc import Callable
 from functools import partial
 
 from evermind._http import wire
+from evermind._http.backoff import jitter
 from evermind._http.cluster import Cluster
 from evermind._http.node import Node
 from evermind._runtime.connection import Connection
 from evermind._runtime.parser import Response
 from evermind._time import now
 
-_PROBE_AFTER_RESPONSES = 10
-_PROBE_EVERY = 10.0
+# A round needs this many responses to acquires within this time, so a quiet client never probes.
+_PROBE_AFTER_RESPONSES, _PROBE_WINDOW = 10, 10.0
+# The least time between two rounds. Each round that fails doubles it.
+_PROBE_EVERY, _DOUBLINGS_MAX = 10.0, 6
 # The time limit of one round, including name resolution.
 _ROUND_MAX = 5.0
 
@@ -21,6 +24,8 @@ class Probe:
     """Asks the other nodes which of them leads, while the current node only forwards."""
 
     _forwarded = 0
+    _window_end = -math.inf
+    _doublings = 0
     _round_end = -math.inf
     _next_round = -math.inf
 
@@ -33,8 +38,13 @@ class Probe:
         self._asked: set[Node] = set()
 
     def count(self, response: Response) -> None:
-        """Record the response to a lock operation, and start a round if one is due."""
-        self._forwarded = 0 if _is_from_leader(response) else self._forwarded + 1
+        """Record the response to an acquire, and start a round if one is due."""
+        if _is_from_leader(response):
+            self._forwarded = self._doublings = 0
+            return
+        if not self._forwarded or now() > self._window_end:
+            self._forwarded, self._window_end = 0, now() + _PROBE_WINDOW
+        self._forwarded += 1
         if self._forwarded >= _PROBE_AFTER_RESPONSES and now() >= self._next_round:
             self._cluster.runtime.call_soon(self._start)
 
@@ -51,10 +61,12 @@ class Probe:
                 self._asked.add(node)
                 connection = self._cluster.connect(node)
                 self._cluster.runtime.timers.call_at(self._round_end, connection.close)
-                connection.send(wire.probe(node.url), partial(self._receive, node, connection))
+                connection.send(wire.probe(node), partial(self._receive, node, connection))
 
     def _start(self) -> None:
-        self._round_end, self._next_round = now() + _ROUND_MAX, now() + _PROBE_EVERY
+        increase = _PROBE_EVERY * ((1 << self._doublings) - 1) * (1 - jitter() / 2)
+        self._round_end, self._next_round = now() + _ROUND_MAX, now() + _PROBE_EVERY + increase
+        self._forwarded, self._doublings = 0, min(self._doublings + 1, _DOUBLINGS_MAX)
         self._asked.clear()
         for node in self._others():
             node.resolver.refresh()

@@ -45,8 +45,10 @@ class Request:
     """For a watcher: the time for the response after the window."""
     hedge: float | None = None
     """The time without a response until the next node is asked too."""
-    overlap_after: float = math.inf
-    """The longest time until a waiting request gets a successor."""
+    deadline: float = math.inf
+    """For a renewal: the time at which its lock or session is lost."""
+    is_stale: Callable[[dict[str, Any], float], bool] | None = None
+    """For an acquire: tells from a grant and the time of its request whether to read it again."""
     timeout: float | None = None
     """The limit of the call after its window. Default: the client's."""
     once: bool = False

@@ -9,8 +9,10 @@ from evermind._http.backoff import jitter
 from evermind._http.cluster import Cluster
 from evermind._http.lane import Lane
 from evermind._http.node import Node
+from evermind._http.pool import Pool
 from evermind._http.probe import Probe
 from evermind._http.request import LANE_WIDTHS
+from evermind._proxy import port_of
 from evermind._runtime.connection import NotSent
 from evermind._runtime.resolver import Address, Resolver
 
@@ -27,10 +29,10 @@ class Router:
         # Clients with the same list must not all use its first node.
         first = int(jitter() * len(urls))
         for url in urls[first:] + urls[:first]:
-            port = url.port or (443 if url.scheme == "https" else 80)
-            done = partial(self._resolved, url)
-            resolver = Resolver(cluster.runtime, url.hostname or "", port, done)
-            self._add(Node(url, resolver, resolver.literal))
+            proxy = cluster.config.proxies[url]
+            host, port = (proxy.host, proxy.port) if proxy else (url.hostname or "", port_of(url))
+            resolver = Resolver(cluster.runtime, host, port, partial(self._resolved, url))
+            self._add(Node(url, proxy, resolver, resolver.literal))
 
     def choose(self, avoid: Collection[Node]) -> Node:
         """Return the best node, if possible outside `avoid`."""
@@ -59,8 +61,9 @@ class Router:
         self._cluster.runtime.call_soon(partial(self._move_queued, node))
 
     def _add(self, node: Node) -> None:
+        pool = Pool(self._cluster, node)
         self._lanes[node] = {
-            name: Lane(self._cluster, node, width, partial(self.demote, node), self.probe)
+            name: Lane(self._cluster, pool, width, partial(self.demote, node), self.probe)
             for name, width in LANE_WIDTHS.items()
         }
         self.nodes = sorted([*self.nodes, node], key=lambda each: each.is_slow)
@@ -80,13 +83,15 @@ class Router:
             # Known addresses stay in use while DNS is down.
             if not first.address:
                 self.nodes = sorted(self.nodes, key=lambda each: each is first)
+                failure = NotSent(f"cannot resolve {first.resolver.host}: {result}")
+                failure.__cause__ = result
                 for attempt in self._take_queued(first):
-                    attempt.receive(NotSent(f"cannot resolve {url.hostname}: {result}"))
+                    attempt.receive(failure)
             return
         first.address = first.address or result[0]
         for address in result:
             if all(node.address != address for node in nodes):
-                self._add(Node(url, first.resolver, address))
+                self._add(Node(url, self._cluster.config.proxies[url], first.resolver, address))
         for node in nodes:
             node.is_removed = node.address not in result
         self.nodes = [node for node in self.nodes if not node.is_removed]

@@ -7,14 +7,16 @@ from evermind._http.backoff import ceiling, jitter
 from evermind._http.request import Request, encode
 from evermind._time import deadline, now
 
-# A waiting request gets a successor after this time, with several endpoints and with one. Both
-# share a position in the queue, which therefore survives the failure of a node.
-_OVERLAP_AFTER = 12.0
-_OVERLAP_AFTER_ALONE = 24.0
+# A node sends a heartbeat each second. It is left after this silence, and up to the jitter more.
+_SILENCE, _SILENCE_JITTER = 2.5, 0.5
+# The limits on silence if no node was heard, as behind a proxy that buffers.
+_SILENCES_UNHEARD = (4.0, 8.0, 16.0)
 # A request that may wait, and was open for this long, has probably been queued.
-_QUEUED_AFTER = 0.5
-# A connection that breaks after this time may have hit a proxy's idle timeout.
-_IDLE_CUT_MIN = 4.0
+_QUEUED_AFTER = 1.0
+# The time for which the cluster keeps a position without a request, and the longest delay of a
+# retry meanwhile.
+_POSITION_KEPT, _QUEUED_CEILING = 3.0, 0.25
+_RENEWAL_HEDGE_MIN = 0.25
 # The longest time by which a busy client postpones a hedge.
 _LAG_MAX = 1.0
 # A long wait is renewed this long before its window ends.
@@ -32,20 +34,20 @@ class Schedule:
     """Decides when a call sends its next attempt, and for how long that attempt may wait."""
 
     hedges = 0
-    is_queued = False
-    """True once the acquire probably has a position in its lock's queue."""
+    part = 0
+    """The number of the body's window."""
+    queued_until = 0.0
+    """The time until which the acquire probably has a position in its lock's queue, if ever."""
     window_end: float | None = None
     """The earliest end of the body's window, if the wait is longer."""
     _failures = 0
     _refusals = 0
-    _was_cut = False
     _body_until = math.inf
 
     def __init__(self, request: Request, timeout: float) -> None:
         self._request = request
         self._first_hedge = request.hedge or min(1, timeout / 3)
         self._timeout = timeout if request.timeout is None else request.timeout
-        self._overlap_after = request.overlap_after
         self.waits_until = now() + request.window
         self.expires = self.waits_until + self._timeout
         self._encode(request.window)
@@ -54,58 +56,62 @@ class Schedule:
         """Give the body the rest of the wait, if its window no longer fits. Return `True` then."""
         if now() < self._body_until:
             return False
+        self.part += 1
         self._encode(max(0, self.waits_until - now()))
         return True
 
+    def needs_next_window(self) -> bool:
+        """Return `True` if the wait is longer than the body's window, which ends soon."""
+        return self.window_end is not None and now() >= self._body_until
+
     def record_queued(self) -> None:
         """Record that a request has probably waited in the lock's queue, which ends the backoff."""
-        self._failures, self._refusals, self.is_queued = 0, 0, True
+        self._failures, self._refusals, self.queued_until = 0, 0, now() + _POSITION_KEPT
 
-    def hedge_time(self, attempt: Attempt, has_spare: bool, is_sole: bool) -> float:
+    def hedge_time(self, attempt: Attempt, nodes: int, has_spare: bool) -> float:
         """Return the time at which an unanswered attempt gets a hedge or a successor."""
-        request, delay = self._request, self._first_hedge
+        request, exchange = self._request, attempt.exchange
+        if not exchange:
+            return attempt.sent + self._hedge_delay(attempt, has_spare)
         # Each request of a watcher counts against the server's limit on watchers.
-        if attempt.exchange and (request.once or request.grace):
+        if request.once or request.grace:
             return math.inf
-        if not has_spare:
-            delay *= 2
-        elif self.hedges and not request.hedge:
-            delay /= 2
-        if not attempt.is_waiting() or attempt.sent >= self.waits_until:
-            # Hedges would add to the load of a busy client, and move it away from a healthy node.
-            lag = attempt.exchange.lag() if attempt.exchange else 0
-            return attempt.sent + delay + min(lag, _LAG_MAX)
-        if self.hedges or is_sole:
-            delay = _OVERLAP_AFTER_ALONE if is_sole else _OVERLAP_AFTER
-        overdue = self.waits_until + self._first_hedge
-        time = attempt.sent + min(delay, self._overlap_after)
-        return time if time < self.waits_until else overdue
+        time = attempt.sent + self._hedge_delay(attempt, has_spare)
+        if attempt.is_waiting() and attempt.sent < self.waits_until:
+            rounds = min(self.hedges - max(1, nodes - 1), len(_SILENCES_UNHEARD) - 1)
+            if attempt.heard:
+                time = attempt.heard + _SILENCE + _SILENCE_JITTER * exchange.spread
+            elif rounds >= 0 and exchange.is_connected():
+                time = attempt.sent + _SILENCES_UNHEARD[rounds]
+            time = min(time, self.waits_until + self._first_hedge)
+        # Hedges would add to the load of a busy client, and move it away from a healthy node.
+        return time + min(exchange.lag(), _LAG_MAX)
 
-    def retry_time(self, attempt: Attempt, is_sole: bool) -> float:
+    def retry_time(self, attempt: Attempt) -> float:
         """Return the start of the attempt that follows a temporary failure, or raise its error."""
         error, time = attempt.error, now()
         assert error
         # Only these two errors concern every node.
         least = (error.retry_after or 0) if error.status == 429 or error.code == "restoring" else 0
         if time < self.waits_until:
-            age = time - attempt.sent
+            has_lasted = attempt.has_arrived() and time - attempt.sent >= _QUEUED_AFTER
             if error.code == "restoring":
                 # The hold-off counts as waiting. The next request waits only for the time left.
                 least = min(max(least, 1), _HOLD_OFF_POLL, self.waits_until - time)
                 self._failures, self._body_until = 0, time
-            elif attempt.is_waiting() and age >= _QUEUED_AFTER:
+            elif error.code == "grant_ended":
+                # The grant has expired unseen, so the wait continues under a new number.
+                self._body_until = time
+            elif attempt.heard or (attempt.is_waiting() and has_lasted):
                 self.record_queued()
-                # A proxy that has cut the request will do so again. A node fails only once.
-                is_cut = attempt.is_broken and age >= _IDLE_CUT_MIN
-                if attempt.is_foreign or (is_cut and (is_sole or self._was_cut)):
-                    self._overlap_after = max(1, min(self._overlap_after, age * 0.8))
-                self._was_cut |= is_cut
-        if error.status == 401:
+        if error.status == 401 and attempt.is_outdated:
             # A late 401 is due to an expiry or a deletion while the request was waiting.
             self._refusals = self._refusals + 1 if time - attempt.sent < _REFUSAL_LATE else 0
         if self._refusals >= _REFUSALS_MAX or (least and time + least >= self.expires):
             raise error
         longest = ceiling(self._failures)
+        if time < self.queued_until:
+            longest = min(longest, _QUEUED_CEILING)
         if time + longest > self.waits_until:
             # One delay must not use up the time limit.
             longest = min(longest, max(self._timeout / 4, ceiling(0)))
@@ -113,6 +119,16 @@ class Schedule:
         if attempt.exchange:
             return attempt.exchange.retry_time(longest) + least
         return time + jitter() * longest
+
+    def _hedge_delay(self, attempt: Attempt, has_spare: bool) -> float:
+        request, exchange = self._request, attempt.exchange
+        if request.deadline < math.inf:
+            # A hedge may cost a handshake, so the renewals of a fleet must not all hedge at once.
+            end, spread = (exchange.deadline, exchange.spread) if exchange else (self.expires, 0.0)
+            return max(_RENEWAL_HEDGE_MIN, (end - attempt.sent) * (1 + spread) / 6)
+        if not has_spare:
+            return self._first_hedge * 2
+        return self._first_hedge / 2 if self.hedges and not request.hedge else self._first_hedge
 
     def _encode(self, rest: float) -> None:
         request = self._request

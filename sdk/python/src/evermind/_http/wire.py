@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 from typing import Any
-from urllib.parse import SplitResult
 
 from evermind._http.attempt import Attempt, parse
-from evermind._http.cluster import USER_AGENT
+from evermind._http.cluster import COMMON_HEADERS
+from evermind._http.node import Node
 from evermind._http.request import BATCH_OPERATIONS
 from evermind._runtime.parser import Response
 
@@ -33,7 +33,7 @@ def fill_batch(queue: Iterable[Attempt]) -> list[Attempt]:
 def encode(attempts: list[Attempt], headers: str) -> bytes:
     """Return an HTTP request. All its parts are validated or escaped ASCII."""
     first = attempts[0]
-    request, url = first.request, first.node.url
+    request, node = first.request, first.node
     if len(attempts) > 1:
         path, body = "/v1/batch", f"[{','.join(map(_operation, attempts))}]"
     else:
@@ -45,17 +45,17 @@ def encode(attempts: list[Attempt], headers: str) -> bytes:
         headers += f"traceparent: {request.traceparent}\r\n"
     if body:
         headers += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
-    head = f"{request.method} {url.path}{path} HTTP/1.1\r\nHost: {url.netloc}\r\n{headers}"
+    head = f"{request.method} {node.base}{path} HTTP/1.1\r\n{node.headers}{headers}"
     return f"{head}\r\n{body}".encode()
 
 
-def probe(url: SplitResult) -> bytes:
-    """Return a health check, which has no credentials."""
-    return f"GET {url.path}/readyz HTTP/1.1\r\nHost: {url.netloc}\r\n{USER_AGENT}\r\n".encode()
+def probe(node: Node) -> bytes:
+    """Return a health check, which has no API key."""
+    return f"GET {node.base}/readyz HTTP/1.1\r\n{node.headers}{COMMON_HEADERS}\r\n".encode()
 
 
 def is_acceptance(head: Response) -> bool:
-    """Return `True` if the leader has ordered the releases, and their outcome is in the body."""
+    """Return `True` if releases are ordered or an acquire is queued. The body has the outcome."""
     return head.status == 202 and head.headers.get(b"preference-applied") == b"respond-async"
 
 

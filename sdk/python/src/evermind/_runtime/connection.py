@@ -19,6 +19,10 @@ class Target(NamedTuple):
     address: Any
     tls: ssl.SSLContext | None
     hostname: str
+    sessions: dict[ssl.SSLContext, ssl.SSLSession]
+    """The newest TLS session with this address. Only its own context can resume it."""
+    tunnel: bytes
+    """The `CONNECT` request if the address is a proxy's, or else empty."""
 
 
 class NotSent(ConnectionError):
@@ -57,7 +61,7 @@ class Connection(ABC):
     def send(self, request: bytes, done: Done, on_head: OnHead | None = None) -> None:
         """Send a request. `done` gets its outcome, unless the connection is closed first.
 
-        Before that, `on_head` gets the status and the headers.
+        Before that, `on_head` gets the status and the headers, again with each part of the body.
         """
         self._done, self._on_head = done, on_head
         try:
@@ -95,10 +99,9 @@ class Connection(ABC):
             self._fail(error)
             return
         if self._on_head and (head := response or self._parser.head()):
-            on_head, self._on_head = self._on_head, None
-            on_head(head)
+            self._on_head(head)
         if response:
-            self._done = None
+            self._done = self._on_head = None
             if not self._parser.keeps_alive:
                 self.close()
             done(response)

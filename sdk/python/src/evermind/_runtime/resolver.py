@@ -37,6 +37,7 @@ class Resolver:
         port: int,
         done: Callable[[list[Address] | Exception], None],
     ) -> None:
+        self.host = host
         self._runtime = runtime
         self._query = partial(original("socket", "getaddrinfo"), host, port, 0, socket.SOCK_STREAM)
         self._done = done

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -43,6 +44,7 @@ class Client:
         *,
         api_key: str | Callable[[], str | Awaitable[str]] | None = None,
         ca_file: FilePath = None,
+        ssl_context: ssl.SSLContext | None = None,
         prefix: str = "",
         owner: str | None = None,
         timeout: Duration = 3,
@@ -55,6 +57,7 @@ class Client:
         config = ClientConfig(
             endpoints,
             ca_file,
+            ssl_context,
             timeout,
             api_key=api_key,
             api_key_file=api_key_file,
@@ -250,12 +253,13 @@ async def create_api_key(
     endpoints: Endpoints = None,
     *,
     ca_file: FilePath = None,
+    ssl_context: ssl.SSLContext | None = None,
     name: str | None = None,
     permissions: Iterable[str] | None = None,
     timeout: Duration = 3,
 ) -> str:
     """Create an API key, and return its secret. See `evermind.create_api_key`."""
-    config = Config(endpoints, ca_file, timeout)
+    config = Config(endpoints, ca_file, ssl_context, timeout)
     runtime = LoopRuntime()
     try:
         transport = Transport(runtime, config)

@@ -9,6 +9,7 @@ from typing import Any, cast
 
 from evermind._runtime import forks
 from evermind._runtime.connection import Connection, Target
+from evermind._runtime.tunnel import TunnelResponse
 
 # A plain `asyncio.Protocol` allocates 256 KiB for each read.
 _READ_MAX = 16_384
@@ -85,6 +86,11 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
             forks.track(sock)
             sock.setblocking(False)
             await loop.sock_connect(sock, target.address)
+            if target.tunnel:
+                await loop.sock_sendall(sock, target.tunnel)
+                response = TunnelResponse()
+                while not response.feed(await loop.sock_recv(sock, _READ_MAX)):
+                    pass
         except BaseException:
             sock.close()
             raise

@@ -47,7 +47,7 @@ class HeldLock(Lease):
         grant.handle = weakref.ref(self)
         grant.signals.append(self.lost.set)
         if block:
-            grant.signals.append(self._report)
+            grant.signals.append(functools.partial(HeldLock._report, weakref.ref(self), block))
 
     def remaining(self) -> float:
         """Return the seconds for which the lock is certain to be held, or 0. Needs no network."""
@@ -95,12 +95,16 @@ class HeldLock(Lease):
         if grant.error:
             raise grant.error
 
-    def _report(self) -> None:
-        if self._block is asyncio.current_task():
+    @staticmethod
+    def _report(reference: "weakref.ref[HeldLock]", block: "asyncio.Task[Any]") -> None:
+        # The grant keeps the block's task alive, but not this object, whose end it must notice.
+        if not (held := reference()):
+            return
+        if block is asyncio.current_task():
             # Cancelling the running task would hit an `await` that may lie beyond the block.
-            self._runtime.loop.call_soon(self._cancel_block)
+            held._runtime.loop.call_soon(held._cancel_block)
         else:
-            self._cancel_block()
+            held._cancel_block()
 
     def _cancel_block(self) -> None:
         if self._block:
