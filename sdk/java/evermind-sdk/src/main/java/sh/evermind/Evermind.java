@@ -173,8 +173,9 @@ public final class Evermind extends Locker implements LockClient {
     }
 
     /**
-     * Sets the nodes, as {@code http://host:port} or {@code https://host:port}. The default is the
-     * comma-separated {@code EVERMIND_BASE_URL}, or else the nodes of {@code evermind dev}.
+     * Sets the nodes, as {@code http://host:port} or {@code https://host:port}, optionally with a
+     * path. The default is the comma-separated {@code EVERMIND_BASE_URL}, or else the nodes of
+     * {@code evermind dev}.
      */
     public Builder endpoints(List<String> urls) {
       settings.endpoints = Settings.parseEndpoints(urls);
@@ -247,7 +248,8 @@ public final class Evermind extends Locker implements LockClient {
 
     /**
      * Trusts only the certificates in this PEM file, which is read again when it changes. The
-     * default is {@code EVERMIND_CA_FILE}, or else the JVM's trust store.
+     * default is {@code EVERMIND_CA_FILE}, or else the JVM's trust store. The client certificate in
+     * {@code javax.net.ssl.keyStore} is used in either case.
      */
     public Builder caFile(Path file) {
       settings.tls = Settings.caFile(file);

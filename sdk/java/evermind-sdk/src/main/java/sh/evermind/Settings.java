@@ -1,19 +1,13 @@
 package sh.evermind;
 
-import java.io.ByteArrayInputStream;
 import java.io.IOException;
-import java.io.InputStream;
 import java.net.InetAddress;
 import java.net.URI;
 import java.net.URISyntaxException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.security.GeneralSecurityException;
-import java.security.KeyStore;
 import java.security.NoSuchAlgorithmException;
-import java.security.cert.Certificate;
-import java.security.cert.CertificateFactory;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
@@ -21,7 +15,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import javax.net.ssl.SSLContext;
-import javax.net.ssl.TrustManagerFactory;
 import sh.evermind.events.Telemetry;
 import sh.evermind.internal.Arguments;
 import sh.evermind.internal.http.Reloadable;
@@ -60,7 +53,7 @@ final class Settings {
 
   /** Returns a context that trusts only the certificates in a PEM file. */
   static Reloadable<SSLContext> caFile(Path file) {
-    return Reloadable.read("CA file", file, (pem, previous) -> trusting(pem));
+    return Reloadable.read("CA file", file, (pem, previous) -> TlsContexts.trusting(pem));
   }
 
   static Reloadable<String> apiKeyFile(Path file) {
@@ -86,24 +79,6 @@ final class Settings {
 
   static String checkApiKey(String key) {
     return Arguments.token("the API key", key, TOKEN_LENGTH_MAX);
-  }
-
-  private static SSLContext trusting(byte[] pem) {
-    try (InputStream in = new ByteArrayInputStream(pem)) {
-      KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
-      store.load(null, null);
-      for (Certificate ca : CertificateFactory.getInstance("X.509").generateCertificates(in)) {
-        store.setCertificateEntry("ca-" + store.size(), ca);
-      }
-      Arguments.require(store.size() > 0, "it has no certificate");
-      var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
-      trust.init(store);
-      SSLContext context = SSLContext.getInstance("TLS");
-      context.init(null, trust.getTrustManagers(), null);
-      return context;
-    } catch (IOException | GeneralSecurityException e) {
-      throw new IllegalArgumentException(e.getMessage(), e);
-    }
   }
 
   private Reloadable<String> resolveApiKey() {

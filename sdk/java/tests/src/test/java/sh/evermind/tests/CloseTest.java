@@ -15,6 +15,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import sh.evermind.Evermind;
@@ -31,6 +32,22 @@ import sh.evermind.junit.EvermindExtension;
 @ExtendWith(EvermindExtension.class)
 class CloseTest {
   private static final Duration HOUR = Duration.ofHours(1);
+
+  @Test
+  @Tag("nightly")
+  void idleClientHasNoThreadAndStillSignalsALoss(DevCluster cluster) throws Exception {
+    Set<Thread> before = Thread.getAllStackTraces().keySet();
+    try (Evermind evermind = cluster.builder().build()) {
+      evermind.lock("idle").close();
+      until(() -> namesSince(before).isEmpty());
+
+      HeldLock lock = evermind.lock("idle");
+      CountDownLatch lost = new CountDownLatch(1);
+      lock.onLost(loss -> lost.countDown());
+      evermind.release(lock.key(), lock.uuid());
+      lost.await();
+    }
+  }
 
   @Test
   void noThreadOutlivesTheClient(DevCluster cluster) throws Exception {

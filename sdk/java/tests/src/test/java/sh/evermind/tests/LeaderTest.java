@@ -2,12 +2,12 @@ package sh.evermind.tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static sh.evermind.tests.Threads.until;
+import static sh.evermind.tests.TransportTest.reply;
 
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
-import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import org.junit.jupiter.api.Test;
 import sh.evermind.Evermind;
@@ -57,14 +57,14 @@ class LeaderTest {
       hasMoved = false;
       until(
           () -> {
-            evermind.release("k", "uuid");
+            evermind.tryLock("k");
             return hasMoved;
           });
       return watcher.next().key().orElseThrow();
     }
   }
 
-  /** Responds to every request with an event whose key names the node. */
+  /** Refuses acquires, and responds to other requests with an event that names the node. */
   private void respond(HttpExchange exchange) throws IOException {
     String node = exchange.getHttpContext().getPath();
     if (!node.equals(follower)) {
@@ -72,8 +72,7 @@ class LeaderTest {
       hasMoved |= exchange.getRequestMethod().equals("POST");
     }
     String body = "{\"cursor\":\"c\",\"events\":[{\"key\":\"" + node + "\"}]}";
-    exchange.sendResponseHeaders(200, body.length());
-    exchange.getResponseBody().write(body.getBytes(StandardCharsets.UTF_8));
-    exchange.close();
+    boolean isAcquire = exchange.getRequestMethod().equals("POST");
+    (isAcquire ? reply(423, "{\"code\":\"lock_held\"}") : reply(200, body)).handle(exchange);
   }
 }

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTimeout;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.sun.net.httpserver.HttpsServer;
 import java.io.DataInputStream;
 import java.net.InetAddress;
 import java.net.ProxySelector;
@@ -108,6 +109,25 @@ class TlsTest {
   private static void assertUntrusted(Evermind evermind) {
     var failure = assertThrows(EvermindException.class, () -> evermind.get("tls"));
     assertEquals("untrusted_certificate", failure.code());
+  }
+
+  @Test
+  void keyStoreOfTheJvmAppliesWithACaFile(@TempDir Path directory) throws Exception {
+    SelfSigned certificate = SelfSigned.create(directory, "san=ip:127.0.0.1");
+    HttpsServer server = certificate.serve(true);
+    String url = "https://127.0.0.1:" + server.getAddress().getPort();
+    var builder = Evermind.builder().endpoints(url).apiKey("key").timeout(Duration.ofSeconds(1));
+    try {
+      assertEquals("unreachable", UnderscoreTest.errorCode(builder.caFile(certificate.caFile())));
+      System.setProperty("javax.net.ssl.keyStore", certificate.storeFile().toString());
+      System.setProperty("javax.net.ssl.keyStorePassword", SelfSigned.PASSWORD);
+      builder.timeout(Duration.ofSeconds(30)).caFile(certificate.caFile());
+      assertEquals("http_418", UnderscoreTest.errorCode(builder));
+    } finally {
+      System.clearProperty("javax.net.ssl.keyStore");
+      System.clearProperty("javax.net.ssl.keyStorePassword");
+      server.stop(0);
+    }
   }
 
   @Test

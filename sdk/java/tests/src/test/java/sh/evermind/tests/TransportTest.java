@@ -13,8 +13,6 @@ import com.sun.net.httpserver.HttpHandler;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
-import java.net.ProxySelector;
-import java.net.URI;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -44,6 +42,7 @@ import sh.evermind.internal.http.Sender;
 import sh.evermind.internal.http.Transport;
 import sh.evermind.internal.lease.Core;
 import sh.evermind.internal.runtime.Durations;
+import sh.evermind.internal.runtime.Moment;
 
 /** Behaviour that needs a fake node, and that the conformance suite does not cover. */
 class TransportTest {
@@ -102,14 +101,11 @@ class TransportTest {
     String url =
         serve(
             exchange -> {
-              // No response: the request waits until its successor replaces it.
               numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
+              queue(exchange);
             });
-    // A window of 30 s is due for its renewal at once.
-    Call call =
-        acquire()
-            .waitFor(Durations.FOREVER, Duration.ofSeconds(30))
-            .successorAfter(Duration.ofMillis(300));
+    // A window of 30 s is due for its renewal as soon as it is heard.
+    Call call = acquire().waitFor(Durations.FOREVER, Duration.ofSeconds(30));
     run(
         url,
         call,
@@ -184,7 +180,7 @@ class TransportTest {
           () -> {
             for (int i = 0; i < 200; i++) {
               Call call = Call.post(Call.EXTEND, new JsonObject());
-              transport.start(call.hedgeAfter(Duration.ofMillis(100)), reply -> {});
+              transport.start(call.renewBy(Moment.now()), reply -> {});
             }
           });
       until(() -> batched.get() > 200 || singles.get() >= 400);
@@ -224,26 +220,17 @@ class TransportTest {
   }
 
   @Test
-  void requestsUseTheProxyOfTheJvm() throws Exception {
-    CompletableFuture<URI> target = new CompletableFuture<>();
-    serve(
-        exchange -> {
-          target.complete(exchange.getRequestURI());
-          reply(404, "{\"code\":\"lock_not_found\"}").handle(exchange);
-        });
-    ProxySelector previous = ProxySelector.getDefault();
-    ProxySelector.setDefault(ProxySelector.of(server.getAddress()));
-    try (Evermind evermind =
-        Evermind.builder()
-            .endpoints("http://locks.example/base")
-            .apiKey("key")
-            .timeout(TIMEOUT)
-            .build()) {
-      evermind.get("k");
-      assertEquals("http://locks.example/base/v1/locks?key=k", target.get().toString());
-    } finally {
-      ProxySelector.setDefault(previous);
-    }
+  void waitIsRepeatedIfItsResponseEndsWithoutAnOutcome() throws Exception {
+    BlockingQueue<String> numbers = new LinkedBlockingQueue<>();
+    String url =
+        serve(
+            exchange -> {
+              numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
+              queue(exchange);
+              exchange.close();
+            });
+    Call call = acquire().waitFor(TIMEOUT, TIMEOUT);
+    run(url, call, () -> assertEquals(numbers.take(), numbers.take()));
   }
 
   @Test
@@ -309,12 +296,19 @@ class TransportTest {
     }
   }
 
-  private static HttpHandler reply(int status, String body) {
+  static HttpHandler reply(int status, String body) {
     return exchange -> {
       exchange.sendResponseHeaders(status, body.length());
       exchange.getResponseBody().write(body.getBytes(StandardCharsets.UTF_8));
       exchange.close();
     };
+  }
+
+  private static void queue(HttpExchange exchange) throws IOException {
+    exchange.getResponseHeaders().add("Preference-Applied", "respond-async");
+    exchange.sendResponseHeaders(202, 0);
+    exchange.getResponseBody().write(' ');
+    exchange.getResponseBody().flush();
   }
 
   private String serve(HttpHandler handler) throws IOException {

@@ -36,6 +36,11 @@ final class Attempt {
     return exchange != null && exchange.mayWait;
   }
 
+  /** Returns true for an acquire that may join the lock's queue. */
+  boolean isWait() {
+    return window.waits() && !call.isPoll();
+  }
+
   /** Returns true for a wait that no batch can take. It must not lose its position in the queue. */
   boolean skipsQueue() {
     return window.waits() && call.isAlone && !needsToken;
@@ -62,9 +67,11 @@ final class Attempt {
     }
   }
 
-  /** Handles the acceptance of its request. The attempt stays open until the body arrives. */
-  void onAccepted() {
-    if (isOpen && prefersAsync) {
+  /** Handles the head of a 202, or a heartbeat. The attempt stays open until the body arrives. */
+  void onHeard() {
+    if (isOpen && isWait()) {
+      failover.onHeard(this);
+    } else if (isOpen && prefersAsync && !isAccepted) {
       isAccepted = true;
       call.onAccepted.run();
     }

@@ -72,7 +72,7 @@ final class Batch {
 
   Request encode() {
     if (isSingle()) {
-      return requests.get(0);
+      return attempts.get(0).isWait() ? requests.get(0).withHeartbeats() : requests.get(0);
     }
     StringBuilder json = new StringBuilder(bytes);
     for (Request request : requests) {
@@ -95,6 +95,9 @@ final class Batch {
   /** Returns a reply for each attempt, or null if the peer refuses batches. */
   List<Reply> decode(Reply reply, Secrets secrets) {
     int status = reply.status();
+    if (isSingle() && reply.failure() == null && reply.json() instanceof JsonArray) {
+      return List.of(Reply.failed(Failure.NOT_UNDERSTOOD));
+    }
     if (isSingle() || (status == 401 && !reply.failure().isForeign())) {
       return Collections.nCopies(attempts.size(), reply);
     }

@@ -8,7 +8,6 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.StringJoiner;
 import java.util.function.Consumer;
-import sh.evermind.internal.runtime.Durations;
 import sh.evermind.internal.runtime.Moment;
 
 /** A request to the API with its time limits. */
@@ -28,19 +27,17 @@ public final class Call {
   final Moment created = Moment.now();
   Duration wait = Duration.ZERO;
   Duration windowMax = Duration.ZERO;
-  Duration successorMax = Durations.FOREVER;
 
-  /** The longest duration of a request that waits, because proxies close idle requests. */
-  Duration waitingRequestMax = Duration.ofSeconds(25);
+  /** The time after which the response to a long poll is due, or null for any other call. */
+  Duration pollMax;
 
   /** The time limit, or null for the client's timeout after the wait. */
   Moment deadline;
 
-  /** The hedge delay, or null for the default of the lane. */
-  Duration hedge;
+  /** The time by which a renewal must succeed, or null for any other call. */
+  Moment renewBy;
 
   String traceparent;
-  private boolean isPoll;
   boolean isOnce;
   boolean isAlone;
   Runnable onLateSuccess = () -> {};
@@ -87,21 +84,15 @@ public final class Call {
     return this;
   }
 
-  /** Replaces a waiting request after this time at the latest. */
-  public Call successorAfter(Duration delay) {
-    successorMax = delay;
-    return this;
-  }
-
   /** Marks a long poll, whose response is due after this time at the latest. */
   public Call longPoll(Duration limit) {
-    isPoll = true;
-    waitingRequestMax = limit;
+    pollMax = limit;
     return alone();
   }
 
-  public Call hedgeAfter(Duration delay) {
-    hedge = delay;
+  /** Marks a renewal, whose hedges are spread over the time until its lock would be lost. */
+  public Call renewBy(Moment loss) {
+    renewBy = loss;
     return this;
   }
 
@@ -167,7 +158,7 @@ public final class Call {
   }
 
   boolean isPoll() {
-    return isPoll;
+    return pollMax != null;
   }
 
   Lane.Kind lane() {
@@ -178,11 +169,7 @@ public final class Call {
     };
   }
 
-  boolean isLockOperation() {
-    return path.startsWith("/lock/");
-  }
-
   boolean isNumbered() {
-    return isLockOperation() || path.equals(OPEN_SESSION);
+    return path.startsWith("/lock/") || path.equals(OPEN_SESSION);
   }
 }

@@ -1,6 +1,8 @@
 package sh.evermind.internal.http;
 
 import java.io.IOException;
+import java.io.InputStream;
+import java.io.PushbackInputStream;
 import java.net.ConnectException;
 import java.net.InetSocketAddress;
 import java.net.Proxy;
@@ -28,8 +30,8 @@ final class Connection {
   /** The check that the peer has not closed the connection takes 1 ms, so busy ones skip it. */
   private static final Duration CHECK_AFTER = Duration.ofSeconds(2);
 
-  /** A NAT gateway may drop an idle connection without notice. */
-  private static final Duration IDLE_MAX = Duration.ofSeconds(60);
+  /** A node closes an idle connection after 75 s. */
+  private static final Duration IDLE_MAX = Duration.ofSeconds(70);
 
   /** Closing a socket does not end the JDK's wait for a proxy's tunnel. */
   private static final int TUNNEL_MAX_MS = 5_000;
@@ -55,8 +57,8 @@ final class Connection {
       return true;
     }
 
-    /** Reports the head of the response, before its body is read. */
-    default void onHead(Response response) {}
+    /** Reports the head of a 202, and then each heartbeat, before the outcome is read. */
+    default void onHeard(Response response) {}
   }
 
   Connection(Route route) {
@@ -78,8 +80,7 @@ final class Connection {
       }
       HttpCoreContext context = HttpCoreContext.create();
       ClassicHttpResponse head = EXECUTOR.execute(request, http, context);
-      listener.onHead(new Response(head, new byte[0]));
-      byte[] body = read(head.getEntity());
+      byte[] body = read(head, listener);
       if (body.length > RESPONSE_BYTES_MAX) {
         return new Response(head, new byte[0]);
       }
@@ -138,12 +139,31 @@ final class Connection {
     Closer.closeQuietly(socket);
   }
 
-  private static byte[] read(HttpEntity entity) throws IOException {
+  private static byte[] read(ClassicHttpResponse head, Listener listener) throws IOException {
+    HttpEntity entity = head.getEntity();
     if (entity == null) {
       return new byte[0];
     }
+    InputStream content = entity.getContent();
+    if (head.getCode() == 202) {
+      content = skipHeartbeats(content, () -> listener.onHeard(new Response(head, new byte[0])));
+    }
     long length = entity.getContentLength();
     boolean fits = length >= 0 && length <= RESPONSE_BYTES_MAX;
-    return entity.getContent().readNBytes(fits ? (int) length : RESPONSE_BYTES_MAX + 1);
+    return content.readNBytes(fits ? (int) length : RESPONSE_BYTES_MAX + 1);
+  }
+
+  /** Runs the task at once and after each leading space, and returns the rest of the body. */
+  private static InputStream skipHeartbeats(InputStream body, Runnable onHeard) throws IOException {
+    var rest = new PushbackInputStream(body);
+    int next;
+    do {
+      onHeard.run();
+      next = rest.read();
+    } while (next == ' ');
+    if (next >= 0) {
+      rest.unread(next);
+    }
+    return rest;
   }
 }

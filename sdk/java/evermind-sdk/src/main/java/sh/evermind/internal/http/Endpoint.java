@@ -1,13 +1,18 @@
 package sh.evermind.internal.http;
 
 import java.net.URI;
+import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Deque;
 import java.util.EnumMap;
 import java.util.List;
 import java.util.Map;
 
-/** One address of a URL, with its lanes. */
+/** One address of a URL, with its lanes and the idle connections that they share. */
 final class Endpoint {
+  /** The requests that all lanes together can have in flight. */
+  private static final int IDLE_MAX = 24;
+
   final URI url;
 
   /** Null until the name is resolved. Attempts wait in the lanes until then. */
@@ -15,6 +20,8 @@ final class Endpoint {
 
   boolean isSlow;
   private final Map<Lane.Kind, Lane> lanes = new EnumMap<>(Lane.Kind.class);
+  private final Deque<Connection> idle = new ArrayDeque<>();
+  private boolean isRetired;
 
   Endpoint(Transport transport, URI url, Route route) {
     this.url = url;
@@ -40,8 +47,31 @@ final class Endpoint {
     lanes.values().forEach(Lane::dispatch);
   }
 
+  /** Returns the connection that was used last, or else a new one. It never waits. */
+  Connection borrow(boolean isRepetition) {
+    if (isRepetition && !idle.isEmpty() && idle.peek().needsCheck()) {
+      // A NAT gateway that dropped the connection of the earlier request has dropped these too.
+      closeIdle();
+    }
+    return idle.isEmpty() ? new Connection(route) : idle.pop();
+  }
+
+  void giveBack(Connection connection) {
+    if (connection.isReusable() && !isRetired && idle.size() < IDLE_MAX) {
+      idle.push(connection);
+    } else {
+      connection.close();
+    }
+  }
+
+  void closeIdle() {
+    idle.forEach(Connection::close);
+    idle.clear();
+  }
+
   /** Closes each connection as soon as it is idle. */
   void retire() {
-    lanes.values().forEach(Lane::retire);
+    isRetired = true;
+    closeIdle();
   }
 }

@@ -95,10 +95,16 @@ final class Endpoints {
     }
   }
 
-  /** Starts a lookup, unless one is in progress. The JVM's cache limits the DNS queries. */
+  /** Returns true if the first lookup of the endpoint's name has not ended. */
+  boolean awaitsLookup(Endpoint endpoint) {
+    return endpoint.route == null && resolving.contains(endpoint.url);
+  }
+
+  /** Starts a lookup, unless one is in progress. */
   void resolve(URI url) {
     if (resolving.add(url)) {
-      transport.monitor.offload(() -> lookUp(url));
+      boolean isInDoubt = of(url).get(0).route != null;
+      transport.monitor.offload(() -> lookUp(url, isInDoubt));
     }
   }
 
@@ -108,12 +114,12 @@ final class Endpoints {
   }
 
   /** Runs in an I/O thread. */
-  private void lookUp(URI url) {
+  private void lookUp(URI url, boolean isInDoubt) {
     List<Route> routes;
     try {
-      routes = Route.resolve(url);
+      routes = Route.resolve(url, isInDoubt);
     } catch (IOException | RuntimeException e) {
-      transport.monitor.run(() -> failUnresolved(url, Sender.failure(url, e)));
+      transport.monitor.run(() -> failUnresolved(url, NetworkErrors.explain(url.toString(), e)));
       return;
     }
     transport.monitor.run(() -> update(url, routes));

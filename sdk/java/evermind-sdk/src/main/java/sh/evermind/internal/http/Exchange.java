@@ -20,13 +20,16 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
 
   final Moment sent = Moment.now();
 
-  /** The share of the backoff. The operations have the same, so they are retried as a batch. */
+  /** The random part of delays. The operations share it, so they are repeated as a batch. */
   final double jitter = ThreadLocalRandom.current().nextDouble();
 
   /** True if the node may hold the request until a lock is free, or until there is an event. */
   final boolean mayWait;
 
-  /** True if the leader has accepted the releases, and only their results are outstanding. */
+  /** The earliest time by which one of its renewals must succeed. */
+  Moment renewBy = Moment.NEVER;
+
+  /** True after the head of a 202: the acquire is queued, or the releases are accepted. */
   boolean isAccepted;
 
   /** The version of the provider's token, or 0. */
@@ -47,7 +50,16 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     this.batch = batch;
     Attempt first = batch.attempts.get(0);
     mayWait = batch.isSingle() && first.window.waits();
-    expiry = sent.plus(mayWait ? first.call.waitingRequestMax : RESPONSE_MAX);
+    if (first.call.isPoll()) {
+      expiry = sent.plus(first.call.pollMax);
+    } else {
+      expiry = mayWait ? Moment.NEVER : sent.plus(RESPONSE_MAX);
+    }
+    for (Attempt attempt : batch.attempts) {
+      if (attempt.call.renewBy != null) {
+        renewBy = Moment.earlier(renewBy, attempt.call.renewBy);
+      }
+    }
   }
 
   static Exchange open(Transport transport, Lane lane, Connection connection, Batch batch) {
@@ -69,9 +81,8 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
   }
 
   @Override
-  public void onHead(Connection.Response response) {
-    if (response.head().getCode() == 202
-        && response.header("preference-applied").equalsIgnoreCase(Request.RESPOND_ASYNC)) {
+  public void onHeard(Connection.Response response) {
+    if (response.header("preference-applied").equalsIgnoreCase(Request.RESPOND_ASYNC)) {
       transport.monitor.run(() -> onAccepted(response));
     }
   }
@@ -82,17 +93,13 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
       return expiry;
     }
     close();
-    // An acquire that waits has a successor by now, and its silence is no fault.
-    if (!mayWait || phase.get() == Phase.WITHDRAWN || batch.attempts.get(0).call.isPoll()) {
-      markSlow();
-    }
+    markSlow();
     batch.attempts.forEach(attempt -> attempt.complete(Reply.failed(Failure.UNANSWERED)));
     return Moment.NEVER;
   }
 
-  void expireAfter(Duration span) {
-    expiry = Moment.earlier(expiry, Moment.after(span));
-    transport.exchanges.wakeBy(expiry);
+  boolean isConnected() {
+    return phase.get() == Phase.WRITTEN;
   }
 
   /** Marks the node as slow, once for all operations. */
@@ -102,7 +109,7 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
       transport.endpoints.markSlow(lane.endpoint);
       if (transport.endpoints.count() == 1) {
         // Behind a load balancer, the idle connections may lead to the same node.
-        lane.closeIdle();
+        lane.endpoint.closeIdle();
       }
     }
   }
@@ -131,7 +138,8 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
       return false;
     }
     lane.withdrawn = this;
-    expireAfter(RESPONSE_MAX);
+    expiry = Moment.earlier(expiry, Moment.after(RESPONSE_MAX));
+    transport.exchanges.wakeBy(expiry);
     return true;
   }
 
@@ -148,8 +156,11 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
 
   private void onAccepted(Connection.Response response) {
     if (!transport.sender.isFromAnotherCluster(response)) {
+      if (mayWait && !isAccepted) {
+        transport.endpoints.markHealthy(lane.endpoint);
+      }
       isAccepted = true;
-      batch.attempts.forEach(Attempt::onAccepted);
+      batch.attempts.forEach(Attempt::onHeard);
       lane.dispatch();
     }
   }
@@ -158,7 +169,7 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     if (!transport.exchanges.remove(this)) {
       return;
     }
-    lane.giveBack(connection);
+    lane.endpoint.giveBack(connection);
     if (result.reply().failure() == Failure.CANCELLED) {
       return;
     }
@@ -171,7 +182,7 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     }
     if (whole.status() == 0) {
       // After a restart of the node, each idle connection would cost a retry.
-      lane.closeIdle();
+      lane.endpoint.closeIdle();
     }
     if (whole.failure() == null || !whole.failure().awaitsToken()) {
       judgeNode(replies, result.response());
@@ -188,10 +199,9 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
 
   private void judgeNode(List<Reply> replies, Connection.Response response) {
     for (Reply reply : replies) {
-      if (reply.failure() == null
-          || !(reply.failure().isTemporary() || reply.failure().isForeign())) {
+      if (reply.failure() == null || !reply.failure().isTemporary()) {
         transport.endpoints.markHealthy(lane.endpoint);
-        if (batch.attempts.get(0).call.isLockOperation()) {
+        if (!isAccepted && batch.attempts.get(0).call.path.equals(Call.ACQUIRE)) {
           transport.endpoints.leaderSearch.record(response);
         }
         return;

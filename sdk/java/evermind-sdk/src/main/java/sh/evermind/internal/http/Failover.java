@@ -1,6 +1,6 @@
 package sh.evermind.internal.http;
 
-import java.time.Duration;
+import java.net.UnknownHostException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
@@ -12,8 +12,7 @@ import sh.evermind.internal.runtime.TimerGroup;
  * open attempt can end the call, but only the latest causes a hedge or a retry.
  */
 final class Failover implements TimerGroup.Member {
-  /** The time for which a replaced wait stays open, so that its successor is queued first. */
-  private static final Duration HANDOVER = Duration.ofSeconds(1);
+  private static final int WAITING_REQUESTS_MAX = 3;
 
   /** A wait may never end, so it logs an outage after this many retries: about twice a minute. */
   private static final int WARN_EVERY = 30;
@@ -24,6 +23,7 @@ final class Failover implements TimerGroup.Member {
   private final Operation operation;
   private final Pacing pacing;
   private final History history;
+  private final Itinerary itinerary;
 
   /** The open attempts, oldest first. */
   private final List<Attempt> attempts = new ArrayList<>(2);
@@ -32,6 +32,9 @@ final class Failover implements TimerGroup.Member {
 
   /** Null if the next attempt needs a new operation. */
   private Window window;
+
+  /** The window whose grant was read again, or null. */
+  private Window reread;
 
   private Moment nextAt = Moment.NEVER;
   private String retryReason;
@@ -44,6 +47,7 @@ final class Failover implements TimerGroup.Member {
     this.done = done;
     pacing = new Pacing(call, transport.timeout);
     history = new History(call);
+    itinerary = new Itinerary(transport.endpoints, history);
     window = Window.next(call, call.wait);
   }
 
@@ -60,12 +64,12 @@ final class Failover implements TimerGroup.Member {
   @Override
   public Moment tick(Moment now) {
     if (!call.deadline.isAfter(now)) {
-      abort(call.isOnce && latest.isOpen() ? Failure.UNANSWERED : history.failure());
+      abort(call.isOnce && latest.isOpen() ? Failure.UNANSWERED : explain());
       return Moment.NEVER;
     }
     if (!nextAt.isAfter(now)) {
       if (!latest.isOpen()) {
-        resend(retryReason, pacing.hasPosition());
+        resend(retryReason, pacing.hasPosition() || attempts.stream().anyMatch(Attempt::mayWait));
       } else if (latest.exchange != null) {
         hedge();
       } else if (latest.lane.endpoint.route == null && !latest.lane.endpoint.isSlow) {
@@ -87,7 +91,7 @@ final class Failover implements TimerGroup.Member {
 
   /** Moves the latest attempt, which is still queued, unless that is a move to a slow node. */
   void move() {
-    Endpoint next = nextEndpoint();
+    Endpoint next = itinerary.next(latest, attempts);
     if (next == latest.lane.endpoint || (next.isSlow && !latest.lane.endpoint.isSlow)) {
       wakeAt(pacing.moveAt());
     } else {
@@ -97,36 +101,53 @@ final class Failover implements TimerGroup.Member {
 
   void onSent(Attempt attempt) {
     int endpoints = transport.endpoints.count();
-    wakeAt(pacing.hedgeAt(attempt.exchange, attempts.size() < endpoints, endpoints == 1));
-    if (attempt.mayWait() && attempts.size() > 2) {
-      // Two requests keep the position if a node fails. A third overlaps them briefly.
+    wakeAt(pacing.hedgeAt(attempt.exchange, attempts.size() < endpoints, endpoints));
+    if (attempt.mayWait()) {
       List<Attempt> waits = attempts.stream().filter(Attempt::mayWait).toList();
-      if (waits.size() > 2) {
-        waits.get(waits.size() - 3).exchange.expireAfter(HANDOVER);
-      }
-      if (waits.size() > 3) {
+      if (waits.size() > WAITING_REQUESTS_MAX) {
         drop(waits.get(0));
       }
     }
   }
 
+  /** Continues with only the request that a node has in the lock's queue. */
+  void onHeard(Attempt attempt) {
+    if (attempt.window != window) {
+      // The request of the next window must still be queued.
+      return;
+    }
+    attempts.stream().filter(other -> other != attempt).toList().forEach(this::drop);
+    latest = attempt;
+    call.isAlone = true;
+    retries = 0;
+    history.recordUnknownOutcome();
+    history.recordWaiting();
+    itinerary.recordResponse(attempt.lane.endpoint);
+    wakeAt(pacing.recordHeard(attempt.exchange));
+    if (window.isDue()) {
+      send(transport.endpoints.orBest(attempt.lane.endpoint), true);
+    }
+  }
+
   void onReply(Attempt attempt, Reply reply) {
     Failure failure = reply.failure();
-    int older = attempts.indexOf(attempt);
+    boolean isStale = attempt.isWait() && attempt.window != reread && reply.isStaleGrant();
     attempts.remove(attempt);
-    if (failure != null && attempt.window != window) {
+    if ((failure != null || isStale) && attempt.window != window) {
       // A later operation of this call may still be granted.
       return;
     }
-    if (failure != null && (failure.isTemporary() || history.needsNewId(failure))) {
+    if (failure != null
+        && (failure.isTemporary() || history.needsNewId(failure) || isUnseenGrant(failure))) {
       onFailure(attempt, failure);
     } else if (reply.failedWith("lock_held") && window.hasLapsed()) {
       send(attempt.lane.endpoint, true);
+    } else if (isStale) {
+      // Under the same number, the response has the lease as it is now, and is not charged.
+      reread = window;
+      List.copyOf(attempts).forEach(this::drop);
+      enqueue(attempt.lane.endpoint, true);
     } else {
-      if (failure == null && older > 0 && reply.time("waited").isZero()) {
-        // The lock was free, so the earlier requests were not waiting for it.
-        List.copyOf(attempts.subList(0, older)).forEach(late -> late.exchange.markSlow());
-      }
       conclude(attempt, reply);
     }
   }
@@ -161,16 +182,23 @@ final class Failover implements TimerGroup.Member {
   private void hedge() {
     pacing.recordHedge();
     history.recordUnknownOutcome();
-    if (latest.mayWait()) {
+    Exchange late = latest.exchange;
+    if (late.isAccepted && late.mayWait) {
       pacing.recordWaiting();
-      history.recordWaiting();
-      retries = 0;
-      call.isAlone = true;
-      send(nextEndpoint(), true);
-    } else {
-      latest.exchange.markSlow();
-      resend("late", false);
     }
+    if (late.mayWait && late.isConnected() && !late.isAccepted) {
+      // A proxy may be buffering the response, so the silence is no fault of the node.
+      history.recordWaiting();
+    } else {
+      late.markSlow();
+    }
+    call.isAlone |= late.mayWait;
+    resend("late", late.mayWait);
+  }
+
+  /** Returns true if the grant of an earlier request has expired, and there is time for another. */
+  private boolean isUnseenGrant(Failure failure) {
+    return failure.is("grant_ended") && call.deliveries > 1 && !pacing.waitEnd.isPast();
   }
 
   private void onFailure(Attempt attempt, Failure failure) {
@@ -180,34 +208,51 @@ final class Failover implements TimerGroup.Member {
     if (attempt != latest) {
       return;
     }
-    if (!failure.isTemporary()) {
+    if (history.needsNewId(failure)) {
       operation.restart();
       window = Window.next(call, pacing.waitEnd.remaining());
       if (!history.recordNewId(failure)) {
         abort(Failure.of("outcome_unknown", "the outcome of an earlier attempt is unknown"));
         return;
       }
-    } else if (pacing.isHeldOff(failure)) {
+    } else if (pacing.isHeldOff(failure) || failure.is("grant_ended")) {
       window = null;
     }
     boolean isTooLate = pacing.leastDelay(failure).compareTo(call.deadline.remaining()) > 0;
     if (isTooLate || (call.isOnce && !failure.hadNoEffect())) {
       abort(failure);
-    } else if (attempts.isEmpty()
-        && transport.endpoints.best(e -> !history.excludes(e)).isEmpty()) {
-      abort(history.failure());
+    } else if (attempts.isEmpty() && isHopeless()) {
+      abort(explain());
     } else {
       retryReason = failure.code();
-      wakeAt(pacing.retryAt(attempt, failure, transport.endpoints.count() == 1));
+      wakeAt(pacing.retryAt(attempt, failure));
       if (++retries % WARN_EVERY == 0 && !call.wait.isZero()) {
         transport.reporter.warn("still waiting for the cluster: " + failure.message());
       }
     }
   }
 
+  /** No retry brings events back, or repairs a configuration. */
+  private boolean isHopeless() {
+    List<Endpoint> all = transport.endpoints.all();
+    return all.stream().allMatch(history::excludes)
+        || (pacing.isNew() && all.stream().allMatch(history::looksMisconfigured));
+  }
+
+  private Failure explain() {
+    List<Endpoint> all = transport.endpoints.all();
+    for (Endpoint endpoint : all) {
+      if (transport.endpoints.awaitsLookup(endpoint)) {
+        var silence = new UnknownHostException("the name server has not answered");
+        history.record(endpoint, NetworkErrors.explain(endpoint.url.toString(), silence));
+      }
+    }
+    return history.failure(all);
+  }
+
   private void resend(String reason, boolean isFree) {
     transport.reporter.emit(hook -> hook.retried(reason));
-    send(nextEndpoint(), isFree);
+    send(itinerary.next(latest, attempts), isFree);
   }
 
   private void send(Endpoint endpoint, boolean isFree) {
@@ -234,24 +279,6 @@ final class Failover implements TimerGroup.Member {
     latest.lane.add(latest);
   }
 
-  private Endpoint nextEndpoint() {
-    Endpoints endpoints = transport.endpoints;
-    List<Attempt> avoided = avoidedAttempts();
-    return endpoints
-        .best(e -> !history.excludes(e) && avoided.stream().noneMatch(a -> a.lane.endpoint == e))
-        .orElseGet(endpoints::best);
-  }
-
-  /** Returns the attempts whose nodes should not get the next request. */
-  private List<Attempt> avoidedAttempts() {
-    List<Attempt> waits = attempts.stream().filter(Attempt::mayWait).toList();
-    if (waits.size() > 1 && !latest.isOpen()) {
-      // The only node without a request may be dead, and the oldest wait is about to end.
-      return List.of(latest, waits.get(waits.size() - 1));
-    }
-    return attempts;
-  }
-
   private void drop(Attempt attempt) {
     attempt.discard();
     attempts.remove(attempt);
@@ -268,6 +295,9 @@ final class Failover implements TimerGroup.Member {
       if (operation != null && attempt.window == window) {
         operation.answered();
       }
+    }
+    if (attempt.mayWait() && attempt.isWait()) {
+      itinerary.recordResponse(attempt.lane.endpoint);
     }
     call.endpoint = attempt.lane.endpoint;
     call.wasAnsweredInOrder = attempt.isAccepted;

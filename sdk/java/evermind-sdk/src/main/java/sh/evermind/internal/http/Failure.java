@@ -96,7 +96,7 @@ public record Failure(
   }
 
   /** Returns true if the peer has an invalid certificate, or does not use TLS. */
-  boolean isUntrusted() {
+  private boolean isUntrusted() {
     return is("untrusted_certificate") || isPlaintext(cause);
   }
 
@@ -110,9 +110,9 @@ public record Failure(
     return false;
   }
 
-  /** Returns true if the connection broke or was refused. */
-  boolean isBroken() {
-    return status == 0 && this != UNANSWERED;
+  /** Returns true if the endpoint is probably misconfigured. */
+  boolean looksPermanent() {
+    return isUntrusted() || (isForeign() && status < 500 && status != 408 && status != 429);
   }
 
   /** Returns true if the response is from another server, such as a proxy. */
@@ -127,12 +127,9 @@ public record Failure(
 
   /** Returns true if another attempt or another node may succeed. */
   boolean isTemporary() {
-    if (isForeign()) {
-      return status >= 500 || status == 429 || status == 408;
-    }
     return switch (status) {
       case 0, 410, 421, 429, 503, 504 -> true;
-      default -> false;
+      default -> isForeign();
     };
   }
 

@@ -1,16 +1,22 @@
 package sh.evermind.internal.http;
 
+import java.util.HashMap;
 import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
 import java.util.Set;
 
 /** The conclusions from the failed and unanswered attempts of a call. */
 final class History {
   private final Call call;
-  private final Set<Endpoint> failedAt = new HashSet<>();
+
+  /** The last failure at each endpoint. */
+  private final Map<Endpoint, Failure> failedAt = new HashMap<>();
+
   private Failure last = Failure.UNANSWERED;
 
-  /** A failure that is final once every node has failed: a lost cursor, or a bad certificate. */
-  private Failure persistent;
+  /** The response of a node that no longer has the requested events, or null. */
+  private Failure gone;
 
   /** True if an attempt may have taken effect. */
   private boolean isUncertain;
@@ -61,7 +67,6 @@ final class History {
   /** Forgets the failures, which no longer explain a timeout. */
   void recordWaiting() {
     last = Failure.UNANSWERED;
-    persistent = null;
     failedAt.clear();
     refusedVersion = 0;
   }
@@ -69,27 +74,40 @@ final class History {
   void record(Endpoint endpoint, Failure failure) {
     isUncertain |= !failure.hadNoEffect();
     hasReached |= failure.status() != 421 && !failure.wasNeverSent();
-    failedAt.add(endpoint);
-    // A response explains more than a broken connection.
-    if (failure.status() > 0 || last.status() == 0) {
+    failedAt.put(endpoint, failure);
+    // A response or a certificate explains more than a broken connection.
+    if (failure.status() > 0 || (last.status() == 0 && !last.looksPermanent())) {
       last = failure;
     }
-    if (failure.status() == 410 || (failure.isUntrusted() && call.deliveries == 0)) {
-      persistent = failure;
-    } else if (persistent != null && persistent.isUntrusted() && call.deliveries > 0) {
-      persistent = null;
+    if (failure.status() == 410 && !failure.isForeign()) {
+      gone = failure;
     }
     call.onFailure.accept(last);
   }
 
   /** Returns true if another attempt at this endpoint is pointless. */
   boolean excludes(Endpoint endpoint) {
-    return persistent != null && failedAt.contains(endpoint);
+    return gone != null && failedAt.containsKey(endpoint);
   }
 
-  /** Returns the failure for a call that gives up. */
-  Failure failure() {
-    return persistent == null ? last : persistent;
+  boolean looksMisconfigured(Endpoint endpoint) {
+    return failedAt.containsKey(endpoint) && failedAt.get(endpoint).looksPermanent();
+  }
+
+  /** Returns the failure for a call that gives up, with each different cause at its endpoints. */
+  Failure failure(List<Endpoint> endpoints) {
+    Failure main = gone == null ? last : gone;
+    StringBuilder message = new StringBuilder(main.message());
+    Set<String> named = new HashSet<>(Set.of(kind(main)));
+    for (Endpoint endpoint : endpoints) {
+      Failure failure = failedAt.get(endpoint);
+      if (failure != null && named.add(kind(failure))) {
+        // The message of a network error has the URL.
+        message.append(failure.cause() == null ? "; " + endpoint.url + ": " : "; ");
+        message.append(failure.message());
+      }
+    }
+    return main.withMessage(message.toString());
   }
 
   /** Returns the outcome of the call for its final reply. */
@@ -97,5 +115,9 @@ final class History {
     boolean isGone = reply.failedWith("lock_not_found") || reply.failedWith("not_owner");
     boolean wasReleased = isGone && wasForgotten && call.path.equals(Call.RELEASE);
     return wasReleased ? Reply.failed(Failure.ALREADY_RELEASED) : reply;
+  }
+
+  private static String kind(Failure failure) {
+    return failure.code() + (failure.cause() == null ? "" : failure.cause().getClass());
   }
 }

@@ -1,9 +1,7 @@
 package sh.evermind.internal.http;
 
 import java.time.Duration;
-import java.util.ArrayDeque;
 import java.util.ArrayList;
-import java.util.Deque;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
@@ -11,8 +9,8 @@ import sh.evermind.internal.runtime.Moment;
 import sh.evermind.internal.runtime.TimerGroup;
 
 /**
- * A queue of attempts for one endpoint, and a bounded number of workers and connections that send
- * them. A worker takes all attempts that are ready, so batches grow with the load.
+ * A queue of attempts for one endpoint, and a bounded number of workers that send them. A worker
+ * takes all attempts that are ready, so batches grow with the load.
  */
 final class Lane implements TimerGroup.Member {
   /** The classes of traffic, which never wait for each other. */
@@ -50,9 +48,7 @@ final class Lane implements TimerGroup.Member {
   private final Transport transport;
   private final int size;
   private final List<Worker> workers = new ArrayList<>();
-  private final Deque<Connection> idle = new ArrayDeque<>();
   private Moment batchesFrom = Moment.now();
-  private boolean isRetired;
 
   /** The latest request that was withdrawn while its connection was opening, or null. */
   Exchange withdrawn;
@@ -105,24 +101,6 @@ final class Lane implements TimerGroup.Member {
     batchesFrom = Moment.after(SINGLES_FOR);
   }
 
-  void giveBack(Connection connection) {
-    if (connection.isReusable() && !isRetired && idle.size() < size) {
-      idle.push(connection);
-    } else {
-      connection.close();
-    }
-  }
-
-  void closeIdle() {
-    idle.forEach(Connection::close);
-    idle.clear();
-  }
-
-  void retire() {
-    isRetired = true;
-    closeIdle();
-  }
-
   private boolean isGathering() {
     int recent = 0;
     for (Worker worker : workers) {
@@ -162,14 +140,8 @@ final class Lane implements TimerGroup.Member {
 
   private Exchange open(Batch batch) {
     batch.attempts.forEach(queue::remove);
-    if (!idle.isEmpty()
-        && idle.peek().needsCheck()
-        && batch.attempts.stream().anyMatch(attempt -> attempt.call.deliveries > 0)) {
-      // A NAT gateway that dropped the connection of the earlier request has dropped these too.
-      closeIdle();
-    }
-    Connection connection = idle.isEmpty() ? new Connection(endpoint.route) : idle.pop();
-    return Exchange.open(transport, this, connection, batch);
+    boolean isRepetition = batch.attempts.stream().anyMatch(attempt -> attempt.call.deliveries > 0);
+    return Exchange.open(transport, this, endpoint.borrow(isRepetition), batch);
   }
 
   /** Sends requests in an I/O thread until the queue is empty. */

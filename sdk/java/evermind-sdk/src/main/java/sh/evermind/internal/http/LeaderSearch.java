@@ -3,6 +3,8 @@ package sh.evermind.internal.http;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.concurrent.ThreadLocalRandom;
+import sh.evermind.internal.runtime.Durations;
 import sh.evermind.internal.runtime.Moment;
 import sh.evermind.internal.runtime.Monitor;
 
@@ -11,10 +13,12 @@ import sh.evermind.internal.runtime.Monitor;
  * (docs/reference/clients.md). Probes are outside the lanes, so they delay no call.
  */
 final class LeaderSearch {
-  /** A client that makes fewer operations would not repay the probes. */
+  /** A client with fewer acquires within {@link #MISSES_WITHIN} would not repay the probes. */
   private static final int MISSES_MAX = 10;
 
-  private static final Duration SEARCH_EVERY = Duration.ofSeconds(10);
+  private static final Duration MISSES_WITHIN = Duration.ofSeconds(10);
+  private static final Duration INTERVAL_MIN = Duration.ofSeconds(10);
+  private static final Duration INTERVAL_MAX = Duration.ofSeconds(640);
   private static final Duration SEARCH_MAX = Duration.ofSeconds(2);
 
   private final Monitor monitor;
@@ -26,6 +30,8 @@ final class LeaderSearch {
 
   private boolean isActive;
   private int misses;
+  private Moment missesEnd = Moment.now();
+  private Duration interval = INTERVAL_MIN;
   private Moment mayStartAt = Moment.now();
 
   LeaderSearch(Monitor monitor, Sender sender, Endpoints endpoints) {
@@ -34,11 +40,23 @@ final class LeaderSearch {
     this.endpoints = endpoints;
   }
 
-  /** Counts the response to a lock operation or a batch, and starts a search if that is due. */
+  /** Counts the response to an acquire or a batch, and starts a search if that is due. */
   void record(Connection.Response response) {
-    misses = isPreferred(response) ? 0 : Math.min(misses + 1, MISSES_MAX);
-    if (misses == MISSES_MAX && endpoints.count() > 1 && mayStartAt.isPast()) {
-      mayStartAt = Moment.after(SEARCH_EVERY);
+    if (isPreferred(response)) {
+      misses = 0;
+      interval = INTERVAL_MIN;
+      return;
+    }
+    if (misses == 0 || missesEnd.isPast()) {
+      misses = 0;
+      missesEnd = Moment.after(MISSES_WITHIN);
+    }
+    if (++misses >= MISSES_MAX && endpoints.count() > 1 && mayStartAt.isPast()) {
+      misses = 0;
+      double share = ThreadLocalRandom.current().nextDouble(0.5, 1);
+      mayStartAt =
+          Moment.after(INTERVAL_MIN.plus(Durations.scale(interval.minus(INTERVAL_MIN), share)));
+      interval = Durations.min(Durations.scale(interval, 2), INTERVAL_MAX);
       isActive = true;
       monitor.schedule(SEARCH_MAX, this::stop);
       endpoints.all().forEach(this::include);
@@ -84,7 +102,7 @@ final class LeaderSearch {
     if (!sender.isFromAnotherCluster(response) && probes.remove(leader, connection)) {
       stop();
       misses = 0;
-      leader.lane(Lane.Kind.OTHERS).giveBack(connection);
+      leader.giveBack(connection);
       endpoints.prefer(leader);
     }
   }

@@ -1,27 +1,35 @@
 package sh.evermind.internal.http;
 
 import static sh.evermind.internal.runtime.Durations.clamp;
+import static sh.evermind.internal.runtime.Durations.max;
 import static sh.evermind.internal.runtime.Durations.min;
 import static sh.evermind.internal.runtime.Durations.scale;
 
 import java.time.Duration;
+import java.util.concurrent.ThreadLocalRandom;
 import sh.evermind.internal.runtime.Moment;
 
 /** Decides when a call sends its next request: a hedge, the successor of a wait, or a retry. */
 final class Pacing {
   private static final Duration HEDGE_MAX = Duration.ofSeconds(1);
   private static final Duration RELEASE_HEDGE = Duration.ofMillis(400);
+  private static final Duration RENEWAL_HEDGE_MIN = Duration.ofMillis(250);
   private static final Duration BACKOFF_MIN = Duration.ofMillis(50);
   private static final Duration BACKOFF_MAX = Duration.ofSeconds(2);
+  private static final Duration BACKOFF_QUEUED_MAX = Duration.ofMillis(250);
 
-  /** A sole endpoint has no other node to keep the queue position, so it gets half as many. */
-  private static final Duration SUCCESSOR_AFTER = Duration.ofSeconds(12);
+  /**
+   * A node sends a heartbeat each second. It is left after this silence, and up to a fifth more.
+   */
+  private static final Duration SILENCE_MAX = Duration.ofMillis(2_500);
+
+  /** The first limit on silence if no node was heard, as behind a proxy that buffers. */
+  private static final Duration BUFFERED_SILENCE = Duration.ofSeconds(4);
+
+  private static final int BUFFERED_DOUBLINGS_MAX = 2;
 
   /** An acquire that was disconnected after this time was probably queued, and has not failed. */
   private static final Duration WAITING_MIN = Duration.ofSeconds(1);
-
-  /** A connection that breaks after this time may have hit a proxy's idle timeout. */
-  private static final Duration IDLE_CUT_MIN = Duration.ofSeconds(4);
 
   /** The time for which the cluster keeps the position of a disconnected acquire. */
   private static final Duration POSITION_KEPT = Duration.ofSeconds(3);
@@ -31,50 +39,61 @@ final class Pacing {
 
   final Moment waitEnd;
   private final Call call;
+  private final Duration timeout;
   private final Duration firstHedge;
-  private final Duration nextHedge;
-  private Duration successorMax;
   private Duration backoff = BACKOFF_MIN;
-  private Moment positionEnd = Moment.now();
-  private boolean hasHedged;
-  private boolean wasCut;
+
+  /** Null if the call has never been queued. */
+  private Moment positionEnd;
+
+  /** The hedges since the call was last heard. */
+  private int hedges;
 
   Pacing(Call call, Duration timeout) {
     this.call = call;
+    this.timeout = timeout;
     waitEnd = Moment.after(call.wait);
-    successorMax = call.successorMax;
-    Duration fixed = call.lane() == Lane.Kind.RELEASES ? RELEASE_HEDGE : call.hedge;
-    firstHedge = fixed != null ? fixed : min(HEDGE_MAX, scale(timeout, 1.0 / 3));
-    nextHedge = fixed != null ? fixed : scale(firstHedge, 0.5);
+    boolean isRelease = call.lane() == Lane.Kind.RELEASES;
+    firstHedge = isRelease ? RELEASE_HEDGE : min(HEDGE_MAX, scale(timeout, 1.0 / 3));
   }
 
   /** Returns the time at which an attempt that is queued in the client tries another node. */
   Moment moveAt() {
-    return Moment.after(hasHedged ? nextHedge : firstHedge);
+    return call.renewBy == null
+        ? Moment.after(hedgeDelay())
+        : renewalLateAt(Moment.now(), call.renewBy, ThreadLocalRandom.current().nextDouble());
   }
 
   /**
-   * Returns the time of the next request if this request has no response by then.
+   * Returns the time of the next request if this request is silent until then.
    *
    * @param hasSpare true if an endpoint has no request of this call
    */
-  Moment hedgeAt(Exchange request, boolean hasSpare, boolean isSoleEndpoint) {
+  Moment hedgeAt(Exchange request, boolean hasSpare, int endpoints) {
     // Each request of a watcher counts against the server's limit on watchers.
     if (call.isOnce || call.isPoll()) {
       return Moment.NEVER;
     }
-    if (!request.mayWait) {
-      Duration delay = hasHedged ? nextHedge : firstHedge;
-      return request.sent.plus(hasSpare ? delay : scale(firstHedge, 2));
+    if (call.renewBy != null) {
+      return renewalLateAt(request.sent, request.renewBy, request.jitter);
     }
-    Duration successor = min(successorMax, scale(SUCCESSOR_AFTER, isSoleEndpoint ? 2 : 1));
-    Moment next = request.sent.plus(hasSpare && !hasHedged ? firstHedge : successor);
-    // The response is due at the end of the wait.
-    return waitEnd.isAfter(next) ? next : waitEnd.plus(firstHedge);
+    if (!request.mayWait) {
+      return request.sent.plus(hasSpare ? hedgeDelay() : scale(firstHedge, 2));
+    }
+    int doublings = Math.min(hedges - Math.max(1, endpoints - 1), BUFFERED_DOUBLINGS_MAX);
+    Duration usual = endpoints > 1 ? hedgeDelay() : scale(firstHedge, 2);
+    return waitLateAt(request, doublings < 0 ? usual : scale(BUFFERED_SILENCE, 1 << doublings));
   }
 
   void recordHedge() {
-    hasHedged = true;
+    hedges++;
+  }
+
+  /** Records a sign of life of a waiting request, and returns the time of its successor. */
+  Moment recordHeard(Exchange request) {
+    hedges = 0;
+    recordWaiting();
+    return waitLateAt(request, scale(SILENCE_MAX, 1 + request.jitter / 5));
   }
 
   /** Records that the call is probably in the lock's queue, rather than failing. */
@@ -83,9 +102,14 @@ final class Pacing {
     positionEnd = Moment.after(POSITION_KEPT);
   }
 
+  /** Returns true if a wrong configuration is more likely than a proxy that restarts. */
+  boolean isNew() {
+    return positionEnd == null && !call.created.plus(timeout).isPast();
+  }
+
   /** Returns true if the next request continues a queued acquire. */
   boolean hasPosition() {
-    return !positionEnd.isPast();
+    return positionEnd != null && !positionEnd.isPast();
   }
 
   /** Returns true if the time until the retry counts as waiting for the lock. */
@@ -104,11 +128,14 @@ final class Pacing {
   }
 
   /** Returns the time of the retry: with exponential backoff and full jitter. */
-  Moment retryAt(Attempt failed, Failure failure, boolean isSoleEndpoint) {
+  Moment retryAt(Attempt failed, Failure failure) {
     if (isHeldOff(failure)) {
       backoff = BACKOFF_MIN;
-    } else if (failed.mayWait() && !waitEnd.isPast()) {
-      recordDisconnect(failed.exchange.sent.elapsed(), failure, isSoleEndpoint);
+    } else if (failed.mayWait() && !waitEnd.isPast() && wasQueued(failed.exchange, failure)) {
+      recordWaiting();
+    }
+    if (hasPosition()) {
+      backoff = min(backoff, BACKOFF_QUEUED_MAX);
     }
     // A long delay would waste the rest of a short time limit.
     Duration ceiling = clamp(scale(call.deadline.remaining(), 0.5), scale(BACKOFF_MIN, 4), backoff);
@@ -117,17 +144,24 @@ final class Pacing {
     return Moment.after(leastDelay(failure).plus(scale(ceiling, jitter)));
   }
 
-  private void recordDisconnect(Duration age, Failure failure, boolean isSoleEndpoint) {
-    if (age.compareTo(WAITING_MIN) < 0) {
-      return;
-    }
-    recordWaiting();
-    // A proxy that closes waiting requests will do so again, so the next successor starts earlier.
-    // One cut among several endpoints is more likely a failed leader, which had all waiters.
-    boolean isCut = failure.isBroken() && age.compareTo(IDLE_CUT_MIN) >= 0;
-    if (failure.isForeign() || (isCut && (wasCut || isSoleEndpoint))) {
-      successorMax = clamp(scale(age, 0.8), WAITING_MIN, successorMax);
-    }
-    wasCut |= isCut;
+  private Duration hedgeDelay() {
+    return hedges == 0 || call.lane() == Lane.Kind.RELEASES ? firstHedge : scale(firstHedge, 0.5);
+  }
+
+  /** The response is due at the end of the wait, whatever the limit on silence is. */
+  private Moment waitLateAt(Exchange request, Duration silence) {
+    Moment due = waitEnd.isAfter(request.sent) ? waitEnd : request.sent;
+    return Moment.earlier(Moment.after(silence), due.plus(firstHedge));
+  }
+
+  /** A hedge may cost a handshake, so the renewals of a fleet must not all hedge at once. */
+  private static Moment renewalLateAt(Moment start, Moment loss, double jitter) {
+    Duration left = Duration.ofNanos(loss.nanos() - start.nanos());
+    return start.plus(max(RENEWAL_HEDGE_MIN, scale(left, (1 + jitter) / 6)));
+  }
+
+  private static boolean wasQueued(Exchange request, Failure failure) {
+    boolean wasHeld = request.sent.plus(WAITING_MIN).isPast();
+    return request.isAccepted || (wasHeld && request.isConnected() && !failure.looksPermanent());
   }
 }

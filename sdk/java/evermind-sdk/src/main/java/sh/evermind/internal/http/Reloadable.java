@@ -45,7 +45,7 @@ public final class Reloadable<T> {
       return setting;
     } catch (IOException | IllegalArgumentException e) {
       // The path may be the API key itself, in the wrong variable.
-      Secrets secrets = new Secrets(null);
+      Secrets secrets = new Secrets(null, null);
       String message = secrets.redact("failed to read the " + name + " " + file + ": " + e);
       throw new IllegalArgumentException(message, secrets.areIn(e) ? null : e);
     }

@@ -39,6 +39,8 @@ public record Reply(Object json, Failure failure, Moment sent) {
       String hint = status / 100 == 3 ? "; hint: use the redirect's target as the endpoint" : "";
       if (status == 400) {
         hint = "; hint: if the cluster uses TLS, use https://";
+      } else if (status == 407) {
+        hint = "; hint: let the default java.net.Authenticator supply the proxy's password";
       }
       String message = "HTTP " + status + " without an Evermind error" + hint;
       failure = new Failure("http_" + status, message, status, retryAfter, null);
@@ -49,8 +51,8 @@ public record Reply(Object json, Failure failure, Moment sent) {
   }
 
   /**
-   * Interprets the body of a 202, whose error has no status of its own. Only the end of the grant
-   * is final. Any other error is retried, and the retry gets the real status.
+   * Interprets the body of an accepted release. Only the end of the grant is final. Any other error
+   * is retried, and the retry gets the real status.
    */
   Reply afterAcceptance() {
     if (failure == null) {
@@ -58,6 +60,20 @@ public record Reply(Object json, Failure failure, Moment sent) {
     }
     int status = failure.endsGrant() ? 409 : 503;
     return failed(new Failure(failure.code(), failure.message(), status, Duration.ZERO, null));
+  }
+
+  /** Interprets the body that follows the heartbeats of an acquire. An error has its status. */
+  Reply afterHeartbeats() {
+    if (failure == null) {
+      return this;
+    }
+    int status = body().getInt("status");
+    return failure.isForeign() || status < 400
+        ? failed(Failure.of("unreachable", "the response ended without an outcome"))
+        : new Reply(
+            json,
+            new Failure(failure.code(), failure.message(), status, Duration.ZERO, null),
+            null);
   }
 
   /** Returns the body, which is empty unless the response had a JSON object. */
@@ -108,6 +124,17 @@ public record Reply(Object json, Failure failure, Moment sent) {
   /** Returns the earliest end of the lease. It is after the deadline if the lease is long. */
   public Moment leaseEnd() {
     return sent.deadline(time("waited").plus(time("expiresIn")));
+  }
+
+  /**
+   * Returns true for a grant that was waited for, and has less than two thirds of its lease left.
+   * The allowance for clock drift grows with the wait: after ten minutes it is 6 s.
+   */
+  boolean isStaleGrant() {
+    Duration enough = Durations.scale(Durations.min(time("expiresIn"), TRUST_MAX), 2.0 / 3);
+    return failure == null
+        && !time("waited").isZero()
+        && deadline().remaining().compareTo(enough) < 0;
   }
 
   /**

@@ -18,6 +18,10 @@ record Request(
     boolean prefersAsync) {
   static final String RESPOND_ASYNC = "respond-async";
 
+  Request withHeartbeats() {
+    return new Request(path, body, client, operation, traceparent, true);
+  }
+
   @Override
   public String toString() {
     // The other fields have secrets.

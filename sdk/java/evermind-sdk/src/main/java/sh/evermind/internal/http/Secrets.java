@@ -14,10 +14,12 @@ public final class Secrets {
   private static final int LENGTH_MIN = 16;
 
   private final String apiKey;
+  private final String proxyCredentials;
 
-  /** Takes the API key or null, because a key that an operator has chosen has no prefix. */
-  Secrets(String apiKey) {
+  /** Takes the secrets that may have no known form. Each may be null. */
+  Secrets(String apiKey, String proxyCredentials) {
     this.apiKey = apiKey;
+    this.proxyCredentials = proxyCredentials;
   }
 
   /** Returns true if the text has the three parts of a signed JWT. */
@@ -27,7 +29,8 @@ public final class Secrets {
 
   String redact(String text) {
     boolean hasKey = apiKey != null && apiKey.length() >= LENGTH_MIN;
-    return FORM.matcher(hasKey ? text.replace(apiKey, "[redacted]") : text)
+    String rest = proxyCredentials == null ? text : text.replace(proxyCredentials, "[redacted]");
+    return FORM.matcher(hasKey ? rest.replace(apiKey, "[redacted]") : rest)
         .replaceAll("[redacted]");
   }
 

@@ -3,11 +3,7 @@ package sh.evermind.internal.http;
 import com.grack.nanojson.JsonParser;
 import com.grack.nanojson.JsonParserException;
 import java.io.IOException;
-import java.net.ConnectException;
-import java.net.URI;
-import java.net.UnknownHostException;
 import java.nio.charset.StandardCharsets;
-import java.security.cert.CertificateException;
 import java.time.Duration;
 import java.util.Objects;
 import javax.net.ssl.SSLContext;
@@ -28,6 +24,7 @@ public final class Sender {
 
   private final Reloadable<String> apiKey;
   private final Reloadable<SSLContext> tls;
+  private final ProxyCredentials proxies = new ProxyCredentials();
   private volatile String clusterId;
 
   /** The outcome of a request, whose cluster is not yet checked. The response may be null. */
@@ -40,7 +37,8 @@ public final class Sender {
   }
 
   /**
-   * Blocks outside the monitor. Repeats the request once if it failed with an outdated file.
+   * Blocks outside the monitor. Repeats the request once if it failed with an outdated file, or if
+   * a proxy asked for a password.
    *
    * @param token the replacement of the API key, or null
    */
@@ -48,9 +46,12 @@ public final class Sender {
     Reloadable<String> source = token == null ? apiKey : Reloadable.of(token);
     String key = source.get();
     SSLContext context = tls.get();
+    String credentials = proxies.get(connection.route);
     Result result = send(connection, request, listener, key, context);
     boolean isOutdated =
         (result.reply.status() == 401 && !Objects.equals(source.reload(), key))
+            || (result.reply.status() == 407
+                && !Objects.equals(proxies.ask(connection.route, result.response), credentials))
             || (result.reply.failedWith("untrusted_certificate") && tls.reload() != context);
     return isOutdated ? send(connection, request, listener, source.get(), tls.get()) : result;
   }
@@ -89,45 +90,30 @@ public final class Sender {
     return reply;
   }
 
-  /** Explains the failure to reach a node. */
-  static Failure failure(URI url, Exception error) {
-    for (Throwable cause = error; cause != null; cause = cause.getCause()) {
-      if (cause instanceof CertificateException) {
-        String message =
-            "the certificate of %s is not trusted: %s; hint: check the host name and EVERMIND_CA_FILE"
-                .formatted(url, cause.getMessage());
-        return new Failure("untrusted_certificate", message, 0, Duration.ZERO, error);
-      }
-    }
-    String why = error.toString();
-    if (error instanceof ConnectException) {
-      why =
-          "failed to connect; hint: check that the cluster is running, and check EVERMIND_BASE_URL";
-    } else if (error instanceof UnknownHostException) {
-      why = "the DNS lookup failed; hint: check EVERMIND_BASE_URL";
-    } else if (Failure.isPlaintext(error)) {
-      why = "the response is not TLS; hint: if the cluster does not use TLS, use http://";
-    }
-    return new Failure(
-        "unreachable", "no node answered: " + url + ": " + why, 0, Duration.ZERO, error);
-  }
-
   private Result send(
       Connection connection, Request request, Listener listener, String key, SSLContext context) {
-    Secrets secrets = new Secrets(key);
+    String credentials = proxies.get(connection.route);
+    Secrets secrets = new Secrets(key, credentials);
     try {
-      var response = connection.send(build(connection.route, request, key), context, listener);
+      ClassicHttpRequest http = build(connection.route, request, key);
+      addIfPresent(
+          http, "Proxy-Authorization", credentials == null ? null : "Basic " + credentials);
+      var response = connection.send(http, context, listener);
       if (response == null) {
         return new Result(Reply.failed(Failure.CANCELLED), null, secrets);
       }
       Duration retryAfter = Durations.ofMillis(1e3 * number(response.header("retry-after")));
       Reply reply =
           Reply.of(response.head().getCode(), parse(response.body()), retryAfter, secrets);
-      boolean isAsync = request.prefersAsync() && response.head().getCode() == 202;
-      return new Result(isAsync ? reply.afterAcceptance() : reply, response, secrets);
+      if (request.prefersAsync() && response.head().getCode() == 202) {
+        reply =
+            request.path().equals(Call.ACQUIRE) ? reply.afterHeartbeats() : reply.afterAcceptance();
+      }
+      return new Result(reply, response, secrets);
     } catch (IOException | HttpException | RuntimeException e) {
       Exception error = secrets.areIn(e) ? new IOException(secrets.redact(e.toString())) : e;
-      return new Result(Reply.failed(failure(connection.route.url(), error)), null, secrets);
+      Failure failure = NetworkErrors.explain(connection.route.toString(), error);
+      return new Result(Reply.failed(failure), null, secrets);
     }
   }
 
@@ -136,6 +122,7 @@ public final class Sender {
     var http = new BasicClassicHttpRequest(method, null, route.target(request.path()));
     http.addHeader("Host", route.url().getRawAuthority());
     http.addHeader("User-Agent", USER_AGENT);
+    http.addHeader("Accept-Encoding", "identity");
     addIfPresent(http, "Authorization", key == null ? null : "Bearer " + key);
     addIfPresent(http, "Evermind-Cluster", request == READINESS ? null : clusterId);
     addIfPresent(http, "Evermind-Client", request.client());

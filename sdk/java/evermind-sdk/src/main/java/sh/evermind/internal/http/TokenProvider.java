@@ -136,7 +136,7 @@ public final class TokenProvider {
   private synchronized void fail(Throwable cause) {
     if (endFetch()) {
       boolean isFirst = error == null;
-      Secrets secrets = new Secrets(current.value);
+      Secrets secrets = new Secrets(current.value, null);
       error = secrets.areIn(cause) ? new Exception(secrets.redact(cause.toString())) : cause;
       if (isFirst) {
         transport.reporter.warn("the token provider failed: " + error);

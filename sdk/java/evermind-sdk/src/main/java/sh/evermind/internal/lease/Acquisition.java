@@ -25,9 +25,6 @@ public final class Acquisition {
   private static final Duration MULTI_KEY_WINDOW_MAX = Duration.ofMinutes(1);
   private static final long DEFAULT_LEASE_MS = 10_000;
 
-  /** A frozen node cannot deliver a grant, and an election has no leader meanwhile. */
-  private static final Duration CANDIDATE_SUCCESSOR = Duration.ofSeconds(4);
-
   /** The ways to keep a grant. */
   public enum Kind {
     PLAIN,
@@ -177,9 +174,6 @@ public final class Acquisition {
     call = Call.post(Call.ACQUIRE, body).traced(traceparent);
     call.waitFor(window, body.has("keys") ? MULTI_KEY_WINDOW_MAX : WINDOW_MAX);
     call.until(deadline());
-    if (kind == Kind.CANDIDATE) {
-      call.successorAfter(CANDIDATE_SUCCESSOR);
-    }
     if (!ownsUuid) {
       // That uuid may have held the lock before, so the client must not release it after a
       // cancellation. The server can tell, and does so if the connection closes.

@@ -74,7 +74,7 @@ public final class Core {
     acceptedReleases = new AcceptedReleases(monitor);
     waiters = new Waiter.Queues(monitor);
     watchdog = new Watchdog(monitor, reporter, this::recover);
-    watchdog.start();
+    monitor.onEnter(watchdog::start);
   }
 
   /** Returns the task for a call, with the trace context of this application thread. */

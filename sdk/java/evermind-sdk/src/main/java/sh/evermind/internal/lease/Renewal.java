@@ -1,6 +1,5 @@
 package sh.evermind.internal.lease;
 
-import static sh.evermind.internal.runtime.Durations.clamp;
 import static sh.evermind.internal.runtime.Durations.min;
 import static sh.evermind.internal.runtime.Durations.scale;
 
@@ -27,11 +26,6 @@ final class Renewal {
 
   /** The time for the cluster to confirm a deadline that only the wall clock has passed. */
   private static final Duration DOUBT_MAX = Duration.ofSeconds(1);
-
-  /** The shortest hedge delay, with which a confirmation reaches three nodes in time. */
-  private static final Duration HEDGE_MIN = Duration.ofMillis(250);
-
-  private static final Duration HEDGE_MAX = Duration.ofSeconds(1);
 
   /** The lock or session that is renewed. */
   interface Target {
@@ -79,8 +73,9 @@ final class Renewal {
     Duration left = deadline.certainAt(now);
     if (left.isZero() && !isDoubted) {
       // The wall clock was set, or the machine slept. Only the cluster can tell.
-      loss.expireAt(Moment.earlier(deadline, now.plus(DOUBT_MAX)));
-      send(target.renewal(true).hedgeAfter(HEDGE_MIN));
+      Moment confirmBy = Moment.earlier(deadline, now.plus(DOUBT_MAX));
+      loss.expireAt(confirmBy);
+      send(target.renewal(true).renewBy(confirmBy));
     } else if (!left.isZero() && isDoubted) {
       loss.expireAt(deadline);
     }
@@ -92,8 +87,7 @@ final class Renewal {
   }
 
   void renew(Call call) {
-    // A node that hangs must leave time for the others.
-    send(call.hedgeAfter(clamp(scale(length, 0.1), HEDGE_MIN, HEDGE_MAX)));
+    send(call.renewBy(Moment.after(remaining())));
   }
 
   /** Moves the deadline after a success, or delays the next request after a failure. */

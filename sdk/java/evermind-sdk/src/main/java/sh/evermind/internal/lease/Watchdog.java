@@ -15,6 +15,8 @@ import sh.evermind.internal.runtime.Reporter;
  *
  * <p>It never takes the client's monitor. It is no executor's thread, because that needs memory to
  * wait, and dies if the heap is full. A loss stays in the list until it has been delivered.
+ *
+ * <p>The thread exits while the client is idle, so a client that is never closed can be collected.
  */
 final class Watchdog {
   private static final long PAUSE_MIN_NANOS = TimeUnit.MILLISECONDS.toNanos(10);
@@ -27,7 +29,11 @@ final class Watchdog {
   private final Monitor monitor;
   private final Runnable recovery;
   private final Executor callbacks;
-  private final Thread thread;
+
+  /** Null while no thread is running. */
+  private Thread thread;
+
+  private long usedAtNanos;
   private volatile boolean isStopped;
 
   Watchdog(Monitor monitor, Reporter reporter, Runnable recovery) {
@@ -35,18 +41,29 @@ final class Watchdog {
     this.reporter = reporter;
     this.recovery = recovery;
     callbacks = monitor.pools.fixed("callback", CALLBACK_THREADS, Integer.MAX_VALUE);
-    thread = monitor.pools.newThread("watchdog", this::run);
   }
 
-  void start() {
-    thread.start();
+  /** Makes sure that the thread is running, because the client is in use. */
+  synchronized void start() {
+    usedAtNanos = System.nanoTime();
+    if (thread == null && !isStopped) {
+      Thread started = monitor.pools.newThread("watchdog", this::run);
+      started.start();
+      thread = started;
+    }
   }
 
   /** Delivers the pending losses, and waits for the thread to exit. */
   void stop() {
-    isStopped = true;
-    LockSupport.unpark(thread);
-    Pools.join(List.of(thread));
+    Thread running;
+    synchronized (this) {
+      isStopped = true;
+      running = thread;
+    }
+    if (running != null) {
+      LockSupport.unpark(running);
+      Pools.join(List.of(running));
+    }
   }
 
   /** Starts watching a signal, or takes note of its change. */
@@ -55,6 +72,7 @@ final class Watchdog {
       watched.add(loss);
       loss.index = watched.size() - 1;
     }
+    start();
     if (loss.dueInNanos() < PAUSE_MAX_NANOS) {
       LockSupport.unpark(thread);
     }
@@ -86,12 +104,24 @@ final class Watchdog {
         if (monitor.fault() != null) {
           monitor.schedule(Duration.ZERO, recovery);
           monitor.pools.revive();
+        } else if (leaveIfIdle()) {
+          return;
         }
       } catch (Throwable e) {
         // There may be no memory even for a log message.
         pauseNanos = RETRY_NANOS;
       }
     }
+  }
+
+  /** Any other thread of the client may still cause a fault, so this thread is the last to exit. */
+  private synchronized boolean leaveIfIdle() {
+    if (watched.isEmpty()
+        && System.nanoTime() - usedAtNanos > PAUSE_MAX_NANOS
+        && monitor.pools.isIdle()) {
+      thread = null;
+    }
+    return thread == null;
   }
 
   /** Does the part that works with a full heap, and returns the time until the next deadline. */

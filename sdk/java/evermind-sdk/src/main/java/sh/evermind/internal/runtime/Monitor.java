@@ -28,6 +28,12 @@ public final class Monitor {
 
   private List<Runnable> deferred = new ArrayList<>();
   private volatile Throwable fault;
+  private volatile Runnable onEnter = () -> {};
+
+  /** Sets a task that runs before each section of the application. */
+  public void onEnter(Runnable task) {
+    onEnter = task;
+  }
 
   /** Runs a section for a thread of the application, and waits for its end. */
   public void enter(Runnable section) {
@@ -37,6 +43,7 @@ public final class Monitor {
       }
       List<Runnable> tasks;
       synchronized (turnstile) {
+        onEnter.run();
         tasks = exclusively(section);
       }
       tasks.forEach(Runnable::run);

@@ -17,7 +17,8 @@ import java.util.concurrent.TimeUnit;
 
 /** Creates the daemon threads and the executors of a client, and stops them. Thread-safe. */
 public final class Pools {
-  private static final long IDLE_MAX_S = 60;
+  /** Every thread exits after this time without work, because a client may never be closed. */
+  private static final long IDLE_MAX_S = 5;
 
   /** The time for which closing waits for threads, which may be in a callback or a DNS lookup. */
   private static final Duration JOIN_MAX = Duration.ofSeconds(1);
@@ -35,9 +36,7 @@ public final class Pools {
   /** Returns an executor that rejects tasks while {@code backlog} tasks are waiting. */
   public Executor fixed(String name, int size, int backlog) {
     var queue = new LinkedBlockingQueue<Runnable>(backlog);
-    var executor = new ThreadPoolExecutor(size, size, IDLE_MAX_S, TimeUnit.SECONDS, queue);
-    executor.allowCoreThreadTimeOut(true);
-    return register(name, executor);
+    return register(name, new ThreadPoolExecutor(size, size, IDLE_MAX_S, TimeUnit.SECONDS, queue));
   }
 
   /** Returns an executor with a thread for each task in progress. Its users bound the tasks. */
@@ -50,11 +49,12 @@ public final class Pools {
   /** Returns an executor with one thread, whose queue has no mutex. Its users bound the tasks. */
   Executor lockFree(String name) {
     var queue = new LinkedTransferQueue<Runnable>();
-    return register(name, new ThreadPoolExecutor(1, 1, 0, TimeUnit.SECONDS, queue));
+    return register(name, new ThreadPoolExecutor(1, 1, IDLE_MAX_S, TimeUnit.SECONDS, queue));
   }
 
   ScheduledExecutorService scheduled(String name) {
     var executor = new ScheduledThreadPoolExecutor(1, new ThreadPoolExecutor.DiscardPolicy());
+    executor.setKeepAliveTime(IDLE_MAX_S, TimeUnit.SECONDS);
     executor.setRemoveOnCancelPolicy(true);
     executor.setExecuteExistingDelayedTasksAfterShutdownPolicy(false);
     return register(name, executor);
@@ -73,6 +73,11 @@ public final class Pools {
 
   public synchronized boolean owns(Thread thread) {
     return threads.contains(thread);
+  }
+
+  /** Returns true if no executor has a thread or a task. */
+  public boolean isIdle() {
+    return executors.stream().allMatch(e -> e.getPoolSize() == 0 && e.getQueue().isEmpty());
   }
 
   /** Replaces dead threads. An executor tries that only once, which fails if the heap is full. */
@@ -115,6 +120,7 @@ public final class Pools {
 
   private <T extends ThreadPoolExecutor> T register(String name, T executor) {
     executor.setThreadFactory(task -> newThread(name, task));
+    executor.allowCoreThreadTimeOut(true);
     executors.add(executor);
     return executor;
   }

@@ -1,0 +1,67 @@
+package sh.evermind;
+
+import java.io.ByteArrayInputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.Certificate;
+import java.security.cert.CertificateFactory;
+import javax.net.ssl.KeyManager;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManagerFactory;
+import sh.evermind.internal.Arguments;
+
+/** Creates the TLS context for a CA file. */
+final class TlsContexts {
+  private static final String KEY_STORE = "javax.net.ssl.keyStore";
+
+  private TlsContexts() {}
+
+  /**
+   * Returns a context that trusts only these certificates, and has the JVM's client certificate.
+   */
+  static SSLContext trusting(byte[] pem) {
+    try (InputStream in = new ByteArrayInputStream(pem)) {
+      KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
+      store.load(null, null);
+      for (Certificate ca : CertificateFactory.getInstance("X.509").generateCertificates(in)) {
+        store.setCertificateEntry("ca-" + store.size(), ca);
+      }
+      Arguments.require(store.size() > 0, "it has no certificate");
+      var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+      trust.init(store);
+      SSLContext context = SSLContext.getInstance("TLS");
+      context.init(defaultKeyManagers(), trust.getTrustManagers(), null);
+      return context;
+    } catch (IOException | GeneralSecurityException e) {
+      throw new IllegalArgumentException(e.getMessage(), e);
+    }
+  }
+
+  /** Reads the properties of the JVM's default context, which does not expose its key managers. */
+  private static KeyManager[] defaultKeyManagers() {
+    String file = System.getProperty(KEY_STORE, "");
+    if (file.isEmpty()) {
+      return null;
+    }
+    String type = System.getProperty(KEY_STORE + "Type", KeyStore.getDefaultType());
+    String provider = System.getProperty(KEY_STORE + "Provider", "");
+    String secret = System.getProperty(KEY_STORE + "Password", "");
+    char[] password = secret.isEmpty() ? null : secret.toCharArray();
+    // A hardware token has no file, and its keys have no password of their own.
+    try (InputStream in = file.equals("NONE") ? null : Files.newInputStream(Path.of(file))) {
+      KeyStore store =
+          provider.isEmpty() ? KeyStore.getInstance(type) : KeyStore.getInstance(type, provider);
+      store.load(in, password);
+      var keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+      keys.init(store, type.equals("PKCS11") ? null : password);
+      return keys.getKeyManagers();
+    } catch (IOException | GeneralSecurityException e) {
+      throw new IllegalArgumentException("failed to load " + KEY_STORE + ": " + e, e);
+    }
+  }
+}

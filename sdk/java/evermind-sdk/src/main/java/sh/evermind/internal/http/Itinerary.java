@@ -1,0 +1,48 @@
+package sh.evermind.internal.http;
+
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.List;
+
+/** Chooses the endpoints for the requests of one call. */
+final class Itinerary {
+  private final Endpoints endpoints;
+  private final History history;
+
+  /** The endpoint for new calls when this call began. */
+  private final Endpoint origin;
+
+  /** The endpoints that a waiting acquire has tried since it was last heard, the latest last. */
+  private final List<Endpoint> tried = new ArrayList<>();
+
+  Itinerary(Endpoints endpoints, History history) {
+    this.endpoints = endpoints;
+    this.history = history;
+    origin = endpoints.best();
+  }
+
+  /** Returns the endpoint for the attempt after the latest, given the call's open attempts. */
+  Endpoint next(Attempt latest, List<Attempt> open) {
+    if (latest.isWait()) {
+      tried.remove(latest.lane.endpoint);
+      tried.add(latest.lane.endpoint);
+    }
+    if (latest.isWait() && latest.mayWait()) {
+      // A wait that was not heard marks no node as slow, so the endpoints take turns.
+      return Collections.min(endpoints.all(), Comparator.comparingInt(tried::indexOf));
+    }
+    return endpoints
+        .best(e -> !history.excludes(e) && open.stream().noneMatch(a -> a.lane.endpoint == e))
+        .orElseGet(endpoints::best);
+  }
+
+  /** Records that a waiting acquire was heard or answered. New calls follow it to that node. */
+  void recordResponse(Endpoint endpoint) {
+    tried.clear();
+    // A call from before a move must not undo the move.
+    if (endpoint != origin && origin == endpoints.best()) {
+      endpoints.prefer(endpoint);
+    }
+  }
+}
