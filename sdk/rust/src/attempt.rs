@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use evermind_protocol::Code;
 
+use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
 use crate::transport::{Call, Reply, TransportError};
@@ -14,7 +15,7 @@ pub(crate) enum Attempt {
     /// The request was not applied, because the cluster can no longer deduplicate it. Either the
     /// client id expired, or the client had already reported the operation as finished.
     Forgotten(Problem),
-    /// The call fails, because a retry on any endpoint would get the same error.
+    /// A retry at this endpoint would get the same error.
     Fatal(Error),
     /// The attempt failed, but a retry or another endpoint may succeed.
     Failed(FailedAttempt),
@@ -22,17 +23,45 @@ pub(crate) enum Attempt {
 
 pub(crate) struct FailedAttempt {
     pub(crate) error: Error,
-    /// The priority of the error. If all attempts fail, the highest-priority error is reported.
-    pub(crate) weight: u8,
+    pub(crate) weight: Weight,
     pub(crate) retry_after: Duration,
     /// True if the call may have been applied.
     pub(crate) is_uncertain: bool,
-    /// True if the connection was closed by a proxy's idle timeout or by a node that is stopping.
-    pub(crate) was_cut: bool,
-    pub(crate) timed_out: bool,
+}
+
+/// The priority of a failure. If all attempts fail, the failure that is listed last is reported.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Weight {
+    Redirect,
+    Foreign,
+    NotConnected,
+    Broken,
+    TimedOut,
+    ProxyError,
+    Refusal,
+    UnknownOutcome,
 }
 
 impl FailedAttempt {
+    /// Creates the failure for a response that is not Evermind's: see [`Error::is_foreign`].
+    pub(crate) fn foreign(error: Error) -> Self {
+        Self {
+            weight: match error {
+                Error::Redirected { .. } => Weight::Redirect,
+                _ => Weight::Foreign,
+            },
+            error,
+            retry_after: Duration::ZERO,
+            is_uncertain: true,
+        }
+    }
+
+    /// Returns `true` if the endpoint is probably misconfigured, so that no retry there would help.
+    pub(crate) fn looks_permanent(&self) -> bool {
+        let is_tls = |error: ConnectError| error != ConnectError::Dns;
+        self.error.is_foreign() || self.error.connect_error().is_some_and(is_tls)
+    }
+
     /// Returns `true` if no node of the client's cluster has received the request.
     pub(crate) fn missed_cluster(&self) -> bool {
         let is_unsent = matches!(self.error, Error::Unreachable { .. }) && !self.is_uncertain;
@@ -51,11 +80,9 @@ impl FailedAttempt {
     fn refused(problem: Problem) -> Self {
         Self {
             error: Error::Refused(Box::new(problem)),
-            weight: 4,
+            weight: Weight::Refusal,
             retry_after: Duration::ZERO,
             is_uncertain: false,
-            was_cut: false,
-            timed_out: false,
         }
     }
 }
@@ -91,7 +118,6 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
     }
     let problem = Problem::parse(reply.status, reply.retry_after, &reply.body);
     let is_from_node = problem.is_from_node();
-    let is_stopping = problem.code == Code::Stopping;
     let is_restoring = problem.code == Code::Restoring;
     let failure = FailedAttempt::refused(problem);
     Attempt::Failed(match (reply.status, is_from_node) {
@@ -100,14 +126,10 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
             retry_after: reply.retry_after.unwrap_or_default(),
             ..failure
         },
-        // For example `no_leader`: the next node may have a leader. A node that is stopping cancels
-        // waits with a 503, which does not count as a failure.
-        (408 | 503, true) => FailedAttempt {
-            was_cut: is_stopping,
-            ..failure
-        },
+        // For example `no_leader`: the next node may have a leader.
+        (408 | 503, true) => failure,
         (504, true) => FailedAttempt {
-            weight: 5,
+            weight: Weight::UnknownOutcome,
             is_uncertain: true,
             ..failure
         },
@@ -119,27 +141,40 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
                 endpoint: reply.endpoint,
                 status,
             },
-            weight: 3,
+            weight: Weight::ProxyError,
             is_uncertain: true,
-            was_cut: true,
             ..failure
         },
     })
 }
 
+/// Returns the error for a final reply to `call` that no node can have sent.
+pub(crate) fn foreign_error(reply: &Reply, call: &Call) -> Option<Error> {
+    if reply.status >= 300 {
+        let problem = Problem::parse(reply.status, None, &reply.body);
+        return (!problem.is_from_node()).then(|| Error::Refused(Box::new(problem)));
+    }
+    let is_json = matches!(reply.body.trim_ascii_start().first(), Some(b'{' | b'['));
+    (reply.status == 200 && !is_json && !call.is_health_check()).then(|| {
+        Error::UnexpectedResponse {
+            endpoint: reply.endpoint.clone(),
+            status: reply.status,
+            why: "the response is not from an Evermind node".to_owned(),
+        }
+    })
+}
+
 pub(crate) fn without_reply(error: &TransportError, endpoint: &Endpoint) -> FailedAttempt {
-    let (weight, was_cut, timed_out) = match error {
-        TransportError::NotConnected(..) | TransportError::Invalid(_) => (0, false, false),
-        TransportError::Broken(_) => (1, true, false),
-        TransportError::TimedOut => (2, false, true),
+    let weight = match error {
+        TransportError::NotConnected(..) | TransportError::Invalid(_) => Weight::NotConnected,
+        TransportError::Broken(_) => Weight::Broken,
+        TransportError::TimedOut => Weight::TimedOut,
     };
     FailedAttempt {
         error: error.at(endpoint),
         weight,
         retry_after: Duration::ZERO,
-        is_uncertain: weight > 0,
-        was_cut,
-        timed_out,
+        is_uncertain: weight > Weight::NotConnected,
     }
 }
 
@@ -174,7 +209,10 @@ mod tests {
                 let Attempt::Failed(failure) = attempt(status, body) else {
                     panic!("{status} {body}");
                 };
-                assert!(failure.is_uncertain && failure.was_cut, "{status} {body}");
+                assert!(
+                    failure.is_uncertain && !failure.looks_permanent(),
+                    "{status} {body}"
+                );
                 let text = failure.error.to_string();
                 assert!(text.contains(&status.to_string()), "{text}");
             }

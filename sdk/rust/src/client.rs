@@ -333,7 +333,7 @@ impl Client {
             self.nodes.check_timeout()?;
         }
         call.traceparent = call.traceparent.or_else(|| self.nodes.hook.traceparent());
-        let is_lock_operation = call.is_lock_operation();
+        let is_acquire = call.is_acquire();
         // On the heap, to keep the future of every caller small. So are the readiness probes below.
         let exchange = Box::pin(self.exchange(call, queued, limit));
         let mut reply = tokio::select! {
@@ -341,7 +341,7 @@ impl Client {
             () = self.until_closed(), if self.role != Role::Cleanup => return Err(Error::Closed),
             reply = exchange => reply?,
         };
-        if is_lock_operation {
+        if is_acquire {
             self.seek_leader();
         }
         reply.body = self.prefix.strip(reply.body);
@@ -364,9 +364,13 @@ impl Client {
         }
         if !call.is_hedged() && self.nodes.route.len() > 1 {
             // Creating a key or licence is never hedged, so first find a node that answers.
-            HedgedCall::new(&self.nodes, Call::get("/livez"), None, limit)
-                .reply()
-                .await?;
+            let check = HedgedCall::new(&self.nodes, Call::get("/livez"), None, limit);
+            // A proxy may hide the health check, and still pass the call on.
+            if let Err(error) = check.reply().await
+                && !error.is_foreign()
+            {
+                return Err(error);
+            }
         }
         let reply = HedgedCall::new(&self.nodes, call, queued, limit).reply();
         // Never cancel the creation of a key or licence: its secret would be lost.

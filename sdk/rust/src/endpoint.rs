@@ -3,15 +3,17 @@
 use std::fmt;
 use std::str::FromStr;
 
-use http::uri::{Authority, Scheme};
+use http::uri::{Authority, PathAndQuery, Scheme};
 
 use crate::error::Error;
 
-/// The address of a node: `http://host:port` (default port 80) or `https://host:port` (443).
+/// The address of a node: `http://host:port` (default port 80) or `https://host:port` (443). It
+/// may have a path, such as `https://gateway.example.com/locks`, which precedes every route.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     scheme: Scheme,
     authority: Authority,
+    path: String,
 }
 
 impl Endpoint {
@@ -25,6 +27,11 @@ impl Endpoint {
         let default = if self.is_https() { 443 } else { 80 };
         let port = self.authority.port_u16().unwrap_or(default);
         format!("{}:{port}", self.authority.host())
+    }
+
+    /// Returns the path without a trailing slash. It is empty if the endpoint has no path.
+    pub fn path(&self) -> &str {
+        &self.path
     }
 
     /// Returns `true` if the endpoint uses TLS.
@@ -60,10 +67,12 @@ impl FromStr for Endpoint {
             (_, Some(rest)) => (Scheme::HTTPS, rest),
             _ => return Err(refuse("expected http://host:port or https://host:port")),
         };
-        let authority = rest.strip_suffix('/').unwrap_or(rest);
-        if authority.contains(['/', '?', '#']) {
-            return Err(refuse("expected http://host:port without a path"));
+        if rest.contains(['?', '#']) {
+            return Err(refuse("an address must not have a query or a fragment"));
         }
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let path = path.trim_end_matches('/').to_owned();
+        PathAndQuery::from_str(&format!("{path}/")).map_err(|error| refuse(&error.to_string()))?;
         let authority =
             Authority::from_str(authority).map_err(|error| refuse(&error.to_string()))?;
         if authority.host().is_empty() {
@@ -73,13 +82,17 @@ impl FromStr for Endpoint {
         if has_port && authority.port_u16().is_none_or(|port| port == 0) {
             return Err(refuse("the port must be 1 to 65535"));
         }
-        Ok(Self { scheme, authority })
+        Ok(Self {
+            scheme,
+            authority,
+            path,
+        })
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}", self.scheme, self.authority)
+        write!(f, "{}://{}{}", self.scheme, self.authority, self.path)
     }
 }
 
@@ -89,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endpoint_is_an_address_without_a_path() {
+    fn an_endpoint_is_a_url_without_a_query() {
         for (text, expected) in [
             ("http://127.0.0.1:7601", Some("127.0.0.1:7601")),
             ("http://localhost:7601/", Some("localhost:7601")),
@@ -100,7 +113,9 @@ mod tests {
             ("ftp://locks", None),
             ("127.0.0.1:7601", None),
             ("http://", None),
-            ("http://a/b", None),
+            ("http://a/b", Some("a:80")),
+            ("http://a/b?c", None),
+            ("http://a/b c", None),
             ("http://user@a", None),
             ("http://a:99999999", None),
             ("http://a:", None),

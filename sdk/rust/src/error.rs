@@ -9,10 +9,13 @@ use serde::de::IgnoredAny;
 use crate::clock::format_ms;
 use crate::connect_error::ConnectError;
 
+/// Ends the text of an error if an attempt of its call has an unknown outcome.
+const MAY_HAVE_EFFECT: &str = "the outcome is unknown, because an attempt may have taken effect";
+
 /// The error of a client operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// An endpoint does not have the form `http://host:port` or `https://host:port`.
+    /// An endpoint is not an `http://` or `https://` URL with a host, and optionally a path.
     #[error("invalid endpoint {text:?}: {why}")]
     Endpoint {
         /// The endpoint as it was given, without a user name or a password.
@@ -163,6 +166,44 @@ impl Error {
         self.code() == Some(&Code::WrongCluster)
     }
 
+    /// Returns `true` for a response that is not Evermind's, and that reports no temporary fault.
+    pub(crate) fn is_foreign(&self) -> bool {
+        match self {
+            Error::Redirected { .. } | Error::UnexpectedResponse { .. } => true,
+            Error::Refused(problem) => !problem.is_from_node() && !self.is_temporary(),
+            _ => false,
+        }
+    }
+
+    /// Returns `true` if a request of the call is known to have been sent without a definite
+    /// response. A write may then have taken effect, or may take effect when the cluster recovers.
+    pub fn is_outcome_unknown(&self) -> bool {
+        match self {
+            Error::Unavailable { .. } | Error::MaybeCreated { .. } => true,
+            Error::NoMajority { answered, .. } => !answered.is_empty(),
+            Error::Unreachable { why, .. } => why.ends_with(MAY_HAVE_EFFECT),
+            _ => self.code() == Some(&Code::OutcomeUnknown),
+        }
+    }
+
+    /// Corrects the error of a write that an earlier attempt may have applied. A node's "nothing
+    /// was done" is true only of the request that it refused.
+    pub(crate) fn after_uncertain_attempt(mut self) -> Self {
+        match &mut self {
+            Error::Unreachable { why, .. } => *why = format!("{why}; {MAY_HAVE_EFFECT}"),
+            Error::Refused(problem) if problem.is_from_node() => {
+                problem.message = problem.message.replace("; nothing was done", "");
+                if problem.code != Code::OutcomeUnknown {
+                    problem.message = format!("{}; {MAY_HAVE_EFFECT}", problem.message);
+                    problem.status = Code::OutcomeUnknown.row().status;
+                    problem.set_outcome_unknown();
+                }
+            }
+            _ => {}
+        }
+        self
+    }
+
     /// Names the locks of the call in the error, if the state of a lock caused it.
     pub(crate) fn about(mut self, keys: &[impl AsRef<str>]) -> Self {
         if let Error::Refused(problem) = &mut self
@@ -221,6 +262,7 @@ impl Error {
             Error::Unreachable {
                 why, connect_error, ..
             } => (why, connect_error),
+            Error::UnexpectedResponse { why, .. } => (why, &mut None),
             _ => return self,
         };
         *connect_error = connect_error.iter().copied().chain(theirs).min();
@@ -356,6 +398,11 @@ impl Problem {
     /// Returns `true` if the response has an Evermind error code. Otherwise it is from a proxy.
     pub(crate) fn is_from_node(&self) -> bool {
         !self.code_text.is_empty() && !self.code_text.starts_with("http_")
+    }
+
+    pub(crate) fn set_outcome_unknown(&mut self) {
+        self.code = Code::OutcomeUnknown;
+        "outcome_unknown".clone_into(&mut self.code_text);
     }
 
     pub(crate) fn on_admin_route(self, is_admin_route: bool) -> Self {

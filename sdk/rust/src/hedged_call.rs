@@ -3,13 +3,15 @@
 mod failures;
 mod in_flight;
 mod outcomes;
+mod retries;
 mod schedule;
 mod token;
+mod waiting;
 
 use std::future::poll_fn;
 use std::sync::Arc;
 
-use evermind_protocol::BatchOp;
+use http::Method;
 
 use self::failures::Failures;
 use self::in_flight::{InFlight, take_finished};
@@ -24,7 +26,7 @@ use crate::node_pool::NodePool;
 use crate::operations::Operation;
 use crate::queued_acquire::QueuedAcquire;
 use crate::time_limit;
-use crate::transport::{Call, LaneKind, Reply, TransportError};
+use crate::transport::{Call, Heartbeats, LaneKind, Reply, TransportError};
 
 /// A call in progress. Dropping it cancels every request in flight.
 ///
@@ -50,6 +52,10 @@ pub(crate) struct HedgedCall<'a> {
     may_be_applied: bool,
     /// True if the acquire may have a position in the lock's queue.
     has_position: bool,
+    /// The time until which the cluster keeps the position. `None` if the acquire was never queued.
+    position_kept_until: Option<Moment>,
+    /// The number of late requests since a node was last heard, or last refused a request.
+    silences: usize,
     had_mismatch: bool,
     /// The time from which a 401 makes the call wait for a fresh token.
     refresh_from: Moment,
@@ -87,6 +93,8 @@ impl<'a> HedgedCall<'a> {
             tries: 0,
             may_be_applied: false,
             has_position: false,
+            position_kept_until: None,
+            silences: 0,
             had_mismatch: false,
             refresh_from: began,
             failures: Failures::default(),
@@ -102,7 +110,11 @@ impl<'a> HedgedCall<'a> {
             let is_unsent = self.in_flight.last().is_some_and(InFlight::is_unsent);
             tokio::select! {
                 biased;
-                (request, outcome) = poll_fn(|cx| take_finished(&mut self.in_flight, cx)) => {
+                finished = poll_fn(|cx| take_finished(&mut self.in_flight, cx)) => {
+                    let Some((request, outcome)) = finished else {
+                        self.on_heartbeat()?;
+                        continue;
+                    };
                     if let Some(reply) = self.refresh_token(&outcome).await? {
                         return Ok(reply);
                     }
@@ -151,7 +163,7 @@ impl<'a> HedgedCall<'a> {
 
     fn send(&mut self, node: Arc<Node>, reason: Reason) {
         let nodes = self.nodes;
-        let is_acquire = self.call.batch_op == Some(BatchOp::Acquire);
+        let is_acquire = self.call.is_acquire();
         let pinned = nodes.pinned.clone().filter(|_| is_acquire);
         // An acquire that is not cleaned up needs its own connection: closing it makes the node
         // revoke exactly the grant that the call created, which a release cannot do.
@@ -164,7 +176,10 @@ impl<'a> HedgedCall<'a> {
             self.call.acceptances.clear();
         }
         let ticket = Ticket {
-            call: self.call.clone(),
+            call: Call {
+                heartbeats: self.wait().map(|_| Heartbeats::default()),
+                ..self.call.clone()
+            },
             may_batch: nodes.may_batch && !is_single,
             is_charged: reason == Reason::Repeat && !is_exempt,
             timeout: nodes.response_timeout,
@@ -208,11 +223,22 @@ impl<'a> HedgedCall<'a> {
             }
             // The last retry may have had almost no time, so an earlier failure explains more.
             if !self.failures.has_recent(endpoint) {
-                self.failures.add(endpoint, failure);
+                self.failures.add(&request.node, failure);
+            } else if request.is_late || request.heard_until.is_some() {
+                self.failures.is_uncertain |= failure.is_uncertain;
             }
         }
         let timed_out = || TransportError::TimedOut.at(self.nodes.route.first().endpoint());
-        self.failures.take_error().unwrap_or_else(timed_out)
+        let error = self.failures.take_error().unwrap_or_else(timed_out);
+        self.qualified(error)
+    }
+
+    /// Makes the error of a write say so if an attempt may have taken effect.
+    fn qualified(&self, error: Error) -> Error {
+        if self.failures.is_uncertain && self.call.method != Method::GET {
+            return error.after_uncertain_attempt();
+        }
+        error
     }
 }
 

@@ -44,8 +44,8 @@
 //! `tokio::time::resume` first, or spawn the client's calls on a second runtime.
 //!
 //! The client connects to one of the given nodes, and to another when that one fails or is slow.
-//! After 10 lock operations at a follower it moves to the leader, which saves a round trip. It
-//! retries during the wait of an acquire, and then for [3 s](Client::with_timeout).
+//! After 10 acquires within 10 s at a follower it moves to the leader, which saves a round trip.
+//! It retries during the wait of an acquire, and then for [3 s](Client::with_timeout).
 //! A retried operation keeps its uuid and its operation number (the
 //! `Evermind-Client` and `Evermind-Operation` headers), so the cluster applies it only once.
 //! Requests that create an API key or a licence are not numbered: they are retried only if nothing
@@ -66,7 +66,9 @@
 //! than [24 h](TRUST_MAX) after the last confirmation.
 //!
 //! For TLS, use endpoints of the form `https://host:port`, and set the cluster's CA certificate
-//! with [`Client::with_ca_file`].
+//! with [`Client::with_ca_file`]. A gateway may need [`Client::with_client_certificate`], and an
+//! endpoint with a path. The client uses the outbound proxy in `HTTPS_PROXY` or `HTTP_PROXY`, such
+//! as `http://user:password@proxy:3128`, except for loopback and the hosts in `NO_PROXY`.
 //!
 //! A lost lock and an unconfirmed release are `tracing` warnings. [`Client::with_telemetry`] sets a
 //! hook for metrics and traces, and the feature `opentelemetry` adds the adapter `OpenTelemetry`.
@@ -76,6 +78,7 @@ mod attempt;
 mod backoff;
 mod budget;
 mod client;
+mod client_certificate;
 mod clock;
 mod connect_error;
 mod endpoint;
@@ -106,6 +109,7 @@ pub use client::{
     Backup, Client, HeldLock, HistoryQuery, Leader, LeaderChange, LeaderObserver, Lease,
     LockEvents, LockGuard, LockOf, ReceivedEvent, Session, SessionsOf, Watch,
 };
+pub use client_certificate::ClientCertificate;
 pub use clock::{DRIFT_DIVISOR, Moment, TRUST_MAX, deadline, format_ms};
 pub use connect_error::ConnectError;
 pub use endpoint::Endpoint;

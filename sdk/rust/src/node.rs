@@ -33,8 +33,8 @@ pub(crate) struct Node {
     renewals: Arc<Lane>,
     releases: Arc<Lane>,
     others: Arc<Lane>,
-    /// The connections of requests that may wait for a lock. The client's wait slots bound them.
-    waits: Arc<Pool>,
+    /// The lanes share it with the requests that wait for a lock, which the wait slots bound.
+    pool: Arc<Pool>,
 }
 
 impl Node {
@@ -43,14 +43,14 @@ impl Node {
         host: &Arc<Host>,
         address_index: usize,
     ) -> Arc<Self> {
-        let pool = || Pool::new(transport, host, address_index);
+        let pool = Pool::new(transport, host, address_index);
         Arc::new(Self {
             host: Arc::clone(host),
             address_index,
-            renewals: Lane::new(pool(), RENEWALS_MAX),
-            releases: Lane::new(pool(), RELEASES_MAX),
-            others: Lane::new(pool(), OTHERS_MAX),
-            waits: pool(),
+            renewals: Lane::new(Arc::clone(&pool), RENEWALS_MAX),
+            releases: Lane::new(Arc::clone(&pool), RELEASES_MAX),
+            others: Lane::new(Arc::clone(&pool), OTHERS_MAX),
+            pool,
         })
     }
 
@@ -62,12 +62,9 @@ impl Node {
         self.lane(kind).is_full()
     }
 
-    /// Closes the connections for calls of this kind that have been idle since before `moment`.
-    pub(crate) fn close_idle_before(&self, kind: LaneKind, moment: Moment) {
-        self.lane(kind).pool.close_idle_before(moment);
-        if kind == LaneKind::Others {
-            self.waits.close_idle_before(moment);
-        }
+    /// Closes the connections that have been idle since before `moment`.
+    pub(crate) fn close_idle_before(&self, moment: Moment) {
+        self.pool.close_idle_before(moment);
     }
 
     /// Sends an attempt as soon as its lane and the retry budget allow.
@@ -80,14 +77,14 @@ impl Node {
                 Turn::Alone(own) => place = Some(own),
             }
         } else if ticket.is_charged {
-            lane.pool.transport.budget.spend().await;
+            self.pool.transport.budget.spend().await;
         }
-        let (pool, place) = match place.filter(|_| ticket.wait_timeout.is_none()) {
-            None if ticket.wait_timeout.is_some() => (&self.waits, None),
-            None => (&lane.pool, Some(lane.place().await)),
-            place => (&lane.pool, place),
-        };
-        Outcome::Sent(send_alone(pool, &ticket, place).await)
+        if ticket.wait_timeout.is_some() {
+            place = None;
+        } else if place.is_none() {
+            place = Some(lane.place().await);
+        }
+        Outcome::Sent(send_alone(&self.pool, &ticket, place).await)
     }
 
     fn lane(&self, kind: LaneKind) -> &Arc<Lane> {

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::acceptance::PendingReleases;
+use crate::backoff::jitter;
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
@@ -26,6 +27,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
 /// The same for a release. It is short, because other clients may be waiting for the lock.
 const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(400);
+/// The shortest hedge delay of a renewal.
+const HEDGE_RENEWAL_MIN: Duration = Duration::from_millis(250);
 /// When its node is busy, the client switches to the next endpoint at most once in this interval.
 const MOVE_EVERY: Duration = Duration::from_mins(1);
 
@@ -45,8 +48,8 @@ pub(crate) struct NodePool {
     pub(crate) may_batch: bool,
     /// Set if all operations of this clone must have the same client id.
     pub(crate) pinned: Option<Arc<Pinned>>,
-    /// Set if this clone renews a lease: the delay before an unanswered request is sent again.
-    pub(crate) hedge_renewal_after: Option<Duration>,
+    /// Set if this clone renews a lease: the deadline of that lease.
+    pub(crate) renewal_deadline: Option<Moment>,
     /// The time limit of a call, after its wait for a lock.
     pub(crate) timeout: Duration,
     /// The time limit of one request, after its wait for a lock.
@@ -64,6 +67,9 @@ pub(crate) struct Shared {
     pub(crate) pending_releases: PendingReleases,
     last_error: Mutex<Option<String>>,
     moved: Mutex<Option<Instant>>,
+    /// A random factor from 1 to 2. It spreads the renewal hedges of a fleet, which may each cost a
+    /// handshake, but keeps the hedges of one client together in their batches.
+    hedge_factor: f64,
 }
 
 impl NodePool {
@@ -94,12 +100,13 @@ impl NodePool {
                 pending_releases: PendingReleases::default(),
                 last_error: Mutex::default(),
                 moved: Mutex::default(),
+                hedge_factor: 1.0 + jitter(Duration::from_secs(1)).as_secs_f64(),
             }),
             prober: Arc::default(),
             hook: Hook::default(),
             may_batch: true,
             pinned: None,
-            hedge_renewal_after: None,
+            renewal_deadline: None,
             timeout: TIMEOUT,
             response_timeout: RESPONSE_TIMEOUT,
         })
@@ -162,13 +169,19 @@ impl NodePool {
     /// Returns the delay before the next hedge of a call that has `open` unanswered requests.
     pub(crate) fn hedge_after(&self, call: &Call, open: usize) -> Duration {
         let usual = HEDGE_AFTER.min(self.timeout / 3);
-        let delay = match self.hedge_renewal_after {
-            Some(delay) => delay,
-            None if call.is_release() => HEDGE_RELEASE_AFTER,
-            None if open > 1 => usual / 2,
-            None => usual,
+        let delay = match open {
+            _ if call.is_release() => HEDGE_RELEASE_AFTER,
+            0 | 1 => usual,
+            _ => usual / 2,
         };
         delay.min(self.response_timeout / 2)
+    }
+
+    /// Returns the hedge delay of a renewal that `started`: a sixth to a third of the time that its
+    /// lease then had left. `None` unless this clone renews a lease.
+    pub(crate) fn renewal_hedge_after(&self, started: Moment) -> Option<Duration> {
+        let sixth = self.renewal_deadline?.since(started) / 6;
+        Some(HEDGE_RENEWAL_MIN.max(sixth.mul_f64(self.shared.hedge_factor)))
     }
 
     pub(crate) fn last_error(&self) -> Option<String> {

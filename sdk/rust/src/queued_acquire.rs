@@ -1,10 +1,9 @@
-//! Waiting for a lock, split into several HTTP requests so that idle timeouts do not end the wait.
+//! Splits the wait for a lock into windows that the server accepts.
 
 use std::time::Duration;
 
 use evermind_protocol::{AcquireRequest, BatchOp, Wait};
 
-use crate::backoff::jitter;
 use crate::clock::Moment;
 use crate::transport::Call;
 
@@ -16,20 +15,13 @@ const SERVER_MULTI_KEY_WAIT_MAX: Duration = Duration::from_mins(1);
 const RENEW_BEFORE: Duration = Duration::from_secs(40);
 /// Distinguishes a cancelled acquire from one that timed out. If the server refuses a waiting
 /// acquire more than this long before its timeout, the acquire counts as cancelled. The margin
-/// covers clock drift, and is less than `RENEW_BEFORE - REQUEST_MAX`.
+/// covers clock drift, and is less than what a silent request leaves of `RENEW_BEFORE`.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(10);
-/// The maximum duration of one request. Proxies often close idle connections after 30 or 60 s.
-const REQUEST_MAX: Duration = Duration::from_secs(25);
-/// The lower bound on the request timeout, which the client reduces each time a proxy closes an
-/// idle connection early.
-const REQUEST_MAX_MIN: Duration = Duration::from_secs(3);
 /// If an acquire's connection closes after at least this long, the acquire is assumed to have been
 /// waiting for the lock. The disconnect then does not count as a failure.
 pub(crate) const QUEUED_MIN: Duration = Duration::from_secs(1);
 /// The longest time after the end of a wait before a new request asks for its outcome.
 const OVERDUE_MAX: Duration = Duration::from_secs(3);
-/// The longest interval between the requests of a candidate, whose node may be frozen.
-const CANDIDATE_EVERY: Duration = Duration::from_secs(4);
 /// The longest pause of a waiting acquire in the hold-off after a restore, which an operator may
 /// end at any time.
 const HOLD_OFF_POLL: Duration = Duration::from_secs(5);
@@ -49,10 +41,8 @@ pub(crate) struct QueuedAcquire {
     /// The time at which the latest acquire request times out on the server.
     server_until: Moment,
     overdue_after: Duration,
-    request_max: Duration,
-    candidate_every: Option<Duration>,
+    is_candidate: bool,
     may_wait: bool,
-    was_cut: bool,
     /// True if the hold-off refused the latest request. The next one waits only for the time left.
     is_held_off: bool,
 }
@@ -66,10 +56,8 @@ impl QueuedAcquire {
             until: now.plus(wait),
             server_until: now.plus(wait),
             overdue_after: OVERDUE_MAX.min(timeout / 3),
-            request_max: REQUEST_MAX,
-            candidate_every: None,
+            is_candidate: false,
             may_wait: !wait.is_zero(),
-            was_cut: false,
             is_held_off: false,
         };
         // The server generates the jitter for each request, so a wait with jitter cannot be split.
@@ -92,14 +80,13 @@ impl QueuedAcquire {
         }
     }
 
-    /// Makes the wait replace its requests every 3 to 4 s. With a fixed interval, candidates behind
-    /// a round-robin proxy could each reach the same node every time.
+    /// Makes the call fail in a long outage, so that its campaign can report the outage.
     pub(crate) fn set_candidate(&mut self) {
-        self.candidate_every = Some(CANDIDATE_EVERY.saturating_sub(jitter(CANDIDATE_EVERY / 4)));
+        self.is_candidate = true;
     }
 
     pub(crate) fn is_candidate(&self) -> bool {
-        self.candidate_every.is_some()
+        self.is_candidate
     }
 
     /// Returns `true` if the latest request waits for a held lock instead of failing immediately.
@@ -115,9 +102,6 @@ impl QueuedAcquire {
     /// Returns a new acquire request if the current request is about to time out on the server, or
     /// its response is overdue. The new request keeps the waiter's position in the queue.
     pub(crate) fn renew(&mut self, now: Moment) -> Option<Call> {
-        if self.is_candidate() {
-            self.set_candidate();
-        }
         let is_due = self.until > self.server_until
             && now.plus(RENEW_BEFORE) >= self.server_until
             && now < self.until;
@@ -150,6 +134,11 @@ impl QueuedAcquire {
         Some(self.next_call(now))
     }
 
+    /// Returns a new acquire request after a grant has expired unseen, if the wait has time left.
+    pub(crate) fn continue_after_unseen_grant(&mut self, now: Moment) -> Option<Call> {
+        (now < self.until).then(|| self.next_call(now))
+    }
+
     /// Builds the next acquire request. It waits for the lock until the caller's deadline, or for
     /// the longest time that the server allows if that is shorter.
     pub(crate) fn next_call(&mut self, now: Moment) -> Call {
@@ -159,34 +148,10 @@ impl QueuedAcquire {
         to_call(&self.acquire.clone().with_wait(Wait::lasting(wait)))
     }
 
-    /// Returns the timeout for one request: `min(remaining wait + response_timeout, 25 s)`.
+    /// Returns the timeout for one request, which lasts for the rest of the window.
     pub(crate) fn timeout(&self, now: Moment, response_timeout: Duration) -> Duration {
-        let whole = self.server_until.since(now);
-        self.request_max.min(whole.saturating_add(response_timeout))
-    }
-
-    /// Returns the delay before a waiting acquire sends its next request. With several endpoints,
-    /// the delay is short enough that two requests are always open, so that the acquire keeps its
-    /// queue position if one node fails.
-    pub(crate) fn replace_after(&self, endpoints: usize) -> Duration {
-        let usual = if endpoints > 1 {
-            self.request_max * 23 / 50
-        } else {
-            self.request_max * 24 / 25
-        };
-        self.candidate_every.map_or(usual, |every| every.min(usual))
-    }
-
-    /// Lowers the request timeout after a request was cut off, probably by a proxy. `age` is the
-    /// time for which that request had been open.
-    pub(crate) fn on_cut(&mut self, age: Duration, endpoints: usize) {
-        // One cut may be a leader that has failed. If all its waiters then sent more requests, they
-        // would overload the remaining nodes.
-        if !std::mem::replace(&mut self.was_cut, true) && endpoints > 1 {
-            return;
-        }
-        let shorter = (self.request_max / 2).min(age * 3 / 4);
-        self.request_max = shorter.max(REQUEST_MAX_MIN);
+        let window = self.server_until.since(now);
+        window.saturating_add(response_timeout)
     }
 }
 
@@ -249,7 +214,8 @@ mod tests {
     fn a_wait_without_a_limit_is_always_renewed_in_time() {
         let several = Some(vec!["a".to_owned(), "b".to_owned()]);
         for (keys, window) in [(None, s(600)), (several, s(60))] {
-            for endpoints in [1, 3] {
+            // A heartbeat prompts the renewal, or else a successor does.
+            for interval in [s(1), s(16)] {
                 let acquire = AcquireRequest {
                     keys: keys.clone(),
                     uuid: Some("u".into()),
@@ -259,7 +225,7 @@ mod tests {
                 let (mut wait, _) = QueuedAcquire::new(acquire, now, s(3));
                 let (mut timeout_at, mut renewals) = (now.plus(window), 0);
                 while renewals < 1_000 {
-                    now = now.plus(wait.replace_after(endpoints));
+                    now = now.plus(interval);
                     assert!(now.plus(TIMEOUT_MARGIN) < timeout_at && now < wait.overdue_at());
                     // A refusal now is a cancellation, which ends the wait.
                     assert!(wait.continue_after_refusal(now).is_none());
@@ -282,25 +248,5 @@ mod tests {
         assert!(late >= wait.overdue_at());
         let last = wait.renew(late).unwrap();
         assert_eq!(wait_ms(&last), 0);
-    }
-
-    #[test]
-    fn requests_get_shorter_behind_a_proxy_that_cuts_them() {
-        let now = Moment::now();
-        let (mut wait, _) = queued(s(300), now);
-        assert_eq!(wait.timeout(now, s(12)), s(25));
-        assert!(wait.replace_after(1) < s(25) && wait.replace_after(1) >= s(23));
-        assert!(wait.replace_after(3) * 2 < s(25));
-        wait.on_cut(s(10), 3);
-        assert_eq!(wait.timeout(now, s(12)), s(25), "a node may have failed");
-        wait.on_cut(s(10), 3);
-        assert_eq!(wait.timeout(now, s(12)), s(15) / 2);
-        for _ in 0..5 {
-            wait.on_cut(s(1), 3);
-        }
-        assert_eq!(wait.timeout(now, s(12)), REQUEST_MAX_MIN);
-        assert!(
-            wait.replace_after(1) < REQUEST_MAX_MIN && wait.replace_after(2) * 2 < REQUEST_MAX_MIN
-        );
     }
 }

@@ -54,7 +54,7 @@ impl Route {
         endpoints: &[Endpoint],
         first: usize,
     ) -> Arc<Self> {
-        let host = |endpoint: &Endpoint| (Arc::new(Host::new(endpoint.clone())), 0);
+        let host = |endpoint: &Endpoint| (Arc::new(transport.host(endpoint)), 0);
         let mut hosts: Vec<_> = endpoints.iter().map(host).collect();
         hosts.rotate_left(first);
         Arc::new(Self {
@@ -84,8 +84,20 @@ impl Route {
 
     /// Returns the first eligible node that is not slow, or else the least recently marked.
     pub(crate) fn next(&self, is_eligible: impl Fn(&Arc<Node>) -> bool) -> Option<Arc<Node>> {
+        self.next_after(None, is_eligible)
+    }
+
+    /// Works like [`Route::next`], in a ring that ends with `previous`.
+    pub(crate) fn next_after(
+        &self,
+        previous: Option<&Arc<Node>>,
+        is_eligible: impl Fn(&Arc<Node>) -> bool,
+    ) -> Option<Arc<Node>> {
         let order = self.current();
-        let eligible = order.ring.iter().filter(|stop| is_eligible(&stop.node));
+        let previous = previous.and_then(|node| order.position(node));
+        let (before, after) = order.ring.split_at(previous.map_or(0, |at| at + 1));
+        let ring = after.iter().chain(before);
+        let eligible = ring.filter(|stop| is_eligible(&stop.node));
         let best = eligible.min_by_key(|stop| stop.slow_at)?;
         Some(Arc::clone(&best.node))
     }

@@ -3,10 +3,14 @@
 mod accepted;
 mod authorization;
 mod call;
+mod connecting;
 mod connection;
 mod direct;
+mod heartbeats;
 mod host;
 mod known_cluster;
+mod leader_search;
+mod proxy;
 mod reply;
 pub(crate) mod reserved_names;
 pub(crate) mod secrets;
@@ -14,25 +18,29 @@ mod token_provider;
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use evermind_protocol::CLUSTER_HEADER;
 use evermind_protocol::headers::{EVERMIND_PREFER, PREFER, RESPOND_ASYNC, THIS_NODE};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, DATE, HOST, LOCATION, RETRY_AFTER, USER_AGENT};
+use http::header::{
+    ACCEPT_ENCODING, AUTHORIZATION, CONTENT_TYPE, DATE, HOST, LOCATION, RETRY_AFTER, USER_AGENT,
+};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use hyper_util::client::proxy::matcher::Matcher;
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::sync::Semaphore;
 
 use self::known_cluster::KnownCluster;
+use self::leader_search::LeaderSearch;
 use self::secrets::Secrets;
 use crate::acceptance::Acceptance;
 use crate::budget::Budget;
+use crate::client_certificate::ClientCertificate;
 use crate::clock::Moment;
-use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::reloaded::Reloaded;
@@ -43,7 +51,9 @@ pub(crate) use authorization::{Authorization, REFRESH_PAUSE};
 pub(crate) use call::{Call, LaneKind};
 pub(crate) use connection::Connection;
 pub(crate) use direct::{Download, Probe};
+pub(crate) use heartbeats::Heartbeats;
 pub(crate) use host::Host;
+pub(crate) use leader_search::SEARCH_INTERVAL;
 pub(crate) use reply::{Reply, TransportError};
 
 /// The maximum size of a reply. It fits a page of 1000 locks with escaped keys of 512 bytes.
@@ -58,11 +68,13 @@ static AGENT: HeaderValue =
 pub(crate) struct Transport {
     authorization: Option<Arc<Authorization>>,
     pub(crate) tls: Arc<Reloaded<Arc<ClientConfig>>>,
+    pub(crate) client_certificate: Option<Arc<ClientCertificate>>,
+    pub(crate) proxies: Arc<Matcher>,
     pub(crate) resolver: Resolver,
     pub(crate) cluster: Arc<KnownCluster>,
     pub(crate) budget: Arc<Budget>,
     direct_places: Arc<Semaphore>,
-    follower_responses: Arc<AtomicU64>,
+    pub(crate) leader_search: Arc<Mutex<LeaderSearch>>,
 }
 
 /// A response whose body is not read yet.
@@ -77,38 +89,13 @@ impl Transport {
         Self {
             authorization: authorization.map(Arc::new),
             tls: Arc::new(Reloaded::fixed(Arc::new(tls))),
+            client_certificate: None,
+            proxies: Arc::new(Matcher::from_env()),
             resolver: Resolver::system(),
             cluster: Arc::default(),
             budget: Arc::new(Budget::new()),
             direct_places: Arc::new(Semaphore::new(DIRECT_MAX)),
-            follower_responses: Arc::default(),
-        }
-    }
-
-    /// Opens a connection, and returns it with the rest of `timeout`. The DNS look-up has its own
-    /// timeout, so that slow DNS is not mistaken for an unresponsive node.
-    pub(crate) async fn connect(
-        &self,
-        host: &Host,
-        address_index: usize,
-        timeout: Duration,
-    ) -> Result<(Connection, Duration), TransportError> {
-        let addresses = host.resolve(&self.resolver, address_index).await?;
-        let until = Moment::now().plus(timeout);
-        // On the heap, because a TLS handshake would enlarge the future of every request.
-        let opening = Box::pin(Connection::open(&host.endpoint, &addresses, self.tls.get()));
-        match tokio::time::timeout(timeout, opening).await {
-            Ok(Ok(connection)) => Ok((connection, until.left())),
-            Ok(Err(error)) => {
-                if ConnectError::find(&error).is_some_and(ConnectError::is_certificate) {
-                    self.tls.reload();
-                }
-                Err(TransportError::not_connected(&error))
-            }
-            Err(_) => Err(TransportError::NotConnected(
-                "no response in time".to_owned(),
-                None,
-            )),
+            leader_search: Arc::default(),
         }
     }
 
@@ -121,10 +108,6 @@ impl Transport {
     ) -> Result<Reply, TransportError> {
         let exchange = async {
             let head = self.exchange(connection, call).await?;
-            let response = &head.response;
-            if accepted::is_acceptance(response) && !self.cluster.is_foreign(response.headers()) {
-                call.acceptances.iter().for_each(Acceptance::mark_accepted);
-            }
             self.read(head, &connection.endpoint, call).await
         };
         within(timeout, exchange).await
@@ -153,11 +136,6 @@ impl Transport {
         reply.status == 401 && self.authorization() != reply.secrets.authorization
     }
 
-    /// Returns the number of consecutive responses to lock operations without `Evermind-Prefer`.
-    pub(crate) fn follower_responses(&self) -> u64 {
-        self.follower_responses.load(Ordering::Relaxed)
-    }
-
     fn authorization(&self) -> Option<HeaderValue> {
         self.authorization.as_deref()?.get()
     }
@@ -170,8 +148,10 @@ impl Transport {
     ) -> Result<Request<Full<Bytes>>, TransportError> {
         let mut request = Request::builder()
             .method(call.method.clone())
-            .uri(&*call.path)
+            .uri([endpoint.path(), &call.path].concat())
             .header(HOST, endpoint.host_header())
+            // Without it, a proxy may compress the response in any format.
+            .header(ACCEPT_ENCODING, HeaderValue::from_static("identity"))
             .header(USER_AGENT, &AGENT);
         if let Some(authorization) = &secrets.authorization {
             request = request.header(AUTHORIZATION, authorization);
@@ -182,7 +162,7 @@ impl Transport {
         if let Some(id) = self.cluster.header().filter(|_| !call.is_for_any_cluster) {
             request = request.header(CLUSTER_HEADER, id);
         }
-        if !call.acceptances.is_empty() {
+        if call.prefers_async() {
             request = request.header(PREFER, RESPOND_ASYNC);
         }
         if call.body.is_some() {
@@ -211,21 +191,20 @@ impl Transport {
         let request = self.request(&connection.endpoint, call, &secrets)?;
         let sent = Moment::now();
         let response = connection.send(request).await?;
-        // Any cluster answers a health check, even one that would reject the credentials.
-        let is_health_check = matches!(&*call.path, "/livez" | "/readyz");
         if response.status() == StatusCode::UNAUTHORIZED {
             if let Some(authorization) = &self.authorization {
                 authorization.reload(secrets.authorization.as_ref());
             }
-        } else if !is_health_check {
+        } else if !call.is_health_check() {
+            // Any cluster answers a health check, even one that would reject the credentials.
             self.cluster.observe(response.headers());
         }
-        if call.is_lock_operation() {
-            if is_from_leader(response.headers()) {
-                self.follower_responses.store(0, Ordering::Relaxed);
-            } else {
-                self.follower_responses.fetch_add(1, Ordering::Relaxed);
-            }
+        // A wait in the queue gains nothing at the leader.
+        if call.is_acquire() && response.status() != StatusCode::ACCEPTED {
+            let is_from_leader = is_from_leader(response.headers());
+            self.leader_search
+                .lock()
+                .record(is_from_leader, Moment::now());
         }
         Ok(Head {
             response,
@@ -245,10 +224,30 @@ impl Transport {
             secrets,
             sent,
         } = head;
+        let is_acceptance = accepted::is_acceptance(&response);
         let (head, body) = response.into_parts();
+        let report_acceptance = || {
+            if is_acceptance && !self.cluster.is_foreign(&head.headers) {
+                call.acceptances.iter().for_each(Acceptance::mark_accepted);
+                call.heartbeats.iter().for_each(Heartbeats::record);
+            }
+        };
+        report_acceptance();
+        let body = body.map_frame(|frame| {
+            if frame
+                .data_ref()
+                .is_some_and(|data| data.trim_ascii().is_empty())
+            {
+                report_acceptance();
+            }
+            frame
+        });
         let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
         let body = body.map_err(|error| TransportError::broken(error.as_ref()))?;
-        let body = body.to_bytes();
+        let mut body = body.to_bytes();
+        if call.heartbeats.is_some() {
+            body = body.slice_ref(body.trim_ascii_start());
+        }
         reserved_names::check(&body).map_err(TransportError::Broken)?;
         // The request was sent before the client moved on. A grant would have a lower token.
         if self.cluster.is_foreign(&head.headers)
@@ -259,7 +258,7 @@ impl Transport {
             return Err(TransportError::Broken(why.to_owned()));
         }
         let status = match head.status {
-            StatusCode::ACCEPTED if !call.acceptances.is_empty() => accepted::final_status(&body)?,
+            StatusCode::ACCEPTED if call.prefers_async() => accepted::final_status(&body)?,
             status => status.as_u16(),
         };
         Ok(Reply {

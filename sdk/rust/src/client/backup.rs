@@ -9,7 +9,7 @@ use http_body_util::BodyExt as _;
 use super::Client;
 use crate::attempt::{Attempt, classify};
 use crate::error::Error;
-use crate::transport::{Call, Download, Host, TransportError};
+use crate::transport::{Call, Download, TransportError};
 
 /// A backup download in progress. Read it with [`Backup::next`].
 pub struct Backup {
@@ -28,7 +28,7 @@ impl Client {
         let call = Call::get("/admin/backup");
         let mut last = Error::NoEndpoint;
         for endpoint in self.endpoints() {
-            let host = Host::new(endpoint.clone());
+            let host = self.nodes.transport.host(endpoint);
             let begun = self.nodes.transport.download(&host, 0, &call, timeout);
             let reply = match begun.await {
                 Ok(Ok(download)) => return Ok(Backup { download, timeout }),
@@ -36,8 +36,12 @@ impl Client {
                 Err(error) => Err(error),
             };
             last = match classify(reply, endpoint) {
-                Attempt::Answered(reply) => return Err(super::refused(&reply)),
+                Attempt::Answered(reply) => match super::refused(&reply) {
+                    error if error.is_foreign() => error,
+                    error => return Err(error),
+                },
                 Attempt::Forgotten(problem) => Error::Refused(Box::new(problem)),
+                Attempt::Fatal(error) if error.is_foreign() => error,
                 Attempt::Fatal(error) => return Err(error),
                 Attempt::Failed(failure) => failure.error,
             };

@@ -20,7 +20,8 @@ const DEV_URLS: &str = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0
 
 impl Client {
     /// Creates a client that authenticates with an API key. Each endpoint has the form
-    /// `http://host:port` or `https://host:port`. No connection is opened before the first call.
+    /// `http://host:port` or `https://host:port`, and may have a path. No connection is opened
+    /// before the first call.
     ///
     /// # Errors
     ///

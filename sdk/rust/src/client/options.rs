@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_protocol::ClusterIdentity;
+use hyper_util::client::proxy::matcher::Matcher;
 use rustls::ClientConfig;
 
 use super::Client;
+use crate::client_certificate::ClientCertificate;
 use crate::error::Error;
 use crate::prefix::Prefix;
 use crate::prober::Prober;
@@ -47,8 +49,8 @@ impl Client {
 
     /// Sets the time after which one unanswered request is closed (default 5 s). It excludes the
     /// wait for a lock, and the first DNS look-up, which has
-    /// [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT). A request is hedged after half this time at the
-    /// latest. For the limit of a whole call, see [`Client::with_timeout`].
+    /// [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT). Any request but a renewal is hedged after half this
+    /// time at the latest. For the limit of a whole call, see [`Client::with_timeout`].
     #[must_use]
     pub fn with_response_timeout(mut self, timeout: Duration) -> Self {
         self.nodes.response_timeout = timeout;
@@ -92,6 +94,25 @@ impl Client {
         self.with_reloaded_tls(Reloaded::fixed(Arc::new(config)))
     }
 
+    /// Presents `certificate` to `https://` endpoints that ask for one, such as a gateway.
+    #[must_use]
+    pub fn with_client_certificate(mut self, certificate: ClientCertificate) -> Self {
+        let certificate = Some(Arc::new(certificate));
+        self.nodes
+            .change_transport(|transport| transport.client_certificate = certificate);
+        self
+    }
+
+    /// Connects directly to every endpoint. By default the client uses the `http://` proxy in
+    /// `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`, except for loopback and the hosts in `NO_PROXY`.
+    #[must_use]
+    pub fn without_proxy(mut self) -> Self {
+        let none = Arc::new(Matcher::builder().build());
+        self.nodes
+            .change_transport(|transport| transport.proxies = none);
+        self
+    }
+
     /// Enables or disables batching (enabled by default). Concurrent acquires, extends, releases
     /// and keep-alives then share requests, which costs the client and the cluster less CPU time.
     /// The outcome of each call is the same either way. A lone call has its own request, and so has
@@ -118,7 +139,7 @@ impl Client {
     }
 
     /// Makes the client start at the first endpoint. By default it starts at a random one. Either
-    /// way, it moves to the leader after 10 lock operations.
+    /// way, it moves to the leader after 10 acquires within 10 s.
     #[must_use]
     pub fn in_order(self) -> Self {
         self.nodes
@@ -129,7 +150,7 @@ impl Client {
 
     /// Prefers the nodes whose `--region` matches: the leader if it is among them, or else the node
     /// with the lowest latency. The client probes all endpoints in the background, on its first
-    /// call and then every 10 to 60 s while in use. By default it prefers the leader in any region.
+    /// call and then at least every minute while in use. By default it prefers the leader in any region.
     #[must_use]
     pub fn in_region(mut self, region: &str) -> Self {
         self.nodes.prober = Arc::new(Prober::in_region(region));

@@ -3,34 +3,35 @@
 use std::time::Duration;
 
 use super::Client;
+use crate::clock::Moment;
+use crate::transport::SEARCH_INTERVAL;
 
 /// After a failover, a client that is in use returns to its region within this time.
 const REGION_EVERY: Duration = Duration::from_mins(1);
-const LEADER_EVERY: Duration = Duration::from_secs(10);
-/// A client with fewer lock operations, such as most commands, would gain less than a probe costs.
-const FOLLOWER_RESPONSES_MIN: u64 = 10;
 
 impl Client {
     pub(super) fn seek_region(&self) {
-        if self.nodes.prober.has_region() {
-            self.probe_at_most_every(REGION_EVERY);
+        let prober = &self.nodes.prober;
+        if prober.has_region() && prober.try_start(REGION_EVERY) {
+            self.probe();
         }
     }
 
     pub(super) fn seek_leader(&self) {
-        let nodes = &self.nodes;
-        if nodes.transport.follower_responses() >= FOLLOWER_RESPONSES_MIN
+        let (nodes, now) = (&self.nodes, Moment::now());
+        let search = &nodes.transport.leader_search;
+        let is_due = search.lock().is_due(now);
+        if is_due
             && nodes.route.len() > 1
             && !nodes.has_just_moved_on()
+            && nodes.prober.try_start(SEARCH_INTERVAL)
         {
-            self.probe_at_most_every(LEADER_EVERY);
+            search.lock().start(now);
+            self.probe();
         }
     }
 
-    fn probe_at_most_every(&self, interval: Duration) {
-        if !self.nodes.prober.try_start(interval) {
-            return;
-        }
+    fn probe(&self) {
         let (nodes, closed) = (self.nodes.clone(), self.until_closed());
         tokio::spawn(async move {
             tokio::select! {

@@ -7,6 +7,7 @@ mod bounds;
 mod connections;
 mod dns;
 mod events;
+mod gateways;
 mod held;
 mod hostile;
 mod majority;

@@ -1,6 +1,7 @@
 //! Chooses the error of a call whose attempts have all failed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_protocol::Code;
@@ -10,6 +11,7 @@ use crate::clock::Moment;
 use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
+use crate::node::Node;
 
 /// For this long, a call reports a specific error ("no leader") instead of a newer but vaguer error
 /// ("connection refused").
@@ -22,12 +24,21 @@ pub(super) struct Failures {
     /// The most informative recent failure, with its time and endpoint.
     best: Option<(Moment, String, FailedAttempt)>,
     by_endpoint: BTreeMap<String, (Moment, String, Option<ConnectError>)>,
+    /// The nodes whose last failure looks permanent.
+    misconfigured: Vec<Arc<Node>>,
+    /// True if an attempt may have taken effect.
+    pub(super) is_uncertain: bool,
 }
 
 impl Failures {
     /// Adds a failure, and returns the most informative error.
-    pub(super) fn add(&mut self, endpoint: &Endpoint, failure: FailedAttempt) -> &Error {
-        let now = Moment::now();
+    pub(super) fn add(&mut self, node: &Arc<Node>, failure: FailedAttempt) -> &Error {
+        let (now, endpoint) = (Moment::now(), node.endpoint());
+        self.is_uncertain |= failure.is_uncertain;
+        self.misconfigured.retain(|other| !Arc::ptr_eq(other, node));
+        if failure.looks_permanent() {
+            self.misconfigured.push(Arc::clone(node));
+        }
         // A hold-off applies on every node, so earlier failures no longer explain anything.
         if failure.error.code() == Some(&Code::Restoring) {
             self.by_endpoint.clear();
@@ -37,12 +48,19 @@ impl Failures {
         why.truncate(why.find("; hint: ").unwrap_or(why.len()));
         let summary = (now, why, failure.error.connect_error());
         self.by_endpoint.insert(endpoint.to_string(), summary);
-        self.best
-            .take_if(|(at, _, older)| older.weight <= failure.weight || now.since(*at) >= RECENT);
+        self.best.take_if(|(at, source, older)| {
+            // A call that ends because every endpoint is misconfigured must report that.
+            let is_outdated = failure.looks_permanent() && *source == endpoint.to_string();
+            is_outdated || older.weight <= failure.weight || now.since(*at) >= RECENT
+        });
         let (.., best) = self
             .best
             .get_or_insert((now, endpoint.to_string(), failure));
         &best.error
+    }
+
+    pub(super) fn misconfigured_count(&self) -> usize {
+        self.misconfigured.len()
     }
 
     pub(super) fn has_recent(&self, endpoint: &Endpoint) -> bool {

@@ -7,13 +7,16 @@ use std::task::{Context, Poll};
 use crate::clock::Moment;
 use crate::node::{Node, Outcome, Ticket};
 use crate::operations::Operation;
+use crate::transport::Heartbeats;
 
 /// Dropping it withdraws the attempt from its queue, or closes its single request.
 pub(super) struct InFlight {
     pub(super) node: Arc<Node>,
     pub(super) ticket: Arc<Ticket>,
-    /// True once the node was marked as slow for this attempt.
+    /// True once a hedge or a successor was due for this attempt.
     pub(super) is_late: bool,
+    /// Set once a waiting request was heard: the time at which its silence makes it late.
+    pub(super) heard_until: Option<Moment>,
     created: Moment,
     outcome: Pin<Box<dyn Future<Output = Outcome> + Send>>,
 }
@@ -26,6 +29,7 @@ impl InFlight {
             node,
             ticket,
             is_late: false,
+            heard_until: None,
             created: Moment::now(),
         }
     }
@@ -46,6 +50,10 @@ impl InFlight {
         self.ticket.call.operation.as_ref()
     }
 
+    pub(super) fn heartbeats(&self) -> Option<&Heartbeats> {
+        self.ticket.call.heartbeats.as_ref()
+    }
+
     /// Notes that the cluster replied, and so has registered this operation's client id.
     pub(super) fn answered(&self) {
         if let Some(operation) = self.operation() {
@@ -54,15 +62,20 @@ impl InFlight {
     }
 }
 
-/// Removes a request that has finished, and returns it with its outcome.
+/// Removes a request that has finished, and returns it with its outcome. Returns `None` if a
+/// request has a new heartbeat instead. That needs no waker, because this poll reads the response.
 pub(super) fn take_finished(
     requests: &mut Vec<InFlight>,
     cx: &mut Context<'_>,
-) -> Poll<(InFlight, Outcome)> {
+) -> Poll<Option<(InFlight, Outcome)>> {
     for at in 0..requests.len() {
         if let Poll::Ready(outcome) = requests[at].outcome.as_mut().poll(cx) {
-            return Poll::Ready((requests.remove(at), outcome));
+            return Poll::Ready(Some((requests.remove(at), outcome)));
         }
+    }
+    let mut heartbeats = requests.iter().filter_map(InFlight::heartbeats);
+    if heartbeats.any(Heartbeats::has_new) {
+        return Poll::Ready(None);
     }
     Poll::Pending
 }

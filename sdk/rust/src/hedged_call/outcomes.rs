@@ -6,18 +6,13 @@ use bytes::Bytes;
 use evermind_protocol::Code;
 
 use super::in_flight::InFlight;
+use super::waiting::is_stale_grant;
 use super::{HedgedCall, Reason};
-use crate::attempt::{Attempt, FailedAttempt, classify, without_reply};
-use crate::backoff::{DELAY_FIRST, DELAY_MAX};
+use crate::attempt::{Attempt, FailedAttempt, classify, foreign_error, without_reply};
 use crate::clock::Moment;
 use crate::error::{Error, Problem};
 use crate::node::Outcome;
-use crate::queued_acquire::{QUEUED_MIN, QueuedAcquire};
 use crate::transport::{Reply, TransportError};
-
-/// A candidate's call fails after this many failures, about 30 s, so that its campaign can report
-/// the outage before it continues.
-const CANDIDATE_FAILURES_MAX: u32 = 35;
 
 impl HedgedCall<'_> {
     /// Returns the reply for the caller, or `None` if the call continues.
@@ -28,6 +23,7 @@ impl HedgedCall<'_> {
     ) -> Result<Option<Reply>, Error> {
         match outcome {
             Outcome::Sent(sent) => match classify(sent, request.node.endpoint()) {
+                Attempt::Fatal(error) if error.is_foreign() => self.on_foreign(request, error)?,
                 Attempt::Fatal(error) => return Err(error),
                 Attempt::Answered(reply) => return self.on_answer(request, reply),
                 Attempt::Forgotten(problem) => self.on_forgotten(request, problem)?,
@@ -36,7 +32,8 @@ impl HedgedCall<'_> {
             _ if self.is_superseded(request) => {}
             Outcome::Queued => {
                 request.answered();
-                self.has_position = true;
+                self.note_position();
+                self.silences = 0;
                 self.nodes.prefer(&request.node, self.began);
                 self.send(Arc::clone(&request.node), Reason::Unbatched);
             }
@@ -52,10 +49,23 @@ impl HedgedCall<'_> {
 
     fn on_answer(&mut self, request: &InFlight, mut reply: Reply) -> Result<Option<Reply>, Error> {
         let transport = &self.nodes.transport;
+        if self.call.authorization.is_none() && transport.has_newer_key(&reply) {
+            self.discount_rejected(request, &reply);
+            self.send(Arc::clone(&request.node), Reason::Repeat);
+            return Ok(None);
+        }
+        if let Some(error) = foreign_error(&reply, &self.call) {
+            return self.on_foreign(request, error).map(|()| None);
+        }
         self.nodes.prefer(&request.node, self.began);
         // A success is not read here: it may be a page of a thousand locks.
         if matches!(reply.status, 200..=299) {
             request.answered();
+            let took_long = request.is_late || request.heard_until.is_some();
+            if took_long && request.ticket.is_waiting() && is_stale_grant(&reply) {
+                self.send(Arc::clone(&request.node), Reason::First);
+                return Ok(None);
+            }
             transport.budget.record_success();
             for acceptance in &request.ticket.call.acceptances {
                 acceptance.mark_in_order();
@@ -63,29 +73,32 @@ impl HedgedCall<'_> {
             return Ok(Some(reply));
         }
         let problem = Problem::parse(reply.status, None, &reply.body);
-        if self.call.authorization.is_none() && transport.has_newer_key(&reply) {
-            self.discount_rejected(request, &reply);
-            self.send(Arc::clone(&request.node), Reason::Repeat);
-            return Ok(None);
-        }
         // Other errors are returned before the cluster registers the client id.
-        if matches!(reply.status, 404 | 409 | 423) && problem.is_from_node() {
+        if matches!(reply.status, 404 | 409 | 423) {
             request.answered();
         }
         match problem.code {
             // The newer operation has its own outcome.
-            Code::LockHeld | Code::IdempotencyMismatch if self.is_superseded(request) => {
+            Code::LockHeld | Code::GrantEnded | Code::IdempotencyMismatch
+                if self.is_superseded(request) =>
+            {
                 return Ok(None);
             }
-            Code::LockHeld => {
-                let queued = self.queued.as_mut();
-                if let Some(next) =
-                    queued.and_then(|queued| queued.continue_after_refusal(Moment::now()))
-                {
+            Code::LockHeld | Code::GrantEnded => {
+                let next = self.queued.as_mut().and_then(|queued| match problem.code {
+                    Code::LockHeld => queued.continue_after_refusal(Moment::now()),
+                    // The grant of an earlier request has expired, and the caller never saw it.
+                    _ if self.tries > 1 => queued.continue_after_unseen_grant(Moment::now()),
+                    _ => None,
+                });
+                if let Some(next) = next {
                     self.continue_as(next)?;
                     self.send(Arc::clone(&request.node), Reason::First);
                     return Ok(None);
                 }
+            }
+            Code::Internal if self.failures.is_uncertain => {
+                return Err(self.qualified(Error::Refused(Box::new(problem))));
             }
             // A clone of this process has used the number.
             Code::IdempotencyMismatch if self.call.is_operation && !self.had_mismatch => {
@@ -102,6 +115,14 @@ impl HedgedCall<'_> {
             _ => {}
         }
         Ok(Some(reply))
+    }
+
+    /// Moves the call to another endpoint, unless that could create a second key or licence.
+    fn on_foreign(&mut self, request: &InFlight, error: Error) -> Result<(), Error> {
+        if self.call.creates.is_some() {
+            return Err(error);
+        }
+        self.on_failure(request, FailedAttempt::foreign(error))
     }
 
     /// Handles a reply saying that the cluster cannot deduplicate the operation. Retries under a new
@@ -125,8 +146,7 @@ impl HedgedCall<'_> {
         {
             Some(next) => self.continue_as(next)?,
             None if self.may_be_applied && !self.call.is_release() => {
-                problem.code = Code::OutcomeUnknown;
-                "outcome_unknown".clone_into(&mut problem.code_text);
+                problem.set_outcome_unknown();
                 return Err(Error::Refused(Box::new(problem)));
             }
             None => self.number()?,
@@ -134,69 +154,5 @@ impl HedgedCall<'_> {
         // If the call ends here, its error must not look like a decision of the cluster.
         let error = TransportError::Broken(problem.message);
         self.retry(request, without_reply(&error, request.node.endpoint()))
-    }
-
-    fn on_failure(&mut self, request: &InFlight, mut failure: FailedAttempt) -> Result<(), Error> {
-        let now = Moment::now();
-        if let Some(error) = failure.maybe_created(&self.call, request.node.endpoint()) {
-            return Err(error);
-        }
-        // Otherwise the first extend after a restore would have an unknown outcome.
-        if failure.missed_cluster() {
-            self.discount(request);
-        }
-        if let Some(queued) = &mut self.queued {
-            let age = now.since(request.started());
-            // An acquire gets no response while it waits for the lock, so a timeout is no failure.
-            if request.ticket.is_waiting() && failure.timed_out {
-                self.has_position = true;
-                self.backoff.reset();
-                return Ok(());
-            }
-            if request.ticket.is_waiting() && age >= QUEUED_MIN {
-                self.has_position = true;
-                if failure.was_cut {
-                    if failure.error.code() != Some(&Code::Stopping) {
-                        queued.on_cut(age, self.nodes.route.len());
-                    }
-                    self.backoff.reset();
-                }
-            }
-            // Time in the hold-off after a restore counts as waiting, not as failing.
-            if failure.error.code() == Some(&Code::Restoring)
-                && let Some(pause) = queued.pause_in_hold_off(now, failure.retry_after)
-            {
-                self.backoff.reset();
-                failure.retry_after = pause;
-            }
-        }
-        self.nodes.route.mark_slow(&request.node);
-        self.retry(request, failure)
-    }
-
-    /// Records a failure, and schedules the next attempt.
-    fn retry(&mut self, request: &InFlight, failure: FailedAttempt) -> Result<(), Error> {
-        // A delay that the server requested applies to every node.
-        let earliest = Moment::now().plus(failure.retry_after);
-        let error = self.failures.add(request.node.endpoint(), failure);
-        // An unreachable node does not delay an acquire that waits for its lock at another node.
-        let is_waiting = self.in_flight.iter().any(|other| other.ticket.is_waiting());
-        if !is_waiting || matches!(error, Error::Refused(_)) {
-            self.nodes.set_last_error(Some(error));
-        }
-        let reports_outage = self.wait().is_some_and(QueuedAcquire::is_candidate)
-            && self.backoff.failures() >= CANDIDATE_FAILURES_MAX;
-        if !is_waiting && (earliest >= self.limit || reports_outage) {
-            return Err(self.give_up());
-        }
-        let own = earliest.plus(self.backoff.next_delay());
-        let flight = request.ticket.flight();
-        let shared = flight.map_or(own, |flight| *flight.retry_at.get_or_init(|| own));
-        // A long delay would waste the rest of the time limit.
-        let delay_max = (self.limit.since(earliest) / 2).clamp(DELAY_FIRST, DELAY_MAX);
-        let retry_at = shared.min(earliest.plus(delay_max));
-        self.retry_at = Some(self.retry_at.map_or(retry_at, |other| other.min(retry_at)));
-        self.not_before = self.not_before.max(earliest);
-        Ok(())
     }
 }

@@ -24,22 +24,18 @@ impl HedgedCall<'_> {
         if !self.call.is_hedged() {
             return self.limit;
         }
-        let (nodes, open) = (self.nodes.route.len(), self.in_flight.len());
-        let usual = match nodes {
-            1 => self.nodes.hedge_after(&self.call, 1) * 2,
-            _ => self.nodes.hedge_after(&self.call, open),
-        };
-        let Some(wait) = self.wait() else {
-            return latest.started().plus(usual);
-        };
-        // A wait at a frozen node looks like any other wait, so a second node gets it soon.
-        let is_covered = latest.ticket.is_waiting() && (open > 1 || nodes == 1);
-        let delay = if is_covered {
-            wait.replace_after(nodes)
+        let started = latest.started();
+        let usual = if let Some(delay) = self.nodes.renewal_hedge_after(started) {
+            delay
+        } else if self.nodes.route.len() == 1 {
+            self.nodes.hedge_after(&self.call, 1) * 2
         } else {
-            usual
+            self.nodes.hedge_after(&self.call, self.in_flight.len())
         };
-        latest.started().plus(delay).min(wait.overdue_at())
+        match self.wait() {
+            Some(wait) => self.silent_at(latest, usual).min(wait.overdue_at()),
+            None => started.plus(usual),
+        }
     }
 
     pub(super) fn on_timer(&mut self) -> Result<(), Error> {
@@ -56,11 +52,14 @@ impl HedgedCall<'_> {
         if let Some(latest) = self.in_flight.last_mut().filter(|_| !is_retry) {
             // An attempt that only waits for the retry budget reveals nothing about its node.
             let is_late = !latest.is_unsent() || latest.node.is_full(self.call.lane);
-            if latest.ticket.is_waiting() {
-                is_successor = true;
-                self.has_position = true;
-            } else if is_late && !std::mem::replace(&mut latest.is_late, true) {
-                self.nodes.route.mark_slow(&latest.node);
+            is_successor = latest.ticket.is_waiting();
+            self.has_position |= is_successor;
+            if is_late && !std::mem::replace(&mut latest.is_late, true) {
+                self.silences += 1;
+                // A proxy may be buffering the response to a waiting request that was not heard.
+                if !is_successor || latest.heard_until.is_some() {
+                    self.nodes.route.mark_slow(&latest.node);
+                }
             }
         }
         // 2. An attempt that is still queued moves, instead of getting a copy.
@@ -75,16 +74,16 @@ impl HedgedCall<'_> {
         if let Some(next) = self.queued.as_mut().and_then(|queued| queued.renew(now)) {
             self.continue_as(next)?;
         }
-        if is_successor && self.in_flight.len() >= OPEN_MAX {
-            self.in_flight.remove(0);
-        }
-        let Some(node) = self.next_node(is_retry) else {
+        let Some(node) = self.next_node() else {
             self.postpone(now);
             return Ok(());
         };
+        if self.wait().is_some() && self.in_flight.len() >= OPEN_MAX {
+            self.in_flight.remove(0);
+        }
         // A NAT that has dropped the unanswered request's connection has dropped the others too.
         if let Some(latest) = self.in_flight.last() {
-            node.close_idle_before(self.call.lane, latest.started());
+            node.close_idle_before(latest.started());
         }
         if !is_successor {
             let endpoint = node.endpoint();
@@ -127,38 +126,23 @@ impl HedgedCall<'_> {
     }
 
     fn unused_node(&self) -> Option<Arc<Node>> {
-        self.node_without(|_| true)
-    }
-
-    fn node_without(&self, counts: impl Fn(&InFlight) -> bool) -> Option<Arc<Node>> {
         self.nodes.route.next(|node| {
-            let is_there = |request: &InFlight| Arc::ptr_eq(&request.node, node) && counts(request);
+            let is_there = |request: &InFlight| Arc::ptr_eq(&request.node, node);
             !self.in_flight.iter().any(is_there)
         })
     }
 
     /// Selects the node for a retry or a hedge. `None` if the call has enough open requests.
-    fn next_node(&self, is_retry: bool) -> Option<Arc<Node>> {
-        let route = &self.nodes.route;
-        let has_room = self.in_flight.len() < OPEN_MAX;
-        if self.wait().is_some() && !has_room {
-            return None;
+    fn next_node(&self) -> Option<Arc<Node>> {
+        if self.wait().is_some() {
+            return Some(self.next_node_of_wait());
         }
-        let is_latest = |request: &InFlight| {
-            self.in_flight
-                .last()
-                .is_some_and(|latest| std::ptr::eq(latest, request))
-        };
-        let waiting = self.in_flight.iter().filter(|it| it.ticket.is_waiting());
-        let is_covered = waiting.count() > 1;
+        let route = &self.nodes.route;
+        // A sole address may be a proxy that chooses another node for each connection.
+        let may_share = self.in_flight.len() < OPEN_MAX && route.len() == 1;
+        // The requests of a wait that has run out must not keep its last request from any node.
+        let has_only_waits = self.in_flight.iter().all(|it| it.ticket.is_waiting());
         self.unused_node()
-            // Otherwise every waiter would retry a dead node for ever, and send no successor.
-            .filter(|node| !(is_retry && is_covered && route.is_slow(node)))
-            // A wait keeps its position only if a new request arrives before the old request ends.
-            .or_else(|| {
-                self.node_without(|request| !request.ticket.is_waiting() || is_latest(request))
-            })
-            // A sole address may be a proxy that chooses another node for each connection.
-            .or_else(|| (has_room && route.len() == 1).then(|| route.first()))
+            .or_else(|| (may_share || has_only_waits).then(|| route.first()))
     }
 }

@@ -39,13 +39,17 @@ impl HedgedCall<'_> {
         let limit = token_limit(self.queued.as_ref(), self.limit);
         let mut refreshed = Box::pin(nodes.await_token(&call, Some(rejected), limit));
         loop {
-            let (request, outcome) = tokio::select! {
+            let finished = tokio::select! {
                 biased;
                 refreshed = &mut refreshed => {
                     self.refresh_from = Moment::now().plus(REFRESH_PAUSE);
                     return refreshed.map(|()| None);
                 }
                 finished = poll_fn(|cx| take_finished(&mut self.in_flight, cx)) => finished,
+            };
+            let Some((request, outcome)) = finished else {
+                self.on_heartbeat()?;
+                continue;
             };
             if let Some(reply) = rejection(&outcome) {
                 // The repetition of the first request replaces this one too.

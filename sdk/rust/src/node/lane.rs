@@ -23,7 +23,7 @@ const OPERATIONS_USUAL: usize = BATCH_OPERATIONS_MAX / 4;
 const PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) struct Lane {
-    pub(super) pool: Arc<Pool>,
+    pool: Arc<Pool>,
     /// One permit for each request that may be in flight.
     places: Arc<Semaphore>,
     free: Queue<Entry>,

@@ -8,12 +8,14 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::{self, Handle};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
+use super::{OTHERS_MAX, RELEASES_MAX, RENEWALS_MAX};
 use crate::clock::Moment;
 use crate::transport::{Call, Connection, Host, Reply, Transport, TransportError};
 
-const IDLE_MAX: usize = 16;
-/// An older connection is not reused, because a proxy or a firewall may have dropped it.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+/// Enough for all lanes.
+const IDLE_MAX: usize = RENEWALS_MAX + RELEASES_MAX + OTHERS_MAX;
+/// An older connection is not reused, because a node closes it after 75 s.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(70);
 /// The number of handshakes that may outlive their requests. More could fill a lane if they hang.
 const ABANDONED_MAX: usize = 1;
 

@@ -26,7 +26,7 @@ pub(super) fn final_status(body: &[u8]) -> Result<u16, TransportError> {
         return Ok(200);
     }
     let Ok(Refusal { code, status }) = serde_json::from_slice(body) else {
-        let why = "the response ended without the outcome of the release";
+        let why = "the response ended without the outcome";
         return Err(TransportError::Broken(why.to_owned()));
     };
     Ok(match (code, status) {

@@ -8,10 +8,11 @@ use evermind_protocol::BatchOp;
 use http::{HeaderValue, Method};
 use serde::Serialize;
 
+use super::heartbeats::Heartbeats;
 use crate::acceptance::Acceptance;
 use crate::operations::Operation;
 
-/// The kinds of calls that share no connections, so that they never wait for each other.
+/// The kinds of calls that have separate limits, so that they never wait for each other.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LaneKind {
     Renewals,
@@ -38,6 +39,8 @@ pub(crate) struct Call {
     pub(crate) lane: LaneKind,
     /// One entry for each release of the request that asks to be accepted before its commit.
     pub(crate) acceptances: Vec<Acceptance>,
+    /// Set for a request that may wait for a lock, and asks for heartbeats meanwhile.
+    pub(crate) heartbeats: Option<Heartbeats>,
     /// True if the body has no uuid. A clone of this process could then send the same request under
     /// an existing client id, and would get the same result.
     pub(crate) needs_new_id: bool,
@@ -65,6 +68,7 @@ impl Call {
             batch_op: None,
             lane: LaneKind::Others,
             acceptances: Vec::new(),
+            heartbeats: None,
             needs_new_id: false,
             may_hedge: true,
             creates: None,
@@ -98,9 +102,17 @@ impl Call {
         self.may_hedge && self.creates.is_none()
     }
 
-    /// Keep-alives do not count: followers combine them, which relieves the leader.
-    pub(crate) fn is_lock_operation(&self) -> bool {
-        self.batch_op.is_some_and(|op| op != BatchOp::KeepAlive)
+    pub(crate) fn is_health_check(&self) -> bool {
+        matches!(&*self.path, "/livez" | "/readyz")
+    }
+
+    /// Returns `true` if the request asks for a 202 before its outcome.
+    pub(super) fn prefers_async(&self) -> bool {
+        !self.acceptances.is_empty() || self.heartbeats.is_some()
+    }
+
+    pub(crate) fn is_acquire(&self) -> bool {
+        self.batch_op == Some(BatchOp::Acquire)
     }
 
     pub(crate) fn is_release(&self) -> bool {

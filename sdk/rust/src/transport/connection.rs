@@ -18,6 +18,8 @@ use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 use tokio_rustls::TlsConnector;
 
+use super::host::Host;
+use super::proxy::Proxy;
 use super::reply::TransportError;
 use crate::endpoint::Endpoint;
 
@@ -29,6 +31,8 @@ const ADDRESS_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 /// Dropping a connection closes its socket, whatever the state of its request or its peer.
 pub(crate) struct Connection {
     pub(super) endpoint: Endpoint,
+    /// The proxy that forwards each request. A tunnel does not count.
+    forwarder: Option<Proxy>,
     sender: SendRequest<Full<Bytes>>,
     task: AbortHandle,
 }
@@ -36,22 +40,27 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects to the first address that accepts. TLS verifies the endpoint's name.
     pub(super) async fn open(
-        endpoint: &Endpoint,
+        host: &Host,
         addresses: &[SocketAddr],
         tls: Arc<ClientConfig>,
     ) -> io::Result<Self> {
-        let stream = connect(addresses).await?;
+        let endpoint = &host.endpoint;
+        let stream = match &host.proxy {
+            Some(proxy) => proxy.open(connect(addresses), endpoint).await?,
+            None => connect(addresses).await?,
+        };
         stream.set_nodelay(true)?;
         if !endpoint.is_https() {
-            return Self::over(endpoint, stream).await;
+            return Self::over(endpoint, host.proxy.clone(), stream).await;
         }
         let name = ServerName::try_from(endpoint.host().to_owned()).map_err(io::Error::other)?;
         let stream = TlsConnector::from(tls).connect(name, stream).await?;
-        Self::over(endpoint, stream).await
+        Self::over(endpoint, None, stream).await
     }
 
     async fn over(
         endpoint: &Endpoint,
+        forwarder: Option<Proxy>,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) -> io::Result<Self> {
         let (sender, driver) = handshake(TokioIo::new(stream))
@@ -59,6 +68,7 @@ impl Connection {
             .map_err(io::Error::other)?;
         Ok(Self {
             endpoint: endpoint.clone(),
+            forwarder,
             sender,
             task: tokio::spawn(driver).abort_handle(),
         })
@@ -72,8 +82,12 @@ impl Connection {
     /// Sends a request, and waits for the head of its response.
     pub(super) async fn send(
         &mut self,
-        request: Request<Full<Bytes>>,
+        mut request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, TransportError> {
+        if let Some(proxy) = &self.forwarder {
+            let forwarded = proxy.forward(&mut request, &self.endpoint);
+            forwarded.map_err(|error| TransportError::Invalid(error.to_string()))?;
+        }
         let response = self.sender.try_send_request(request).await;
         response.map_err(|mut error| match error.take_message() {
             Some(_unsent) => TransportError::not_connected(&error.into_error()),

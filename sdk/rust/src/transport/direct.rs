@@ -41,7 +41,7 @@ impl Transport {
         timeout: Duration,
     ) -> Result<Reply, TransportError> {
         let _place = self.direct_places.acquire().await;
-        let host = Host::new(endpoint.clone());
+        let host = self.host(endpoint);
         let (mut connection, timeout) = self.connect(&host, 0, timeout).await?;
         self.send(&mut connection, call, timeout).await
     }

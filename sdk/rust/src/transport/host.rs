@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use parking_lot::Mutex;
 
+use super::proxy::Proxy;
 use super::reply::TransportError;
 use crate::endpoint::Endpoint;
 use crate::resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
@@ -12,21 +13,34 @@ const ADDRESSES_MAX: usize = 16;
 
 pub(crate) struct Host {
     pub(crate) endpoint: Endpoint,
+    pub(super) proxy: Option<Proxy>,
+    /// The `host:port` that is resolved: that of the proxy, if there is one.
+    name: String,
     /// Empty until the first look-up has succeeded.
     addresses: Mutex<Vec<SocketAddr>>,
 }
 
 impl Host {
-    pub(crate) fn new(endpoint: Endpoint) -> Self {
-        let literal = endpoint.host_and_port().parse().ok();
+    pub(super) fn new(endpoint: Endpoint, proxy: Option<Proxy>) -> Self {
+        let name = proxy
+            .as_ref()
+            .map_or_else(|| endpoint.host_and_port(), Proxy::address);
         Self {
             endpoint,
-            addresses: Mutex::new(literal.into_iter().collect()),
+            proxy,
+            addresses: Mutex::new(name.parse().into_iter().collect()),
+            name,
         }
     }
 
+    /// Returns the number of known addresses. An endpoint behind a proxy counts as one.
     pub(crate) fn address_count(&self) -> usize {
-        self.addresses.lock().len()
+        let count = self.addresses.lock().len();
+        if self.proxy.is_some() {
+            count.min(1)
+        } else {
+            count
+        }
     }
 
     /// Looks the name up, and returns its addresses in a ring that starts at the index `first`.
@@ -35,8 +49,7 @@ impl Host {
         resolver: &Resolver,
         first: usize,
     ) -> Result<Vec<SocketAddr>, TransportError> {
-        let name = self.endpoint.host_and_port();
-        let found = resolver.resolve(&name, LOOKUP_TIMEOUT).await;
+        let found = resolver.resolve(&self.name, LOOKUP_TIMEOUT).await;
         let found = found
             .or_else(DnsError::or_last_known)
             .map_err(|error| TransportError::not_connected(&error))?;

@@ -35,6 +35,8 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
     let mut awaited: Option<Arc<Node>> = None;
     // Empty until the first `cursor_gone`. From then on, each node is asked only once.
     let mut asked: Vec<Arc<Node>> = Vec::new();
+    // The nodes whose last response was not Evermind's.
+    let mut foreign: Vec<Arc<Node>> = Vec::new();
     loop {
         let finished = tokio::select! {
             biased;
@@ -87,11 +89,14 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
             Attempt::Answered(reply) => (refused(&reply), Duration::ZERO),
             Attempt::Failed(failure) => (failure.error, failure.retry_after),
             Attempt::Forgotten(problem) => return Err(Error::Refused(Box::new(problem))),
-            Attempt::Fatal(error) => return Err(error),
+            Attempt::Fatal(error) => (error, Duration::ZERO),
         };
+        foreign.retain(|other| !Arc::ptr_eq(other, &node));
+        foreign.extend(error.is_foreign().then(|| Arc::clone(&node)));
+        let has_alternative = error.is_foreign() && foreign.len() < nodes.route.len();
         if error.code() == Some(&Code::CursorGone) {
             asked.push(Arc::clone(&node));
-        } else if error.is_temporary() && !is_too_large(&error) {
+        } else if has_alternative || (error.is_temporary() && !is_too_large(&error)) {
             nodes.set_last_error(Some(&error));
             nodes.route.mark_slow(&node);
         } else {

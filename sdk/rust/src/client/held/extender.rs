@@ -39,7 +39,7 @@ impl Extender {
         let expires_in = Duration::from_millis(grant.value.expires_in_ms);
         let waited = Duration::from_millis(grant.value.waited_ms);
         Self {
-            client: renewing(client, length),
+            client: renewing(client),
             key: grant.value.config.key.clone(),
             uuid: uuid.to_owned(),
             fencing_token: grant.value.fencing_token,
@@ -59,7 +59,7 @@ impl Extender {
         let mut reason = "no response in time".to_owned();
         if Moment::now() >= due_at(deadline, self.length) {
             let timeout = self.length.max(FIRST_TIMEOUT_MIN).min(limit.left());
-            match tokio::time::timeout(timeout, self.renew()).await {
+            match tokio::time::timeout(timeout, self.renew(deadline)).await {
                 Ok(Ok(extended)) => deadline = extended,
                 Ok(Err(error)) => match error.to_loss(Some(&self.key)) {
                     Some(loss) => return Err(self.lost_at_once(loss.code, loss.reason)),
@@ -89,7 +89,8 @@ impl Extender {
 }
 
 impl Renew for Extender {
-    async fn renew(&mut self) -> Result<Moment, Error> {
+    async fn renew(&mut self, current: Moment) -> Result<Moment, Error> {
+        self.client.nodes.renewal_deadline = Some(current);
         let extend = |by_ms| self.client.extend(&self.key, &self.uuid, by_ms);
         let began = Moment::now();
         let expected = began.plus(self.length).max(self.expires);

@@ -68,7 +68,8 @@ impl KeepAlive {
 }
 
 impl Renew for KeepAlive {
-    async fn renew(&mut self) -> Result<Moment, Error> {
+    async fn renew(&mut self, current: Moment) -> Result<Moment, Error> {
+        self.client.nodes.renewal_deadline = Some(current);
         let kept = self.client.keep_session(&self.id).await?;
         let deadline = kept.deadline();
         (self.reports).send_if_modified(|report| report.update(kept.value, kept.received));

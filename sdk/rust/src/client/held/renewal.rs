@@ -15,14 +15,11 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which a lease above 24 h is renewed, so that its holder learns of a loss.
 const CONFIRM_EVERY: Duration = Duration::from_mins(1);
-/// The bounds of the delay after which an unanswered renewal is sent again.
-const HEDGE_MIN: Duration = Duration::from_millis(250);
-const HEDGE_MAX: Duration = Duration::from_secs(1);
 
 /// The request that renews a lease: an extend, or a keep-alive.
 pub(super) trait Renew {
-    /// Returns the new deadline.
-    fn renew(&mut self) -> impl Future<Output = Result<Moment, Error>> + Send;
+    /// Returns the new deadline. The hedges of the request are spread until the `current` one.
+    fn renew(&mut self, current: Moment) -> impl Future<Output = Result<Moment, Error>> + Send;
 }
 
 /// Returns when to renew a lease: when 2/3 of it remains, which leaves time for retries. This may
@@ -40,12 +37,11 @@ fn next_due(deadline: Moment, length: Duration) -> Moment {
     }
 }
 
-/// Returns a client that repeats an unanswered request after 10 % of the lease.
-pub(super) fn renewing(client: &Client, length: Duration) -> Client {
+/// Returns a client whose calls outlast the usual time limit.
+pub(super) fn renewing(client: &Client) -> Client {
     let mut client = client.clone();
     client.fails_fast = false;
     client.nodes.timeout = TIMEOUT;
-    client.nodes.hedge_renewal_after = Some((length / 10).clamp(HEDGE_MIN, HEDGE_MAX));
     client
 }
 
@@ -55,7 +51,7 @@ pub(super) async fn keep(lease: Lease, length: Duration, mut request: impl Renew
     let mut due = next_due(lease.deadline(), length);
     loop {
         lease.timer.sleep_until(due).await;
-        due = match request.renew().await {
+        due = match request.renew(lease.deadline()).await {
             Ok(deadline) => {
                 lease.renewed(deadline);
                 next_due(deadline, length).max(Moment::now().plus(PAUSE_MIN))

@@ -82,7 +82,7 @@ impl Client {
     fn keep_alive(&self, opened: Response<SessionResponse>, ttl: Duration, role: Role) -> Session {
         let lease = Lease::new(None, opened.deadline(), &self.nodes.shared.timer);
         let id = opened.value.id.clone();
-        let (keep_alive, reports) = KeepAlive::new(renewal::renewing(self, ttl), opened.value);
+        let (keep_alive, reports) = KeepAlive::new(renewal::renewing(self), opened.value);
         let (open, dropped) = oneshot::channel();
         let close = matches!(role, Role::Opener).then(|| {
             Release::new(

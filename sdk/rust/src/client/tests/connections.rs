@@ -53,7 +53,7 @@ fn a_call_does_not_use_the_connection_of_an_idle_runtime() {
     let node = server.block_on(Node::new(steps));
     let mut client = client(&[&node]).with_response_timeout(Duration::MAX);
     // A hedge would hide the fault.
-    client.nodes.hedge_renewal_after = Some(Duration::from_hours(1));
+    client.nodes.renewal_deadline = Some(Moment::now().plus(Duration::from_hours(6)));
     let runtimes = [(); 2].map(|()| Builder::new_current_thread().enable_all().build().unwrap());
     for runtime in runtimes.iter().cycle().take(4) {
         runtime.block_on(client.release("k", "u")).unwrap();

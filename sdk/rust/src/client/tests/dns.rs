@@ -10,6 +10,7 @@ fn client_of(node: &Node, resolver: Resolver) -> Client {
     let url = node.url.replace("127.0.0.1", "n1.test");
     let mut client = Client::new([url], "evk_test")
         .unwrap()
+        .without_proxy()
         .patient()
         .fail_fast();
     client

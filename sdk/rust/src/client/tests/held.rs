@@ -184,7 +184,7 @@ async fn a_scoped_call_ends_at_the_acceptance_and_the_close_at_the_commit() {
     let (commit, committed) = tokio::sync::oneshot::channel();
     let node = Node::new(vec![Step::Answer(200, LONG_GRANT), Step::Accept(committed)]).await;
     let mut client = client(&[&node]).with_prefix("p/");
-    client.nodes.hedge_renewal_after = Some(LONG);
+    client.nodes.renewal_deadline = Some(Moment::now().plus(LONG * 6));
     let routine = async |_| Ok::<_, Error>(());
     client.with_lock(&request(), routine).await.unwrap();
     assert_eq!(node.seen()[1].header("prefer"), "respond-async");

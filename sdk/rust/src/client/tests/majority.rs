@@ -53,7 +53,8 @@ async fn if_no_node_answers_the_message_claims_nothing_about_a_majority() {
 #[tokio::test]
 async fn a_wait_for_a_lock_is_not_cut_short() {
     let late = Step::Late(Duration::from_secs(4), GRANTED);
-    let busy = Node::new(vec![late]).await;
+    // This grant is stale when it arrives, so the client reads it again.
+    let busy = Node::new(vec![late, Step::Answer(200, GRANTED)]).await;
     let client = impatient(&[DOWN, &busy.url, "http://127.0.0.1:2"]);
     let wait = Wait::lasting(Duration::from_secs(10));
     let granted = client.acquire(&request().with_wait(wait)).await;

@@ -2,6 +2,9 @@
 
 use super::*;
 
+const ACCEPTED: &[u8] =
+    b"HTTP/1.1 202 X\r\npreference-applied: respond-async\r\ntransfer-encoding: chunked\r\n\r\n";
+
 /// The reaction of a node to one request.
 pub(super) enum Step {
     /// Returns this status and body.
@@ -28,6 +31,8 @@ pub(super) enum Step {
     LateRefusal(Duration, u16, &'static str),
     /// Accepts a release, and confirms it when the sender is dropped.
     Accept(tokio::sync::oneshot::Receiver<()>),
+    /// Queues an acquire, and then sends no heartbeat.
+    Queue,
     /// Redirects to this address.
     Redirect(&'static str),
 }
@@ -150,13 +155,15 @@ async fn converse(
                 (status, String::new(), body)
             }
             Some(Step::Accept(committed)) => {
-                let head = "HTTP/1.1 202 X\r\npreference-applied: respond-async\r\n\
-                            transfer-encoding: chunked\r\n\r\n";
-                stream.write_all(head.as_bytes()).await.unwrap();
+                stream.write_all(ACCEPTED).await.unwrap();
                 let _ = committed.await;
                 let body = format!("{:x}\r\n{RELEASED}\r\n0\r\n\r\n", RELEASED.len());
                 stream.write_all(body.as_bytes()).await.unwrap();
                 continue;
+            }
+            Some(Step::Queue) => {
+                stream.write_all(ACCEPTED).await.unwrap();
+                std::future::pending().await
             }
             Some(Step::Redirect(to)) => (307, format!("location: {to}\r\n"), ""),
             Some(Step::Close) | None => return,

@@ -7,6 +7,7 @@ const SHOWN: &str = r#"{"key":"k","fencingToken":1,"expiresIn":2,"waiting":3,"fi
 const HELD: &str =
     r#"{"acquired":false,"message":"held by another","code":"lock_held","status":423}"#;
 const NO_LEADER: &str = r#"{"code":"no_leader","message":"no leader right now"}"#;
+const INTERNAL: &str = r#"{"code":"internal","message":"a fault; nothing was done"}"#;
 /// A third of the default lease.
 const IN_TIME: Duration = Duration::from_millis(3_300);
 
@@ -166,30 +167,51 @@ async fn a_wait_survives_a_proxy_that_cuts_its_requests() {
 }
 
 #[tokio::test]
-async fn the_successor_of_a_wait_passes_a_dead_node() {
-    let first = Node::new(vec![Step::Silence, Step::Answer(200, GRANTED)]).await;
-    let second = Node::new(vec![Step::Silence, Step::Answer(200, GRANTED)]).await;
+async fn a_silent_wait_returns_to_its_node_if_the_others_are_dead() {
+    let alive = Node::new(vec![Step::Queue, Step::Answer(200, GRANTED)]).await;
     let dead = Node::new(vec![]).await;
-    let mut client = client(&[&first, &second, &dead]);
-    // Its first successor is due after 4 s instead of 12 s.
-    client.role = Role::Candidate;
+    let client = client(&[&alive, &dead]);
     let request = waiting(Duration::from_mins(3));
     client.acquire(&request).await.unwrap();
-    assert!(dead.seen().len() <= 2, "{}", dead.seen().len());
+    assert_same_operation(&alive.seen());
+    assert_eq!(alive.seen()[0].header("prefer"), "respond-async");
+    assert!(!dead.seen().is_empty());
 }
 
 #[tokio::test]
-async fn a_wait_has_requests_at_two_nodes() {
-    let frozen = Node::new(vec![Step::Silence]).await;
-    let good = Node::new(vec![Step::Late(Duration::from_secs(2), GRANTED)]).await;
-    let third = Node::new(vec![]).await;
-    let client = client(&[&frozen, &good, &third]);
-    client
-        .acquire(&waiting(Duration::from_mins(3)))
-        .await
-        .unwrap();
-    assert_same_operation(&[frozen.seen().remove(0), good.seen().remove(0)]);
-    assert!(third.seen().is_empty(), "two are enough for a while");
+async fn a_wait_tries_every_node_although_it_has_only_three_requests() {
+    let mut nodes = Vec::new();
+    for _ in 0..4 {
+        nodes.push(Node::new(vec![Step::Silence]).await);
+    }
+    nodes.push(Node::new(vec![Step::Answer(200, GRANTED)]).await);
+    let client = client(&nodes.iter().collect::<Vec<_>>());
+    let request = waiting(Duration::from_mins(3));
+    client.acquire(&request).await.unwrap();
+    assert!(nodes.iter().all(|node| node.seen().len() == 1));
+}
+
+#[tokio::test]
+async fn a_refusal_after_a_lost_response_leaves_the_outcome_unknown() {
+    let node = Node::new(vec![Step::Close, Step::Answer(500, INTERNAL)]).await;
+    let error = client(&[&node]).extend("k", "u", 1).await.unwrap_err();
+    assert!(error.is_outcome_unknown(), "{error}");
+    assert!(!error.to_string().contains("nothing was done"), "{error}");
+
+    let node = Node::new(vec![Step::Answer(500, INTERNAL)]).await;
+    let error = client(&[&node]).extend("k", "u", 1).await.unwrap_err();
+    assert!(!error.is_outcome_unknown(), "{error}");
+}
+
+#[tokio::test]
+async fn an_outage_after_a_lost_response_leaves_the_outcome_unknown() {
+    let node = Node::new(vec![Step::Close, Step::Leaderless]).await;
+    let client = client(&[&node]).with_timeout(Duration::from_secs(2));
+    let error = client.extend("k", "u", 1).await.unwrap_err();
+    assert!(
+        error.is_outcome_unknown() && error.is_temporary(),
+        "{error}"
+    );
 }
 
 /// A waiting command would print that error instead of the lock's holder.

@@ -1,0 +1,117 @@
+//! Outbound proxies, and gateways that need a path or a client certificate.
+
+use std::net::SocketAddr;
+
+use hyper_util::client::proxy::matcher::Matcher;
+use rustls::crypto::aws_lc_rs;
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
+use tokio_rustls::TlsAcceptor;
+
+use super::*;
+use crate::ClientCertificate;
+
+/// The header for `ann:s3cret`.
+const CREDENTIALS: &str = "Basic YW5uOnMzY3JldA==";
+
+fn client_behind(proxy: &str, url: &str) -> Client {
+    let proxy = proxy.replace("http://", "http://ann:s3cret@");
+    let proxies = Arc::new(Matcher::builder().all(proxy).build());
+    let mut client = Client::new([url], "evk_test").unwrap().patient();
+    client
+        .nodes
+        .change_transport(|transport| transport.proxies = proxies);
+    client
+}
+
+/// Starts a proxy whose tunnels end at a gateway to `node`. The gateway has the certificate `own`,
+/// and requires the same certificate of its clients.
+async fn tunnel_to(node: &Node, own: &rcgen::CertifiedKey<rcgen::KeyPair>) -> SocketAddr {
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let mut roots = RootCertStore::empty();
+    roots.add(own.cert.der().clone()).unwrap();
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
+    let key = own.signing_key.serialize_der().try_into().unwrap();
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(verifier.build().unwrap())
+        .with_single_cert(vec![own.cert.der().clone()], key)
+        .unwrap();
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let target = node.url.replace("http://", "");
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let mut stream = BufReader::new(stream);
+            let connect = read(&mut stream).await.unwrap();
+            assert_eq!(connect.line, "CONNECT locks.test:443 HTTP/1.1");
+            assert_eq!(connect.header("proxy-authorization"), CREDENTIALS);
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            if let Ok(mut near) = acceptor.accept(stream).await {
+                let mut far = TcpStream::connect(&target).await.unwrap();
+                let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
+            }
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn a_tunnel_carries_the_client_certificate_and_the_path() {
+    let node = Node::new(vec![Step::Answer(200, RELEASED)]).await;
+    let own = rcgen::generate_simple_self_signed(["locks.test".to_owned()]).unwrap();
+    let proxy = format!("http://{}", tunnel_to(&node, &own).await);
+    let dir = tempfile::tempdir().unwrap();
+    let (certificate, key) = (dir.path().join("crt"), dir.path().join("key"));
+    std::fs::write(&certificate, own.cert.pem()).unwrap();
+    assert!(ClientCertificate::from_files(&certificate, &certificate).is_err());
+    std::fs::write(&key, own.signing_key.serialize_pem()).unwrap();
+    let client = client_behind(&proxy, "https://locks.test/a/b/")
+        .with_client_certificate(ClientCertificate::from_files(&certificate, &key).unwrap())
+        .with_ca_file(&certificate)
+        .unwrap();
+    client.release("k", "u").await.unwrap();
+    let seen = node.seen().remove(0);
+    assert_eq!(seen.line, "POST /a/b/lock/release HTTP/1.1");
+    assert_eq!(seen.header("proxy-authorization"), "");
+    assert_eq!(seen.header("accept-encoding"), "identity");
+}
+
+#[tokio::test]
+async fn a_proxy_forwards_a_request_without_tls() {
+    let proxy = Node::new(vec![Step::Answer(200, RELEASED)]).await;
+    let client = client_behind(&proxy.url, "http://locks.test:7600/a");
+    client.release("k", "u").await.unwrap();
+    let seen = proxy.seen().remove(0);
+    assert_eq!(
+        seen.line,
+        "POST http://locks.test:7600/a/lock/release HTTP/1.1"
+    );
+    assert_eq!(seen.header("proxy-authorization"), CREDENTIALS);
+}
+
+#[tokio::test]
+async fn loopback_is_not_proxied() {
+    let proxy = Node::new(Vec::new()).await;
+    for host in ["127.0.0.1", "localhost"] {
+        let node = Node::new(vec![Step::Answer(200, RELEASED)]).await;
+        let client = client_behind(&proxy.url, &node.url.replace("127.0.0.1", host));
+        client.release("k", "u").await.unwrap();
+    }
+    assert!(proxy.seen().is_empty());
+}
+
+#[tokio::test]
+async fn an_error_names_the_proxy_without_its_password() {
+    let proxy = Node::new(vec![Step::Proxy(407)]).await;
+    let client = client_behind(&proxy.url, "https://locks.test");
+    let error = client.is_ready(&client.endpoints()[0]).await.unwrap_err();
+    let text = format!("{error} {error:?}");
+    assert!(text.contains("the proxy 127.0.0.1:"), "{text}");
+    assert!(
+        text.contains("authorization required") && !text.contains("s3cret"),
+        "{text}"
+    );
+}

@@ -1,0 +1,85 @@
+//! The certificate that a client presents to a gateway in front of the nodes.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::SignatureScheme;
+use rustls::client::ResolvesClientCert;
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+
+use crate::error::Error;
+use crate::reloaded::Reloaded;
+
+/// A TLS client certificate with its private key, for
+/// [`Client::with_client_certificate`](crate::Client::with_client_certificate).
+pub struct ClientCertificate(Reloaded<Arc<CertifiedKey>>);
+
+impl ClientCertificate {
+    /// Reads a certificate chain and its private key from PEM files, which may be the same file.
+    /// The files are read again when they change. While they are missing, invalid or do not match,
+    /// the previous certificate stays in use.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Environment`] if a file cannot be read, or they have no matching certificate and key.
+    pub fn from_files(certificate: impl AsRef<Path>, key: impl AsRef<Path>) -> Result<Self, Error> {
+        // The process may change its directory.
+        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let mut paths = vec![absolute(certificate.as_ref()), absolute(key.as_ref())];
+        paths.dedup();
+        let first = read(&paths)?;
+        // A second read of a pipe would block.
+        let reread = move || {
+            let are_files = paths.iter().all(|path| path.is_file());
+            are_files.then(|| read(&paths).ok())?
+        };
+        Reloaded::new(first, reread, parse).map(Self)
+    }
+}
+
+impl ResolvesClientCert for ClientCertificate {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        Some(self.0.get())
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+impl fmt::Debug for ClientCertificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientCertificate").finish_non_exhaustive()
+    }
+}
+
+fn read(paths: &[PathBuf]) -> Result<Vec<u8>, Error> {
+    let mut pem = Vec::new();
+    for path in paths {
+        let unreadable = |error| format!("cannot read {}: {error}", path.display());
+        pem.extend(
+            std::fs::read(path)
+                .map_err(unreadable)
+                .map_err(Error::Environment)?,
+        );
+        pem.push(b'\n');
+    }
+    Ok(pem)
+}
+
+fn parse(pem: &[u8]) -> Result<Arc<CertifiedKey>, Error> {
+    let invalid = |why: &str| Error::Environment(format!("invalid client certificate: {why}"));
+    // The errors of the PEM parser may quote the key.
+    let chain: Result<_, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let chain = chain.map_err(|_| invalid("the PEM data is malformed"))?;
+    let key = PrivateKeyDer::from_pem_slice(pem);
+    let key = key.map_err(|_| invalid("the PEM data contains no unencrypted private key"))?;
+    let certified = CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider());
+    certified
+        .map(Arc::new)
+        .map_err(|error| invalid(&error.to_string()))
+}
