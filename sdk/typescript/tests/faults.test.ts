@@ -191,7 +191,7 @@ describe('giving up', () => {
     expect((second as PromiseRejectedResult).reason).toBeInstanceOf(OutcomeUnknownError);
     expect(third).toMatchObject({ status: 'fulfilled', value: { acquired: false, code: 'no_leader' } });
     // The error names the other node too.
-    const both = /other nodes: http:\/\/127\.0\.0\.1:\d+ \((unreachable|no_leader)\)$/;
+    const both = /other nodes: http:\/\/127\.0\.0\.1:\d+ \((connect ECONNREFUSED [\d.:]+|no_leader)\)$/;
     expect(fourth).toMatchObject({ reason: { message: expect.stringMatching(both) as string } });
     // A lock that may be held is released, if its uuid was created by the client.
     const releases = await until('the release has arrived', () => {

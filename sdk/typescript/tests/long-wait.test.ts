@@ -1,7 +1,7 @@
 import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { describe, test } from 'vitest';
+import { describe, test, vi } from 'vitest';
 
 import type { Evermind } from '@evermind-sh/sdk';
 
@@ -18,7 +18,9 @@ interface Sent {
 
 /** A client that records its acquires. */
 function recording(sent: Sent[], apiKey: string, endpoint: readonly string[] = shared().endpoints) {
-  return client({
+  // The client starts at the first endpoint.
+  const random = vi.spyOn(Math, 'random').mockReturnValue(0);
+  const evermind = client({
     apiKey,
     endpoint,
     fetch: async (url, init) => {
@@ -29,6 +31,8 @@ function recording(sent: Sent[], apiKey: string, endpoint: readonly string[] = s
       return response;
     },
   });
+  random.mockRestore();
+  return evermind;
 }
 
 /**
@@ -48,7 +52,7 @@ async function passClusterTime(evermind: Evermind, key: string, ms: number): Pro
 
 // These tests take long, so they run at the same time. unit/long-wait.test.ts has the exact schedule.
 describe.concurrent('a wait longer than a minute', () => {
-  test('keeps its position over several requests, and costs as much as polling', async ({ expect }) => {
+  test('keeps its position, and costs as much as polling', async ({ expect }) => {
     const { apiKey, used } = await licence('long/granted');
     const evermind = client({ apiKey });
     const key = 'long/granted';
@@ -67,9 +71,7 @@ describe.concurrent('a wait longer than a minute', () => {
     const granted = await first;
     expect(granted.lockAcquisitionAttempts).toBeGreaterThanOrEqual(waited / 500);
     expect(granted.lockAcquisitionAttempts).toBeLessThan(3 + (performance.now() - start) / 500);
-    // Counted from the request that was answered, as the deadline is.
-    expect(granted.waited).toBeLessThan(25_000);
-    expect(granted.remaining()).toBeGreaterThan(0);
+    expect(granted.remaining()).toBeGreaterThan(15_000);
     expect(granted.remaining()).toBeLessThan(30_000);
 
     await evermind.release({ key, uuid: granted.config.uuid });
@@ -81,7 +83,6 @@ describe.concurrent('a wait longer than a minute', () => {
     // The reported retries were charged once: a slice costs nothing.
     expect(await used()).toBe(1 + granted.lockAcquisitionAttempts + next.lockAcquisitionAttempts);
     for (const sent of [firstSent, secondSent]) {
-      expect(sent.length).toBeGreaterThanOrEqual(6);
       expect(new Set(sent.map(({ body }) => body)).size).toBe(1);
       expect(new Set(sent.map(({ name }) => name)).size).toBe(1);
     }
@@ -123,7 +124,7 @@ describe.concurrent('a wait longer than a minute', () => {
     const holder = await evermind.acquire({ key, lease: 600_000 });
     const start = performance.now();
     const sent: Sent[] = [];
-    const call = recording(sent, apiKey, [first, off, second]).acquire({
+    const call = recording(sent, apiKey, [off, first, second]).acquire({
       key,
       lease: 30_000,
       retryAttempts: 360,

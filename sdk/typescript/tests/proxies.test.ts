@@ -89,12 +89,10 @@ describe('a proxy whose node is down', () => {
 });
 
 describe('a proxy that closes idle requests', () => {
-  test('does not end a wait, and later requests overlap earlier', async () => {
+  test('does not end a wait', async () => {
     const start = performance.now();
-    const at: number[] = [];
     const proxy = await scripted(async (seen) => {
       if (seen.path !== '/lock/acquire') return willing(seen);
-      at.push(performance.now() - start);
       // Four times: longer in all than the time after which a call fails.
       await sleep(3_000);
       return performance.now() - start > 10_000 ? granted(seen) : { status: 504, body: 'gateway time-out' };
@@ -102,9 +100,6 @@ describe('a proxy that closes idle requests', () => {
     const evermind = new Evermind({ apiKey, endpoint: proxy.url });
     await evermind.acquire({ key: 'k', retryAttempts: 600, retryDelay: 1_000 });
     expect(new Set(proxy.seen.map(({ headers }) => headers['evermind-operation'])).size).toBe(1);
-    // From the second one on, the next request arrives before the previous one is closed.
-    const gaps = at.slice(2).map((ms, index) => ms - (at[index + 1] ?? 0));
-    expect(Math.max(...gaps)).toBeLessThan(2_900);
   });
 });
 

@@ -14,7 +14,7 @@ export default defineConfig([
     sourcemap: true,
   },
   {
-    // The same client on Node's sockets, for the export condition `node`.
+    // The same client on `node:http`, for the export condition `node`.
     entry: { node: 'src/index.ts' },
     format: ['esm', 'cjs'],
     platform: 'node',

@@ -1,12 +1,9 @@
 import { execFile } from 'node:child_process';
 import dns from 'node:dns';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { createServer, type RequestListener, type Server } from 'node:http';
-import { createServer as createTlsServer } from 'node:https';
+import { readFile, writeFile } from 'node:fs/promises';
+import { createServer } from 'node:http';
 import { type AddressInfo, type Socket, createServer as createTcpServer } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import tls from 'node:tls';
 import { promisify } from 'node:util';
 
@@ -14,41 +11,16 @@ import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import { createApiKey, Evermind } from '@evermind-sh/sdk';
 
+import { apiKey, empty, listen, listenWithTls } from '../harness/servers.ts';
 import { until } from '../harness/until.ts';
 
 const run = promisify(execFile);
-const apiKey = 'evk_test';
-const empty: RequestListener = (_, response) => response.end('{}');
 
 afterEach(() => {
   vi.unstubAllGlobals();
   vi.unstubAllEnvs();
   vi.restoreAllMocks();
 });
-
-async function listen(server: Server, scheme = 'http') {
-  const sockets: Socket[] = [];
-  server.on('connection', (socket: Socket) => sockets.push(socket));
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  onTestFinished(() => {
-    server.closeAllConnections();
-    server.close();
-  });
-  const endpoint = `${scheme}://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  return { endpoint, sockets, evermind: new Evermind({ apiKey, endpoint }) };
-}
-
-/** Starts a server with a self-signed certificate for `name`, which is in the file `cert`. */
-async function listenWithTls(name: string) {
-  const directory = await mkdtemp(join(tmpdir(), 'evermind-tls-'));
-  onTestFinished(() => rm(directory, { recursive: true }));
-  const [key, cert] = [join(directory, 'key.pem'), join(directory, 'cert.pem')];
-  const request = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test';
-  const names = ['-addext', `subjectAltName=${name}`];
-  await run('openssl', [...request.split(' '), ...names, '-keyout', key, '-out', cert]);
-  const server = createTlsServer({ key: await readFile(key), cert: await readFile(cert) }, empty);
-  return { ...(await listen(server, 'https')), cert, server };
-}
 
 /** Answers each DNS look-up with the current content of `addresses`. */
 function resolveTo(addresses: string[]): void {
@@ -130,23 +102,16 @@ test('the CA file is read again, unless it is half written', async () => {
   const [old, current] = [await listenWithTls('IP:127.0.0.1'), await listenWithTls('IP:127.0.0.1')];
   const pem = await readFile(current.cert, 'utf8');
   vi.stubEnv('EVERMIND_CA_FILE', old.cert);
-  let refusals = 0;
-  const evermind = new Evermind({
-    apiKey,
-    endpoint: current.endpoint,
-    timeout: 60_000,
-    onTrouble: () => ++refusals,
-  });
-  const call = evermind.cluster();
-  await until('the certificate is refused', () => refusals > 0);
+  const evermind = new Evermind({ apiKey, endpoint: current.endpoint, timeout: 60_000 });
+  await expect(evermind.cluster()).rejects.toThrow(/self.signed/);
   await writeFile(old.cert, pem);
-  await call;
+  await until('the certificate is trusted', () => evermind.cluster().then(Boolean, () => false));
 
   await writeFile(old.cert, pem.slice(0, 200));
   expect(() => new Evermind({ apiKey })).toThrow(/cert.pem: the CA certificates are invalid/);
   const real = performance.now.bind(performance);
   vi.spyOn(performance, 'now').mockImplementation(() => real() + 2_000);
-  // Another lane needs another connection.
+  for (const socket of current.sockets) socket.destroy();
   await evermind.release({ key: 'k', uuid: 'u' });
 });
 
@@ -209,7 +174,10 @@ test('a name is resolved again after a failure', async () => {
 test('a look-up without a response ends at the time limit', async () => {
   vi.spyOn(dns, 'lookup').mockImplementation(() => undefined);
   const evermind = new Evermind({ apiKey, endpoint: 'http://locks.test', timeout: 100 });
-  await expect(evermind.cluster()).rejects.toMatchObject({ code: 'unreachable' });
+  await expect(evermind.cluster()).rejects.toMatchObject({
+    code: 'unreachable',
+    message: expect.stringContaining('could not resolve locks.test') as string,
+  });
 });
 
 test('a connection is not reused after the process was frozen', async () => {

@@ -32,8 +32,9 @@ function accepting(options?: EvermindOptions) {
     const fields = JSON.parse(body ?? '') as Record<string, unknown>;
     const json = (result: Record<string, unknown>) =>
       Response.json(result, { status: Number(result['status'] ?? 200), headers: node.headers });
-    seen.push(path.replace(/.*\//, headers['Prefer'] ? 'async ' : ''));
-    if (headers['Prefer']) {
+    const isAsync = headers['Prefer'] && path !== '/lock/acquire';
+    seen.push(path.replace(/.*\//, isAsync ? 'async ' : ''));
+    if (isAsync) {
       const stream = new ReadableStream({ start: (controller) => void bodies.push(controller) });
       return new Response(stream, { status: 202, headers: node.headers });
     }
@@ -99,13 +100,11 @@ test('workerd waits for the commit', async () => {
   expect(seen).toEqual(['acquire', 'release']);
 });
 
-test('a browser asks only a node that is known to allow the header', async () => {
+test('a browser asks for an acceptance too', async () => {
   vi.stubGlobal('isSecureContext', true);
-  const { node, seen, cycle } = accepting();
+  const { seen, cycle } = accepting();
   await cycle();
-  node.headers['Evermind-Prefer'] = 'this-node';
-  await cycle();
-  expect(seen).toEqual(['acquire', 'release', 'acquire', 'async release']);
+  expect(seen).toEqual(['acquire', 'async release']);
 });
 
 test('a 202 without Preference-Applied is no acceptance, and a refusal in it is a loss', async () => {

@@ -31,19 +31,6 @@ describe('calls', () => {
     expect(requests()).toEqual(['[acquire a, acquire b]', '[release c, release d]', 'extend e']);
   });
 
-  test('that do not wait are repeated alone if a batch queues them', async () => {
-    const { evermind, seen, requests } = batching();
-    const calls = acquire(evermind, ['a', 'b'], { wait: 0 });
-    await turn();
-    seen[0]?.answer(() => QUEUED);
-    await turn();
-    expect(requests()).toEqual(['[acquire a, acquire b]', 'acquire a', 'acquire b']);
-    expect(seen[1]?.operations[0]).toEqual(seen[0]?.operations[0]);
-    seen[1]?.answer();
-    seen[2]?.answer(() => failure(423, 'lock_held'));
-    expect(await calls).toMatchObject([GRANTED, { reason: { code: 'lock_held' } }]);
-  });
-
   test('are not delayed by stalled requests while their lane has room', async () => {
     const { evermind, seen } = batching();
     for (let nth = 1; nth <= 20; nth++) {
@@ -194,7 +181,7 @@ describe('a queued acquire', () => {
     const waits = seen.filter(
       ({ isBatch, operations }) => !isBatch && operations[0]?.body['retryAttempts'] !== 0,
     );
-    expect(waits).toHaveLength(40);
+    expect(new Set(waits.map(({ operations }) => operations[0]?.body['uuid'])).size).toBe(40);
   });
 });
 

@@ -134,10 +134,23 @@ test('every waiting request is hedged, even without a token', async () => {
   expect(seen).toHaveLength(240);
 });
 
-test('the crash of one node does not shorten the requests of a wait', async () => {
-  const { evermind, seen } = batching(undefined, { endpoint });
-  await after(5_000, evermind.lock('k', { wait: 60_000 }));
-  seen[1]?.respond(new Response('', { status: 502 }));
-  await vi.advanceTimersByTimeAsync(10_000);
-  expect(seen).toHaveLength(3);
+test('a renewal leaves a lane that is full of renewals with more time', async () => {
+  const { evermind, seen } = batching(
+    (exchange) => {
+      if (exchange.operations[0]?.op !== 'acquire') return;
+      exchange.answer(({ body }) => ({
+        status: 200,
+        body: { acquired: true, config: body, fencingToken: 7, waited: 0, expiresIn: body['lease'] },
+      }));
+    },
+    { endpoint },
+  );
+  // Their renewals start after about 20 s, and hang for 5 s.
+  for (const key of keysOf(4)) await after(700, evermind.lock(key, { lease: 60_000 }));
+  await vi.advanceTimersByTimeAsync(19_400);
+  await after(1_600, evermind.lock('short', { lease: 3_000 }));
+  const hosts = seen.filter(({ operations }) => operations[0]?.op === 'extend').map(({ host }) => host);
+  expect(new Set(hosts.slice(0, 4)).size).toBe(1);
+  expect(hosts[4]).toBeDefined();
+  expect(hosts[4]).not.toBe(hosts[0]);
 });

@@ -26,7 +26,8 @@ function clientOf(nodes: Record<string, object | 'hang'>, region?: string) {
         const node = nodes[host];
         if (pathname === '/readyz') probes.push(signal);
         if (node === 'hang') return;
-        const body = { host, cursor: '1', events: [{ host }] };
+        const grant = { acquired: true, config: {}, fencingToken: 1, expiresIn: 1_000, waited: 0 };
+        const body = { ...grant, host, cursor: '1', events: [{ host }] };
         respond(Response.json(body, { headers: { 'Evermind-Cluster': 'ours/0', ...node } }));
       }),
   });
@@ -34,14 +35,14 @@ function clientOf(nodes: Record<string, object | 'hang'>, region?: string) {
   const call = async (count: number) => {
     let hosts = '';
     for (let nth = 0; nth < count; nth++) {
-      hosts += ((await after(1, evermind.release({ key: 'k', uuid: 'u' }))) as { host: string }).host;
+      hosts += ((await after(1, evermind.acquire({ key: 'k' }))) as { host: string }).host;
     }
     return hosts;
   };
   return { evermind, call, probes };
 }
 
-test('a client moves to the leader after 10 operations, although another node hangs', async () => {
+test('a client moves to the leader after 10 acquires, although another node hangs', async () => {
   const { call, probes } = clientOf({ a: {}, b: 'hang', c: LEADER });
   expect(await call(12)).toBe('aaaaaaaaaacc');
   expect(probes.map(({ aborted }) => aborted)).toEqual([true, false]);
@@ -60,9 +61,20 @@ test('probes are 10 s apart, need a call, and end at close', async () => {
   await call(30);
   await vi.advanceTimersByTimeAsync(10_000);
   expect(probes).toHaveLength(1);
-  await call(1);
+  await call(10);
   await evermind.close();
   expect(probes.map(({ aborted }) => aborted)).toEqual([true, true]);
+});
+
+test('each search that fails doubles the interval', async () => {
+  const { call, probes } = clientOf({ a: {}, b: {} });
+  const counts = [];
+  for (let nth = 0; nth < 8; nth++) {
+    await call(10);
+    counts.push(probes.length);
+    await vi.advanceTimersByTimeAsync(10_001);
+  }
+  expect(counts).toEqual([1, 2, 2, 3, 3, 3, 3, 4]);
 });
 
 test('the leader of another cluster is ignored, even if the client has adopted no cluster', async () => {

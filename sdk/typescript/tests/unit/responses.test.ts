@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest';
 
 import { EvermindError } from '@evermind-sh/sdk';
 
-import { faked, healthy } from '../harness/faked.ts';
+import { after, faked, healthy } from '../harness/faked.ts';
 
 test('a code that names a property of every object gives an EvermindError', async () => {
   const { evermind } = faked(() => ({ status: 400, code: 'constructor' }));
@@ -16,7 +16,8 @@ test('a negative fencing token is no grant', async () => {
 
 test('plain HTTP at a TLS port gets a hint', async () => {
   const fetch = () => Promise.resolve(new Response('This port uses TLS: write https://', { status: 400 }));
-  await expect(faked(healthy, { fetch }).evermind.cluster()).rejects.toThrow(/hint: .*https:/);
+  const error = await after(200, faked(healthy, { fetch }).evermind.cluster());
+  expect(String(error)).toMatch(/hint: .*https:/);
 });
 
 test('a response cannot put control characters into a warning', async () => {

@@ -3,6 +3,7 @@ import { expect, test, vi } from 'vitest';
 
 import { openTelemetry } from '@evermind-sh/sdk';
 
+import manifest from '../../packages/sdk/package.json' with { type: 'json' };
 import { faked, healthy } from '../harness/faked.ts';
 
 const TRACEPARENT = `00-${'1'.repeat(32)}-${'2'.repeat(16)}-01`;
@@ -23,7 +24,7 @@ test('the OpenTelemetry adapter records a span, and sends the trace context', as
   const attributes = { 'evermind.lock.key': 'k', 'evermind.outcome': 'granted' };
   expect(startSpan.mock.calls).toMatchObject([['evermind.acquire', { attributes }]]);
   expect(seen.map(({ headers }) => headers['traceparent'])).toEqual([TRACEPARENT, TRACEPARENT]);
-  expect(seen[0]?.headers['User-Agent']).toMatch(/^evermind-typescript\/\d+\.\d+\.\d+/);
+  expect(seen[0]?.headers['User-Agent']).toBe(`evermind-typescript/${manifest.version}`);
 });
 
 test('a trace context cannot add a header', async () => {

@@ -2,7 +2,7 @@
 import { randomFillSync } from 'node:crypto';
 import { openSync, readFileSync, readSync, statSync } from 'node:fs';
 
-export { overSockets } from './sockets.js';
+export { overHttp } from './http.js';
 export const files = () => ({ readFileSync, statSync });
 
 const bytes = Buffer.alloc(16);

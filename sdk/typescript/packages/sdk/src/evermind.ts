@@ -25,8 +25,6 @@ import { Session } from './session.js';
 
 /** Keeps a lock alive by extending its lease. */
 const LEASE: Keeper = { create: (core, reply, terms) => new LeasedGrant(core, reply, terms) };
-/** A frozen node cannot deliver a grant, so a candidate asks another node every 4 s. */
-const CANDIDATE: Keeper = { ...LEASE, successorAfter: 4_000 };
 
 /**
  * A client of one Evermind cluster.
@@ -125,7 +123,7 @@ export class Evermind extends Requests {
     const { value, ...options }: ElectOptions = typeof second === 'function' ? {} : second;
     // The metadata tells a standby from a stuck job.
     const terms = { metadata: { election: true }, ...options, owner: value, wait: Infinity };
-    return hold(core, await core.persist(options.signal, () => take(core, CANDIDATE, name, terms)), routine);
+    return hold(core, await core.persist(options.signal, () => take(core, LEASE, name, terms)), routine);
   }
 
   /**

@@ -12,7 +12,6 @@ import {
 import type { AcquireResponse, ExtendResponse } from './contract.js';
 import { Grant, type GrantOwner, type Terms, isOver } from './grant.js';
 import { type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
-import { renewalHedge } from './http/timing.js';
 import { later } from './timers.js';
 
 /** An extension stays this many ms below the server's limit on the remaining lease. */
@@ -30,8 +29,6 @@ const GRID_MAX = 50;
  * clock but not on the monotonic clock (after a clock change or a system suspend).
  */
 export const DOUBT_MAX = 1_000;
-/** Hedge delay of the request that confirms a lock, in ms: short enough to try three nodes. */
-const DOUBT_HEDGE = 250;
 
 /** A lock whose lease is extended until it is released. */
 export class LeasedGrant extends Grant {
@@ -137,7 +134,7 @@ export class LeasedGrant extends Grant {
     else if (this.#doubted === undefined) {
       this.#doubted = monotonic();
       // An extension by 1 ms confirms that the lock is held.
-      void this.#sendExtend(1, DOUBT_HEDGE).then(this.#tick);
+      void this.#sendExtend(1).then(this.#tick);
     } else if (monotonic() - this.#doubted >= DOUBT_MAX) {
       this.lose(this.#trouble);
       return;
@@ -174,13 +171,13 @@ export class LeasedGrant extends Grant {
     // A lease that the cluster does not fill is due again at once.
     const interval = this.#isLong() ? CONFIRM_EVERY : Math.min(EXTEND_INTERVAL_MIN, this.lease / 3);
     this.#extendAgainAt = monotonic() + interval;
-    await this.#sendExtend(extendBy, renewalHedge(this.lease));
+    await this.#sendExtend(extendBy);
     this.#extending = undefined;
     this.#tick();
   }
 
   /** Extends the lease. Never rejects. */
-  async #sendExtend(extendBy: number, hedge: number): Promise<void> {
+  async #sendExtend(extendBy: number): Promise<void> {
     const { prefix, transport } = this.#owner;
     const { signal } = (this.#over ??= new AbortController());
     const start = moment();
@@ -190,7 +187,7 @@ export class LeasedGrant extends Grant {
         path: '/lock/extend',
         body: { key: prefix + this.key, uuid: this.uuid, extendBy },
         timeout: Infinity,
-        hedge,
+        deadline: monotonic() + this.remaining(),
         signal,
         onTrouble: (error) => {
           this.#trouble = error;
@@ -198,7 +195,7 @@ export class LeasedGrant extends Grant {
       });
       const left = (reply.body as { maxHoldLeft?: number } | undefined)?.maxHoldLeft;
       if (left && left < extendBy) {
-        await this.#sendExtend(left, hedge);
+        await this.#sendExtend(left);
         return;
       }
       if (left === 0 && this.#isLong()) {

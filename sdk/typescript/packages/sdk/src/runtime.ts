@@ -1,11 +1,12 @@
 // The functions that depend on the runtime. The build for Node replaces this module with
 // `node/runtime.ts` (see `tsdown.config.ts`).
 import { builtin } from './client/environment.js';
-import type { Sender, Trust } from './http/exchange.js';
+import type { Sender } from './http/exchange.js';
+import type { ConnectionOptions } from './http/options.js';
 import type { Files } from './setting.js';
 
-/** Creates a sender that is faster than `fetch`, if the runtime has one. */
-export const overSockets = undefined as ((trust: Trust) => Sender) | undefined;
+/** Creates a sender on `node:http`, if the runtime is Node. */
+export const overHttp = undefined as ((options: ConnectionOptions) => Sender) | undefined;
 
 /** Returns the file system, if the runtime has one. */
 export const files = () => builtin('node:fs') as Files | undefined;

@@ -16,7 +16,6 @@ import { disposeWith } from './disposable.js';
 import { EvermindError, LockLostError } from './errors.js';
 import { Lock, type SessionLock } from './handle.js';
 import { type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
-import { renewalHedge } from './http/timing.js';
 import { DOUBT_MAX } from './lock.js';
 import { later } from './timers.js';
 
@@ -194,7 +193,7 @@ export class Session implements Reliance {
         method: 'POST',
         path: '/v1/sessions/keepalive',
         body: { session: this.id },
-        hedge: renewalHedge(this.#ttl),
+        deadline: monotonic() + this.remaining(),
         timeout: Infinity,
         signal: this.signal,
         onTrouble: (error) => {

@@ -58,7 +58,6 @@ export async function acquire(
   wait: AcquireOptions['wait'],
   signal: CallOptions['signal'],
   ours: boolean,
-  successorAfter?: number,
 ): Promise<Reply> {
   core.transport.throwIfEnded(signal);
   const { retryAttempts, retryDelay, retryJitter } = sendable(body);
@@ -98,7 +97,6 @@ export async function acquire(
       body,
       window,
       windowMax,
-      successorAfter,
       affinity,
       alone,
       onLate,

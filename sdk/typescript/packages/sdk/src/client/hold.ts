@@ -19,8 +19,6 @@ export type Routine<T> = (lock: HeldLock) => Promise<T> | T;
 export interface Keeper {
   /** The id of the session, if any. */
   readonly session?: string;
-  /** The longest time in ms after which a waiting request gets a successor. */
-  readonly successorAfter?: number;
   create(core: Core, reply: Reply, terms: Terms): Grant;
 }
 
@@ -53,7 +51,7 @@ export async function take(
   const start = monotonic();
   let reply: Reply;
   try {
-    reply = await acquire(core, body, wait, signal, ours, keeper.successorAfter);
+    reply = await acquire(core, body, wait, signal, ours);
     if (reply.error) throw reply.error;
   } catch (error) {
     if (adopted !== undefined) core.adopted.delete(adopted);

@@ -1,8 +1,6 @@
 import { left } from '../clock.js';
-import { later } from '../timers.js';
 import type { Endpoint } from './endpoint.js';
 import type { Flight, Passenger } from './flight.js';
-import { HANDOVER } from './timing.js';
 import type { Part } from './wait.js';
 
 /** The most open requests of a waiting acquire, and of any call at a sole endpoint. */
@@ -21,6 +19,7 @@ export class Attempts {
   readonly #passenger: Passenger;
   /** Oldest first. */
   #open: Attempt[] = [];
+  #latestPart: Part | undefined;
 
   constructor(passenger: Passenger) {
     this.#passenger = passenger;
@@ -30,18 +29,21 @@ export class Attempts {
     return this.#open.length;
   }
 
-  /** True if a request is not overdue yet. Its timer will then trigger the next request. */
+  /** True if a request for the latest part is not overdue yet. Its timer will trigger the next request. */
   get hasTimely(): boolean {
-    return this.#open.some(({ flight }) => !flight.isOverdue);
+    return this.#open.some(({ flight, part }) => !flight.isOverdue && part === this.#latestPart);
   }
 
   add(flight: Flight, part: Part | undefined): void {
     this.total += 1;
+    this.#latestPart = part;
     this.#open.push({ flight, part });
-    if (flight.lane !== 'waits' || this.size < OPEN_MAX) return;
-    for (const surplus of this.#open.slice(0, -OPEN_MAX)) this.close(surplus.flight);
     const [oldest] = this.#open;
-    if (oldest) later(HANDOVER, this.close.bind(this, oldest.flight));
+    if (oldest && flight.lane === 'waits' && this.size > OPEN_MAX) this.close(oldest.flight);
+  }
+
+  partOf(flight: Flight): Part | undefined {
+    return this.#open.find((attempt) => attempt.flight === flight)?.part;
   }
 
   isAt(endpoint: Endpoint): boolean {
@@ -55,7 +57,7 @@ export class Attempts {
 
   /** Returns true if a refusal only ends an earlier part of a wait whose current part is `current`. */
   isSuperseded(flight: Flight, code: string, current: Part | undefined): boolean {
-    const part = this.#open.find((attempt) => attempt.flight === flight)?.part;
+    const part = this.partOf(flight);
     if (code === 'operation_stale') return part !== current;
     // A part times out before its renewal if the process is paused.
     return code === 'lock_held' && part?.end !== undefined && left(part.end) <= 0;
@@ -66,7 +68,7 @@ export class Attempts {
     flight.leave(this.#passenger);
   }
 
-  closeAll(): void {
-    for (const { flight } of this.#open) this.close(flight);
+  closeAll(except?: Flight): void {
+    for (const { flight } of this.#open) if (flight !== except) this.close(flight);
   }
 }

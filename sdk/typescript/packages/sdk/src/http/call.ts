@@ -16,14 +16,12 @@ export interface Call {
    * `window` to the body, and renews a longer wait.
    */
   readonly windowMax?: number | undefined;
-  /** The longest time in ms after which a waiting request gets a successor. */
-  readonly successorAfter?: number | undefined;
   /** Marks a long poll, whose request is repeated after this many ms without a response. */
   readonly pollTimeout?: number;
   /** Shared by the polls of a watcher, which stay at the endpoint that last responded until it is slow. */
   readonly sticky?: { endpoint?: Endpoint } | undefined;
-  /** The hedge delay of a renewal, in ms. */
-  readonly hedge?: number;
+  /** Marks a renewal, whose hedges are spread over the time until this monotonic time in ms. */
+  readonly deadline?: number;
   /** Replaces the client's `timeout`, in ms. May be Infinity. */
   readonly timeout?: number;
   /** True to never repeat a request that may have taken effect. */

@@ -15,9 +15,9 @@ export function inOneCluster(sender: Sender): Sender {
     ...sender,
     send: (request, done) => {
       if (known) request.headers['Evermind-Cluster'] = known;
-      const { onHead } = request;
-      request.onHead &&= (head) => {
-        if (!known || (clusterOf(head) ?? known) === known) onHead?.(head);
+      const { onHeard } = request;
+      request.onHeard &&= (head) => {
+        if (!known || (clusterOf(head) ?? known) === known) onHeard?.(head);
       };
       return sender.send(request, (response, cause) => {
         const [id, token] = response?.header('evermind-cluster')?.split('/') ?? [];

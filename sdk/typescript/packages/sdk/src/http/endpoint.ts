@@ -9,15 +9,13 @@ export class Endpoint {
   readonly address: string | undefined;
   /** True after a late or failed request, until a timely response. */
   isSlow = false;
-  /** True if the last response to a lock operation had `Evermind-Prefer: this-node`. */
-  isLeader = false;
-  /** True during the first look-up of the host, whose addresses then replace this endpoint. */
+  /** True until the first look-up of the host ends. Its addresses then replace this endpoint. */
   isResolving = false;
   readonly inFlight: Record<LaneName, number> = { renewals: 0, releases: 0, calls: 0, waits: 0 };
   /** The monotonic time in ms until which a lane sends no batch, because one was refused. */
   readonly singlesUntil: Partial<Record<LaneName, number>> = {};
-  /** The wall-clock time in ms at which the last late request of a lane was sent. */
-  readonly lateSince: Partial<Record<LaneName, number>> = {};
+  /** The wall-clock time in ms at which the last late request was sent, or a node fell silent. */
+  lateSince = 0;
 
   constructor(url: string, address?: string) {
     this.url = url;

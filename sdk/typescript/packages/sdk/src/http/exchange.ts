@@ -1,12 +1,19 @@
-import manifest from '../../package.json' with { type: 'json' };
 import type { Moment } from '../clock.js';
 import { type EvermindError, errorOf } from '../errors.js';
-import type { Endpoint, LaneName } from './endpoint.js';
+import { VERSION } from '../version.js';
+import type { Endpoint } from './endpoint.js';
+import type { Endpoints, Resolver } from './endpoints.js';
 
-export const USER_AGENT = `evermind-typescript/${manifest.version}`;
+/** The headers of every request. Without `Accept-Encoding`, a proxy may compress in any format. */
+export const COMMON_HEADERS = {
+  'User-Agent': `evermind-typescript/${VERSION}`,
+  'Accept-Encoding': 'identity',
+};
 
 /** OpenSSL's codes for a certificate from an unknown CA. */
 const UNTRUSTED = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/;
+/** The codes for a refused certificate, a port without TLS, and a proxy that refuses its tunnel. */
+const MISCONFIGURED = /CERT|UNABLE_TO_|WRONG_VERSION|PACKET_LENGTH|PROXY_REFUSED|INVALID_PROTOCOL/;
 
 /** The subset of `fetch` that the client uses. */
 export type Fetch = (url: string, init: FetchInit) => Promise<Response>;
@@ -40,15 +47,13 @@ export interface Reply {
 /** A request to one endpoint. */
 export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'body'> {
   readonly endpoint: Endpoint;
-  /** Requests of different lanes share no connection. */
-  readonly lane: LaneName;
   readonly path: string;
   /** True if the request will not be repeated after a failure. */
   readonly once?: boolean | undefined;
   /** True if no caller waits for the response, so that the process may exit. */
   readonly isProbe?: boolean;
-  /** Called with the head of the response, before its body has arrived. */
-  onHead?: ((head: ResponseHead) => void) | undefined;
+  /** Called with the head of the response, before its body has arrived, and again for each heartbeat. */
+  onHeard?: ((head: ResponseHead) => void) | undefined;
 }
 
 /** A complete response, before its body is parsed. */
@@ -76,14 +81,8 @@ export interface Sender {
   readonly send: Send;
   /** Runs `task` at the end of this turn of the event loop, without a timer. */
   readonly defer?: (task: () => void) => unknown;
-  /** Returns the IP addresses of a host. Missing if the sender cannot connect to a given address. */
-  readonly resolve?: ((name: string) => Promise<string[]>) | undefined;
-}
-
-/** The CA certificates that a sender trusts: as PEM, or else in a file, or else the runtime's. */
-export interface Trust {
-  readonly ca: string | undefined;
-  readonly caFile: string | undefined;
+  /** Missing if the sender cannot connect to a given address. */
+  readonly resolverFor?: ((endpoints: Endpoints) => Resolver) | undefined;
 }
 
 /** The outcome of one attempt. */
@@ -94,8 +93,8 @@ export interface Outcome {
   readonly error: EvermindError | undefined;
   /** True if a retry may succeed. */
   readonly temporary: boolean;
-  /** The connection broke or was refused. */
-  readonly broken: boolean;
+  /** True if the endpoint seems to be misconfigured, so that only another one can help. */
+  readonly looksPermanent: boolean;
 }
 
 /** The error of a call that timed out. */
@@ -138,11 +137,21 @@ export function notUnderstood(): EvermindError {
 
 /** Returns true if no connection was established. Only some runtimes report this. */
 export function wasNeverSent(error: EvermindError): boolean {
-  const cause = (error.cause as Error | undefined)?.cause ?? error.cause;
-  const { code = '', syscall } = (cause ?? {}) as { code?: string; syscall?: string };
+  const { code = '', syscall } = rootCause(error);
   return (
-    code === 'ECONNREFUSED' || syscall === 'connect' || syscall === 'getaddrinfo' || UNTRUSTED.test(code)
+    code === 'ECONNREFUSED' || syscall === 'connect' || syscall === 'getaddrinfo' || MISCONFIGURED.test(code)
   );
+}
+
+/** Returns true if a connection failed in a way that a retry is unlikely to change. */
+export function isMisconfigured(error: EvermindError): boolean {
+  const { code = '' } = rootCause(error);
+  // A port without TLS has this code if the request was written before the handshake.
+  return code === 'EPROTO' || MISCONFIGURED.test(code);
+}
+
+function rootCause({ cause }: EvermindError): { code?: string; syscall?: string } {
+  return (cause as Error | undefined)?.cause ?? cause ?? {};
 }
 
 /** Parses a JSON object or array, or returns undefined. */

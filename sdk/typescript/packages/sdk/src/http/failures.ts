@@ -24,7 +24,7 @@ export class Failures {
   /** A 410 from a node that no longer has the requested events. */
   gone: Reply | undefined;
   /** The last error of each endpoint, because the final error may not be the root cause. */
-  readonly errors = new Map<Endpoint, EvermindError>();
+  readonly #byEndpoint = new Map<Endpoint, Outcome>();
   #lastResponse: Outcome | undefined;
   #last: Outcome | undefined;
   #streak = 0;
@@ -32,16 +32,30 @@ export class Failures {
 
   record(endpoint: Endpoint, outcome: Outcome): void {
     const { reply, error = unanswered() } = outcome;
-    this.errors.set(endpoint, error);
+    this.#byEndpoint.set(endpoint, outcome);
     this.#last = outcome;
     if (reply) this.#lastResponse = outcome;
-    if (error.status === 410) this.gone = reply;
+    if (error.status === 410 && !reply?.foreign) this.gone = reply;
     if (wasNeverSent(error)) this.unsent += 1;
     else if (!rejectsClientId(error)) {
       this.hasReachedCluster ||= error.status !== 421;
       // A proxy's 503 does not prove that nothing was done.
       this.mayBeApplied ||= error.status !== 401 && error.status !== 429 && !isNothingDone(error);
     }
+  }
+
+  /** Returns true if another request to `endpoint` would probably fail in the same way. */
+  isHopeless(endpoint: Endpoint): boolean {
+    const outcome = this.#byEndpoint.get(endpoint);
+    return outcome !== undefined && (outcome.looksPermanent || this.gone !== undefined);
+  }
+
+  /** Records that a node has the acquire in its queue, so that earlier errors explain nothing. */
+  recordQueued(): void {
+    this.mayBeApplied = true;
+    this.#byEndpoint.clear();
+    this.#last = this.#lastResponse = undefined;
+    this.resetBackoff();
   }
 
   /** Records a 401 that took `duration` ms. Returns false if another token is unlikely to help. */
@@ -72,9 +86,9 @@ export class Failures {
         cause: last,
       });
     }
-    const others = [...this.errors]
-      .filter(([, error]) => error !== last)
-      .map(([{ url }, { code }]) => `${url} (${code})`);
+    const others = [...this.#byEndpoint].flatMap(([{ url }, { error }]) =>
+      error && error !== last ? `${url} (${reasonFor(error)})` : [],
+    );
     const error = errorOf(last.message + (others.length ? `; other nodes: ${others.join(', ')}` : ''), last);
     if (!reply) return error;
     // A node does not apply `softFail` to the failure of a whole batch.
@@ -84,6 +98,11 @@ export class Failures {
       softened: reply.softened || (softFail && !reply.foreign && error.status === 503),
     };
   }
+}
+
+/** Returns the code of a response, or what went wrong with a connection. */
+function reasonFor({ cause, code, message }: EvermindError): string {
+  return cause ? message.replace(/^no node answered: \S+ /, '') : code;
 }
 
 /** Returns true if the cluster has dropped the client id, or a clone of this process has used it. */

@@ -1,19 +1,28 @@
-import { type Fetch, type HttpResponse, type Send, type Sender, USER_AGENT } from './exchange.js';
+import { type Fetch, type HttpResponse, type Send, type Sender, COMMON_HEADERS } from './exchange.js';
 
 /** Disables the `fetch` cache, unless the runtime rejects that option (workerd before 2024-11). */
 function noStore(): { cache?: 'no-store' } {
   return typeof Request === 'function' && 'cache' in Request.prototype ? { cache: 'no-store' } : {};
 }
 
+/** Reads a body as it arrives, and reports the white space before its content. */
+async function readStream(stream: ReadableStream<Uint8Array>, onHeartbeat: () => void): Promise<string> {
+  // Safari cannot iterate over a stream.
+  const reader = stream.getReader();
+  const decoder = new TextDecoder();
+  let text = '';
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    text = (text + decoder.decode(chunk.value, { stream: true })).trimStart();
+    if (text === '') onHeartbeat();
+  }
+  return text;
+}
+
 /** Sends requests with `fetch`, or else with the global `fetch`. */
 export function overFetch(fetch: Fetch | undefined): Sender {
-  const send: Send = ({ endpoint, path, method, headers, body, onHead }, done) => {
-    if ('isSecureContext' in globalThis) {
-      // In a browser, these headers would fail the CORS check of an older node. Such a node never
-      // reports that it leads.
-      delete headers['traceparent'];
-      if (!endpoint.isLeader) delete headers['Prefer'];
-    } else headers['User-Agent'] = USER_AGENT;
+  const send: Send = ({ endpoint, path, method, headers, body, onHeard }, done) => {
+    // A browser sets these headers itself. A `User-Agent` of ours would fail its CORS check.
+    if (!('isSecureContext' in globalThis)) Object.assign(headers, COMMON_HEADERS);
     const stop = new AbortController();
     const exchange = async (): Promise<HttpResponse> => {
       // Looked up for each request, because tests and frameworks replace it.
@@ -26,10 +35,11 @@ export function overFetch(fetch: Fetch | undefined): Sender {
         signal: stop.signal,
       });
       const head = { status: response.status, header: (name: string) => response.headers.get(name) };
-      onHead?.(head);
+      onHeard?.(head);
+      const stream = response.status === 202 && response.body;
       return {
         ...head,
-        text: await response.text(),
+        text: await (stream ? readStream(stream, () => onHeard?.(head)) : response.text()),
         redirect: response.redirected ? new URL(response.url).origin : undefined,
       };
     };

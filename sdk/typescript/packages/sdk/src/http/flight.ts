@@ -1,6 +1,7 @@
 import { moment, monotonic } from '../clock.js';
 import type { EvermindError } from '../errors.js';
 import type { Setting } from '../setting.js';
+import { TIMER_MAX } from '../timers.js';
 import { type Message, join, refusesBatches, split } from './batch.js';
 import type { Call } from './call.js';
 import type { Endpoint, LaneName } from './endpoint.js';
@@ -11,11 +12,12 @@ import {
   type Outcome,
   type ResponseHead,
   type Sender,
+  isMisconfigured,
   unanswered,
   unreachable,
 } from './exchange.js';
 import type { Prober } from './prober.js';
-import { isTemporary, read, withFinalStatus } from './reply.js';
+import { isTemporary, isWrongServer, read, withFinalStatus } from './reply.js';
 
 /** The time in ms for which a lane of an endpoint sends no batch after one was refused. */
 const SINGLES_FOR = 10_000;
@@ -41,9 +43,11 @@ export interface Timing {
 export interface Passenger {
   readonly call: Call;
   readonly traceparent: string | undefined;
-  /** True if the next request should ask the leader to accept the release. */
-  readonly prefersAsync: boolean;
+  /** Returns true if a request in `lane` should ask for a 202 before its outcome. */
+  prefersAsync(lane: LaneName): boolean;
   onSent(flight: Flight): Timing;
+  /** Takes the 202 or a heartbeat. Returns the time in ms until the request is overdue, if that changes. */
+  onHeard(flight: Flight): number | undefined;
   onOverdue(flight: Flight, error: EvermindError): void;
   onOutcome(flight: Flight, outcome: Outcome): void;
   /** The operation failed in a batch, but may succeed as a single request. */
@@ -71,6 +75,8 @@ export class Flight {
   readonly jitter = Math.random();
   readonly apiKey: string | undefined;
   isOverdue = false;
+  /** True once the node has sent a 202: it has accepted the releases, or queued the acquire. */
+  isAccepted = false;
   readonly #wire: Wire;
   readonly #entries: readonly Entry[];
   /** The calls that still want the response. */
@@ -107,11 +113,11 @@ export class Flight {
       headers['Evermind-Operation'] = numbering.operation;
     }
     if (traceparent) headers['traceparent'] = traceparent;
-    this.#request = { endpoint, lane, method: call.method, path, headers, body, once: call.once };
-    const asking = entries.filter(({ passenger }) => passenger.prefersAsync);
+    this.#request = { endpoint, method: call.method, path, headers, body, once: call.once };
+    const asking = entries.filter(({ passenger }) => passenger.prefersAsync(lane));
     if (asking.length > 0) {
       headers['Prefer'] = 'respond-async';
-      this.#request.onHead = this.#receiveHead.bind(this, asking);
+      this.#request.onHeard = this.#hear.bind(this, asking);
     }
   }
 
@@ -155,7 +161,7 @@ export class Flight {
         for (const passenger of this.#waiting) passenger.onOverdue(this, error);
       } else if (this.#end()) {
         this.#cancel?.();
-        this.#fail(unanswered(), false);
+        this.#fail(unanswered());
       }
     };
     this.#timer = setTimeout(onTimer, Math.min(overdue, limit));
@@ -172,27 +178,32 @@ export class Flight {
     return true;
   }
 
-  #receiveHead(asking: readonly Entry[], head: ResponseHead): void {
+  #hear(asking: readonly Entry[], head: ResponseHead): void {
     if (!this.#isOpen || head.status !== 202 || head.header('preference-applied') !== 'respond-async') return;
-    // The callers resume, and may block the event loop. Its timers then run before the body is read.
+    // The application may block the event loop. Its timers then run before the body is read.
     this.#hasGrace = true;
     for (const { passenger } of asking) {
-      if (this.#waiting.has(passenger)) passenger.call.onAccepted?.(this.sent);
+      const overdue = this.#waiting.has(passenger) ? passenger.onHeard(this) : undefined;
+      if (overdue === undefined) continue;
+      this.isOverdue = false;
+      clearTimeout(this.#timer);
+      this.#startTimer(overdue, TIMER_MAX);
     }
+    this.isAccepted = true;
   }
 
   readonly #receive: Done = (response, cause) => {
     if (!this.#end()) return;
     if (!response) {
-      this.#fail(unreachable(this.endpoint.url, cause), true);
+      this.#fail(unreachable(this.endpoint.url, cause));
       return;
     }
-    if (response.status === 202 && this.#request.onHead) response = withFinalStatus(response);
+    if (response.status === 202 && this.#request.onHeard) response = withFinalStatus(this.#request, response);
     if (response.status === 401) this.#wire.apiKey?.reload(this.apiKey);
     if (this.isBatch) this.#receiveBatch(response);
     else for (const passenger of this.#waiting) this.#deliver(passenger, response, false);
-    if (this.#entries[0]?.message.path.startsWith('/lock/'))
-      this.#wire.prober.record(this.endpoint, response);
+    const hasAcquire = this.#entries.some(({ message }) => message.path === '/lock/acquire');
+    if (hasAcquire && !this.isAccepted) this.#wire.prober.record(response);
   };
 
   #receiveBatch(response: HttpResponse): void {
@@ -215,10 +226,12 @@ export class Flight {
     // A provider's next token is not known yet. The call checks it before its next request.
     const mayHaveNewKey = response.status === 401 && (!!apiKey?.whenReady || apiKey?.get() !== this.apiKey);
     const temporary = hasBatchFailed || mayHaveNewKey || isTemporary(reply);
-    passenger.onOutcome(this, { reply, error: reply.error, temporary, broken: false });
+    const looksPermanent = isWrongServer(reply) && !mayHaveNewKey;
+    passenger.onOutcome(this, { reply, error: reply.error, temporary, looksPermanent });
   }
 
-  #fail(error: EvermindError, broken: boolean): void {
-    for (const passenger of this.#waiting) passenger.onOutcome(this, { error, temporary: true, broken });
+  #fail(error: EvermindError): void {
+    const outcome = { error, temporary: true, looksPermanent: isMisconfigured(error) };
+    for (const passenger of this.#waiting) passenger.onOutcome(this, outcome);
   }
 }

@@ -4,7 +4,7 @@ import type { Fetch } from './exchange.js';
 export interface ConnectionOptions {
   /**
    * One or several nodes of the cluster, as `http://host:port`. The client starts with a random
-   * node, moves to the leader after 10 lock operations, and uses the next node when one does not
+   * node, moves to the leader after 10 acquires within 10 s, and uses the next node when one does not
    * respond. In Node, each of up to 16 addresses of a name counts as a node. Default: the
    * comma-separated URLs in the variable `EVERMIND_BASE_URL`, or else the cluster of `evermind dev`
    * on this machine.
@@ -22,6 +22,13 @@ export interface ConnectionOptions {
    * without `fetch`. Default: the variable `EVERMIND_CA_FILE`.
    */
   readonly caFile?: string | undefined;
-  /** Sends all requests. Default: the client's own connections in Node, elsewhere the global `fetch`. */
+  /**
+   * An `http.Agent` or `https.Agent` that opens all connections, for example with a client certificate or
+   * through a proxy. Give it `keepAlive: true`. A name then counts as one node. Only in Node, and without
+   * `fetch`. Default: an agent that uses `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` if the variable
+   * `NODE_USE_ENV_PROXY` is 1.
+   */
+  readonly agent?: object | undefined;
+  /** Sends all requests. Default: `node:http` in Node, elsewhere the global `fetch`. */
   readonly fetch?: Fetch | undefined;
 }

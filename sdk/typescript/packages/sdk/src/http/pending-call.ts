@@ -1,7 +1,7 @@
 import { monotonic } from '../clock.js';
 import { EvermindError, isDecision } from '../errors.js';
 import type { Setting } from '../setting.js';
-import { TIMER_MAX, onAbort, reasonOf, timeLimit } from '../timers.js';
+import { TIMER_MAX, later, onAbort, reasonOf, timeLimit } from '../timers.js';
 import { Attempts } from './attempts.js';
 import { type Message, isBatchable } from './batch.js';
 import type { RetryBudget } from './budget.js';
@@ -13,7 +13,7 @@ import { Failures, rejectsClientId } from './failures.js';
 import type { Flight, Timing } from './flight.js';
 import type { Lane, QueuedCall } from './lane.js';
 import type { Counter, Operation } from './operations.js';
-import { isQueued, queuedReply } from './reply.js';
+import { isQueued, isStaleGrant, queuedReply } from './reply.js';
 import * as timing from './timing.js';
 import { Wait } from './wait.js';
 
@@ -44,6 +44,7 @@ export class PendingCall implements QueuedCall {
   readonly #route: Route;
   /** The monotonic time in ms at which the call gives up, or Infinity. */
   readonly #expires: number;
+  readonly #start = monotonic();
   readonly #wait: Wait | undefined;
   readonly #claimSlot: (() => boolean) | undefined;
   readonly #attempts = new Attempts(this);
@@ -51,15 +52,15 @@ export class PendingCall implements QueuedCall {
   #body: string | null;
   #operation: Operation | undefined;
   #failures: Failures | undefined;
-  /** The endpoint that must get the next request, and the endpoint that should not. */
+  /** The endpoint that must get the next request. */
   #pinned: Endpoint | undefined;
-  #avoided: Endpoint | undefined;
   /** The token that has got a 401 since the last request. A provider without a token has '' too. */
   #refusedToken: string | undefined = '';
   #resolve!: (reply: Reply) => void;
   #reject!: (reason: unknown) => void;
   readonly #stopTimer: () => void;
   #stopBackoff: (() => void) | undefined;
+  #stopQueueTimer: (() => void) | undefined;
   readonly #stopListening: (() => void) | null | undefined;
 
   /**
@@ -67,16 +68,15 @@ export class PendingCall implements QueuedCall {
    * If it needs a slot and gets none, its result is `queued`.
    */
   constructor(route: Route, call: Call, traceparent: string | undefined, claimSlot?: () => boolean) {
-    const start = monotonic();
     const limit = (call.window ?? 0) + (call.timeout ?? route.timeout);
     this.call = call;
     this.traceparent = traceparent;
     this.lane = laneOf(call);
     this.isBatchable = !call.alone && isBatchable(call.path);
     this.#route = route;
-    this.#expires = start + limit;
+    this.#expires = this.#start + limit;
     this.#claimSlot = claimSlot;
-    this.#wait = claimSlot && new Wait(call, start);
+    this.#wait = claimSlot && new Wait(call, this.#start);
     this.#body = call.body ? JSON.stringify(this.#wait?.nextPart() ?? call.body) : null;
     // A call that continues an acquire takes its number at once, before others fill their client id.
     if (call.affinity?.counter) this.#operation = operationFor(call, route.counters);
@@ -94,7 +94,8 @@ export class PendingCall implements QueuedCall {
       });
   }
 
-  get prefersAsync(): boolean {
+  prefersAsync(lane: LaneName): boolean {
+    if (this.#wait) return lane === 'waits';
     return this.call.onAccepted !== undefined && this.#attempts.total === 0;
   }
 
@@ -117,10 +118,11 @@ export class PendingCall implements QueuedCall {
     const last = this.call.sticky?.endpoint;
     if (this.#attempts.total === 0) return last && !last.isSlow && all.includes(last) ? [last] : all;
     if (this.#pinned) return [this.#pinned];
-    const asked = this.#failures?.gone && this.#failures.errors;
-    const others = all.filter(
-      (one) => one !== this.#avoided && !this.#attempts.isAt(one) && !asked?.has(one),
-    );
+    const usable = all.filter((one) => !one.isResolving && !this.#failures?.isHopeless(one));
+    const others =
+      this.#wait && this.lane === 'waits'
+        ? this.#wait.next(usable.length > 0 ? usable : all)
+        : usable.filter((one) => !this.#attempts.isAt(one));
     return others.length > 0 ? others : all;
   }
 
@@ -151,25 +153,60 @@ export class PendingCall implements QueuedCall {
 
   onSent(flight: Flight): Timing {
     this.#attempts.add(flight, this.#wait?.part);
-    this.#pinned = this.#avoided = this.#refusedToken = undefined;
-    const { once, pollTimeout } = this.call;
+    this.#pinned = this.#refusedToken = undefined;
+    this.#stopQueueTimer?.();
+    const { once, pollTimeout, deadline } = this.call;
     // A poll is not hedged, because each request counts against the server's limit on watchers.
     if (once ?? pollTimeout) return { overdue: Infinity, limit: pollTimeout ?? TIMER_MAX };
-    const isSole = this.#route.endpoints.all.length === 1;
-    const delay = this.#hedgeDelay(isSole || this.#attempts.size === 1);
-    const hedge = isSole ? 2 * delay : delay;
-    if (!this.#wait || flight.lane !== 'waits') return { overdue: hedge, limit: timing.REQUEST_MAX };
-    return { overdue: this.#wait.nextRequestAfter(isSole, delay), limit: timing.WAITING_REQUEST_MAX };
+    if (deadline !== undefined) {
+      return {
+        overdue: timing.renewalHedge(deadline - monotonic(), flight.jitter),
+        limit: timing.REQUEST_MAX,
+      };
+    }
+    const { length } = this.#route.endpoints.all;
+    const delay = this.#hedgeDelay(length === 1 || this.#attempts.size === 1);
+    const hedge = length === 1 ? 2 * delay : delay;
+    const wait = this.#wait;
+    if (!wait || flight.lane !== 'waits') return { overdue: hedge, limit: timing.REQUEST_MAX };
+    wait.recordSent(flight.endpoint);
+    const rest = Math.max(0, wait.end - monotonic());
+    return { overdue: Math.min(wait.unheardLimit(length, hedge), rest + delay), limit: TIMER_MAX };
+  }
+
+  onHeard(flight: Flight): number | undefined {
+    const wait = this.#wait;
+    if (!wait) {
+      if (!flight.isAccepted) this.call.onAccepted?.(flight.sent);
+      return undefined;
+    }
+    wait.recordQueued();
+    const rest = wait.end - monotonic();
+    if (!flight.isAccepted) {
+      wait.isGranted = false;
+      this.#recordResponsive(flight);
+    }
+    // Heartbeats must not keep the call beyond its wait, or delay the reading of its grant.
+    if (rest <= 0 || wait.isGranted) return undefined;
+    // The request of an earlier part only keeps the position until the current part is queued.
+    if (this.#attempts.partOf(flight) === wait.part) {
+      wait.recordHeard(flight.endpoint);
+      (this.#failures ??= new Failures()).recordQueued();
+      this.#attempts.closeAll(flight);
+      if (wait.isRenewalDue) this.#repeatAt(flight.endpoint);
+      else this.#dequeue();
+    }
+    return Math.min(wait.heardLimit(flight.jitter), rest + this.#hedgeDelay(true));
   }
 
   onOverdue(flight: Flight, error: EvermindError): void {
     const { endpoints } = this.#route;
     const wait = flight.lane === 'waits' ? this.#wait : undefined;
+    flight.endpoint.lateSince = flight.isAccepted ? Date.now() : flight.sent.wall;
     if (wait && monotonic() < wait.end) {
-      this.#continueWait(wait);
+      this.#onSilence(flight, wait);
       return;
     }
-    flight.endpoint.lateSince[flight.lane] = flight.sent.wall;
     endpoints.markSlow(flight.endpoint);
     if (this.#attempts.hasTimely || !this.#attempts.canHedge(endpoints.all)) return;
     this.#report(flight, error, 0);
@@ -191,47 +228,68 @@ export class PendingCall implements QueuedCall {
       if (!this.#attempts.hasTimely) this.#enqueue(false);
     } else if (!reply || temporary) this.#onFailure(flight, outcome);
     else if (error && this.#operation && rejectsClientId(error)) this.#changeClientId(flight, outcome, reply);
-    else if (flight.isBatch && isQueued(reply)) this.#onQueued(flight);
+    else if (this.#wait) this.#onWaitReply(flight, reply, this.#wait);
     else this.#accept(flight, reply);
   }
 
-  /** Even an acquire that does not wait is queued, if its uuid has a position at a lock that is being handed on. */
-  #onQueued({ endpoint }: Flight): void {
-    // A hedged batch reports it twice.
-    if (!this.isBatchable && this.#attempts.hasTimely) return;
-    this.#wait?.recordQueued();
-    // The node keeps the queue position until the acquire is repeated there as a single request.
-    this.#pinned = endpoint;
-    this.#stopBatching();
-    this.#enqueue(false);
+  #onWaitReply(flight: Flight, reply: Reply, wait: Wait): void {
+    if (flight.isBatch && isQueued(reply)) this.#onQueued(flight, wait);
+    else if (reply.error?.code === 'grant_ended' && this.#attempts.total > 1 && monotonic() < wait.end) {
+      // The grant of an earlier request has expired, and the caller has never seen it.
+      const failures = (this.#failures ??= new Failures());
+      failures.mayBeApplied = true;
+      this.#attempts.closeAll();
+      wait.startOver();
+      this.#retry(flight, failures, reply.error);
+    } else if ((flight.isAccepted || flight.isOverdue) && isStaleGrant(reply)) {
+      (this.#failures ??= new Failures()).recordQueued();
+      wait.isGranted = true;
+      this.#repeatAt(flight.endpoint);
+    } else this.#accept(flight, reply);
   }
 
-  #continueWait(wait: Wait): void {
+  #onQueued({ endpoint }: Flight, wait: Wait): void {
+    // A hedged batch reports it twice.
+    if (!this.isBatchable && this.#attempts.hasTimely) return;
     wait.recordQueued();
-    wait.wasHedged = true;
+    this.#stopBatching();
+    // The node keeps the queue position until the acquire is repeated there as a single request.
+    this.#repeatAt(endpoint);
+  }
+
+  #onSilence(flight: Flight, wait: Wait): void {
+    // A request that was never heard may be behind a proxy that buffers.
+    if (flight.isAccepted) this.#route.endpoints.markSlow(flight.endpoint);
+    if (this.#attempts.hasTimely) return;
+    wait.recordSilence();
     this.#failures?.resetBackoff();
     // Free, because the wait would lose its position at a frozen node. Wait slots bound these requests.
     this.#enqueue(false);
   }
 
-  #accept({ endpoint, isOverdue, lane }: Flight, reply: Reply): void {
-    const { endpoints, budget } = this.#route;
-    // A proxy's response ends the call too, but the next call tries another endpoint.
-    if (reply.foreign) endpoints.markSlow(endpoint);
-    else {
-      endpoints.markResponsive(endpoint, !isOverdue);
-      if (this.call.sticky) this.call.sticky.endpoint = endpoint;
-      // The node has overtaken a request to the current node, which could not be called late.
-      const [current = endpoint] = endpoints.all;
-      if (lane === 'waits' && !isOverdue && this.#attempts.isAt(current)) endpoints.prefer(endpoint);
-      if (!reply.error) budget.recordSuccess();
-      // Other refusals happen before the cluster records the client.
-      if (!reply.error || isDecision(reply.error)) {
-        this.#operation?.answered();
-        // The uuid no longer holds the lock, so the earlier request released it.
-        if (this.#failures?.isForgotten && this.call.path === '/lock/release') {
-          reply = { ...reply, body: { released: true, message: null }, softened: true };
-        }
+  #repeatAt(endpoint: Endpoint): void {
+    this.#pinned = endpoint;
+    this.#enqueue(false);
+  }
+
+  #recordResponsive({ endpoint, isOverdue, lane }: Flight): void {
+    const { endpoints } = this.#route;
+    endpoints.markResponsive(endpoint, !isOverdue);
+    // The node has overtaken a request to the current node, which could not be called late.
+    const [current = endpoint] = endpoints.all;
+    if (lane === 'waits' && !isOverdue && this.#attempts.isAt(current)) endpoints.prefer(endpoint);
+  }
+
+  #accept(flight: Flight, reply: Reply): void {
+    this.#recordResponsive(flight);
+    if (this.call.sticky) this.call.sticky.endpoint = flight.endpoint;
+    if (!reply.error) this.#route.budget.recordSuccess();
+    // Other refusals happen before the cluster records the client.
+    if (!reply.error || isDecision(reply.error)) {
+      this.#operation?.answered();
+      // The uuid no longer holds the lock, so the earlier request released it.
+      if (this.#failures?.isForgotten && this.call.path === '/lock/release') {
+        reply = { ...reply, body: { released: true, message: null }, softened: true };
       }
     }
     this.#finish(reply);
@@ -241,23 +299,22 @@ export class PendingCall implements QueuedCall {
     const { endpoints } = this.#route;
     const failures = (this.#failures ??= new Failures());
     failures.record(flight.endpoint, outcome);
-    // The client itself closes a waiting request when its successor has taken over.
-    const isReplaced = this.#wait && flight.isOverdue && !outcome.reply && !outcome.broken;
-    if (!isReplaced) endpoints.markSlow(flight.endpoint);
+    endpoints.markSlow(flight.endpoint);
     if (this.#attempts.hasTimely) return;
-    if (outcome.reply && outcome.error?.status === 401) {
+    if (outcome.reply && outcome.error?.status === 401 && !outcome.looksPermanent) {
       this.#refusedToken = flight.apiKey;
       if (!failures.recordRefusal(flight.ended.monotonic - flight.sent.monotonic)) {
         this.#finish(outcome.reply);
         return;
       }
     }
-    if (this.#wait?.recordFailure(flight, outcome, endpoints.all.length === 1)) failures.resetBackoff();
+    if (this.#wait?.recordFailure(flight)) failures.resetBackoff();
     if (outcome.error?.code === 'restoring' && this.#attempts.size === 0) this.#wait?.shortenAfter(0);
-    // A wait needs its successor, even at a node that has one of its requests.
-    if (this.lane === 'waits') this.#avoided = flight.endpoint;
-    if (failures.gone && endpoints.all.every((one) => failures.errors.has(one))) this.#finish(failures.gone);
-    else if (this.call.once && failures.mayBeApplied) this.#giveUp();
+    const isHopeless = endpoints.all.every((one) => failures.isHopeless(one));
+    // Later in a call, a proxy that restarts is more likely than a wrong configuration.
+    const isEarly = !this.#wait?.wasQueued && monotonic() < this.#start + this.#route.timeout;
+    if (isHopeless && failures.gone) this.#finish(failures.gone);
+    else if ((isHopeless && isEarly) || (this.call.once && failures.mayBeApplied)) this.#giveUp();
     else this.#retry(flight, failures, outcome.error);
   }
 
@@ -286,7 +343,8 @@ export class PendingCall implements QueuedCall {
       if (this.#attempts.size === 0) this.#giveUp();
       return;
     }
-    const delay = requested + failures.backoff(flight.jitter, timing.backoffMax(this.#route.timeout));
+    const max = this.#wait?.hasPosition ? timing.QUEUED_BACKOFF_MAX : timing.backoffMax(this.#route.timeout);
+    const delay = requested + failures.backoff(flight.jitter, max);
     this.#report(flight, error, delay);
     this.#enqueue(!this.#wait?.hasPosition, now + delay);
   }
@@ -297,7 +355,7 @@ export class PendingCall implements QueuedCall {
 
   #hedgeDelay(isFirst: boolean): number {
     if (this.lane === 'releases') return timing.RELEASE_HEDGE;
-    return this.call.hedge ?? timing.defaultHedge(this.#route.timeout, isFirst);
+    return timing.defaultHedge(this.#route.timeout, isFirst);
   }
 
   #report({ endpoint }: Flight, error: EvermindError, delay: number): void {
@@ -317,9 +375,20 @@ export class PendingCall implements QueuedCall {
     const lane = this.#route.lanes[this.lane];
     if (time === undefined) lane.add(this, isCharged);
     else this.#stopBackoff = lane.addAt(time, this, isCharged);
+    if (this.call.deadline !== undefined) this.#limitQueueing(this.call.deadline, time ?? monotonic());
+  }
+
+  /** Moves a renewal on if it stays queued, because the requests ahead of it may have much more time. */
+  #limitQueueing(deadline: number, since: number): void {
+    this.#stopQueueTimer = later(since - monotonic() + timing.renewalHedge(deadline - since, 0), () => {
+      const [endpoint] = this.candidates();
+      if (endpoint) this.#route.endpoints.markSlow(endpoint);
+      this.#limitQueueing(deadline, monotonic());
+    });
   }
 
   #dequeue(): void {
+    this.#stopQueueTimer?.();
     this.#stopBackoff?.();
     this.#route.lanes[this.lane].delete(this);
   }
@@ -337,7 +406,7 @@ export class PendingCall implements QueuedCall {
     const noToken = this.#attempts.hasTimely ? undefined : this.#route.apiKey?.error?.();
     const result =
       noToken ?? (this.#failures && !isInDoubt ? this.#failures.result(this.call) : unanswered());
-    if (EvermindError.is(result)) this.abort(result);
+    if (EvermindError.is(result)) this.abort(this.#route.endpoints.resolver?.explain(result) ?? result);
     else this.#finish(result);
   }
 

@@ -9,8 +9,11 @@ import type { HttpResponse, Send } from './exchange.js';
 /** The minimum intervals in ms between two measurements for a region, and two searches for the leader. */
 const MEASURE_EVERY = 60_000;
 const SEARCH_EVERY = 10_000;
-/** The number of consecutive responses from followers that starts a search for the leader. */
+/** The longest interval in ms between two searches. Each search that fails doubles the interval. */
+const SEARCH_EVERY_MAX = 640_000;
+/** A search starts after followers have answered this many consecutive acquires, within this many ms. */
 const SEARCH_AFTER = 10;
+const SEARCH_WINDOW = 10_000;
 /** Probe timeout in ms. */
 const PROBE_TIMEOUT = 2_000;
 
@@ -27,7 +30,10 @@ export class Prober {
   /** The earliest monotonic times of the next measurement, and of the next search. */
   #measureAt: number;
   #searchAt = isWorkerd() ? Infinity : -Infinity;
+  #searchInterval = SEARCH_EVERY;
+  /** The number of consecutive responses from followers, and the monotonic time of the first. */
   #followerResponses = 0;
+  #countedSince = 0;
 
   constructor(region: string | undefined, endpoints: Endpoints, send: Send) {
     this.#region = region;
@@ -50,12 +56,21 @@ export class Prober {
     });
   }
 
-  /** Records the response to a lock operation or a batch, and searches for the leader if that is due. */
-  record(endpoint: Endpoint, response: HttpResponse): void {
-    endpoint.isLeader = isFromLeader(response);
-    this.#followerResponses = endpoint.isLeader ? 0 : this.#followerResponses + 1;
-    if (this.#followerResponses < SEARCH_AFTER || monotonic() < this.#searchAt) return;
-    this.#searchAt = monotonic() + SEARCH_EVERY;
+  /** Records the response to one or more acquires, and searches for the leader if that is due. */
+  record(response: HttpResponse): void {
+    if (isFromLeader(response)) {
+      this.#followerResponses = 0;
+      this.#searchInterval = SEARCH_EVERY;
+      return;
+    }
+    const now = monotonic();
+    if (now > this.#countedSince + SEARCH_WINDOW) this.#followerResponses = 0;
+    if (this.#followerResponses++ === 0) this.#countedSince = now;
+    if (this.#followerResponses < SEARCH_AFTER || now < this.#searchAt) return;
+    const interval = this.#searchInterval;
+    this.#followerResponses = 0;
+    this.#searchAt = now + interval - (Math.random() * (interval - SEARCH_EVERY)) / 2;
+    this.#searchInterval = Math.min(2 * interval, SEARCH_EVERY_MAX);
     for (const other of this.#endpoints.all.slice(1)) {
       if (!other.isResolving) void this.#preferIfLeader(other, clusterOf(response));
     }
@@ -112,7 +127,7 @@ export class Prober {
         cancel();
       };
       const cancel = this.#send(
-        { endpoint, lane: 'waits', path: '/readyz', method: 'GET', headers: {}, body: null, isProbe: true },
+        { endpoint, path: '/readyz', method: 'GET', headers: {}, body: null, isProbe: true },
         done,
       );
       const stopTimer = later(PROBE_TIMEOUT, end);

@@ -1,9 +1,12 @@
-import { type Moment, moment } from '../clock.js';
+import { LEASE_MAX, type Moment, deadline, left, moment } from '../clock.js';
 import type { Problem } from '../contract.js';
 import { errorOf } from '../errors.js';
 import { stripKeys } from '../prefix.js';
 import { type HttpRequest, type HttpResponse, type Reply, parse } from './exchange.js';
 import { redact } from './secrets.js';
+
+/** The failures after a 202 that keep their status with `softFail`. */
+const NEVER_SOFT = [401, 421, 429, 504];
 
 /** Parses a response, and removes `prefix` from its keys. */
 export function read(
@@ -19,7 +22,7 @@ export function read(
   const body = prefix ? (stripKeys(json, prefix) as typeof json) : json;
   const problem = typeof body?.['code'] === 'string' ? (body as Problem) : undefined;
   const ok = success && !problem;
-  const understood = body !== undefined || response.status === 204;
+  const understood = (body !== undefined && !Array.isArray(body)) || response.status === 204;
   if (ok && understood) return { body, error: undefined, foreign: false, softened: false, sent, received };
   const status = problem?.status ?? response.status;
   const seconds = Number(response.header('retry-after') ?? NaN);
@@ -48,16 +51,18 @@ export function read(
     (parse(request.body ?? '')?.['apiKey'] as string | undefined) ??
     '';
   const error = errorOf(redact(message, key), redact(details, key));
-  return { body, error, foreign: !problem, softened: success && problem !== undefined, sent, received };
+  const foreign = !problem || redirect !== undefined;
+  return { body, error, foreign, softened: success && problem !== undefined, sent, received };
 }
 
-/** Replaces the 202 of an accepted release with the status of the outcome in its body. */
-export function withFinalStatus(response: HttpResponse): HttpResponse {
+/** Replaces the 202 of an accepted release or a queued acquire with the status of the outcome in its body. */
+export function withFinalStatus({ body }: HttpRequest, response: HttpResponse): HttpResponse {
   const { text } = response;
   const json = parse(text);
   // A proxy may end a body that was cut off as if it were complete.
   const status = json && !json['code'] ? 200 : Number(json?.['status']) || 502;
-  return { status, text, json, header: (name) => response.header(name) };
+  const isSoft = json?.['code'] && parse(body ?? '')?.['softFail'] === true && !NEVER_SOFT.includes(status);
+  return { status: isSoft ? 200 : status, text, json, header: (name) => response.header(name) };
 }
 
 /** Returns the origin to which a response redirects, if it does. */
@@ -72,14 +77,27 @@ function redirectOf(response: HttpResponse, base: string): string | undefined {
 
 /**
  * Returns true if a retry may succeed: after the API's 429, 503 and 504 (also with `softFail`), and
- * after any error from a proxy that cannot reach its node.
+ * after any foreign response, which concerns only its endpoint.
  */
 export function isTemporary({ foreign, error }: Reply): boolean {
-  if (!error) return false;
-  const { code, status = 0 } = error;
-  if (foreign && code !== 'redirected') return status >= 500 || status === 429 || status === 408;
   // 410: another node may still have the events. 421: it may belong to the client's cluster.
-  return [410, 421, 429, 503, 504].includes(status);
+  return foreign || [410, 421, 429, 503, 504].includes(error?.status ?? 0);
+}
+
+/** Returns true for a foreign response, unless it is from a proxy that is busy or cannot reach its node. */
+export function isWrongServer({ foreign, error }: Reply): boolean {
+  const status = error?.status ?? 0;
+  return foreign && status < 500 && status !== 408 && status !== 429;
+}
+
+/**
+ * Returns true for a grant that was waited for, and has less than two thirds of its lease left. The
+ * allowance for clock drift grows with the wait: after ten minutes it is 6 s.
+ */
+export function isStaleGrant({ body, error, sent }: Reply): boolean {
+  const { waited = 0, expiresIn = 0 } = (body ?? {}) as { waited?: number; expiresIn?: number };
+  if (error || !(waited > 0)) return false;
+  return left(deadline(sent, waited, expiresIn)) < (Math.min(expiresIn, LEASE_MAX) * 2) / 3;
 }
 
 /** Returns true if an acquire has to wait, and must be repeated as a single request to do so. */

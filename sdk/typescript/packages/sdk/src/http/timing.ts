@@ -3,16 +3,17 @@ import type { EvermindError } from '../errors.js';
 
 /** The time after which a request without a response is closed. */
 export const REQUEST_MAX = 5_000;
-/** The same for a waiting request, because proxies and `fetch` close idle requests. */
-export const WAITING_REQUEST_MAX = 25_000;
-/** The time for which a replaced request of a wait stays open, so that its successor is queued first. */
-export const HANDOVER = 1_000;
+/** The longest backoff of an acquire whose position the cluster is keeping. */
+export const QUEUED_BACKOFF_MAX = 250;
 /** The hedge delay of a release: short enough to reach five nodes in 2 s. */
 export const RELEASE_HEDGE = 400;
 
-/** Returns the hedge delay of a renewal. A node that hangs must leave time for the others. */
-export function renewalHedge(lease: number): number {
-  return clamp(lease / 10, 250, 1_000);
+/**
+ * Returns the hedge delay of a renewal with `rest` ms until its deadline. A hedge may cost a handshake,
+ * so the renewals of a fleet must not all hedge at once. `jitter` is uniform over [0, 1).
+ */
+export function renewalHedge(rest: number, jitter: number): number {
+  return Math.max(250, (rest / 6) * (1 + jitter));
 }
 
 /** Returns the hedge delay of an acquire or a read. */

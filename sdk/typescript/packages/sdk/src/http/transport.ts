@@ -3,7 +3,7 @@
 import { variable } from '../client/environment.js';
 import { monotonic } from '../clock.js';
 import { type EvermindError, errorOf } from '../errors.js';
-import { overSockets } from '../runtime.js';
+import { overHttp } from '../runtime.js';
 import type { Setting } from '../setting.js';
 import { onAbort, reasonOf, timeLimit } from '../timers.js';
 import { WaitGroup } from '../wait-group.js';
@@ -67,7 +67,7 @@ export class Transport implements Runner {
     }
     const sender = inOneCluster(senderFor(options));
     const urls = options.endpoint ?? variable('EVERMIND_BASE_URL')?.match(/[^\s,]+/g) ?? undefined;
-    const endpoints = new Endpoints(urls, sender.resolve, () => {
+    const endpoints = new Endpoints(urls, sender, () => {
       for (const lane of Object.values(this.#route.lanes)) lane.wake();
     });
     const budget = new RetryBudget();
@@ -94,7 +94,7 @@ export class Transport implements Runner {
       onRetry,
       onEnd: this.#onEnd,
     };
-    this.#needsGlobalFetch = !options.fetch && !overSockets;
+    this.#needsGlobalFetch = !options.fetch && !overHttp;
     this.#prober = prober;
     this.#traceparent = traceparent;
   }
@@ -102,8 +102,8 @@ export class Transport implements Runner {
   /**
    * Sends a call, with hedges and retries, until a node responds or the time limit is reached.
    *
-   * A long wait for a lock is split into several requests with the same operation number. The
-   * server treats them as one wait, with an unchanged timeout, cost and queue position. A wait
+   * A wait for a lock may take several requests with the same operation number. The server
+   * treats them as one wait, with an unchanged timeout, cost and queue position. A wait
    * beyond `windowMax` is renewed with new operation numbers, and also keeps its position.
    *
    * @throws the signal's reason after an abort; {@link UnavailableError} if no node responds.
@@ -120,10 +120,11 @@ export class Transport implements Runner {
     if (this.#needsGlobalFetch && typeof globalThis.fetch !== 'function') {
       throw new TypeError('this runtime has no global fetch: set the option `fetch`');
     }
-    this.#route.endpoints.resolveOnce();
+    this.#route.endpoints.resolver?.start();
     this.#prober.measure();
     // A renewal has no caller, although its timer inherits the context of the acquire.
-    const pending = new PendingCall(this.#route, call, call.hedge ? undefined : this.#trace(), claimSlot);
+    const traceparent = call.deadline === undefined ? this.#trace() : undefined;
+    const pending = new PendingCall(this.#route, call, traceparent, claimSlot);
     this.#calls.add(pending);
     if (lane === 'releases') this.releases.add();
     return pending.result;
@@ -196,14 +197,14 @@ export class Transport implements Runner {
   }
 }
 
-function senderFor({ fetch, ca, caFile }: ConnectionOptions): Sender {
+function senderFor(options: ConnectionOptions): Sender {
+  const { fetch, agent, ca, caFile } = options;
   if (fetch != null && typeof fetch !== 'function') throw new TypeError('fetch is not a function');
-  if (!fetch && overSockets) {
-    const pem = ArrayBuffer.isView(ca) ? new TextDecoder().decode(ca) : ca;
-    return overSockets({ ca: pem, caFile: caFile ?? variable('EVERMIND_CA_FILE') });
-  }
-  if (ca ?? caFile) {
-    throw new TypeError('ca and caFile have no effect on fetch; hint: set NODE_EXTRA_CA_CERTS or DENO_CERT');
+  if (!fetch && overHttp) return overHttp(options);
+  if (agent ?? ca ?? caFile) {
+    throw new TypeError(
+      'agent, ca and caFile have no effect on fetch; hint: set NODE_EXTRA_CA_CERTS or DENO_CERT',
+    );
   }
   return overFetch(fetch);
 }

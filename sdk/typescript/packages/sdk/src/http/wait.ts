@@ -1,22 +1,20 @@
 import { type Moment, deadline, left, moment, monotonic } from '../clock.js';
 import type { Call } from './call.js';
-import type { Outcome } from './exchange.js';
+import type { Endpoint } from './endpoint.js';
 import type { Flight } from './flight.js';
 
 /** A long wait is renewed this many ms before it would time out on the server. */
 const RENEW_BEFORE = 40_000;
 /** The longest retry delay that the server allows, in ms. Fewer retries use less licence quota. */
 const RETRY_DELAY_MAX = 60_000;
-/**
- * The time in ms after which a waiting request gets a successor, while it is still open. Both share
- * one queue position, which therefore survives the failure of a node.
- */
-const SUCCESSOR_AFTER = 12_000;
-const SUCCESSOR_AFTER_SOLE = 24_000;
-/** A request that was open for this many ms was probably queued. No successor is sent sooner. */
+/** A node sends a heartbeat each second. It is left after this silence in ms, and up to the jitter more. */
+const SILENCE = 2_500;
+const SILENCE_JITTER = 500;
+/** The first and the highest limit on silence in ms if no node is heard, as behind a proxy that buffers. */
+const BUFFERED_FIRST = 4_000;
+const BUFFERED_MAX = 16_000;
+/** A request that was open for this many ms was probably queued, even if it was not heard. */
 const QUEUED_AFTER = 1_000;
-/** A connection that breaks after at least this many ms may have hit a proxy's idle timeout. */
-const IDLE_CUT_MIN = 4_000;
 /** The time in ms for which the cluster keeps the position of a wait without a request. */
 const POSITION_KEPT = 3_000;
 
@@ -36,12 +34,14 @@ export class Wait {
   /** The monotonic time in ms at which the wait runs out. */
   readonly end: number;
   part: Part;
-  /** True once a waiting request has got a hedge, which keeps the position if its node freezes. */
-  wasHedged = false;
+  /** True while a grant is read again, which needs the same operation number. */
+  isGranted = false;
   readonly #call: Call;
   #needsPart: boolean;
-  #wasCut = false;
-  #successorAfter: number;
+  /** The endpoints that have had a request since the last one was heard, least recently first. */
+  #tried: Endpoint[] = [];
+  /** The number of requests that were silent for too long, since the last one was heard. */
+  #silences = 0;
   /** The last monotonic time at which the acquire was probably in the lock's queue. */
   #queuedAt = -Infinity;
 
@@ -50,7 +50,6 @@ export class Wait {
     this.#call = call;
     this.part = { start, end: undefined };
     this.#needsPart = call.windowMax !== undefined;
-    this.#successorAfter = call.successorAfter ?? Infinity;
   }
 
   /** True if the next request may continue a queued acquire. */
@@ -58,33 +57,63 @@ export class Wait {
     return monotonic() - this.#queuedAt < POSITION_KEPT;
   }
 
+  get wasQueued(): boolean {
+    return this.#queuedAt > -Infinity;
+  }
+
+  /** True if the next part must be queued now, before the server ends this one. */
+  get isRenewalDue(): boolean {
+    return this.part.end !== undefined && left(this.part.end) <= RENEW_BEFORE;
+  }
+
   recordQueued(): void {
     this.#queuedAt = monotonic();
   }
 
+  recordSent(endpoint: Endpoint): void {
+    this.#tried = [...this.#tried.filter((other) => other !== endpoint), endpoint];
+  }
+
+  recordHeard(endpoint: Endpoint): void {
+    this.#tried = [endpoint];
+    this.#silences = 0;
+  }
+
+  recordSilence(): void {
+    this.#silences += 1;
+    this.recordQueued();
+  }
+
   /** Records a failed request. Returns true if it had probably been waiting. */
-  recordFailure({ sent, ended, lane }: Flight, { reply, broken }: Outcome, isSoleEndpoint: boolean): boolean {
+  recordFailure({ sent, ended, lane }: Flight): boolean {
     const duration = ended.monotonic - sent.monotonic;
     if (lane !== 'waits' || duration < QUEUED_AFTER || ended.monotonic > this.end) return false;
-    // A proxy that closes waiting requests will do so again, so the successor must come earlier.
-    if (reply?.foreign ?? (broken && duration >= IDLE_CUT_MIN)) {
-      // Among several endpoints, the first cut is more probably the crash of a node.
-      if (isSoleEndpoint || this.#wasCut) {
-        this.#successorAfter = Math.max(QUEUED_AFTER, Math.min(this.#successorAfter, duration * 0.8));
-      }
-      this.#wasCut = true;
-    }
     this.recordQueued();
     return true;
   }
 
-  /** Returns the time in ms until the next request. At the end of the wait, the node gets `hedge` ms. */
-  nextRequestAfter(isSoleEndpoint: boolean, hedge: number): number {
-    const rest = Math.max(0, Math.ceil(this.end - monotonic()));
-    // Without a response, a held lock looks like a node that hangs. One hedge covers both.
-    if (!isSoleEndpoint && !this.wasHedged && rest > hedge) return hedge;
-    const regular = isSoleEndpoint ? SUCCESSOR_AFTER_SOLE : SUCCESSOR_AFTER;
-    return Math.min(regular, this.#successorAfter, rest + hedge);
+  /** Returns the untried `endpoints`, or else the least recently tried. */
+  next(endpoints: readonly Endpoint[]): readonly Endpoint[] {
+    const untried = endpoints.filter((endpoint) => !this.#tried.includes(endpoint));
+    return untried.length > 0 ? untried : this.#tried.filter((one) => endpoints.includes(one)).slice(0, 1);
+  }
+
+  /** Returns the limit on silence in ms, for a request that has been heard. */
+  heardLimit(jitter: number): number {
+    return SILENCE + jitter * SILENCE_JITTER;
+  }
+
+  /** Returns the limit on silence in ms, for a new request. */
+  unheardLimit(endpointCount: number, hedge: number): number {
+    const doublings = this.#silences - Math.max(1, endpointCount - 1);
+    // Until every endpoint has had a request, the lock may be free, and its node may hang.
+    return doublings < 0 ? hedge : Math.min(BUFFERED_FIRST * 2 ** doublings, BUFFERED_MAX);
+  }
+
+  /** Makes the next request a new operation, because the grant of this one has expired unseen. */
+  startOver(): void {
+    this.isGranted = false;
+    this.#needsPart = true;
   }
 
   /** Makes the next request wait only for the time that is left, if the part is `age` ms old. */
@@ -94,7 +123,7 @@ export class Wait {
 
   /** Returns the body of the next part, if one is due. */
   nextPart(): object | undefined {
-    if (!this.#needsPart && !(this.part.end && left(this.part.end) <= RENEW_BEFORE)) return undefined;
+    if (this.isGranted || !(this.#needsPart || this.isRenewalDue)) return undefined;
     const now = moment();
     const rest = Math.max(0, this.end - now.monotonic);
     const span = Math.min(rest, this.#call.windowMax ?? Infinity);
