@@ -276,6 +276,12 @@ async fn targets(args: &Args) -> Result<Vec<Target>, Failure> {
     let mut leader = None;
     let mut last_error = None;
     for endpoint in client.endpoints() {
+        if !endpoint.path().is_empty() {
+            return Err(
+                Failure::usage("`evermind bench` supports no URL with a path")
+                    .hint("set --url to the nodes' own addresses"),
+            );
+        }
         match client.cluster(endpoint).await {
             Ok(answer) if answer.value.leader == Some(answer.value.id) => {
                 leader = Some(targets.len());

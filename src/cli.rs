@@ -1,6 +1,7 @@
 //! Code shared by the subcommands: connections, client errors and output.
 
 pub(crate) mod admin_connection;
+mod client_certificate;
 pub(crate) mod client_error;
 pub(crate) mod connection;
 pub(crate) mod contexts;

@@ -96,9 +96,10 @@ fn unusable(why: &str) -> Failure {
 }
 
 fn client(args: &Args, url: &str, authorities: Option<&[u8]>) -> Result<Client, Failure> {
-    // /readyz needs no API key.
+    // /readyz needs no API key. The node's environment may have a proxy for backups and issuers.
     let client = Client::without_key([url])
         .map_err(to_failure)?
+        .without_proxy()
         .with_response_timeout(TIMEOUT);
     Ok(match (&args.url, authorities) {
         (None, pem) => client.with_tls(local_config(pem).map_err(|why| unusable(&why))?),

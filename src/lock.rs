@@ -26,7 +26,7 @@ use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
 use self::share::ShareArgs;
-use crate::cli::client_error::{to_failure, to_failure_of_force};
+use crate::cli::client_error::{to_failure, to_failure_of_acquire, to_failure_of_force};
 use crate::cli::connection::ClientArgs;
 use crate::cli::duration;
 use crate::cli::help;
@@ -228,7 +228,10 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         | Command::Release { common, .. } => {
             let client = common.connection.client()?.fail_fast();
             let outcome = single_threaded()?.block_on(execute(&client, &args.command));
-            output::print(common.json, outcome, to_failure)
+            output::print(common.json, outcome, |error| match args.command {
+                Command::Acquire { .. } => to_failure_of_acquire(error, to_failure),
+                _ => to_failure(error),
+            })
         }
         Command::List(args) => {
             let list = async |client: &Client| list::held(client, args).await;
@@ -338,11 +341,16 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
 async fn acquire(client: &Client, request: &AcquireRequest) -> Result<Response<Grant>, Error> {
     // Every attempt has the same uuid, so that it finds a grant whose response was lost.
     let mut request = request.clone();
-    request.uuid.get_or_insert_with(evermind_client::new_uuid);
-    waiting::acquire(client, &request, async |request| {
-        client.acquire(request).await
-    })
-    .await
+    let uuid = request
+        .uuid
+        .get_or_insert_with(evermind_client::new_uuid)
+        .clone();
+    let attempt = async |request: &AcquireRequest| client.acquire(request).await;
+    let outcome = waiting::acquire(client, &request, attempt).await;
+    if outcome.as_ref().is_err_and(Error::is_outcome_unknown) {
+        say!("evermind: if the lock is granted, its uuid is {uuid}");
+    }
+    outcome
 }
 
 #[cfg(test)]

@@ -190,6 +190,8 @@ mod tests {
             "EVERMIND_LICENCE_KEY",
             "EVERMIND_BASE_URL",
             "EVERMIND_CA_FILE",
+            "EVERMIND_CERT_FILE",
+            "EVERMIND_KEY_FILE",
             "EVERMIND_CONTEXT",
             "EVERMIND_CONTEXTS_FILE",
         ] {

@@ -30,10 +30,13 @@ pub(crate) fn run(
     evermind_server::run(args, flags, environment)
 }
 
-/// Validates and normalises a URL the way that clients parse it.
+/// Validates and normalises a URL the way that clients parse it. A node serves no path itself.
 pub(crate) fn parse_url(url: &str) -> Result<String, String> {
     match url.parse::<Endpoint>() {
-        Ok(endpoint) => Ok(endpoint.to_string()),
+        Ok(endpoint) if endpoint.path().is_empty() => Ok(endpoint.to_string()),
+        Ok(_) => Err(format!(
+            "invalid endpoint {url:?}: expected http://host:port without a path"
+        )),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -52,9 +52,9 @@ enum Command {
     /// keep-alive reports that one of its locks was force-released. It is not terminated when a
     /// lock reaches its --max-hold.
     #[command(after_help = format!("The command's environment has the session id in \
-        EVERMIND_SESSION, and this connection in\nEVERMIND_BASE_URL, EVERMIND_API_KEY and \
-        EVERMIND_CA_FILE. A key command, or a file with a JWT,\nis passed in EVERMIND_API_KEY_COMMAND or \
-        EVERMIND_API_KEY_FILE instead. Unset\nEVERMIND_SESSION to acquire a lock with --lease.\n\n{}", help::RUN_TABLE))]
+        EVERMIND_SESSION, and this connection in\nEVERMIND_BASE_URL, EVERMIND_API_KEY, \
+        EVERMIND_CA_FILE, EVERMIND_CERT_FILE and EVERMIND_KEY_FILE.\nA key command, or a file with a JWT, is \
+        passed in EVERMIND_API_KEY_COMMAND or\nEVERMIND_API_KEY_FILE instead. Unset EVERMIND_SESSION to acquire a lock with --lease.\n\n{}", help::RUN_TABLE))]
     Run {
         #[command(flatten)]
         terms: Terms,

@@ -47,7 +47,7 @@ impl AdminConnection {
 
     /// Returns a client that does not expect the cluster that the context records.
     pub(crate) fn client_of_any_cluster(&self) -> Result<Client, Failure> {
-        self.nodes.with_ca(self.token.bare_client(&self.nodes)?)
+        self.nodes.with_tls(self.token.bare_client(&self.nodes)?)
     }
 }
 

@@ -102,6 +102,17 @@ pub(crate) fn to_failure(error: Error) -> Failure {
     Failure::new(message).hint(hint).code(code)
 }
 
+/// Converts the error of an acquire with `convert`, and explains a grant that may be left behind.
+pub(crate) fn to_failure_of_acquire(error: Error, convert: fn(Error) -> Failure) -> Failure {
+    let (is_unknown, is_refusal) = (error.is_outcome_unknown(), error.code().is_some());
+    let failure = convert(error);
+    match failure.hint.clone() {
+        _ if !is_unknown => failure,
+        Some(hint) if !is_refusal => failure.hint(format!("{hint}. Also, {MAY_BE_GRANTED}")),
+        _ => failure.hint(MAY_BE_GRANTED),
+    }
+}
+
 /// Works like [`to_failure`], for a command that needs the permission `force`.
 pub(crate) fn to_failure_of_force(error: Error) -> Failure {
     let hint = match error.code() {
@@ -118,6 +129,8 @@ pub(crate) fn to_failure_of_force(error: Error) -> Failure {
 
 /// The hint shown when it is unknown whether an API key or a licence was created.
 const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
+
+const MAY_BE_GRANTED: &str = "the lock may be granted even after this error, and then stays held until its lease ends: when the cluster is available, check with `evermind lock show`, and free it with `evermind lock break`, or with `evermind lock release` if you have its uuid";
 
 const TOKEN_REFUSED: &str = "use a current token that matches a trust rule of the cluster at --url (EVERMIND_BASE_URL); `evermind licences show ID` lists the trust rules of a licence";
 

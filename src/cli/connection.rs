@@ -2,13 +2,14 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use evermind_client::{Client, Endpoint, Error, Trust, is_jwt, tls_config};
 use evermind_process::exit::Failure;
 use evermind_process::secret;
 
+use super::client_certificate::CertificateArgs;
 use super::client_error::to_failure;
 use super::contexts::{Context, Contexts};
 use super::key_command::{self, API_KEY_COMMAND};
@@ -36,7 +37,9 @@ pub(crate) struct Nodes {
         help = "Comma-separated node addresses [env: EVERMIND_BASE_URL=]",
         long_help = "Comma-separated node addresses. Most requests go to a random node, and \
         fail over to another node if it is down or slow.\n\
-        The default is the current context, or else a running `evermind dev`.\n\n\
+        The default is the current context, or else a running `evermind dev`.\n\
+        An address may have a path. HTTPS_PROXY, HTTP_PROXY and NO_PROXY select an outbound \
+        proxy, except for loopback.\n\n\
         [env: EVERMIND_BASE_URL=]"
     )]
     url: Vec<String>,
@@ -49,6 +52,8 @@ pub(crate) struct Nodes {
         or else the system trust store] [env: EVERMIND_CA_FILE=]"
     )]
     ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    certificate: Box<CertificateArgs>,
     #[arg(skip)]
     target: OnceLock<Box<Target>>,
 }
@@ -67,14 +72,18 @@ impl Nodes {
 
     /// Makes `client` trust the cluster's CA, and expect the cluster that the context records.
     pub(crate) fn trusted_by(&self, client: Client) -> Result<Client, Failure> {
-        let client = self.with_ca(client)?;
+        let client = self.with_tls(client)?;
         match self.context()? {
             Some((name, context)) => known_cluster::expect(client, name, context),
             None => Ok(client),
         }
     }
 
-    pub(super) fn with_ca(&self, client: Client) -> Result<Client, Failure> {
+    /// Makes `client` trust the cluster's CA, and present the client certificate.
+    pub(super) fn with_tls(&self, mut client: Client) -> Result<Client, Failure> {
+        if let Some(certificate) = self.certificate.read(self.variables()?)? {
+            client = client.with_client_certificate(certificate);
+        }
         let Some(pem) = self.ca()? else {
             return Ok(client);
         };
@@ -93,7 +102,11 @@ impl Nodes {
     pub(crate) fn tls_config(&self) -> Result<rustls::ClientConfig, Failure> {
         let pem = self.ca()?;
         let trust = pem.as_deref().map_or(Trust::Machine, Trust::Pem);
-        tls_config(trust).map_err(to_failure)
+        let mut config = tls_config(trust).map_err(to_failure)?;
+        if let Some(certificate) = self.certificate.read(self.variables()?)? {
+            config.client_auth_cert_resolver = Arc::new(certificate);
+        }
+        Ok(config)
     }
 
     /// Returns the licence key in `EVERMIND_LICENCE_KEY`, or else the key of a running `dev`.
@@ -317,9 +330,12 @@ impl Connection {
         if let Some((name, _)) = self.nodes.context()? {
             variables.push((CONTEXT_VARIABLE, name.to_owned()));
         }
-        // The other process may change its directory.
-        if let Some(Ok(file)) = self.nodes.ca_file()?.map(std::path::absolute) {
-            variables.push((CA_FILE, file.to_string_lossy().into_owned()));
+        let files = self.nodes.certificate.files(self.nodes.variables()?);
+        for (name, file) in files.into_iter().chain([(CA_FILE, self.nodes.ca_file()?)]) {
+            // The other process may change its directory.
+            if let Some(Ok(file)) = file.map(std::path::absolute) {
+                variables.push((name, file.to_string_lossy().into_owned()));
+            }
         }
         Ok(variables)
     }

@@ -157,12 +157,12 @@ fn split(list: &str) -> Vec<String> {
     urls.map(str::to_owned).collect()
 }
 
-/// Returns `true` if each of `urls` has the scheme, host and port of one of the context's URLs.
+/// Returns `true` if each of `urls` has the scheme, host, port and path of a URL of the context.
 fn owns(context: &Context, urls: &[String]) -> bool {
     let origin = |url: &String| {
         let endpoint: Endpoint = url.parse().ok()?;
         let address = endpoint.host_and_port().to_ascii_lowercase();
-        Some((endpoint.is_https(), address))
+        Some((endpoint.is_https(), address, endpoint.path().to_owned()))
     };
     let own: Vec<_> = context.urls.iter().filter_map(origin).collect();
     let is_own = |url| origin(url).is_some_and(|origin| own.contains(&origin));

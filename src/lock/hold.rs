@@ -192,7 +192,7 @@ pub(super) fn unhold(args: &Unhold) -> Result<ExitCode, Failure> {
 fn failure(error: Error) -> Failure {
     let hint = match (&error, error.code()) {
         (Error::MaybeCreated { .. }, _) | (_, Some(Code::OutcomeUnknown)) => {
-            "`evermind lock show` reports whether the lock is held"
+            "`evermind lock show` reports whether the lock is held, and `evermind lock unhold` ends a hold"
         }
         (Error::Refused(problem), Some(Code::Forbidden)) if !problem.is_outside_prefix => {
             "`evermind keys create --allow acquire --allow read --allow hold` creates an API key for holds"

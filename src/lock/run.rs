@@ -32,6 +32,7 @@ use self::held::{Begun, Held};
 use self::job::{Job, not_begun};
 pub(crate) use self::options::JobOptions;
 use super::{AcquireArgs, owner, session_id, waiting};
+use crate::cli::client_error::to_failure_of_acquire;
 use crate::cli::connection::Connection;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::{duration, help};
@@ -206,7 +207,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         let length = length.min(TRUST_MAX);
         let guard = acquire(args, &client, session, &request)
             .await
-            .map_err(not_begun)?;
+            .map_err(|error| to_failure_of_acquire(error, not_begun))?;
         let set = vec![
             // Lock names cannot contain newlines.
             ("EVERMIND_LOCK_KEY", guard.keys().join("\n")),

@@ -10,13 +10,15 @@ use super::{Settings, variable};
 const PREFIX: &str = "EVERMIND_";
 
 /// Accepted `EVERMIND_` variables that do not correspond to a flag.
-const OTHERS: [&str; 13] = [
+const OTHERS: [&str; 15] = [
     "EVERMIND_LOG",
     "EVERMIND_API_KEY",
     "EVERMIND_API_KEY_FILE",
     "EVERMIND_API_KEY_COMMAND",
     "EVERMIND_BASE_URL",
     "EVERMIND_CA_FILE",
+    "EVERMIND_CERT_FILE",
+    "EVERMIND_KEY_FILE",
     "EVERMIND_CONTEXTS_FILE",
     "EVERMIND_LICENCE_KEY",
     // `evermind dev` prints it for applications.

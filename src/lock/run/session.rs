@@ -16,6 +16,8 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 /// The command needs only the variables of this connection, which are set afterwards.
 const UNSET: &[&str] = &[
     "EVERMIND_CA_FILE",
+    "EVERMIND_CERT_FILE",
+    "EVERMIND_KEY_FILE",
     "EVERMIND_CONTEXT",
     "EVERMIND_API_KEY",
     "EVERMIND_API_KEY_FILE",
