@@ -1,6 +1,5 @@
 package sh.evermind.internal.http;
 
-import java.net.UnknownHostException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
@@ -46,7 +45,7 @@ final class Failover implements TimerGroup.Member {
     this.operation = operation;
     this.done = done;
     pacing = new Pacing(call, transport.timeout);
-    history = new History(call);
+    history = new History(call, transport.endpoints);
     itinerary = new Itinerary(transport.endpoints, history);
     window = Window.next(call, call.wait);
   }
@@ -64,7 +63,7 @@ final class Failover implements TimerGroup.Member {
   @Override
   public Moment tick(Moment now) {
     if (!call.deadline.isAfter(now)) {
-      abort(call.isOnce && latest.isOpen() ? Failure.UNANSWERED : explain());
+      abort(call.isOnce && latest.isOpen() ? Failure.UNANSWERED : history.failure());
       return Moment.NEVER;
     }
     if (!nextAt.isAfter(now)) {
@@ -221,8 +220,8 @@ final class Failover implements TimerGroup.Member {
     boolean isTooLate = pacing.leastDelay(failure).compareTo(call.deadline.remaining()) > 0;
     if (isTooLate || (call.isOnce && !failure.hadNoEffect())) {
       abort(failure);
-    } else if (attempts.isEmpty() && isHopeless()) {
-      abort(explain());
+    } else if (attempts.isEmpty() && history.isHopeless(pacing.isNew())) {
+      abort(history.failure());
     } else {
       retryReason = failure.code();
       wakeAt(pacing.retryAt(attempt, failure));
@@ -230,24 +229,6 @@ final class Failover implements TimerGroup.Member {
         transport.reporter.warn("still waiting for the cluster: " + failure.message());
       }
     }
-  }
-
-  /** No retry brings events back, or repairs a configuration. */
-  private boolean isHopeless() {
-    List<Endpoint> all = transport.endpoints.all();
-    return all.stream().allMatch(history::excludes)
-        || (pacing.isNew() && all.stream().allMatch(history::looksMisconfigured));
-  }
-
-  private Failure explain() {
-    List<Endpoint> all = transport.endpoints.all();
-    for (Endpoint endpoint : all) {
-      if (transport.endpoints.awaitsLookup(endpoint)) {
-        var silence = new UnknownHostException("the name server has not answered");
-        history.record(endpoint, NetworkErrors.explain(endpoint.url.toString(), silence));
-      }
-    }
-    return history.failure(all);
   }
 
   private void resend(String reason, boolean isFree) {

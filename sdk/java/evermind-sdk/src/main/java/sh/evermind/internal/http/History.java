@@ -1,5 +1,6 @@
 package sh.evermind.internal.http;
 
+import java.net.UnknownHostException;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
@@ -9,6 +10,7 @@ import java.util.Set;
 /** The conclusions from the failed and unanswered attempts of a call. */
 final class History {
   private final Call call;
+  private final Endpoints endpoints;
 
   /** The last failure at each endpoint. */
   private final Map<Endpoint, Failure> failedAt = new HashMap<>();
@@ -32,8 +34,9 @@ final class History {
   /** The first of the provider's tokens that got 401, or 0. */
   private long refusedVersion;
 
-  History(Call call) {
+  History(Call call, Endpoints endpoints) {
     this.call = call;
+    this.endpoints = endpoints;
   }
 
   /** Returns true if the cluster has dropped the client id, or a clone of this process uses it. */
@@ -90,16 +93,26 @@ final class History {
     return gone != null && failedAt.containsKey(endpoint);
   }
 
-  boolean looksMisconfigured(Endpoint endpoint) {
-    return failedAt.containsKey(endpoint) && failedAt.get(endpoint).looksPermanent();
+  /** Returns true if no retry can bring the events back, or repair a new call's configuration. */
+  boolean isHopeless(boolean isNew) {
+    List<Endpoint> all = endpoints.all();
+    return failedAt.keySet().containsAll(all)
+        && (gone != null
+            || (isNew && all.stream().map(failedAt::get).allMatch(Failure::looksPermanent)));
   }
 
   /** Returns the failure for a call that gives up, with each different cause at its endpoints. */
-  Failure failure(List<Endpoint> endpoints) {
+  Failure failure() {
+    for (Endpoint endpoint : endpoints.all()) {
+      if (endpoints.awaitsLookup(endpoint)) {
+        var silence = new UnknownHostException("the name server has not answered");
+        record(endpoint, NetworkErrors.explain(endpoint.url.toString(), silence));
+      }
+    }
     Failure main = gone == null ? last : gone;
     StringBuilder message = new StringBuilder(main.message());
     Set<String> named = new HashSet<>(Set.of(kind(main)));
-    for (Endpoint endpoint : endpoints) {
+    for (Endpoint endpoint : endpoints.all()) {
       Failure failure = failedAt.get(endpoint);
       if (failure != null && named.add(kind(failure))) {
         // The message of a network error has the URL.
