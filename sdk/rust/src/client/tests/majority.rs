@@ -54,7 +54,7 @@ async fn if_no_node_answers_the_message_claims_nothing_about_a_majority() {
 async fn a_wait_for_a_lock_is_not_cut_short() {
     let late = Step::Late(Duration::from_secs(4), GRANTED);
     // This grant is stale when it arrives, so the client reads it again.
-    let busy = Node::new(vec![late, Step::Answer(200, GRANTED)]).await;
+    let busy = Node::new(vec![late, Step::Late(Duration::ZERO, GRANTED)]).await;
     let client = impatient(&[DOWN, &busy.url, "http://127.0.0.1:2"]);
     let wait = Wait::lasting(Duration::from_secs(10));
     let granted = client.acquire(&request().with_wait(wait)).await;
