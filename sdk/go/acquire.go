@@ -77,7 +77,7 @@ func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.D
 	// the connection closes, which a batch prevents.
 	call := transport.Call{
 		Path: transport.Acquire, Body: encode(t), Alone: t.ownUUID,
-		Window: wait, WindowMax: 10 * time.Minute, Timeout: timeout, IsStale: isStale,
+		Window: wait, WindowMax: 10 * time.Minute, Timeout: timeout, IsStale: t.isStale,
 	}
 	if t.Keys != nil {
 		call.WindowMax = time.Minute
@@ -115,13 +115,16 @@ func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.D
 
 // isStale returns true for a grant that was waited for, and has less than two thirds of its lease left.
 // The allowance for clock drift grows with the wait: after ten minutes it is 6 s.
-func isStale(reply *transport.Reply) bool {
+func (t *terms) isStale(reply *transport.Reply) bool {
 	var body grantBody
 	if json.Unmarshal(reply.Body, &body) != nil || body.Waited == nil || body.ExpiresIn == nil {
 		return false
 	}
 	g := Grant{ExpiresIn: min(fromMs(*body.ExpiresIn), lease.TrustMax), waited: fromMs(*body.Waited)}
 	g.countFrom(reply.Sent)
+	if t.ownUUID { // Nobody would release the grant if the repetition failed.
+		return g.waited > 0 && g.Remaining() <= 0
+	}
 	return g.waited > 0 && g.Remaining() < g.ExpiresIn*2/3
 }
 

@@ -6,8 +6,10 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"time"
 
 	"evermind.sh/evermind/internal/reload"
@@ -52,8 +54,21 @@ func (n *node) newPool(config *Config) *http.Transport {
 	if n.endpoint.proxy != nil {
 		pool.Proxy, pool.TLSHandshakeTimeout = http.ProxyURL(n.endpoint.proxy), dialMax
 		pool.TLSClientConfig = inTunnel(settings, config.RootCAs)
+		pool.OnProxyConnectResponse = func(_ context.Context, _ *url.URL, _ *http.Request, response *http.Response) error {
+			if response.StatusCode != http.StatusOK {
+				return tunnelRefused(response.StatusCode)
+			}
+			return nil
+		}
 	}
 	return pool
+}
+
+// tunnelRefused is the status with which the outbound proxy has answered CONNECT.
+type tunnelRefused int
+
+func (status tunnelRefused) Error() string {
+	return fmt.Sprintf("the proxy refused a tunnel with HTTP %d; hint: check HTTPS_PROXY and NO_PROXY", int(status))
 }
 
 // inTunnel returns the settings for handshakes that net/http makes itself. They cannot change, so a

@@ -92,3 +92,12 @@ func TestTunnelVerifiesTheNode(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedTunnelFailsAtOnce(t *testing.T) {
+	server := gateway(t)
+	useProxy(t, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}) // The proxy answers 407 if it cannot connect.
+	reply := clientOf(t, server, "https://example.com", true).Do(context.Background(), Call{Path: "/v1/locks"})
+	if !reply.looksPermanent() || !reply.Unsent || !strings.Contains(reply.Cause.Error(), "HTTP 407") {
+		t.Errorf("got %q and %v", reply.Message, reply.Cause)
+	}
+}

@@ -66,7 +66,7 @@ func (l *lane) newFlight(attempts []*attempt, isBatch bool) *flight {
 		f.lateAt = f.closesAt
 	default:
 		first.keepOpen(waitingRequestsMax)
-		f.lateAt, f.closesAt = first.waitLateAt(now, false), clock.Never
+		f.lateAt, f.closesAt = f.waitLateAt(now), clock.Never
 	}
 	f.timer = time.AfterFunc(min(f.lateAt, f.closesAt)-now, f.overdue)
 	return f

@@ -206,5 +206,11 @@ func (c *call) timedOut() Reply {
 	if c.Once && len(c.open) > 0 {
 		return unanswered
 	}
-	return c.withCauses(*cmp.Or(c.gone, c.failure, &unanswered))
+	reply := c.withCauses(*cmp.Or(c.gone, c.failure, &unanswered))
+	if c.numbered && c.uncertain && reply.Status >= 500 && reply.NotApplied() {
+		// "Nothing was done" is true only of the request that was refused.
+		reply.Message = "an earlier attempt may have taken effect; the last one got " + reply.Code
+		reply.Code, reply.Status = OutcomeUnknown, http.StatusGatewayTimeout
+	}
+	return reply
 }

@@ -85,7 +85,7 @@ func parseReply(status int, body []byte, retryAfterSeconds int) Reply {
 	case status/100 == 3:
 		r.Code, r.foreign = "redirected", true
 		r.Message = "the endpoint redirects; use the target of the redirect as the endpoint"
-	case json.Unmarshal(body, &problem) != nil || problem.Code == "":
+	case json.Unmarshal(body, &problem) != nil || problem.Code == "" || status == http.StatusBadGateway:
 		r.Code, r.foreign = fmt.Sprintf("http_%d", status), true
 		r.Message = fmt.Sprintf("HTTP %d without an Evermind error", status)
 		if bytes.HasPrefix(body, []byte("This port uses TLS")) {
@@ -133,8 +133,11 @@ func (r *Reply) final() bool {
 
 // looksPermanent returns true if the endpoint is probably misconfigured.
 func (r *Reply) looksPermanent() bool {
-	isTemporary := r.Status >= 500 || r.Status == http.StatusRequestTimeout || r.Status == http.StatusTooManyRequests
-	return r.foreign && !isTemporary || r.untrusted()
+	isLasting := func(status int) bool {
+		return status < 500 && status != http.StatusRequestTimeout && status != http.StatusTooManyRequests
+	}
+	var refused tunnelRefused
+	return r.foreign && isLasting(r.Status) || errors.As(r.Cause, &refused) && isLasting(int(refused)) || r.untrusted()
 }
 
 // expired returns true if the cluster no longer accepts the operation's number.
@@ -159,7 +162,8 @@ func (r *Reply) awaitsToken() bool { return r.Code == unauthorized && r.Status =
 
 func (r *Reply) neverSent() bool {
 	var failure *net.OpError
-	return errors.As(r.Cause, &failure) && failure.Op == "dial" || r.untrusted() || r.awaitsToken()
+	return errors.As(r.Cause, &failure) && (failure.Op == "dial" || failure.Op == "proxyconnect") ||
+		errors.As(r.Cause, new(tunnelRefused)) || r.untrusted() || r.awaitsToken()
 }
 
 // untrusted returns true if the peer has an invalid certificate, or does not speak TLS.

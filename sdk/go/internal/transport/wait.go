@@ -19,15 +19,17 @@ const (
 	waitingRequestsMax = 3
 )
 
-// waitLateAt returns the time at which a waiting request is late, if it stays silent from now on.
-func (c *call) waitLateAt(now time.Duration, isHeard bool) time.Duration {
+// waitLateAt returns the time at which a waiting request is late, if it stays silent from now on. A node
+// starts the window when the request arrives, so its heartbeats can outlast the wait.
+func (f *flight) waitLateAt(now time.Duration) time.Duration {
+	c := f.attempts[0].call
 	limit := c.hedgeDelay() // The lock may be free, and the node may hang.
-	if doublings := c.hedges - max(1, len(c.t.nodes)-1); isHeard {
+	if doublings := c.hedges - max(1, len(c.t.nodes)-1); f.isAccepted {
 		limit = silence + rand.N(silenceJitter)
 	} else if doublings >= 0 {
 		limit = min(bufferedFirst<<min(doublings, 2), bufferedMax)
 	}
-	return min(now+limit, max(now, c.waitsUntil)+c.hedgeDelay())
+	return min(now+limit, max(f.sent.Mono, c.waitsUntil)+c.hedgeDelay())
 }
 
 // heard records that the node still has the flight's acquire in the queue. The caller does not hold the
@@ -41,7 +43,8 @@ func (f *flight) heard() {
 	}
 	c, now := a.call, clock.Mono()
 	c.queuedUntil = now + positionKept
-	if a.part == c.part { // Otherwise the request for the next part must still be queued.
+	// The request for the next part must still be queued, and the last request of a wait must get its answer.
+	if a.part == c.part && now < c.waitsUntil {
 		c.leaveOrigin(f.lane.node)
 		c.newest, c.last, c.hedges = a, f.lane.node, 0
 		c.uncertain, c.failure, c.failedAt, c.refusedVersion = true, nil, nil, 0
@@ -54,7 +57,7 @@ func (f *flight) heard() {
 			t.route(c.next(nil))
 		}
 	}
-	f.isLate, f.lateAt = false, c.waitLateAt(now, true)
+	f.isLate, f.lateAt = false, f.waitLateAt(now)
 	f.timer.Reset(f.lateAt - now)
 }
 
