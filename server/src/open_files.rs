@@ -20,29 +20,27 @@ pub(crate) const CONNECTIONS: RangeInclusive<usize> = 128..=1_000_000;
 /// The open file limit counts as low if it allows fewer connections than this.
 const CONNECTIONS_ADVISED: usize = 10_000;
 
-/// Returns the limit on client connections: `configured`, or else as many as `open_files_max`
-/// descriptors allow, up to 50,000. If they allow fewer than 10,000, and no limit is configured,
-/// also returns the open file limit that would allow 10,000. Fails if they do not allow the
-/// configured limit, or 128 connections.
+/// Returns the limit on client connections: `configured` or else 50,000, but no more than
+/// `open_files_max` descriptors allow. If they allow fewer than `configured` or else 10,000, also
+/// returns the open file limit that would allow that many. Fails if they allow fewer than 128.
 pub fn connections_max(
     open_files_max: u64,
     configured: Option<usize>,
 ) -> Result<(usize, Option<usize>), Failure> {
     let open_files = usize::try_from(open_files_max).unwrap_or(usize::MAX);
-    let needed = configured.unwrap_or(*CONNECTIONS.start());
+    let least = RESERVED + CONNECTIONS.start();
     let advised = RESERVED + configured.unwrap_or(CONNECTIONS_ADVISED);
-    if open_files < RESERVED + needed {
+    if open_files < least {
         return Err(Failure::new(format!(
-            "the open file limit is {open_files}, but a node with {needed} connections needs at least {}",
-            RESERVED + needed
+            "the open file limit is {open_files}, but a node needs at least {least}"
         ))
         .hint(format!(
             "raise the limit, for example with `ulimit -n {advised}` or systemd's LimitNOFILE=; a node needs one file per connection plus {RESERVED}"
         )));
     }
-    let default = (open_files - RESERVED).min(Limits::default().connections_max);
+    let wanted = configured.unwrap_or(Limits::default().connections_max);
     let is_low = open_files < advised;
-    Ok((configured.unwrap_or(default), is_low.then_some(advised)))
+    Ok((wanted.min(open_files - RESERVED), is_low.then_some(advised)))
 }
 
 #[cfg(test)]
@@ -77,10 +75,9 @@ mod tests {
     }
 
     #[test]
-    fn a_configured_limit_needs_its_files() {
+    fn a_configured_limit_is_reduced_to_its_files() {
         assert_eq!(connections_max(1024, Some(500)).unwrap(), (500, None));
         assert_eq!(connections_max(1 << 20, Some(90_000)).unwrap().0, 90_000);
-        let failure = connections_max(1024, Some(513)).unwrap_err();
-        assert!(failure.hint.unwrap().contains("ulimit -n 1025"));
+        assert_eq!(connections_max(1024, Some(513)).unwrap(), (512, Some(1025)));
     }
 }
