@@ -169,6 +169,8 @@ impl Directory {
     }
 
     pub(super) fn trusted_by(&self, client: Client) -> Result<Client, Failure> {
+        // The nodes are on this machine, whatever their address is.
+        let client = client.without_proxy();
         match self.ca()? {
             Some(pem) => client.with_ca(pem.as_bytes()).map_err(to_failure),
             None => Ok(client),
