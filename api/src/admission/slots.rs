@@ -285,17 +285,22 @@ impl Slot {
                 self.connection.change_phase(BUSY, IDLE);
             }
             // An unauthenticated request does not reset the idle time of an authenticated
-            // connection.
-            IDLE | EVICTED => {}
+            // connection. It keeps the connection open, though, even after its key was deleted.
+            IDLE => self.leave_lock_clients(&mut self.slots.state.lock()),
+            EVICTED => {}
             _ => self.touch(),
         }
+    }
+
+    fn leave_lock_clients(&self, state: &mut State) {
+        state.lock_clients.remove(self.connection.order());
+        self.role.store(OTHER, Ordering::Relaxed);
     }
 
     fn drop_key(&self) {
         let mut state = self.slots.state.lock();
         if state.authenticated.remove(&self.connection) {
-            state.lock_clients.remove(self.connection.order());
-            self.role.store(OTHER, Ordering::Relaxed);
+            self.leave_lock_clients(&mut state);
             let order = state.next_order();
             self.connection.order.store(order, Ordering::Relaxed);
             self.connection.phase.store(NO_KEY, Ordering::Release);

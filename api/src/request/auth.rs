@@ -126,7 +126,8 @@ pub(crate) async fn authenticate_key<B: Backend>(
     }
     let permit = admit(&state.requests, caller.licence, purpose).inspect_err(note)?;
     connection.accept_key()?;
-    if matches!(purpose, Purpose::Acquire | Purpose::Keep | Purpose::Batch) {
+    if matches!(purpose, Purpose::Acquire | Purpose::Keep | Purpose::Batch) && may_acquire(&caller)
+    {
         connection.use_for_locks(caller.licence);
     }
     if purpose == Purpose::Acquire {

@@ -96,6 +96,13 @@ pub(crate) async fn decide<B: Backend>(
         check_rate(&state, key, Purpose::Read)?;
         Err(problem)
     })?;
+    if operations
+        .iter()
+        .any(|(op, _)| *op == Some(BatchOp::Acquire))
+    {
+        let room = connection(&head).check_room();
+        room.inspect_err(|problem| state.refusal_log.note(key.licence, problem))?;
+    }
     state.batches.start(&key.identity, operations.len()).await?;
     mutant!(BatchResultsReversed: operations.reverse());
 

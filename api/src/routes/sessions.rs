@@ -44,10 +44,11 @@ pub(crate) async fn open<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    connection.check_room()?;
     let wanted: SessionRequest<_> = decode::body(&bytes)?;
     let opened = async {
         let admitted = keeper.0.admitted()?;
+        let room = connection.check_room();
+        room.inspect_err(|problem| state.refusal_log.note(admitted.caller.licence, problem))?;
         let ttl_ms = wanted.ttl_ms;
         let mut description = session::validate(&wanted)?;
         description.owner = description.owner.or_else(|| admitted.default_owner());

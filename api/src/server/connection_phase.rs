@@ -117,7 +117,8 @@ impl ConnectionPhase {
     /// Records that the buffer for pipelined requests is full.
     pub(crate) fn sent_too_far_ahead(&self) {
         let mut state = self.state.lock();
-        if state.is_serving() && state.give_up_at.is_none() {
+        let is_open = state.is_serving() || state.phase == Phase::Stream;
+        if is_open && state.give_up_at.is_none() {
             state.give_up_at = Some(state.now + AHEAD_TIMEOUT);
         }
     }
@@ -140,6 +141,11 @@ impl ConnectionPhase {
     /// Returns `true` if the current request has been read completely, and is still being served.
     pub(crate) fn is_request_read(&self) -> bool {
         self.state.lock().phase == Phase::ServingRead
+    }
+
+    /// Returns `true` if any further input is the next request or EOF, and the response may take long.
+    pub(crate) fn awaits_response(&self) -> bool {
+        matches!(self.state.lock().phase, Phase::ServingRead | Phase::Stream)
     }
 
     /// Records the start of a response, or that only the last chunk of a stream is left to write.

@@ -147,7 +147,7 @@ impl<S: Socket> AsyncWrite for ObservedStream<S> {
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
         self.phase.flushed();
         // Hyper flushes at the end of every poll, regardless of what it waits for.
-        if self.phase.is_request_read() && !self.hyper_reads {
+        if self.phase.awaits_response() && !self.hyper_reads {
             self.read_ahead(cx)?;
         }
         self.hyper_reads = false;

@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use evermind_lock::mutant;
+use evermind_protocol::Code;
 use http::header::CONNECTION;
-use http::{HeaderValue, Request};
+use http::{HeaderValue, Request, Version};
 use http_body::Body as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -129,6 +130,7 @@ async fn connection<S: Socket>(
         phase.begin_request();
         let (app, phase, slot, is_leaving) = (&app, &phase, &slot, &is_leaving);
         async move {
+            let has_chunks = request.version() >= Version::HTTP_11;
             let request = request.map(|body| Body::new(RequestBody::new(body, Arc::clone(phase))));
             if slot.is_health() {
                 let response = app.call_beyond_limit(request, from).await;
@@ -145,19 +147,22 @@ async fn connection<S: Socket>(
                 slot: Some(Arc::clone(slot)),
             };
             let mut response = app.answer(request, connection).await;
+            let is_stream = response.body().size_hint().exact().is_none();
             // Hyper does not wait for the rest of an unread body, and would close without notice.
-            if is_leaving.load(Ordering::Relaxed) || !phase.is_request_read() {
+            let must_close = !phase.is_request_read() || (is_stream && !has_chunks);
+            if is_leaving.load(Ordering::Relaxed) || must_close {
                 let headers = response.headers_mut();
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
             }
             let grant = response.extensions_mut().remove::<WaitedGrant>();
-            if response.body().size_hint().exact().is_none() {
+            if is_stream {
                 let stream =
                     |body| StreamBody::new(body, Arc::clone(phase), Arc::clone(slot), grant);
                 return Ok(response.map(|body| Body::new(stream(body))));
             }
             let is_key_refused = response.extensions().get::<KeyRefused>().is_some();
-            let is_turned_away = slot.is_surplus() && !response.status().is_success();
+            // Not the status, which `softFail` changes.
+            let is_turned_away = slot.is_surplus() && response.extensions().get::<Code>().is_some();
             slot.end_request(is_key_refused || is_turned_away);
             mutant!(ConnectionClosedSilently, one in 50: slot.close_without_eviction());
             phase.begin_response();

@@ -11,7 +11,9 @@ use crate::support::server::{Reply, Server, read_one, refuse};
 const ACQUIRE: (&str, &str) = ("/lock/acquire", r#"{"key":"k"}"#);
 const EXTEND: (&str, &str) = ("/lock/extend", r#"{"key":"k","uuid":"u","extendBy":1}"#);
 const RELEASE: (&str, &str) = ("/lock/release", r#"{"key":"k","uuid":"u"}"#);
-const SESSION: (&str, &str) = ("/v1/sessions", "{}");
+const SOFT_RELEASE: (&str, &str) = ("/lock/release", r#"{"key":"k","uuid":"u","softFail":true}"#);
+const BATCH: (&str, &str) = ("/v1/batch", r#"[{"op":"acquire","body":{"key":"k"}}]"#);
+const SESSION: (&str, &str) = ("/v1/sessions", r#"{"ttl":10000}"#);
 
 async fn call(stream: &mut TcpStream, (path, body): (&str, &str)) -> Reply {
     let length = body.len();
@@ -33,7 +35,7 @@ async fn new_clients_are_turned_away_and_holders_are_not() {
     }
 
     let mut newcomer = server.connect().await;
-    for request in [ACQUIRE, SESSION] {
+    for request in [ACQUIRE, BATCH, SESSION] {
         let reply = call(&mut newcomer, request).await;
         assert_eq!(reply.error(), (429, "limit_reached"));
         assert!(reply.message().contains("--max-connections"));
@@ -41,6 +43,7 @@ async fn new_clients_are_turned_away_and_holders_are_not() {
     // The clean-up of its acquire does not admit it.
     server.fake.answer(refuse(Refusal::LockNotFound));
     assert_eq!(call(&mut newcomer, RELEASE).await.status, 404);
+    assert_eq!(call(&mut newcomer, SOFT_RELEASE).await.status, 200);
     server.fake.answer(Answer::Grant);
     assert_eq!(call(&mut newcomer, ACQUIRE).await.status, 429);
 
@@ -48,4 +51,12 @@ async fn new_clients_are_turned_away_and_holders_are_not() {
     let mut from_failed_node = server.connect().await;
     assert_eq!(call(&mut from_failed_node, EXTEND).await.status, 200);
     assert_eq!(call(&mut from_failed_node, ACQUIRE).await.status, 200);
+
+    // Requests without a key do not keep a place among the holders.
+    for stream in &mut holders[..2] {
+        let request = b"GET /livez HTTP/1.1\r\nhost: t\r\n\r\n";
+        stream.write_all(request).await.unwrap();
+        read_one(stream).await;
+    }
+    assert_eq!(call(&mut newcomer, ACQUIRE).await.status, 200);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -89,4 +89,19 @@ async fn http_1_0_has_heartbeats_without_chunks() {
     let body = read_to_close(&mut stream).await;
     let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
     assert_eq!(body["acquired"], true);
+}
+
+#[tokio::test]
+async fn pipelined_bytes_do_not_hide_a_disconnect() {
+    for bytes in [40, 40_000] {
+        let server = Server::start(Answer::Queue).await;
+        let request = String::from_utf8(request("")).unwrap();
+        let mut stream = server
+            .send(request.replace("connection: close", "a: b"))
+            .await;
+        read_until(&mut stream, HEARTBEAT).await;
+        stream.write_all(&vec![b'G'; bytes]).await.unwrap();
+        stream.shutdown().await.unwrap();
+        server.fake.until(|ends| ends.abandoned == 1).await;
+    }
 }

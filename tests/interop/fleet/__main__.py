@@ -66,8 +66,11 @@ FAULTS = {"kill": kill, "stop": stop, "restart": restart}
 
 def measure(stack, program, arguments):
     """Runs one fleet on a new cluster, and returns its report."""
-    limit = {"EVERMIND_MAX_CONNECTIONS": str(arguments.max_connections)} if arguments.max_connections else {}
-    cluster = Etcd(stack) if arguments.system == "etcd" else Cluster(stack, variables=limit, uses_tls=True)
+    cluster = Etcd(stack) if arguments.system == "etcd" else Cluster(stack, uses_tls=True)
+    if arguments.max_connections:
+        for node in cluster.nodes:
+            node["command"].append(f"--max-connections={arguments.max_connections}")
+            cluster.restart(node)
     fleet = Fleet(stack, program, cluster.environment, arguments.clients, arguments.lease)
     start_s = TIMEOUT_S + arguments.clients / STARTS_PER_SECOND
     until("every client has started", lambda: fleet.started() == arguments.clients, start_s, interval_s=1)

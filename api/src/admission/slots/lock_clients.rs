@@ -26,7 +26,7 @@ impl LockClients {
     ///
     /// If one of three nodes fails, each other node gets half as many holders again. So a holder
     /// counts as one and a half connections. A licence with fewer connections than the average is
-    /// never turned away, so that one tenant cannot keep the others out.
+    /// never turned away, so every tenant gets at least that share.
     pub(super) fn is_crowded_for(&self, licence: LicenceId, slots: usize) -> bool {
         let own = self.by_licence.get(&licence);
         self.all.len() + self.holders / 2 >= slots
