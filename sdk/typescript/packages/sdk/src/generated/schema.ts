@@ -4818,7 +4818,7 @@ export interface components {
         IdempotencyKey: string;
         /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/reference/clients.md. */
         Operation: string;
-        /** @description With `respond-async`, the leader may answer a release, or a batch of only releases, with 202 before the commit. That is no outcome: the result follows as the body. See docs/reference/spec.md. */
+        /** @description With `respond-async`, a node may answer with 202 before it has the outcome: an acquire when it joins the queue, and releases before their commit. The outcome follows as the body. See docs/reference/spec.md. */
         Prefer: string;
         /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
         RequestId: string;
@@ -4897,6 +4897,8 @@ export interface operations {
                 "Evermind-Client"?: components["parameters"]["Client"];
                 /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/reference/clients.md. */
                 "Evermind-Operation"?: components["parameters"]["Operation"];
+                /** @description With `respond-async`, a node may answer with 202 before it has the outcome: an acquire when it joins the queue, and releases before their commit. The outcome follows as the body. See docs/reference/spec.md. */
+                Prefer?: components["parameters"]["Prefer"];
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
@@ -4926,6 +4928,22 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["AcquireResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            /** @description The acquire has joined the queue. The body is a space for each second of the wait, and then the grant or a failure */
+            202: {
+                headers: {
+                    "Evermind-Advice": components["headers"]["Advice"];
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AcquireResponse"];
                 };
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
@@ -5010,7 +5028,7 @@ export interface operations {
                 "Evermind-Client"?: components["parameters"]["Client"];
                 /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/reference/clients.md. */
                 "Evermind-Operation"?: components["parameters"]["Operation"];
-                /** @description With `respond-async`, the leader may answer a release, or a batch of only releases, with 202 before the commit. That is no outcome: the result follows as the body. See docs/reference/spec.md. */
+                /** @description With `respond-async`, a node may answer with 202 before it has the outcome: an acquire when it joins the queue, and releases before their commit. The outcome follows as the body. See docs/reference/spec.md. */
                 Prefer?: components["parameters"]["Prefer"];
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
@@ -5077,7 +5095,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description With `respond-async`, the leader may answer a release, or a batch of only releases, with 202 before the commit. That is no outcome: the result follows as the body. See docs/reference/spec.md. */
+                /** @description With `respond-async`, a node may answer with 202 before it has the outcome: an acquire when it joins the queue, and releases before their commit. The outcome follows as the body. See docs/reference/spec.md. */
                 Prefer?: components["parameters"]["Prefer"];
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
