@@ -21,7 +21,8 @@ from evermind._time import now
 from .support import PATIENCE, eventually
 
 GRANT = b'{"acquired":true,"config":{},"fencingToken":1,"waited":0,"expiresIn":600000}'
-ACCEPTANCE = b"HTTP/1.1 202 \r\nPreference-Applied: respond-async\r\nContent-Length: 2\r\n\r\n"
+RELEASED = b'{"released":true}'
+ACCEPTANCE = b"HTTP/1.1 202 \r\nPreference-Applied: respond-async\r\nContent-Length: 17\r\n\r\n"
 
 
 class Leader(ThreadingHTTPServer):
@@ -33,7 +34,7 @@ class Leader(ThreadingHTTPServer):
     def commit(self) -> None:
         while self.accepted:
             with contextlib.suppress(OSError):
-                self.accepted.pop().write(b"{}")
+                self.accepted.pop().write(RELEASED)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -47,9 +48,10 @@ class Handler(BaseHTTPRequestHandler):
             self.server.accepted.append(self.wfile)
             self.wfile.write(ACCEPTANCE)
         else:
+            body = RELEASED if self.path == "/lock/release" else GRANT
             if self.path == "/lock/acquire":
                 self.server.commit()
-            self.wfile.write(b"HTTP/1.1 200 \r\nContent-Length: %d\r\n\r\n%b" % (len(GRANT), GRANT))
+            self.wfile.write(b"HTTP/1.1 200 \r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
 
 
 @pytest.fixture

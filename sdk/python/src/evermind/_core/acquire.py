@@ -98,7 +98,7 @@ class Acquire:
             body["session"] = session.id
         elif core.owner:
             body.setdefault("owner", core.owner)
-        request = Request("/lock/acquire", body, is_stale=_is_stale)
+        request = Request("/lock/acquire", body, is_stale=partial(_is_stale, self._is_ours))
         request.window_max = _MULTI_KEY_WINDOW_MAX if "keys" in body else _WINDOW_MAX
         if self._is_ours:
             self.undo = partial(_clean_up, core, terms, self.uuid, request, session)
@@ -180,13 +180,16 @@ class Acquire:
         return await core.transport.call(request)
 
 
-def _is_stale(grant: dict[str, Any], sent: float) -> bool:
+def _is_stale(is_ours: bool, grant: dict[str, Any], sent: float) -> bool:
     """Return `True` if a grant was waited for, and has less than two thirds of its lease left.
 
     The allowance for clock drift grows with the wait: after ten minutes it is 6 s.
     """
     waited_ms, expires_ms = numbers(grant, "waited", "expiresIn")
     left = trusted_deadline(sent, expires_ms, waited_ms) - now()
+    if not is_ours:
+        # Nobody would release the caller's uuid if the repetition failed.
+        return waited_ms > 0 and left <= 0
     return waited_ms > 0 and left < min(expires_ms / 1000, DAY) * 2 / 3
 
 

@@ -136,6 +136,10 @@ class Attempt:
             self._finish(error)
         else:
             body = {} if outcome.status == 204 else parse(outcome.body)
+            if body is None and outcome.status < 300 and b"evermind-cluster" in outcome.headers:
+                # A body without a length looks complete wherever its connection breaks.
+                self.receive(ConnectionError("the response is incomplete"))
+                return
             delay = outcome.headers.get(b"retry-after", b"")
             self.answer(outcome.status, body, int(delay[:9]) if delay.isdigit() else None)
             if self.error and self.is_foreign and b"This port uses TLS" in outcome.body:
@@ -143,7 +147,8 @@ class Attempt:
 
     def answer(self, status: int, body: object, retry_after: float | None) -> None:
         """Take a parsed response."""
-        if isinstance(body, dict):
+        # No node sends a 502, so its code is a gateway's.
+        if isinstance(body, dict) and status != 502:
             if isinstance(body.get("code"), str):
                 problem = redact(body, self.api_key)
                 code = problem["code"]
@@ -154,7 +159,7 @@ class Attempt:
                     message += _CLUSTER_HINT
                 self._finish(class_of(code)(message, code, status, problem, retry_after))
                 return
-            if 200 <= status < 300:
+            if 200 <= status < 300 and self.request.is_confirmed_by(status, body):
                 self.result = body
                 self._finish(None)
                 return

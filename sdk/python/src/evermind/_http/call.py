@@ -85,7 +85,7 @@ class Call:
         provider, history = self._cluster.provider, self._history
         no_token = provider.error() if provider and not self._newest.exchange else None
         trouble = self._request.trouble or self._newest.overdue()
-        return history.gone or no_token or history.explain(trouble)
+        return history.gone or no_token or history.explain(history.with_doubt(trouble))
 
     async def _catch_up(self) -> bool:
         """Wait once for responses that may be unread. Return `False` if there can be none."""
@@ -173,7 +173,7 @@ class Call:
             if attempt.is_queued() and not self._must_be_single():
                 # The node keeps the position for a single request.
                 self._is_single = self._request.is_uncertain = True
-                self._schedule.record_queued()
+                self._schedule.record_queued(attempt)
                 self._newest.stop()
                 self._send(is_repeat=False, node=attempt.node)
             elif attempt is self._newest and attempt.is_temporary():
@@ -208,7 +208,7 @@ class Call:
         self._request.is_uncertain, self._request.trouble = True, None
         self._history.failed.clear()
         self._schedule.hedges = 0
-        self._schedule.record_queued()
+        self._schedule.record_queued(attempt)
         if self._schedule.needs_next_window():
             self._send(is_repeat=False, node=attempt.node)
 
@@ -244,7 +244,10 @@ class Call:
             raise self._history.gone
         if self._is_misconfigured():
             raise self._history.explain(error)
-        self._retry_at = self._schedule.retry_time(attempt)
+        try:
+            self._retry_at = self._schedule.retry_time(attempt)
+        except EvermindError:
+            raise self._history.with_doubt(error) from error.__cause__
         path = request.path.partition("?")[0]
         self._cluster.reporter.log(logging.DEBUG, "retrying %s: %s", path, error)
 

@@ -41,6 +41,7 @@ class Exchange:
     spread = 0.0
     """The random part of a hedge delay, from 0 to 1. A batch shares it, and so stays a batch."""
     _is_marked = False
+    _prefers_async = False
     _is_accepted = False
     _timer: Timer | None = None
     """`None` if a signal handler has raised in `__init__`. The timer may fire nevertheless."""
@@ -83,6 +84,7 @@ class Exchange:
         wants_heartbeats = self.may_wait and self._attempts[0].request.path == "/lock/acquire"
         # Releases have their own lane, so their batches contain nothing else.
         if wants_heartbeats or any(map(Attempt.prefers_async, self._attempts)):
+            self._prefers_async = True
             headers, on_head = headers + wire.PREFER_ASYNC, self._receive_head
         self._connection.send(wire.encode(self._attempts, headers), self._receive, on_head)
 
@@ -156,7 +158,8 @@ class Exchange:
         self._lane.pool.put(self._connection)
         if isinstance(outcome, Response) and not self._lane.cluster.accepts(outcome):
             outcome = ConnectionError("the response is from another cluster")
-        if self._is_accepted and isinstance(outcome, Response):
+        # A proxy may have dropped `Preference-Applied`.
+        if self._prefers_async and isinstance(outcome, Response) and outcome.status == 202:
             outcome = wire.after_acceptance(outcome)
         if isinstance(outcome, Response):
             if attempts and attempts[0].request.path == "/lock/acquire" and not self._is_accepted:

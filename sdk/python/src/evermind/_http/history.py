@@ -3,7 +3,7 @@
 import ssl
 from collections.abc import Iterable
 
-from evermind._errors import EvermindError, OutcomeUnknown
+from evermind._errors import NOTHING_DONE, EvermindError, OutcomeUnknown
 from evermind._http.attempt import Attempt, is_plaintext
 from evermind._http.node import Node
 from evermind._http.operations import Operation
@@ -52,6 +52,14 @@ class History:
     def looks_permanent(self, nodes: Iterable[Node]) -> bool:
         """Return `True` if every node is probably misconfigured."""
         return all(node in self.failed and _looks_permanent(self.failed[node]) for node in nodes)
+
+    def with_doubt(self, error: EvermindError) -> EvermindError:
+        """Return the error of a call that gives up. "Nothing was done" covers only one attempt."""
+        is_refusal = error.code in NOTHING_DONE and (error.status or 0) >= 500
+        if not (is_refusal and self._operation and self._request.is_uncertain):
+            return error
+        message = f"an earlier attempt may have taken effect; the last one got {error.code}"
+        return OutcomeUnknown(message, "outcome_unknown", 504)
 
     def explain(self, error: EvermindError) -> EvermindError:
         """Add the different causes at the other nodes to the message of `error`."""

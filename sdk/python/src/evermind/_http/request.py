@@ -80,6 +80,14 @@ class Request:
         self.lane = _LANES.get(self.path, "acquire")
         self.alone |= self.path not in BATCH_OPERATIONS
 
+    def is_confirmed_by(self, status: int, body: dict[str, Any]) -> bool:
+        """Return `False` for a success that no node would send, such as a gateway's own."""
+        if self.path == "/v1/sessions/close":
+            return status == 204
+        if self.path == "/lock/release" or self.method == "DELETE":
+            return body.get("released") is True
+        return self.lane != "renewal" or "expiresIn" in body
+
     def abort(self, error: EvermindError) -> None:
         """Make the call raise `error`."""
         self.aborted = error

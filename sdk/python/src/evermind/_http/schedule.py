@@ -64,9 +64,12 @@ class Schedule:
         """Return `True` if the wait is longer than the body's window, which ends soon."""
         return self.window_end is not None and now() >= self._body_until
 
-    def record_queued(self) -> None:
-        """Record that a request has probably waited in the lock's queue, which ends the backoff."""
-        self._failures, self._refusals, self.queued_until = 0, 0, now() + _POSITION_KEPT
+    def record_queued(self, attempt: Attempt) -> None:
+        """Record that a request has probably waited in the lock's queue."""
+        self._refusals, self.queued_until = 0, now() + _POSITION_KEPT
+        # A proxy may end each response right after its head, which must not end the backoff.
+        if now() - attempt.sent >= _QUEUED_AFTER:
+            self._failures = 0
 
     def hedge_time(self, attempt: Attempt, nodes: int, has_spare: bool) -> float:
         """Return the time at which an unanswered attempt gets a hedge or a successor."""
@@ -103,7 +106,7 @@ class Schedule:
                 # The grant has expired unseen, so the wait continues under a new number.
                 self._body_until = time
             elif attempt.heard or (attempt.is_waiting() and has_lasted):
-                self.record_queued()
+                self.record_queued(attempt)
         if error.status == 401 and attempt.is_outdated:
             # A late 401 is due to an expiry or a deletion while the request was waiting.
             self._refusals = self._refusals + 1 if time - attempt.sent < _REFUSAL_LATE else 0
