@@ -64,8 +64,10 @@ test("a proxy's refusal fails the call at once, and no error has the password", 
   expect(text).toContain('refused the tunnel: HTTP 407');
   expect(text).not.toContain('hunter2');
   expect(targets).toHaveLength(1);
-  vi.stubEnv('https_proxy', 'socks5://me:hunter2@proxy');
-  expect(() => new Evermind(options)).toThrow(/^invalid HTTPS_PROXY: expected http:\/\/host:port$/);
+  for (const url of ['socks5://me:hunter2@proxy', 'http://me:1234/x@proxy', 'me:1234#x@proxy']) {
+    vi.stubEnv('https_proxy', url);
+    expect(() => new Evermind(options)).toThrow(/^invalid HTTPS_PROXY: expected http:\/\/host:port$/);
+  }
 });
 
 test.for([

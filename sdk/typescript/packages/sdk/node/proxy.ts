@@ -62,8 +62,9 @@ function matches(entry: string, target: URL): boolean {
 
 function parse(text: string): Proxy | undefined {
   try {
-    const { protocol, origin, username, password } = new URL(text);
-    if (!/^https?:$/.test(protocol)) return undefined;
+    const { protocol, origin, username, password, pathname, search, hash } = new URL(text);
+    // An unescaped `/`, `?` or `#` in a password ends the authority, so errors would show its start as a port.
+    if (!/^https?:$/.test(protocol) || (pathname + search + hash).includes('@')) return undefined;
     const credentials = Buffer.from(decodeURIComponent(`${username}:${password}`)).toString('base64');
     const headers = username || password ? { 'Proxy-Authorization': `Basic ${credentials}` } : {};
     return { url: new URL(origin), headers };
