@@ -42,7 +42,9 @@ export function faked(answer: (asked: Asked) => Faked | Promise<Faked>, options?
           const fields = (body ? JSON.parse(body) : Object.fromEntries(searchParams)) as Asked['fields'];
           seen.push({ host, path, fields, headers });
           Promise.resolve(answer({ host, path, fields, headers })).then((json) => {
-            if (json !== 'hang') resolve(Response.json(json, { status: Number(json['status'] ?? 200) }));
+            if (json === 'hang') return;
+            const status = Number(json['status'] ?? 200);
+            resolve(status === 204 ? new Response(null, { status }) : Response.json(json, { status }));
           }, reject);
         }),
     ),
@@ -57,6 +59,8 @@ let token = 0;
 
 /** The response of a healthy cluster to a lock or session request. Sessions last for 9 s. */
 export function healthy({ path, fields }: Asked): Record<string, unknown> {
+  if (path === '/lock/release') return { released: true };
+  if (path === '/v1/sessions/close') return { status: 204 };
   if (path !== '/lock/acquire') return { id: 'evs_1', expiresIn: 9_000 };
   const expiresIn = Math.min(9_000, Number(fields['maxHold'] ?? Infinity));
   const config = { ...fields, key: fields['key'] ?? (fields['keys'] as string[])[0] };

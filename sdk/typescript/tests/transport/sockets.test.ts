@@ -70,13 +70,13 @@ describe('in Node', () => {
 
   test("an endpoint's path prefix and a body outside ASCII are sent unchanged", async () => {
     const server = createServer((request, response) => {
-      response.write(`{"path":"${request.url ?? ''}","body":`);
+      response.write(`{"released":true,"path":"${request.url ?? ''}","body":`);
       request.on('data', (chunk) => response.write(chunk)).on('end', () => response.end('}'));
     });
     const { endpoint } = await listen(server);
     const body = { key: 'ключ🔒', uuid: 'u' };
     const echo = await new Evermind({ apiKey, endpoint: `${endpoint}/locks/` }).release(body);
-    expect(echo).toEqual({ path: '/locks/lock/release', body });
+    expect(echo).toEqual({ released: true, path: '/locks/lock/release', body });
   });
 
   test('TLS trusts NODE_EXTRA_CA_CERTS, and an idle connection does not keep the process alive', async () => {
@@ -112,6 +112,9 @@ test('the CA file is read again, unless it is half written', async () => {
   const real = performance.now.bind(performance);
   vi.spyOn(performance, 'now').mockImplementation(() => real() + 2_000);
   for (const socket of current.sockets) socket.destroy();
+  current.server
+    .removeAllListeners('request')
+    .on('request', (_, response) => response.end('{"released":true}'));
   await evermind.release({ key: 'k', uuid: 'u' });
 });
 

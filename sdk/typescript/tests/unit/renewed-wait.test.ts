@@ -31,7 +31,7 @@ function queue(windowMax: number) {
   const fetch: Fetch = (url, { headers, body, signal }) =>
     new Promise((resolve, reject) => {
       if (!url.endsWith('/acquire')) {
-        resolve(Response.json({}));
+        resolve(Response.json({ released: true }));
         return;
       }
       const asked = JSON.parse(body ?? '') as { uuid: string; retryAttempts: number; retryDelay: number };

@@ -27,3 +27,18 @@ test('a response cannot put control characters into a warning', async () => {
   await evermind.withLock('k', () => undefined);
   expect(warn.mock.lastCall?.[0]).toMatch(/a b c$/);
 });
+
+test("a node's response that is cut off is retried", async () => {
+  const bodies = ['{"nodes":', '{}'];
+  const headers = { 'Evermind-Cluster': 'c/1' };
+  const fetch = () => Promise.resolve(new Response(bodies.shift(), { headers }));
+  expect(await after(200, faked(healthy, { fetch }).evermind.cluster())).toEqual({});
+});
+
+test('a wait backs off if a proxy ends each 202 after its head', async () => {
+  const headers = { 'Preference-Applied': 'respond-async' };
+  const fetch = vi.fn(() => Promise.resolve(new Response('', { status: 202, headers })));
+  await after(10_000, faked(healthy, { fetch }).evermind.acquire({ key: 'k', wait: 60_000 }));
+  // The delays average 125 ms with a backoff, and 25 ms without.
+  expect(fetch.mock.calls.length).toBeLessThan(200);
+});

@@ -41,7 +41,7 @@ describe('while the calls in all slots wait for different locks', () => {
   let evermind: Evermind;
 
   const fetch: Fetch = (url, { body }) => {
-    if (!url.endsWith('/acquire')) return Promise.resolve(Response.json({}));
+    if (!url.endsWith('/acquire')) return Promise.resolve(Response.json({ released: true }));
     const {
       key,
       retryAttempts = 10,

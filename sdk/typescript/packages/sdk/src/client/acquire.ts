@@ -99,6 +99,7 @@ export async function acquire(
       windowMax,
       affinity,
       alone,
+      hasCallersUuid: !ours,
       onLate,
       signal,
     });

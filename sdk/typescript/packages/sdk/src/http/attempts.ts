@@ -34,6 +34,10 @@ export class Attempts {
     return this.#open.some(({ flight, part }) => !flight.isOverdue && part === this.#latestPart);
   }
 
+  get hasOverdue(): boolean {
+    return this.#open.some(({ flight }) => flight.isOverdue);
+  }
+
   add(flight: Flight, part: Part | undefined): void {
     this.total += 1;
     this.#latestPart = part;

@@ -28,6 +28,8 @@ export interface Call {
   readonly once?: boolean;
   /** True to never send the call in a batch, so that cancelling it closes its connection. */
   readonly alone?: boolean | undefined;
+  /** True for an acquire whose uuid the caller chose, so that no clean-up follows a failure. */
+  readonly hasCallersUuid?: boolean;
   /** Shared with an earlier call, which this call then settles if it was given up. */
   readonly affinity?: Affinity | undefined;
   readonly signal?: AbortSignal | null | undefined;

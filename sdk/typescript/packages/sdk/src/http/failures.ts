@@ -55,7 +55,8 @@ export class Failures {
     this.mayBeApplied = true;
     this.#byEndpoint.clear();
     this.#last = this.#lastResponse = undefined;
-    this.resetBackoff();
+    // The backoff continues, because a proxy may end each response right after its head.
+    this.#refusals = 0;
   }
 
   /** Records a 401 that took `duration` ms. Returns false if another token is unlikely to help. */
@@ -75,7 +76,7 @@ export class Failures {
   }
 
   /** Returns the result of a call that gives up: a response, or the reason why there is none. */
-  result({ body, once }: Call): Reply | EvermindError {
+  result({ body, once }: Call, isNumbered: boolean): Reply | EvermindError {
     const softFail = (body as { softFail?: unknown } | undefined)?.softFail === true;
     // An earlier refusal must not hide that a call without deduplication may have taken effect.
     const outcome = once ? this.#last : (this.#lastResponse ?? this.#last);
@@ -92,12 +93,19 @@ export class Failures {
     const error = errorOf(last.message + (others.length ? `; other nodes: ${others.join(', ')}` : ''), last);
     if (!reply) return error;
     // A node does not apply `softFail` to the failure of a whole batch.
-    return {
-      ...reply,
-      error,
-      softened: reply.softened || (softFail && !reply.foreign && error.status === 503),
-    };
+    const softened = reply.softened || (softFail && !reply.foreign && error.status === 503);
+    const result = { ...reply, error, softened };
+    const isRefusal = isNothingDone(error) && error.status !== 421;
+    return isRefusal && isNumbered && this.mayBeApplied ? withDoubt(result, error) : result;
   }
+}
+
+/** Replaces a refusal with `outcome_unknown`, because "nothing was done" covers only one request. */
+function withDoubt(reply: Reply, cause: EvermindError): Reply {
+  const message = `an earlier attempt may have taken effect; the last one got ${cause.code}: ${cause.message}`;
+  const problem = { code: 'outcome_unknown', status: 504, message };
+  const body = { ...(reply.body as object), ...problem };
+  return { ...reply, body, error: errorOf(message, { ...problem, cause }) };
 }
 
 /** Returns the code of a response, or what went wrong with a connection. */

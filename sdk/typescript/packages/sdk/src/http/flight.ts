@@ -221,7 +221,12 @@ export class Flight {
   }
 
   #deliver(passenger: Passenger, response: HttpResponse, hasBatchFailed: boolean): void {
-    const reply = read(this.#request, response, this.sent, this.ended, this.#wire.prefix);
+    const reply = read(passenger.call, this.#request, response, this.sent, this.ended, this.#wire.prefix);
+    if (reply.foreign && !reply.body && response.status < 300 && response.header('evermind-cluster')) {
+      // A body without a length looks complete wherever its connection breaks.
+      this.#fail(unreachable(this.endpoint.url, 'the response is incomplete'));
+      return;
+    }
     const { apiKey } = this.#wire;
     // A provider's next token is not known yet. The call checks it before its next request.
     const mayHaveNewKey = response.status === 401 && (!!apiKey?.whenReady || apiKey?.get() !== this.apiKey);

@@ -241,7 +241,7 @@ export class PendingCall implements QueuedCall {
       this.#attempts.closeAll();
       wait.startOver();
       this.#retry(flight, failures, reply.error);
-    } else if ((flight.isAccepted || flight.isOverdue) && isStaleGrant(reply)) {
+    } else if ((flight.isAccepted || flight.isOverdue) && isStaleGrant(reply, this.call)) {
       (this.#failures ??= new Failures()).recordQueued();
       wait.isGranted = true;
       this.#repeatAt(flight.endpoint);
@@ -404,8 +404,10 @@ export class PendingCall implements QueuedCall {
   #giveUp(): void {
     const isInDoubt = this.call.once && this.#attempts.size > 0;
     const noToken = this.#attempts.hasTimely ? undefined : this.#route.apiKey?.error?.();
+    const failures = this.#failures;
+    if (failures) failures.mayBeApplied ||= this.#attempts.hasOverdue;
     const result =
-      noToken ?? (this.#failures && !isInDoubt ? this.#failures.result(this.call) : unanswered());
+      noToken ?? (failures && !isInDoubt ? failures.result(this.call, !!this.#operation) : unanswered());
     if (EvermindError.is(result)) this.abort(this.#route.endpoints.resolver?.explain(result) ?? result);
     else this.#finish(result);
   }

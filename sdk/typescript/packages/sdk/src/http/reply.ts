@@ -2,14 +2,16 @@ import { LEASE_MAX, type Moment, deadline, left, moment } from '../clock.js';
 import type { Problem } from '../contract.js';
 import { errorOf } from '../errors.js';
 import { stripKeys } from '../prefix.js';
+import { type Call, laneOf } from './call.js';
 import { type HttpRequest, type HttpResponse, type Reply, parse } from './exchange.js';
 import { redact } from './secrets.js';
 
 /** The failures after a 202 that keep their status with `softFail`. */
 const NEVER_SOFT = [401, 421, 429, 504];
 
-/** Parses a response, and removes `prefix` from its keys. */
+/** Parses the response to `call`, and removes `prefix` from its keys. */
 export function read(
+  call: Call,
   request: HttpRequest,
   response: HttpResponse,
   sent: Moment,
@@ -20,10 +22,12 @@ export function read(
   const success = response.status >= 200 && response.status < 300;
   const json = response.json ?? parse(text);
   const body = prefix ? (stripKeys(json, prefix) as typeof json) : json;
-  const problem = typeof body?.['code'] === 'string' ? (body as Problem) : undefined;
+  // No node sends a 502, so its code is a gateway's.
+  const problem =
+    typeof body?.['code'] === 'string' && response.status !== 502 ? (body as Problem) : undefined;
   const ok = success && !problem;
-  const understood = (body !== undefined && !Array.isArray(body)) || response.status === 204;
-  if (ok && understood) return { body, error: undefined, foreign: false, softened: false, sent, received };
+  if (ok && confirms(call, response.status, body))
+    return { body, error: undefined, foreign: false, softened: false, sent, received };
   const status = problem?.status ?? response.status;
   const seconds = Number(response.header('retry-after') ?? NaN);
   let message = problem?.message ?? `HTTP ${status} without an Evermind error`;
@@ -53,6 +57,17 @@ export function read(
   const error = errorOf(redact(message, key), redact(details, key));
   const foreign = !problem || redirect !== undefined;
   return { body, error, foreign, softened: success && problem !== undefined, sent, received };
+}
+
+/** Returns false for a success that no node would send, such as a gateway's own. */
+function confirms(call: Call, status: number, body: HttpResponse['json']): boolean {
+  const { method, path } = call;
+  if (path === '/v1/sessions/close') return status === 204;
+  if (path === '/lock/release' || (method === 'DELETE' && path.startsWith('/v1/locks'))) {
+    return body?.['released'] === true;
+  }
+  if (laneOf(call) === 'renewals') return body?.['expiresIn'] !== undefined;
+  return (body !== undefined && !Array.isArray(body)) || status === 204;
 }
 
 /** Replaces the 202 of an accepted release or a queued acquire with the status of the outcome in its body. */
@@ -94,10 +109,12 @@ export function isWrongServer({ foreign, error }: Reply): boolean {
  * Returns true for a grant that was waited for, and has less than two thirds of its lease left. The
  * allowance for clock drift grows with the wait: after ten minutes it is 6 s.
  */
-export function isStaleGrant({ body, error, sent }: Reply): boolean {
+export function isStaleGrant({ body, error, sent }: Reply, { hasCallersUuid }: Call): boolean {
   const { waited = 0, expiresIn = 0 } = (body ?? {}) as { waited?: number; expiresIn?: number };
   if (error || !(waited > 0)) return false;
-  return left(deadline(sent, waited, expiresIn)) < (Math.min(expiresIn, LEASE_MAX) * 2) / 3;
+  const rest = left(deadline(sent, waited, expiresIn));
+  // Nobody would release the caller's uuid if the repetition failed.
+  return hasCallersUuid ? rest <= 0 : rest < (Math.min(expiresIn, LEASE_MAX) * 2) / 3;
 }
 
 /** Returns true if an acquire has to wait, and must be repeated as a single request to do so. */
