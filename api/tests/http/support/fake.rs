@@ -153,7 +153,7 @@ impl Fake {
                 Answer::Outcome(outcome) => return Ok(outcome),
                 Answer::Error(error) => return Err(error),
                 Answer::Wait | Answer::Queue | Answer::Lag => {
-                    changes.changed().await.expect("self has the sender")
+                    changes.changed().await.expect("self has the sender");
                 }
             }
         }
