@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use evermind_protocol::Code;
+use evermind_protocol::{Code, Released};
 
 use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
-use crate::transport::{Call, Reply, TransportError};
+use crate::transport::{Call, LaneKind, Reply, TransportError};
 
 pub(crate) enum Attempt {
     /// A node gave a final reply (success or error), which is not retried.
@@ -58,8 +58,8 @@ impl FailedAttempt {
 
     /// Returns `true` if the endpoint is probably misconfigured, so that no retry there would help.
     pub(crate) fn looks_permanent(&self) -> bool {
-        let is_tls = |error: ConnectError| error != ConnectError::Dns;
-        self.error.is_foreign() || self.error.connect_error().is_some_and(is_tls)
+        let is_lasting = |error: ConnectError| error != ConnectError::Dns;
+        self.error.is_foreign() || self.error.connect_error().is_some_and(is_lasting)
     }
 
     /// Returns `true` if no node of the client's cluster has received the request.
@@ -155,12 +155,18 @@ pub(crate) fn foreign_error(reply: &Reply, call: &Call) -> Option<Error> {
         return (!problem.is_from_node()).then(|| Error::Refused(Box::new(problem)));
     }
     let is_json = matches!(reply.body.trim_ascii_start().first(), Some(b'{' | b'['));
-    (reply.status == 200 && !is_json && !call.is_health_check()).then(|| {
-        Error::UnexpectedResponse {
-            endpoint: reply.endpoint.clone(),
-            status: reply.status,
-            why: "the response is not from an Evermind node".to_owned(),
-        }
+    let is_foreign = if call.is_release() {
+        !serde_json::from_slice(&reply.body).is_ok_and(|body: Released| body.released)
+    } else if call.lane == LaneKind::Releases {
+        // This is the close of a session, whose confirmation has no body.
+        reply.status != 204
+    } else {
+        reply.status == 200 && !is_json && !call.is_health_check()
+    };
+    is_foreign.then(|| Error::UnexpectedResponse {
+        endpoint: reply.endpoint.clone(),
+        status: reply.status,
+        why: "the response is not from an Evermind node".to_owned(),
     })
 }
 

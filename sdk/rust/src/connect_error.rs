@@ -6,9 +6,10 @@ use std::io;
 use rustls::{CertificateError, InvalidMessage};
 
 use crate::resolver::DnsError;
+use crate::transport::ProxyError;
 
-/// A DNS or TLS failure that prevented a connection. If several endpoints fail, the variant that is
-/// listed first is reported.
+/// A DNS, TLS or proxy failure that prevented a connection. If several endpoints fail, the variant
+/// that is listed first is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConnectError {
     /// The node's certificate is not signed by a trusted CA.
@@ -21,6 +22,8 @@ pub enum ConnectError {
     CertificateExpired,
     /// The node's certificate is invalid for another reason, such as a wrong host name.
     CertificateInvalid,
+    /// The URL of the outbound proxy is invalid, or the proxy refuses a tunnel to the endpoint.
+    Proxy,
 }
 
 impl ConnectError {
@@ -28,6 +31,9 @@ impl ConnectError {
         loop {
             if error.is::<DnsError>() {
                 return Some(Self::Dns);
+            }
+            if error.is::<ProxyError>() {
+                return Some(Self::Proxy);
             }
             if let Some(error) = error.downcast_ref() {
                 return Self::from_tls(error);
@@ -57,7 +63,7 @@ impl ConnectError {
 
     /// Returns `true` if the node's certificate was rejected.
     pub fn is_certificate(self) -> bool {
-        !matches!(self, Self::NotTls | Self::Dns)
+        !matches!(self, Self::NotTls | Self::Dns | Self::Proxy)
     }
 }
 

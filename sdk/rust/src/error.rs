@@ -441,7 +441,8 @@ impl Problem {
             }
             return problem;
         };
-        let code_text = parsed.code.unwrap_or_default();
+        // No node sends a 502, so its code is that of a gateway.
+        let code_text = parsed.code.filter(|_| status != 502).unwrap_or_default();
         let message = parsed.message.or(parsed.detail).or(parsed.title);
         Self {
             code: Code::from(code_text.as_str()),

@@ -10,6 +10,7 @@ mod heartbeats;
 mod host;
 mod known_cluster;
 mod leader_search;
+mod proxies;
 mod proxy;
 mod reply;
 pub(crate) mod reserved_names;
@@ -28,10 +29,10 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
-use hyper_util::client::proxy::matcher::Matcher;
+use hyper::body::{Body as _, Incoming};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
+use serde::de::IgnoredAny;
 use tokio::sync::Semaphore;
 
 use self::known_cluster::KnownCluster;
@@ -54,6 +55,8 @@ pub(crate) use direct::{Download, Probe};
 pub(crate) use heartbeats::Heartbeats;
 pub(crate) use host::Host;
 pub(crate) use leader_search::SEARCH_INTERVAL;
+pub(crate) use proxies::Proxies;
+pub(crate) use proxy::ProxyError;
 pub(crate) use reply::{Reply, TransportError};
 
 /// The maximum size of a reply. It fits a page of 1000 locks with escaped keys of 512 bytes.
@@ -69,7 +72,7 @@ pub(crate) struct Transport {
     authorization: Option<Arc<Authorization>>,
     pub(crate) tls: Arc<Reloaded<Arc<ClientConfig>>>,
     pub(crate) client_certificate: Option<Arc<ClientCertificate>>,
-    pub(crate) proxies: Arc<Matcher>,
+    pub(crate) proxies: Arc<Proxies>,
     pub(crate) resolver: Resolver,
     pub(crate) cluster: Arc<KnownCluster>,
     pub(crate) budget: Arc<Budget>,
@@ -90,7 +93,7 @@ impl Transport {
             authorization: authorization.map(Arc::new),
             tls: Arc::new(Reloaded::fixed(Arc::new(tls))),
             client_certificate: None,
-            proxies: Arc::new(Matcher::from_env()),
+            proxies: Arc::new(Proxies::from_env(|name| std::env::var(name).ok())),
             resolver: Resolver::system(),
             cluster: Arc::default(),
             budget: Arc::new(Budget::new()),
@@ -226,6 +229,7 @@ impl Transport {
         } = head;
         let is_acceptance = accepted::is_acceptance(&response);
         let (head, body) = response.into_parts();
+        let has_length = body.size_hint().exact().is_some();
         let report_acceptance = || {
             if is_acceptance && !self.cluster.is_foreign(&head.headers) {
                 call.acceptances.iter().for_each(Acceptance::mark_accepted);
@@ -247,6 +251,10 @@ impl Transport {
         let mut body = body.to_bytes();
         if call.heartbeats.is_some() {
             body = body.slice_ref(body.trim_ascii_start());
+        }
+        if !has_length && head.status.is_success() && is_cut_off(&body) {
+            let why = "the response was cut off";
+            return Err(TransportError::Broken(why.to_owned()));
         }
         reserved_names::check(&body).map_err(TransportError::Broken)?;
         // The request was sent before the client moved on. A grant would have a lower token.
@@ -274,6 +282,13 @@ impl Transport {
             received: Moment::now(),
         })
     }
+}
+
+/// Returns `true` for the start of a JSON object. If only the end of the connection delimits a
+/// body, nothing else shows that the connection broke.
+fn is_cut_off(body: &[u8]) -> bool {
+    body.starts_with(b"{")
+        && serde_json::from_slice::<IgnoredAny>(body).is_err_and(|it| it.is_eof())
 }
 
 fn is_from_leader(headers: &HeaderMap) -> bool {

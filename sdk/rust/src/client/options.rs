@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_protocol::ClusterIdentity;
-use hyper_util::client::proxy::matcher::Matcher;
 use rustls::ClientConfig;
 
 use super::Client;
@@ -107,7 +106,7 @@ impl Client {
     /// `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`, except for loopback and the hosts in `NO_PROXY`.
     #[must_use]
     pub fn without_proxy(mut self) -> Self {
-        let none = Arc::new(Matcher::builder().build());
+        let none = Arc::default();
         self.nodes
             .change_transport(|transport| transport.proxies = none);
         self

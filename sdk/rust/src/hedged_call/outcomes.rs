@@ -62,7 +62,8 @@ impl HedgedCall<'_> {
         if matches!(reply.status, 200..=299) {
             request.answered();
             let took_long = request.is_late || request.heard_until.is_some();
-            if took_long && request.ticket.is_waiting() && is_stale_grant(&reply) {
+            let has_cleanup = self.nodes.pinned.is_some();
+            if took_long && request.ticket.is_waiting() && is_stale_grant(&reply, has_cleanup) {
                 self.send(Arc::clone(&request.node), Reason::First);
                 return Ok(None);
             }

@@ -12,6 +12,7 @@ use crate::backoff::jitter;
 use crate::clock::{Moment, TRUST_MAX, deadline};
 use crate::error::Error;
 use crate::node::Node;
+use crate::queued_acquire::QUEUED_MIN;
 use crate::transport::{Heartbeats, Reply};
 
 /// A node sends a heartbeat each second. It is left after this silence, and up to the jitter more.
@@ -43,6 +44,10 @@ impl HedgedCall<'_> {
         let request = self.in_flight.swap_remove(at);
         let node = Arc::clone(&request.node);
         request.answered();
+        // A proxy may end each response right after its head.
+        if now.since(request.started()) >= QUEUED_MIN {
+            self.backoff.reset();
+        }
         if is_first || !self.in_flight.is_empty() {
             self.nodes.prefer(&node, self.began);
         }
@@ -50,7 +55,6 @@ impl HedgedCall<'_> {
         self.in_flight.push(request);
         (self.silences, self.retry_at, self.not_before) = (0, None, now);
         self.failures = Failures::default();
-        self.backoff.reset();
         if let Some(next) = self.queued.as_mut().and_then(|queued| queued.renew(now)) {
             self.continue_as(next)?;
             self.send(node, Reason::First);
@@ -98,7 +102,9 @@ impl HedgedCall<'_> {
 
 /// Returns `true` for a grant that was waited for, and has less than two thirds of its lease left.
 /// The allowance for clock drift grows with the wait: after ten minutes it is 6 s.
-pub(super) fn is_stale_grant(reply: &Reply) -> bool {
+///
+/// Without a clean-up, a failed second read would leave the lock held, so any time left is enough.
+pub(super) fn is_stale_grant(reply: &Reply, has_cleanup: bool) -> bool {
     #[derive(Deserialize)]
     struct Times {
         #[serde(rename = "waited")]
@@ -109,6 +115,7 @@ pub(super) fn is_stale_grant(reply: &Reply) -> bool {
     serde_json::from_slice(&reply.body).is_ok_and(|times: Times| {
         let waited = Duration::from_millis(times.waited_ms);
         let lease = Duration::from_millis(times.expires_in_ms).min(TRUST_MAX);
-        !waited.is_zero() && deadline(reply.sent, waited, lease).left() < lease * 2 / 3
+        let left = deadline(reply.sent, waited, lease).left();
+        !waited.is_zero() && (left.is_zero() || (has_cleanup && left < lease * 2 / 3))
     })
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use rustls::ClientConfig;
 
-use super::proxy::Proxy;
 use super::{Connection, Host, Transport, TransportError};
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
@@ -13,7 +12,7 @@ use crate::endpoint::Endpoint;
 
 impl Transport {
     pub(crate) fn host(&self, endpoint: &Endpoint) -> Host {
-        Host::new(endpoint.clone(), Proxy::find(&self.proxies, endpoint))
+        Host::new(endpoint.clone(), self.proxies.find(endpoint))
     }
 
     /// Opens a connection, and returns it with the rest of `timeout`. The DNS look-up has its own

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use parking_lot::Mutex;
 
-use super::proxy::Proxy;
+use super::proxy::{Proxy, ProxyError};
 use super::reply::TransportError;
 use crate::endpoint::Endpoint;
 use crate::resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
@@ -14,6 +14,8 @@ const ADDRESSES_MAX: usize = 16;
 pub(crate) struct Host {
     pub(crate) endpoint: Endpoint,
     pub(super) proxy: Option<Proxy>,
+    /// Set if the URL of the proxy is invalid. No connection is then opened.
+    proxy_error: Option<ProxyError>,
     /// The `host:port` that is resolved: that of the proxy, if there is one.
     name: String,
     /// Empty until the first look-up has succeeded.
@@ -21,13 +23,16 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    pub(super) fn new(endpoint: Endpoint, proxy: Option<Proxy>) -> Self {
+    pub(super) fn new(endpoint: Endpoint, proxy: Result<Option<Proxy>, ProxyError>) -> Self {
+        let proxy_error = proxy.as_ref().err().cloned();
+        let proxy = proxy.unwrap_or_default();
         let name = proxy
             .as_ref()
             .map_or_else(|| endpoint.host_and_port(), Proxy::address);
         Self {
             endpoint,
             proxy,
+            proxy_error,
             addresses: Mutex::new(name.parse().into_iter().collect()),
             name,
         }
@@ -49,6 +54,9 @@ impl Host {
         resolver: &Resolver,
         first: usize,
     ) -> Result<Vec<SocketAddr>, TransportError> {
+        if let Some(error) = &self.proxy_error {
+            return Err(TransportError::not_connected(error));
+        }
         let found = resolver.resolve(&self.name, LOOKUP_TIMEOUT).await;
         let found = found
             .or_else(DnsError::or_last_known)

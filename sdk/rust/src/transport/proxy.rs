@@ -1,34 +1,38 @@
 //! The outbound HTTP proxy of an endpoint.
 
-use std::convert::Infallible;
-use std::future::{Ready, ready};
 use std::io;
-use std::net::IpAddr;
-use std::task::{Context, Poll};
 
+use http::Request;
 use http::header::PROXY_AUTHORIZATION;
-use http::{Request, Uri};
-use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
-use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
-use tower_service::Service;
 
 use crate::endpoint::Endpoint;
+
+/// The maximum size of the head of a proxy's response to `CONNECT`.
+const HEAD_BYTES_MAX: u64 = 16 * 1024;
+
+/// A failure that a retry is unlikely to fix: an invalid proxy URL, or a refused tunnel.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct ProxyError(pub(super) String);
 
 #[derive(Clone)]
 pub(super) struct Proxy(Intercept);
 
 impl Proxy {
-    /// Returns the proxy for `endpoint`. Loopback has none: it would be the proxy's own machine.
-    pub(super) fn find(proxies: &Matcher, endpoint: &Endpoint) -> Option<Self> {
-        let host = endpoint.host().trim_end_matches('.').to_ascii_lowercase();
-        let is_local = match host.parse().map(|address: IpAddr| address.to_canonical()) {
-            Ok(address) => address.is_loopback() || address.is_unspecified(),
-            Err(_) => host.rsplit('.').next() == Some("localhost"),
-        };
-        let proxy = proxies.intercept(&endpoint.to_string().parse().ok()?);
-        proxy.filter(|_| !is_local).map(Self)
+    /// Returns `None` unless `url` is a valid `http://` URL. The scheme is optional.
+    pub(super) fn parse(url: &str) -> Option<Self> {
+        // After an unescaped `/`, the user name would be the host, and the password the port.
+        let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+        let (credentials, _) = rest.rsplit_once('@').unwrap_or_default();
+        if credentials.contains(['/', '?', '#']) {
+            return None;
+        }
+        let matcher = Matcher::builder().all(url).build();
+        let proxy = matcher.intercept(&http::Uri::from_static("http://node"))?;
+        (proxy.uri().scheme_str() == Some("http")).then_some(Self(proxy))
     }
 
     /// Returns `host:port`, which has no password.
@@ -44,20 +48,42 @@ impl Proxy {
         connecting: impl Future<Output = io::Result<TcpStream>>,
         endpoint: &Endpoint,
     ) -> io::Result<TcpStream> {
-        if self.0.uri().scheme_str() != Some("http") {
-            return Err(self.error("only an http:// proxy is supported"));
-        }
-        let stream = connecting.await.map_err(|error| self.error(error))?;
+        let mut stream = connecting.await.map_err(|error| self.error(error))?;
         if !endpoint.is_https() {
             return Ok(stream);
         }
-        let mut tunnel = Tunnel::new(self.0.uri().clone(), Connected(Some(stream)));
-        if let Some(credentials) = self.0.basic_auth() {
-            tunnel = tunnel.with_auth(credentials.clone());
+        let status = self.request_tunnel(&mut stream, endpoint).await;
+        match status.map_err(|error| self.error(error))? {
+            200..=299 => Ok(stream),
+            status @ (408 | 429 | 500..) => Err(self.error(format!("HTTP {status}"))),
+            status => Err(io::Error::other(ProxyError(format!(
+                "the proxy {} refused a tunnel with HTTP {status}; hint: check HTTPS_PROXY and NO_PROXY",
+                self.address()
+            )))),
         }
-        let target = endpoint.to_string().parse().map_err(io::Error::other)?;
-        let stream = tunnel.call(target).await;
-        Ok(stream.map_err(|error| self.error(error))?.into_inner())
+    }
+
+    /// Sends `CONNECT`, and returns the status, which the tunnel of `hyper_util` would not report.
+    async fn request_tunnel(&self, stream: &mut TcpStream, endpoint: &Endpoint) -> io::Result<u16> {
+        let target = endpoint.host_and_port();
+        let mut head = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n").into_bytes();
+        if let Some(credentials) = self.0.basic_auth() {
+            head.extend([b"Proxy-Authorization: ", credentials.as_bytes(), b"\r\n"].concat());
+        }
+        head.extend(b"\r\n");
+        stream.write_all(&head).await?;
+        // The buffer takes nothing from the tunnel, because a TLS server does not speak first.
+        let mut lines = BufReader::new(stream.take(HEAD_BYTES_MAX)).split(b'\n');
+        let first = lines.next_segment().await?.unwrap_or_default();
+        let first = String::from_utf8_lossy(&first);
+        let status = first.split_whitespace().nth(1);
+        let status = status.and_then(|status| status.parse().ok());
+        while let Some(line) = lines.next_segment().await? {
+            if line.trim_ascii().is_empty() {
+                break;
+            }
+        }
+        status.ok_or_else(|| io::Error::other("no HTTP response to CONNECT"))
     }
 
     /// Makes the proxy forward `request` to an `endpoint` without TLS.
@@ -77,23 +103,5 @@ impl Proxy {
 
     fn error(&self, why: impl std::fmt::Display) -> io::Error {
         io::Error::other(format!("the proxy {}: {why}", self.address()))
-    }
-}
-
-/// Gives a [`Tunnel`] a connection that is already open.
-struct Connected(Option<TcpStream>);
-
-impl Service<Uri> for Connected {
-    type Response = TokioIo<TcpStream>;
-    type Error = Infallible;
-    type Future = Ready<Result<Self::Response, Infallible>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let stream = self.0.take().expect("a tunnel connects once");
-        ready(Ok(TokioIo::new(stream)))
     }
 }

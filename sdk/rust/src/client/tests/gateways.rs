@@ -2,21 +2,23 @@
 
 use std::net::SocketAddr;
 
-use hyper_util::client::proxy::matcher::Matcher;
 use rustls::crypto::aws_lc_rs;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
-use crate::ClientCertificate;
+use crate::transport::Proxies;
+use crate::{ClientCertificate, ConnectError};
 
 /// The header for `ann:s3cret`.
 const CREDENTIALS: &str = "Basic YW5uOnMzY3JldA==";
 
 fn client_behind(proxy: &str, url: &str) -> Client {
     let proxy = proxy.replace("http://", "http://ann:s3cret@");
-    let proxies = Arc::new(Matcher::builder().all(proxy).build());
+    let proxies = Arc::new(Proxies::from_env(|name| {
+        (name == "ALL_PROXY").then(|| proxy.clone())
+    }));
     let mut client = Client::new([url], "evk_test").unwrap().patient();
     client
         .nodes
@@ -104,14 +106,39 @@ async fn loopback_is_not_proxied() {
 }
 
 #[tokio::test]
-async fn an_error_names_the_proxy_without_its_password() {
+async fn a_refused_tunnel_fails_at_once_and_hides_the_password() {
     let proxy = Node::new(vec![Step::Proxy(407)]).await;
     let client = client_behind(&proxy.url, "https://locks.test");
-    let error = client.is_ready(&client.endpoints()[0]).await.unwrap_err();
+    let error = client.release("k", "u").await.unwrap_err();
+    assert_eq!(error.connect_error(), Some(ConnectError::Proxy));
+    assert!(!error.is_outcome_unknown() && proxy.seen().len() == 1);
     let text = format!("{error} {error:?}");
     assert!(text.contains("the proxy 127.0.0.1:"), "{text}");
     assert!(
-        text.contains("authorization required") && !text.contains("s3cret"),
+        text.contains("HTTP 407") && !text.contains("s3cret"),
         "{text}"
     );
+}
+
+#[tokio::test]
+async fn a_foreign_success_closes_no_session() {
+    let gateway = Node::new(vec![Step::Answer(200, r#"{"status":"ok"}"#)]).await;
+    let closed = client(&[&gateway]).close_session("evs_1").await;
+    assert!(closed.unwrap_err().is_foreign());
+}
+
+#[tokio::test]
+async fn a_response_that_is_cut_off_is_retried() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        for body in [&RELEASED[..6], RELEASED] {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            read(&mut stream).await.unwrap();
+            let response = format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{body}");
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    let client = Client::new([url.as_str()], "evk_test").unwrap().patient();
+    client.release("k", "u").await.unwrap();
 }
