@@ -27,6 +27,8 @@ class AcceptedReleaseTest {
   private static final String GRANT =
       "{\"acquired\":true,\"fencingToken\":1,\"expiresIn\":3600000,\"waited\":0,\"config\":{}}";
 
+  private static final String RELEASED = "{\"released\":true}";
+
   /** The body of the responses to releases. */
   private final CompletableFuture<String> commit = new CompletableFuture<>();
 
@@ -48,14 +50,14 @@ class AcceptedReleaseTest {
 
   @AfterEach
   void stop() {
-    commit.complete("{}");
+    commit.complete(RELEASED);
     evermind.close();
     server.stop(0);
   }
 
   @Test
   void explicitReleasesDoNotAsk() throws Exception {
-    commit.complete("{}");
+    commit.complete(RELEASED);
     assertTrue(evermind.lock("k").release());
     assertTrue(evermind.lock("k").releaseAsync().get());
     Lock lock = evermind.reentrantLock("k");

@@ -1,5 +1,6 @@
 package sh.evermind.tests;
 
+import static java.nio.charset.StandardCharsets.US_ASCII;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -8,12 +9,15 @@ import static sh.evermind.tests.TransportTest.reply;
 
 import com.sun.net.httpserver.HttpHandler;
 import com.sun.net.httpserver.HttpServer;
+import java.io.BufferedReader;
 import java.io.IOException;
+import java.io.InputStreamReader;
 import java.net.Authenticator;
 import java.net.InetSocketAddress;
 import java.net.PasswordAuthentication;
 import java.net.ProxySelector;
 import java.net.ServerSocket;
+import java.net.Socket;
 import java.net.URI;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
@@ -22,6 +26,7 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import sh.evermind.Evermind;
 import sh.evermind.errors.EvermindException;
+import sh.evermind.errors.UnavailableException;
 import sh.evermind.junit.DevCluster;
 
 /** Outbound proxies, which the JVM's default selector and authenticator configure. */
@@ -96,6 +101,36 @@ class ProxyTest {
       assertEquals("http_407", failure.code());
       assertTrue(failure.getMessage().contains("through the proxy"), failure.getMessage());
     }
+  }
+
+  @Test
+  void tunnelLeadsToAnIpv6Address() throws Exception {
+    try (var listener = new ServerSocket(0)) {
+      ProxySelector.setDefault(
+          ProxySelector.of(new InetSocketAddress("127.0.0.1", listener.getLocalPort())));
+      CompletableFuture<String> line = new CompletableFuture<>();
+      Threads.start(
+          () -> {
+            try (Socket client = listener.accept()) {
+              var head =
+                  new BufferedReader(new InputStreamReader(client.getInputStream(), US_ASCII));
+              line.complete(head.lines().takeWhile(text -> !text.isEmpty()).toList().get(0));
+              client.getOutputStream().write("HTTP/1.1 403 No\r\n\r\n".getBytes(US_ASCII));
+              return null;
+            }
+          });
+      var failure = assertThrows(EvermindException.class, () -> read("https://[2001:db8::1]:7601"));
+      assertEquals("http_403", failure.code());
+      assertEquals("CONNECT [2001:db8::1]:7601 HTTP/1.1", line.get());
+    }
+  }
+
+  @Test
+  void keyIsNotCreatedIfTheProxyIsDown() {
+    ProxySelector.setDefault(ProxySelector.of(new InetSocketAddress("127.0.0.1", 1)));
+    var builder =
+        Evermind.builder().endpoints("https://locks.example").timeout(Duration.ofSeconds(2));
+    assertThrows(UnavailableException.class, () -> builder.createApiKey("licence"));
   }
 
   @Test

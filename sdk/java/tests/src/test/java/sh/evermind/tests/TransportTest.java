@@ -78,7 +78,7 @@ class TransportTest {
   @Test
   void lossNamesALeaseThatIsTooShort() throws Exception {
     String grant =
-        "{\"acquired\":true,\"fencingToken\":1,\"expiresIn\":0,\"waited\":0,\"config\":{\"lease\":30}}";
+        "{\"acquired\":true,\"released\":true,\"fencingToken\":1,\"expiresIn\":0,\"waited\":0,\"config\":{\"lease\":30}}";
     try (Evermind evermind =
         Evermind.builder()
             .endpoints(serve(reply(200, grant)))
@@ -146,8 +146,15 @@ class TransportTest {
               if (path.equals(Call.RELEASE)) {
                 releases.countDown();
               }
-              boolean isAccepted = path.startsWith(Call.OPEN_SESSION) || releases.getCount() == 0;
-              reply(isAccepted ? 200 : 404, "{\"id\":\"s\",\"expiresIn\":3600000}")
+              if (path.equals(Call.CLOSE_SESSION)) {
+                exchange.sendResponseHeaders(204, -1);
+                exchange.close();
+                return;
+              }
+              boolean isAccepted = path.equals(Call.OPEN_SESSION) || releases.getCount() == 0;
+              reply(
+                      isAccepted ? 200 : 404,
+                      "{\"id\":\"s\",\"released\":true,\"expiresIn\":3600000}")
                   .handle(exchange);
             });
     try (Evermind evermind =

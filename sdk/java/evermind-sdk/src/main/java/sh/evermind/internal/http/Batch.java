@@ -95,7 +95,7 @@ final class Batch {
   /** Returns a reply for each attempt, or null if the peer refuses batches. */
   List<Reply> decode(Reply reply, Secrets secrets) {
     int status = reply.status();
-    if (isSingle() && reply.failure() == null && reply.json() instanceof JsonArray) {
+    if (isSingle() && reply.failure() == null && !attempts.get(0).call.expects(reply)) {
       return List.of(Reply.failed(Failure.NOT_UNDERSTOOD));
     }
     if (isSingle() || (status == 401 && !reply.failure().isForeign())) {

@@ -1,5 +1,6 @@
 package sh.evermind.internal.http;
 
+import com.grack.nanojson.JsonArray;
 import com.grack.nanojson.JsonObject;
 import com.grack.nanojson.JsonWriter;
 import java.net.URLEncoder;
@@ -40,6 +41,7 @@ public final class Call {
   String traceparent;
   boolean isOnce;
   boolean isAlone;
+  boolean hasCleanUp = true;
   Runnable onLateSuccess = () -> {};
   Consumer<Failure> onFailure = failure -> {};
   Runnable onAccepted;
@@ -119,6 +121,12 @@ public final class Call {
     return this;
   }
 
+  /** Marks an acquire whose uuid is not released if the call fails. */
+  public Call withoutCleanUp() {
+    hasCleanUp = false;
+    return this;
+  }
+
   /** Settles an abandoned call, so that a delayed copy cannot be applied after this call. */
   public Call settling(Call abandoned) {
     predecessor = abandoned;
@@ -155,6 +163,15 @@ public final class Call {
   public boolean mayHaveSucceeded(Failure failure) {
     // A refusal such as a 401 is only about its own request.
     return failure.mayLeaveGrant() ? deliveries > 0 : deliveries > 1 && !failure.isDecision();
+  }
+
+  /** Returns false if a node cannot have sent this success to a single request. */
+  boolean expects(Reply success) {
+    return switch (path) {
+      case RELEASE -> success.body().getBoolean("released");
+      case CLOSE_SESSION -> success.json() == null;
+      default -> !(success.json() instanceof JsonArray);
+    };
   }
 
   boolean isPoll() {

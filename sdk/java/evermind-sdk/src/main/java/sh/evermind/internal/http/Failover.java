@@ -63,7 +63,11 @@ final class Failover implements TimerGroup.Member {
   @Override
   public Moment tick(Moment now) {
     if (!call.deadline.isAfter(now)) {
-      abort(call.isOnce && latest.isOpen() ? Failure.UNANSWERED : history.failure());
+      boolean wasOpen = latest.isOpen();
+      // After the cancellation, a request that has not been written cannot reach a node.
+      attempts.forEach(Attempt::cancel);
+      boolean isUnanswered = wasOpen && latest.exchange != null && latest.exchange.isConnected();
+      abort(call.isOnce && isUnanswered ? Failure.UNANSWERED : history.failure());
       return Moment.NEVER;
     }
     if (!nextAt.isAfter(now)) {
@@ -130,7 +134,8 @@ final class Failover implements TimerGroup.Member {
 
   void onReply(Attempt attempt, Reply reply) {
     Failure failure = reply.failure();
-    boolean isStale = attempt.isWait() && attempt.window != reread && reply.isStaleGrant();
+    boolean isStale =
+        attempt.isWait() && attempt.window != reread && reply.isStaleGrant(call.hasCleanUp);
     attempts.remove(attempt);
     if ((failure != null || isStale) && attempt.window != window) {
       // A later operation of this call may still be granted.
@@ -172,7 +177,7 @@ final class Failover implements TimerGroup.Member {
     if (attempt == latest || (reply.isQueued() && !call.isAlone)) {
       call.isAlone = true;
       if (reply.isQueued()) {
-        pacing.recordWaiting();
+        pacing.recordWaiting(attempt.exchange);
       }
       send(attempt.lane.endpoint, true);
     }
@@ -183,7 +188,7 @@ final class Failover implements TimerGroup.Member {
     history.recordUnknownOutcome();
     Exchange late = latest.exchange;
     if (late.isAccepted && late.mayWait) {
-      pacing.recordWaiting();
+      pacing.recordWaiting(late);
     }
     if (late.mayWait && late.isConnected() && !late.isAccepted) {
       // A proxy may be buffering the response, so the silence is no fault of the node.

@@ -85,7 +85,7 @@ final class History {
     if (failure.status() == 410 && !failure.isForeign()) {
       gone = failure;
     }
-    call.onFailure.accept(last);
+    call.onFailure.accept(qualified(last));
   }
 
   /** Returns true if another attempt at this endpoint is pointless. */
@@ -120,7 +120,7 @@ final class History {
         message.append(failure.message());
       }
     }
-    return main.withMessage(message.toString());
+    return qualified(main.withMessage(message.toString()));
   }
 
   /** Returns the outcome of the call for its final reply. */
@@ -128,6 +128,17 @@ final class History {
     boolean isGone = reply.failedWith("lock_not_found") || reply.failedWith("not_owner");
     boolean wasReleased = isGone && wasForgotten && call.path.equals(Call.RELEASE);
     return wasReleased ? Reply.failed(Failure.ALREADY_RELEASED) : reply;
+  }
+
+  /** A node's "nothing was done" is true only of the request that it has refused. */
+  private Failure qualified(Failure failure) {
+    if (!call.isNumbered() || !isUncertain || failure.status() < 500 || !failure.hadNoEffect()) {
+      return failure;
+    }
+    String message =
+        "an earlier attempt may have taken effect; the last one got %s: %s"
+            .formatted(failure.code(), failure.message().replace("; nothing was done", ""));
+    return new Failure("outcome_unknown", message, 504, failure.retryAfter(), failure.cause());
   }
 
   private static String kind(Failure failure) {

@@ -92,13 +92,16 @@ final class Pacing {
   /** Records a sign of life of a waiting request, and returns the time of its successor. */
   Moment recordHeard(Exchange request) {
     hedges = 0;
-    recordWaiting();
+    recordWaiting(request);
     return waitLateAt(request, scale(SILENCE_MAX, 1 + request.jitter / 5));
   }
 
   /** Records that the call is probably in the lock's queue, rather than failing. */
-  void recordWaiting() {
-    backoff = BACKOFF_MIN;
+  void recordWaiting(Exchange request) {
+    // A proxy may end each response right after its head.
+    if (request.sent.plus(WAITING_MIN).isPast()) {
+      backoff = BACKOFF_MIN;
+    }
     positionEnd = Moment.after(POSITION_KEPT);
   }
 
@@ -132,7 +135,7 @@ final class Pacing {
     if (isHeldOff(failure)) {
       backoff = BACKOFF_MIN;
     } else if (failed.mayWait() && !waitEnd.isPast() && wasQueued(failed.exchange, failure)) {
-      recordWaiting();
+      recordWaiting(failed.exchange);
     }
     if (hasPosition()) {
       backoff = min(backoff, BACKOFF_QUEUED_MAX);

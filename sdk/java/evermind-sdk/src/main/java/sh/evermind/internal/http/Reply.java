@@ -24,7 +24,10 @@ public record Reply(Object json, Failure failure, Moment sent) {
   /** Interprets a response, or the result of an operation in a batch. */
   static Reply of(int status, Object json, Duration retryAfter, Secrets secrets) {
     Failure failure = null;
-    if (json instanceof JsonObject body && body.get("code") instanceof String code) {
+    // No node sends a 502, so its code is that of a gateway.
+    if (status != 502
+        && json instanceof JsonObject body
+        && body.get("code") instanceof String code) {
       String message = body.getString("message", body.getString("detail", code));
       if (code.equals("wrong_cluster")) {
         message += "; hint: check the endpoints, or restart the client if its cluster was replaced";
@@ -129,12 +132,15 @@ public record Reply(Object json, Failure failure, Moment sent) {
   /**
    * Returns true for a grant that was waited for, and has less than two thirds of its lease left.
    * The allowance for clock drift grows with the wait: after ten minutes it is 6 s.
+   *
+   * @param hasCleanUp false if a failed second read would leave the lock held, so that any time
+   *     left is enough
    */
-  boolean isStaleGrant() {
+  boolean isStaleGrant(boolean hasCleanUp) {
     Duration enough = Durations.scale(Durations.min(time("expiresIn"), TRUST_MAX), 2.0 / 3);
     return failure == null
         && !time("waited").isZero()
-        && deadline().remaining().compareTo(enough) < 0;
+        && (hasCleanUp ? deadline().remaining().compareTo(enough) < 0 : deadline().isPast());
   }
 
   /**

@@ -34,7 +34,8 @@ record Route(URI url, String host, InetSocketAddress address, Proxy proxy) {
     ProxySelector selector = ProxySelector.getDefault();
     List<Proxy> proxies = selector == null ? List.of() : selector.select(url);
     if (!proxies.isEmpty() && proxies.get(0).type() == Proxy.Type.HTTP) {
-      var address = InetSocketAddress.createUnresolved(host, port);
+      // The JDK adds the brackets of an IPv6 address itself.
+      var address = InetSocketAddress.createUnresolved(host.replaceAll("[\\[\\]]", ""), port);
       return List.of(new Route(url, host, address, proxies.get(0)));
     }
     return Arrays.stream(isInDoubt ? lookUpAgain(host) : InetAddress.getAllByName(host))

@@ -105,6 +105,9 @@ public final class Sender {
       Duration retryAfter = Durations.ofMillis(1e3 * number(response.header("retry-after")));
       Reply reply =
           Reply.of(response.head().getCode(), parse(response.body()), retryAfter, secrets);
+      if (reply.failure() == Failure.NOT_UNDERSTOOD && mayBeCutOff(response)) {
+        reply = Reply.failed(Failure.of("unreachable", "the response was cut off"));
+      }
       if (request.prefersAsync() && response.head().getCode() == 202) {
         reply =
             request.path().equals(Call.ACQUIRE) ? reply.afterHeartbeats() : reply.afterAcceptance();
@@ -142,6 +145,12 @@ public final class Sender {
     if (value != null) {
       request.addHeader(name, value);
     }
+  }
+
+  /** Returns true if the body starts as a JSON object, and no header says where it ends. */
+  private static boolean mayBeCutOff(Connection.Response response) {
+    byte[] body = response.body();
+    return body.length > 0 && body[0] == '{' && response.header("content-length").isEmpty();
   }
 
   /** Returns the JSON value, or null. */

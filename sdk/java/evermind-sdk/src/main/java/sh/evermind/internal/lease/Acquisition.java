@@ -177,7 +177,7 @@ public final class Acquisition {
     if (!ownsUuid) {
       // That uuid may have held the lock before, so the client must not release it after a
       // cancellation. The server can tell, and does so if the connection closes.
-      call.alone();
+      call.alone().withoutCleanUp();
     }
     return core.transport.start(call, reply -> done.accept(conclude(reply)));
   }
