@@ -29,6 +29,7 @@ const REDIS_REFUSAL: &[u8] = b"-ERR this port uses TLS: write rediss:// instead 
 
 /// A dedicated thread for the TLS handshakes of clients. When a node fails, all its clients
 /// reconnect at once; this thread limits their handshakes to one core and keeps the workers free.
+/// It has the usual priority: holders wait for these handshakes, and open more if they are slow.
 #[derive(Clone)]
 struct Handshakes(Handle);
 
@@ -38,10 +39,7 @@ impl Handshakes {
         let handle = runtime.handle().clone();
         let thread = std::thread::Builder::new().name("tls-handshakes".to_owned());
         thread
-            .spawn(move || {
-                lower_priority();
-                runtime.block_on(std::future::pending::<()>());
-            })
+            .spawn(move || runtime.block_on(std::future::pending::<()>()))
             .map_err(|error| Failure::new(format!("cannot start a thread: {error}")))?;
         Ok(Self(handle))
     }
@@ -67,15 +65,6 @@ impl Handshakes {
             .await
             .expect("the set contains the handshake task");
         ended.map_err(io::Error::other)?
-    }
-}
-
-/// Gives the calling thread about a third of a worker's share of a busy CPU, so that open connections
-/// and peers come first. Only Linux has a nice value for each thread: see setpriority(2).
-fn lower_priority() {
-    #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::nice(5) {
-        tracing::debug!(%error, "cannot lower the priority of TLS handshakes");
     }
 }
 
