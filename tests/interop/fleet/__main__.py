@@ -11,7 +11,7 @@ from pathlib import Path
 
 from ..support.cluster import Cluster
 from ..support.entry import start_suite, to_repeat
-from ..support.process import TIMEOUT_S, output, read_line, start, until
+from ..support.process import BINARY, TIMEOUT_S, output, read_line, run, start, until
 from . import usage
 from .etcd import Etcd
 
@@ -58,6 +58,7 @@ def stop(cluster, observe):
 def restart(cluster, observe):
     for node in cluster.nodes:
         cluster.restart(node)
+        run(BINARY, "cluster", "wait", env=cluster.environment)
     observe()
 
 
