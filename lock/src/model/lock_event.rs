@@ -49,7 +49,7 @@ pub struct AcquireParams {
     pub is_several: bool,
     /// True if the request is for any one member of a pool.
     pub is_pool: bool,
-    /// True for a hold: see [`crate::claim::Claim::is_hold`].
+    /// True for a hold: see [`crate::claim::ClaimOptions::is_hold`].
     pub is_hold: bool,
     /// A hash of the owner label (or of the holder id if there is no label), used to recognise a
     /// client's retries. Hashes computed on different nodes cannot be compared.
