@@ -6,7 +6,11 @@ use std::io;
 use rustls::{CertificateError, InvalidMessage};
 
 use crate::resolver::DnsError;
-use crate::transport::ProxyError;
+
+/// A failure that a retry is unlikely to fix: an invalid proxy URL, or a refused tunnel.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct ProxyError(pub(crate) String);
 
 /// A DNS, TLS or proxy failure that prevented a connection. If several endpoints fail, the variant
 /// that is listed first is reported.

@@ -67,7 +67,7 @@ pub(crate) struct Shared {
     pub(crate) pending_releases: PendingReleases,
     last_error: Mutex<Option<String>>,
     moved: Mutex<Option<Instant>>,
-    /// A random factor from 1 to 2. It spreads the renewal hedges of a fleet, which may each cost a
+    /// A random factor from 2 to 3. It spreads the renewal hedges of a fleet, which may each cost a
     /// handshake, but keeps the hedges of one client together in their batches.
     hedge_factor: f64,
 }
@@ -78,9 +78,9 @@ impl NodePool {
         endpoints: Vec<Endpoint>,
         authorization: Option<Authorization>,
     ) -> Result<Self, Error> {
-        // Start anywhere, so that clients with the same list are spread over the nodes.
-        let random = getrandom::u64().map_err(|error| Error::Request(error.to_string()))?;
-        let first = usize::try_from(random % endpoints.len() as u64).unwrap_or(0);
+        // Clients with the same list must neither start at one node, nor fail over to one node.
+        let mut shuffled = endpoints.clone();
+        shuffled.sort_by_cached_key(|_| getrandom::u32().unwrap_or_default());
         // Load the system's trust store only if it is needed.
         let trust = if endpoints.iter().any(Endpoint::is_https) {
             Trust::Machine
@@ -89,7 +89,7 @@ impl NodePool {
         };
         let transport = Arc::new(Transport::new(authorization, tls_config(trust)?));
         Ok(Self {
-            route: Route::new(&transport, &endpoints, first),
+            route: Route::new(&transport, &shuffled),
             transport,
             shared: Arc::new(Shared {
                 endpoints,
@@ -100,7 +100,7 @@ impl NodePool {
                 pending_releases: PendingReleases::default(),
                 last_error: Mutex::default(),
                 moved: Mutex::default(),
-                hedge_factor: 1.0 + jitter(Duration::from_secs(1)).as_secs_f64(),
+                hedge_factor: 2.0 + jitter(Duration::from_secs(1)).as_secs_f64(),
             }),
             prober: Arc::default(),
             hook: Hook::default(),
@@ -123,9 +123,11 @@ impl NodePool {
 
     /// Changes the transport of this clone, which therefore gets its own connections.
     pub(crate) fn change_transport(&mut self, change: impl FnOnce(&mut Transport)) {
-        let first = self.index_of(self.route.first().endpoint());
+        let nodes = self.route.nodes();
+        let mut order = self.endpoints().to_vec();
+        order.sort_by_key(|endpoint| nodes.iter().position(|node| node.endpoint() == endpoint));
         change(Arc::make_mut(&mut self.transport));
-        self.route = Route::new(&self.transport, self.endpoints(), first);
+        self.route = Route::new(&self.transport, &order);
     }
 
     pub(crate) fn check_timeout(&self) -> Result<(), Error> {
@@ -177,7 +179,7 @@ impl NodePool {
         delay.min(self.response_timeout / 2)
     }
 
-    /// Returns the hedge delay of a renewal that `started`: a sixth to a third of the time that its
+    /// Returns the hedge delay of a renewal that `started`: a third to a half of the time that its
     /// lease then had left. `None` unless this clone renews a lease.
     pub(crate) fn renewal_hedge_after(&self, started: Moment) -> Option<Duration> {
         let sixth = self.renewal_deadline?.since(started) / 6;

@@ -102,7 +102,6 @@ mod tests {
         let route = Route::new(
             &Arc::new(transport),
             &["down", "far", "slow", "fast"].map(endpoint),
-            0,
         );
         for (leader, expected) in [
             ("far", ["fast", "slow", "far", "down"]),

@@ -48,15 +48,10 @@ impl Order {
 }
 
 impl Route {
-    /// Creates a ring that starts at the endpoint with the index `first`.
-    pub(crate) fn new(
-        transport: &Arc<Transport>,
-        endpoints: &[Endpoint],
-        first: usize,
-    ) -> Arc<Self> {
+    /// Creates a ring with the endpoints in this order.
+    pub(crate) fn new(transport: &Arc<Transport>, endpoints: &[Endpoint]) -> Arc<Self> {
         let host = |endpoint: &Endpoint| (Arc::new(transport.host(endpoint)), 0);
-        let mut hosts: Vec<_> = endpoints.iter().map(host).collect();
-        hosts.rotate_left(first);
+        let hosts = endpoints.iter().map(host).collect();
         Arc::new(Self {
             transport: Arc::clone(transport),
             order: Mutex::new(Order {

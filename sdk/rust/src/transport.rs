@@ -56,7 +56,6 @@ pub(crate) use heartbeats::Heartbeats;
 pub(crate) use host::Host;
 pub(crate) use leader_search::SEARCH_INTERVAL;
 pub(crate) use proxies::Proxies;
-pub(crate) use proxy::ProxyError;
 pub(crate) use reply::{Reply, TransportError};
 
 /// The maximum size of a reply. It fits a page of 1000 locks with escaped keys of 512 bytes.

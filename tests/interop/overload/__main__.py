@@ -49,7 +49,7 @@ def measure(stack, directory, command, scenario, arguments):
     environment = {**cluster.environment, "LOCKS": str(arguments.locks), "CALLERS": str(arguments.callers)}
     load = Load(stack, command, environment, stack.enter_context(open(directory / "worker.log", "ab")))
 
-    # The worst nodes to lose are the one that the client uses, and the next in its list.
+    # The worst node to lose is the one that the client uses. It tries the others in a random order.
     used = cluster.leader_in_use()
     paused = [(used + offset) % size for offset in range(hanging)]
     cluster.send_signal(signal.SIGSTOP, paused)

@@ -51,8 +51,9 @@ func (t *Transport) addEndpoints(texts []string) error {
 		e.isName = err != nil && e.proxy == nil && t.config.RoundTripper == nil
 		t.nodes = append(t.nodes, t.newNode(e, netip.Addr{}))
 	}
-	// Random, so that clients with the same list do not all use its first node.
-	t.current = t.nodes[rand.IntN(len(t.nodes))]
+	// Random, so that clients with the same list neither start at one node, nor fail over to one node.
+	rand.Shuffle(len(t.nodes), func(i, j int) { t.nodes[i], t.nodes[j] = t.nodes[j], t.nodes[i] })
+	t.current = t.nodes[0]
 	t.watched = t.current
 	return nil
 }

@@ -19,8 +19,8 @@ const (
 func (c *call) hedgeDelay() time.Duration {
 	if c.Deadline != 0 {
 		// A hedge may cost a handshake, so the renewals of a fleet must not all hedge at once.
-		sixth := max(1, c.Deadline-clock.Mono()) / 6
-		return max(renewalHedgeMin, sixth+rand.N(sixth+1))
+		left := max(0, c.Deadline-clock.Mono())
+		return max(renewalHedgeMin, left/3+rand.N(left/6+1))
 	}
 	first := min(firstHedgeMax, c.t.config.Timeout/3)
 	if c.lane == releases {

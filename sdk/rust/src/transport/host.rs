@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 
 use parking_lot::Mutex;
 
-use super::proxy::{Proxy, ProxyError};
+use super::proxy::Proxy;
 use super::reply::TransportError;
+use crate::connect_error::ProxyError;
 use crate::endpoint::Endpoint;
 use crate::resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
 

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use hyper_util::client::proxy::matcher::Matcher;
 
-use super::proxy::{Proxy, ProxyError};
+use super::proxy::Proxy;
+use crate::connect_error::ProxyError;
 use crate::endpoint::Endpoint;
 
 /// The proxy variables. An empty text means that the variable is not set.

@@ -8,15 +8,11 @@ use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
+use crate::connect_error::ProxyError;
 use crate::endpoint::Endpoint;
 
 /// The maximum size of the head of a proxy's response to `CONNECT`.
 const HEAD_BYTES_MAX: u64 = 16 * 1024;
-
-/// A failure that a retry is unlikely to fix: an invalid proxy URL, or a refused tunnel.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct ProxyError(pub(super) String);
 
 #[derive(Clone)]
 pub(super) struct Proxy(Intercept);

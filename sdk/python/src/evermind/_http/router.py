@@ -26,9 +26,8 @@ class Router:
         self._lanes: dict[Node, dict[str, Lane]] = {}
         self.probe = Probe(cluster, lambda: self.nodes[1:], self.prefer)
         urls = list(dict.fromkeys(cluster.config.urls))
-        # Clients with the same list must not all use its first node.
-        first = int(jitter() * len(urls))
-        for url in urls[first:] + urls[:first]:
+        # Clients with the same list must neither start at one node, nor fail over to one node.
+        for url in sorted(urls, key=lambda _: jitter()):
             proxy = cluster.config.proxies[url]
             host, port = (proxy.host, proxy.port) if proxy else (url.hostname or "", port_of(url))
             resolver = Resolver(cluster.runtime, host, port, partial(self._resolved, url))

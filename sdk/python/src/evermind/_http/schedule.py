@@ -128,7 +128,7 @@ class Schedule:
         if request.deadline < math.inf:
             # A hedge may cost a handshake, so the renewals of a fleet must not all hedge at once.
             end, spread = (exchange.deadline, exchange.spread) if exchange else (self.expires, 0.0)
-            return max(_RENEWAL_HEDGE_MIN, (end - attempt.sent) * (1 + spread) / 6)
+            return max(_RENEWAL_HEDGE_MIN, (end - attempt.sent) * (2 + spread) / 6)
         if not has_spare:
             return self._first_hedge * 2
         return self._first_hedge / 2 if self.hedges and not request.hedge else self._first_hedge

@@ -5,7 +5,7 @@ import { promisify } from 'node:util';
 import { monotonic } from '../src/clock.js';
 import { type EvermindError, errorOf } from '../src/errors.js';
 import { Endpoint } from '../src/http/endpoint.js';
-import { type Endpoints, type Resolver, rotate } from '../src/http/endpoints.js';
+import { type Endpoints, type Resolver, shuffle } from '../src/http/endpoints.js';
 import { addressOf, proxyFor } from './proxy.js';
 
 /** The most addresses of one name. */
@@ -72,7 +72,7 @@ export class DnsResolver implements Resolver {
       .filter((address) => !known.some((endpoint) => endpoint.address === address))
       .map((address) => new Endpoint(url, address));
     this.#endpoints.all = all
-      .flatMap((endpoint) => (endpoint === known[0] ? [endpoint, ...rotate(added)] : endpoint))
+      .flatMap((endpoint) => (endpoint === known[0] ? [endpoint, ...shuffle(added)] : endpoint))
       .filter((endpoint) => endpoint.url !== url || addresses.includes(endpoint.address ?? ''))
       .sort((a, b) => Number(a.isSlow) - Number(b.isSlow));
   }

@@ -24,7 +24,7 @@ export class Endpoints {
 
   /** Takes one or more addresses as `http://host:port`, optionally with a proxy's path prefix. */
   constructor(urls: string | readonly string[] = DEFAULT, sender: Sender, onChange: () => void) {
-    this.all = rotate((typeof urls === 'string' ? [urls] : urls).map((url) => new Endpoint(base(url))));
+    this.all = shuffle((typeof urls === 'string' ? [urls] : urls).map((url) => new Endpoint(base(url))));
     if (this.all.length === 0) throw new TypeError('no endpoint given');
     this.onChange = onChange;
     this.resolver = sender.resolverFor?.(this);
@@ -61,10 +61,10 @@ export class Endpoints {
   }
 }
 
-/** Starts at a random endpoint, so that clients with the same list do not all use its first node. */
-export function rotate(endpoints: readonly Endpoint[]): Endpoint[] {
-  const first = Math.floor(Math.random() * endpoints.length);
-  return [...endpoints.slice(first), ...endpoints.slice(0, first)];
+/** Clients with the same list must neither start at one node, nor fail over to one node. */
+export function shuffle(endpoints: readonly Endpoint[]): Endpoint[] {
+  const ranked = endpoints.map((endpoint) => ({ endpoint, rank: Math.random() }));
+  return ranked.sort((a, b) => a.rank - b.rank).map(({ endpoint }) => endpoint);
 }
 
 function base(text: string): string {

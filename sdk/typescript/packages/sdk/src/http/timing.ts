@@ -13,7 +13,7 @@ export const RELEASE_HEDGE = 400;
  * so the renewals of a fleet must not all hedge at once. `jitter` is uniform over [0, 1).
  */
 export function renewalHedge(rest: number, jitter: number): number {
-  return Math.max(250, (rest / 6) * (1 + jitter));
+  return Math.max(250, (rest / 6) * (2 + jitter));
 }
 
 /** Returns the hedge delay of an acquire or a read. */

@@ -10,7 +10,6 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Predicate;
 import sh.evermind.internal.runtime.Moment;
 
@@ -31,8 +30,8 @@ final class Endpoints {
     this.transport = transport;
     leaderSearch = new LeaderSearch(transport.monitor, transport.sender, this);
     urls.forEach(url -> order.add(new Endpoint(transport, url, null)));
-    // Otherwise all clients with the same list would use its first node.
-    Collections.rotate(order, ThreadLocalRandom.current().nextInt(order.size()));
+    // Otherwise all clients with the same list would start at one node, and fail over to one node.
+    Collections.shuffle(order);
   }
 
   int count() {

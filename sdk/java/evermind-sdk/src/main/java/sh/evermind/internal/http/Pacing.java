@@ -160,7 +160,7 @@ final class Pacing {
   /** A hedge may cost a handshake, so the renewals of a fleet must not all hedge at once. */
   private static Moment renewalLateAt(Moment start, Moment loss, double jitter) {
     Duration left = Duration.ofNanos(loss.nanos() - start.nanos());
-    return start.plus(max(RENEWAL_HEDGE_MIN, scale(left, (1 + jitter) / 6)));
+    return start.plus(max(RENEWAL_HEDGE_MIN, scale(left, (2 + jitter) / 6)));
   }
 
   private static boolean wasQueued(Exchange request, Failure failure) {
