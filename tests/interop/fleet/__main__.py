@@ -16,7 +16,6 @@ from . import usage
 from .etcd import Etcd
 
 WORKERS = Path(__file__).parent / "workers"
-STARTS_PER_SECOND = 400
 # A client of etcd has three connections, and a process may have only 20,000 files.
 CLIENTS_PER_WORKER = 6000
 
@@ -24,12 +23,13 @@ CLIENTS_PER_WORKER = 6000
 class Fleet:
     """The processes that run the clients."""
 
-    def __init__(self, stack, program, environment, clients, lease_s):
+    def __init__(self, stack, program, environment, arguments):
+        self._clients = clients = arguments.clients
         count = max(2, math.ceil(clients / CLIENTS_PER_WORKER))
         self._workers = []
         for number in range(count):
             share = len(range(number, clients, count))
-            command = [program, f"-clients={share}", f"-lease={lease_s}s", f"-interval={count / STARTS_PER_SECOND}s"]
+            command = [program, f"-clients={share}", f"-lease={arguments.lease}s", f"-interval={count / arguments.rate}s"]
             self._workers.append(start(stack, command, signal.SIGKILL, env=environment, stdin=subprocess.PIPE))
         self.pids = [worker.pid for worker in self._workers]
 
@@ -40,9 +40,12 @@ class Fleet:
         counts = {name: sum(report[name] for report in reports) for name in ("held", "refused", "lost")}
         return {**counts, "error": max(report["error"] for report in reports)}
 
-    def started(self):
+    def has_started(self):
+        """Returns True once every client has started. Ends the run if a lock is lost before."""
         report = self.report()
-        return report["held"] + report["refused"]
+        if report["lost"]:
+            sys.exit(f"FAILED: a lock was lost when {report['held']} had been granted\n{to_repeat(*sys.argv[1:])}")
+        return report["held"] + report["refused"] == self._clients
 
 
 def kill(cluster, observe):
@@ -72,9 +75,9 @@ def measure(stack, program, arguments):
         for node in cluster.nodes:
             node["command"].append(f"--max-connections={arguments.max_connections}")
             cluster.restart(node)
-    fleet = Fleet(stack, program, cluster.environment, arguments.clients, arguments.lease)
-    start_s = TIMEOUT_S + arguments.clients / STARTS_PER_SECOND
-    until("every client has started", lambda: fleet.started() == arguments.clients, start_s, interval_s=1)
+    fleet = Fleet(stack, program, cluster.environment, arguments)
+    start_s = TIMEOUT_S + arguments.clients / arguments.rate
+    until("every client has started", fleet.has_started, start_s, interval_s=1)
     # Every lock is renewed at least once, or else it is lost.
     observed_s = arguments.lease + 1
     resources = usage.measure([node["pid"] for node in cluster.nodes], fleet.pids, observed_s)
@@ -106,6 +109,7 @@ def main():
     parser = start_suite(__doc__)
     parser.add_argument("--clients", type=int, default=8000, help="default: %(default)s")
     parser.add_argument("--lease", type=int, default=10, help="in seconds (default: %(default)s)")
+    parser.add_argument("--rate", type=int, default=400, help="clients that start each second (default: %(default)s)")
     parser.add_argument("--fault", choices=FAULTS, nargs="+", default=[], help="in this order (default: none)")
     parser.add_argument("--max-connections", type=int, help="of each node; some clients must then be turned away")
     parser.add_argument("--system", choices=["evermind", "etcd"], default="evermind", help="default: %(default)s")
@@ -114,8 +118,8 @@ def main():
     arguments = parser.parse_args()
     if arguments.system == "etcd" and (arguments.fault or arguments.max_connections):
         parser.error("etcd runs without --fault and --max-connections")
-    if min(arguments.runs, arguments.clients, arguments.lease) < 1:
-        parser.error("--runs, --clients and --lease must be at least 1")
+    if min(arguments.runs, arguments.clients, arguments.lease, arguments.rate) < 1:
+        parser.error("--runs, --clients, --lease and --rate must be at least 1")
     program = WORKERS / "bin" / arguments.system
     output("go", "build", "-o", program, f"./{arguments.system}", cwd=WORKERS)
 

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"sync"
 	"time"
 )
@@ -27,6 +28,9 @@ func Run(hold Hold) {
 	lease := flag.Duration("lease", 10*time.Second, "the lease of each lock")
 	interval := flag.Duration("interval", 5*time.Millisecond, "the time between the starts of two clients")
 	flag.Parse()
+	// Collecting the heap of thousands of clients would take a fifth of their CPU time in a failover.
+	debug.SetGCPercent(400)
+	debug.SetMemoryLimit(4 << 30)
 
 	var mu sync.Mutex
 	var counts report
