@@ -112,9 +112,16 @@ mod tests {
     }
 
     #[test]
+    fn a_request_that_accepts_any_encoding_is_found() {
+        let journal = Journal::new();
+        journal.add(Log::Requests, json!({"path": "/v1/locks"}));
+        assert!(check(&journal, &[]).is_err());
+    }
+
+    #[test]
     fn a_batch_must_be_declared() {
         let journal = Journal::new();
-        let keep_alive = json!({"path": "/v1/sessions/keepalive", "batched": true});
+        let keep_alive = json!({"path": "/v1/sessions/keepalive", "batched": true, "acceptEncoding": "identity"});
         journal.add(Log::Requests, keep_alive);
         assert!(check(&journal, &[]).is_err());
         journal.add(Log::Reports, json!({"type": "ok", "batches": true}));
@@ -123,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_reused_number_and_a_leaked_secret_are_found() {
-        let request = |key| json!({"path": "/lock/release", "header": "1/1", "operation": "c/1", "body": key});
+        let request = |key| json!({"path": "/lock/release", "header": "1/1", "operation": "c/1", "body": key, "acceptEncoding": "identity"});
         let journal = Journal::new();
         journal.add(Log::Requests, request("a"));
         journal.add(Log::Reports, json!({"type": "error", "message": "evk_1"}));
