@@ -148,7 +148,7 @@ test('a renewal leaves a lane that is full of renewals with more time', async ()
   // Their renewals start after about 20 s, and hang for 5 s.
   for (const key of keysOf(4)) await after(700, evermind.lock(key, { lease: 60_000 }));
   await vi.advanceTimersByTimeAsync(19_400);
-  await after(1_600, evermind.lock('short', { lease: 3_000 }));
+  await after(2_050, evermind.lock('short', { lease: 3_000 }));
   const hosts = seen.filter(({ operations }) => operations[0]?.op === 'extend').map(({ host }) => host);
   expect(new Set(hosts.slice(0, 4)).size).toBe(1);
   expect(hosts[4]).toBeDefined();
