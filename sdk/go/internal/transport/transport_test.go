@@ -143,6 +143,7 @@ func TestSilentWaitTriesEveryNodeAndKeepsThreeRequests(t *testing.T) {
 	for slow, want := range map[string]string{"": "abc", "b": "acb"} {
 		transport := threeNodes(t, make(silent))
 		transport.mu.Lock()
+		slices.SortFunc(transport.nodes, func(a, b *node) int { return strings.Compare(a.endpoint.host, b.endpoint.host) })
 		transport.current = transport.nodes[0]
 		for _, name := range slow {
 			transport.nodes[name-'a'].markedAt = time.Second
