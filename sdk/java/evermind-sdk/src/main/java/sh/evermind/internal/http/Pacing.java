@@ -89,7 +89,7 @@ final class Pacing {
     hedges++;
   }
 
-  /** Records a sign of life of a waiting request, and returns the time of its successor. */
+  /** Records a heartbeat of a waiting request, and returns the time at which it is late. */
   Moment recordHeard(Exchange request) {
     hedges = 0;
     recordWaiting(request);
