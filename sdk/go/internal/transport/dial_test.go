@@ -4,12 +4,15 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"io"
 	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -99,5 +102,55 @@ func TestRefusedTunnelFailsAtOnce(t *testing.T) {
 	reply := clientOf(t, server, "https://example.com", true).Do(context.Background(), Call{Path: "/v1/locks"})
 	if !reply.looksPermanent() || !reply.Unsent || !strings.Contains(reply.Cause.Error(), "HTTP 407") {
 		t.Errorf("got %q and %v", reply.Message, reply.Cause)
+	}
+}
+
+func TestRefusedClientCertificateFailsAtOnce(t *testing.T) {
+	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+		for _, hasCertificate := range []bool{false, true} {
+			server := httptest.NewUnstartedServer(nil)
+			server.TLS = &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool(), MaxVersion: version}
+			server.Config.ErrorLog = log.New(io.Discard, "", 0)
+			server.StartTLS()
+			defer server.Close()
+			settings := &tls.Config{InsecureSkipVerify: true}
+			if hasCertificate {
+				settings.Certificates = server.TLS.Certificates
+			}
+			transport, _ := New(Config{Endpoints: []string{server.URL}, APIKey: reload.Constant(""), Timeout: time.Minute, TLS: settings})
+			defer transport.Close()
+			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+			defer cancel()
+			reply := transport.Do(ctx, Call{Path: Acquire, Body: []byte("{}"), Window: time.Hour})
+			if reply.Code != Unreachable || !strings.Contains(reply.Cause.Error(), "client certificate") {
+				t.Fatalf("%s: got %q and %v", tls.VersionName(version), reply.Message, reply.Cause)
+			}
+		}
+	}
+}
+
+// net/http reads the environment once, so each value needs a process.
+func TestProxyFromTheEnvironment(t *testing.T) {
+	if os.Getenv("EVERMIND_TEST_CHILD") != "" {
+		for _, host := range []string{"LOCALHOST:1", "example.com"} {
+			proxy, err := outboundProxy(&url.URL{Scheme: "https", Host: host})
+			fmt.Printf("%v %v; ", proxy, err)
+		}
+		return
+	}
+	const refused = "<nil> HTTP_PROXY or HTTPS_PROXY is not a valid URL"
+	for proxy, want := range map[string]string{
+		"http://me:se%2Fcret@proxy:1": "http://me:se%2Fcret@proxy:1 <nil>",
+		"http://me:se/cret@proxy:1":   refused,
+		"http://me:12/cret@proxy:1":   refused,
+		"http://me:12#cret@proxy:1":   refused,
+		"me:se/cret@proxy:1":          refused,
+	} {
+		child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+		child.Env = append(os.Environ(), "EVERMIND_TEST_CHILD=1", "HTTPS_PROXY="+proxy, "NO_PROXY=other.test")
+		output, _ := child.Output()
+		if got := string(output); !strings.HasPrefix(got, "<nil> <nil>; "+want) || want == refused && strings.Contains(got, "cret") {
+			t.Errorf("%s: got %s", proxy, got)
+		}
 	}
 }

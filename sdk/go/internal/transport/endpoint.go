@@ -44,11 +44,13 @@ func (t *Transport) addEndpoints(texts []string) error {
 			return fmt.Errorf("endpoint %d must look like http://host:port or https://host:port", i+1)
 		}
 		e := &endpoint{url: strings.TrimRight(u.String(), "/"), host: u.Hostname()}
-		if e.proxy, err = proxyFor(&http.Request{URL: u}); err != nil {
-			return errors.New("HTTP_PROXY or HTTPS_PROXY is not a valid URL")
+		if t.config.RoundTripper == nil {
+			if e.proxy, err = outboundProxy(u); err != nil {
+				return err
+			}
+			_, err = netip.ParseAddr(e.host)
+			e.isName = err != nil && e.proxy == nil
 		}
-		_, err = netip.ParseAddr(e.host)
-		e.isName = err != nil && e.proxy == nil && t.config.RoundTripper == nil
 		t.nodes = append(t.nodes, t.newNode(e, netip.Addr{}))
 	}
 	// Random, so that clients with the same list neither start at one node, nor fail over to one node.
@@ -56,6 +58,17 @@ func (t *Transport) addEndpoints(texts []string) error {
 	t.current = t.nodes[0]
 	t.watched = t.current
 	return nil
+}
+
+// outboundProxy returns the proxy for an endpoint, or nil. Its error never quotes the password.
+func outboundProxy(u *url.URL) (*url.URL, error) {
+	// net/http exempts localhost only in lower case.
+	proxy, err := proxyFor(&http.Request{URL: &url.URL{Scheme: u.Scheme, Host: strings.ToLower(u.Host)}})
+	// A slash in a password ends the authority, and net/http then takes an earlier part for the host.
+	if err != nil || proxy != nil && strings.Contains(proxy.Opaque+proxy.Path+proxy.RawQuery+proxy.Fragment, "@") {
+		return nil, errors.New("HTTP_PROXY or HTTPS_PROXY is not a valid URL; hint: percent-encode a password, such as %2F for /")
+	}
+	return proxy, nil
 }
 
 // resolve looks up a name in the background. Calls use the previous nodes meanwhile, and after a

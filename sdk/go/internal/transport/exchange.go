@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -52,6 +53,9 @@ func (f *flight) parse(response *http.Response, body []byte, err error) []Reply 
 			return replies
 		}
 	}
+	if err == nil && !isDeferred && isCutOff(response, body) {
+		err = errors.New("the response was cut off")
+	}
 	whole, endpoint := unanswered, f.lane.node.endpoint.url
 	if err == nil {
 		seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
@@ -67,6 +71,18 @@ func (f *flight) parse(response *http.Response, body []byte, err error) []Reply 
 		whole = unreachable(endpoint, err)
 	}
 	return slices.Repeat([]Reply{whole}, len(f.attempts))
+}
+
+// isCutOff returns true if a success has only the start of its JSON. A proxy that loses its node may
+// end the body as if it were complete.
+func isCutOff(response *http.Response, body []byte) bool {
+	if response.StatusCode/100 != 2 || response.StatusCode == http.StatusNoContent {
+		return false
+	}
+	if body = bytes.TrimSpace(body); len(body) == 0 {
+		return response.ContentLength < 0
+	}
+	return (body[0] == '{' || body[0] == '[') && !json.Valid(body)
 }
 
 func (f *flight) newRequest(apiKey string) (*http.Request, error) {

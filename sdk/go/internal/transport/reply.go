@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"regexp"
 	"syscall"
 	"time"
 
@@ -62,11 +63,17 @@ type Reply struct {
 
 var unanswered = Reply{Code: Unreachable, Message: "no node answered in time"}
 
+// clientRefused matches the alerts with which a peer refuses a client's certificate, or the lack of one.
+// crypto/tls does not export their type. Under TLS 1.3 they arrive in place of the response.
+var clientRefused = regexp.MustCompile(`remote error: tls: ([a-z ]*certificate|handshake failure|access denied)`)
+
 func unreachable(endpoint string, cause error) Reply {
 	if errors.Is(cause, syscall.ECONNREFUSED) {
 		cause = fmt.Errorf("%w; hint: check that the cluster is running, and check EVERMIND_BASE_URL", cause)
 	} else if errors.As(cause, new(tls.RecordHeaderError)) {
 		cause = fmt.Errorf("%w; hint: if the cluster does not use TLS, use http://", cause)
+	} else if clientRefused.MatchString(cause.Error()) {
+		cause = fmt.Errorf("%w; hint: check whether the endpoint needs a client certificate, and accepts this one", cause)
 	}
 	return Reply{Code: Unreachable, Message: "no answer from " + endpoint, Cause: cause}
 }
@@ -166,9 +173,10 @@ func (r *Reply) neverSent() bool {
 		errors.As(r.Cause, new(tunnelRefused)) || r.untrusted() || r.awaitsToken()
 }
 
-// untrusted returns true if the peer has an invalid certificate, or does not speak TLS.
+// untrusted returns true if the peer has an invalid certificate, refuses the client, or does not speak TLS.
 func (r *Reply) untrusted() bool {
 	var failure *tls.CertificateVerificationError
 	var plain tls.RecordHeaderError // Conn is set only for the first record of a handshake.
-	return errors.As(r.Cause, &failure) || errors.As(r.Cause, &plain) && plain.Conn != nil
+	return errors.As(r.Cause, &failure) || errors.As(r.Cause, &plain) && plain.Conn != nil ||
+		r.Cause != nil && clientRefused.MatchString(r.Cause.Error())
 }

@@ -180,3 +180,25 @@ func TestOversizedResponseIsRefused(t *testing.T) {
 		t.Errorf("got %s: %v", reply.Code, reply.Cause)
 	}
 }
+
+// bodies responds with 200 and its next body, which has no declared length.
+type bodies chan string
+
+func (b bodies) RoundTrip(*http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: http.StatusOK, ContentLength: -1, Body: io.NopCloser(strings.NewReader(<-b))}, nil
+}
+
+func TestSuccessThatIsCutOffIsRetried(t *testing.T) {
+	const whole = `{"acquired":true}`
+	for _, start := range []string{"", whole[:9]} {
+		responses := make(bodies, 4)
+		for _, body := range []string{start, start, start, whole} {
+			responses <- body
+		}
+		close(responses)
+		reply := threeNodes(t, responses).Do(context.Background(), Call{Path: Acquire, Body: []byte("{}")})
+		if string(reply.Body) != whole {
+			t.Errorf("after %q: got %q (%s)", start, reply.Body, reply.Code)
+		}
+	}
+}
