@@ -36,6 +36,10 @@ pub(crate) fn to_failure(error: Error) -> Failure {
             UNAVAILABLE,
             "the node does not use TLS: use http:// instead of https://",
         ),
+        error if error.connect_error() == Some(ConnectError::ClientCertificate) => (
+            UNAVAILABLE,
+            "set --cert-file and --key-file, or EVERMIND_CERT_FILE and EVERMIND_KEY_FILE, to a client certificate that the gateway trusts",
+        ),
         error if error.connect_error() == Some(ConnectError::Dns) => (
             UNAVAILABLE,
             "check the host names in --url or EVERMIND_BASE_URL, and the name servers in /etc/resolv.conf",

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::io;
 
-use rustls::{CertificateError, InvalidMessage};
+use rustls::{AlertDescription, CertificateError, InvalidMessage};
 
 use crate::resolver::DnsError;
 
@@ -28,6 +28,8 @@ pub enum ConnectError {
     CertificateInvalid,
     /// The URL of the outbound proxy is invalid, or the proxy refuses a tunnel to the endpoint.
     Proxy,
+    /// The endpoint refused the TLS handshake, as it does without a client certificate that it trusts.
+    ClientCertificate,
 }
 
 impl ConnectError {
@@ -61,13 +63,29 @@ impl ConnectError {
             }),
             rustls::Error::NoCertificatesPresented => Some(Self::CertificateInvalid),
             rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => Some(Self::NotTls),
+            rustls::Error::AlertReceived(
+                AlertDescription::CertificateRequired
+                | AlertDescription::BadCertificate
+                | AlertDescription::UnsupportedCertificate
+                | AlertDescription::CertificateRevoked
+                | AlertDescription::CertificateExpired
+                | AlertDescription::CertificateUnknown
+                | AlertDescription::UnknownCA
+                | AlertDescription::AccessDenied
+                // Servers send these for a wrong signature, and in TLS 1.2 for no certificate.
+                | AlertDescription::DecryptError
+                | AlertDescription::HandshakeFailure,
+            ) => Some(Self::ClientCertificate),
             _ => None,
         }
     }
 
     /// Returns `true` if the node's certificate was rejected.
     pub fn is_certificate(self) -> bool {
-        !matches!(self, Self::NotTls | Self::Dns | Self::Proxy)
+        matches!(
+            self,
+            Self::UnknownIssuer | Self::CertificateExpired | Self::CertificateInvalid
+        )
     }
 }
 

@@ -21,6 +21,7 @@ use tokio_rustls::TlsConnector;
 use super::host::Host;
 use super::proxy::Proxy;
 use super::reply::TransportError;
+use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 
 /// The TCP connect timeout, excluding DNS. It is divided equally among a name's addresses.
@@ -45,13 +46,14 @@ impl Connection {
         tls: Arc<ClientConfig>,
     ) -> io::Result<Self> {
         let endpoint = &host.endpoint;
-        let stream = match &host.proxy {
+        let proxy = host.proxy.clone().map_err(io::Error::other)?;
+        let stream = match &proxy {
             Some(proxy) => proxy.open(connect(addresses), endpoint).await?,
             None => connect(addresses).await?,
         };
         stream.set_nodelay(true)?;
         if !endpoint.is_https() {
-            return Self::over(endpoint, host.proxy.clone(), stream).await;
+            return Self::over(endpoint, proxy, stream).await;
         }
         let name = ServerName::try_from(endpoint.host().to_owned()).map_err(io::Error::other)?;
         let stream = TlsConnector::from(tls).connect(name, stream).await?;
@@ -89,9 +91,16 @@ impl Connection {
             forwarded.map_err(|error| TransportError::Invalid(error.to_string()))?;
         }
         let response = self.sender.try_send_request(request).await;
-        response.map_err(|mut error| match error.take_message() {
-            Some(_unsent) => TransportError::not_connected(&error.into_error()),
-            None => TransportError::broken(&error.into_error()),
+        response.map_err(|mut error| {
+            let is_unsent = error.take_message().is_some();
+            let error = error.into_error();
+            // In TLS 1.3, the client sends its request before the server has checked the
+            // certificate. A server that refuses the certificate does not read the request.
+            if is_unsent || ConnectError::find(&error) == Some(ConnectError::ClientCertificate) {
+                TransportError::not_connected(&error)
+            } else {
+                TransportError::broken(&error)
+            }
         })
     }
 }

@@ -14,9 +14,8 @@ const ADDRESSES_MAX: usize = 16;
 
 pub(crate) struct Host {
     pub(crate) endpoint: Endpoint,
-    pub(super) proxy: Option<Proxy>,
-    /// Set if the URL of the proxy is invalid. No connection is then opened.
-    proxy_error: Option<ProxyError>,
+    /// An error if the URL of the proxy is invalid. No connection is then opened.
+    pub(super) proxy: Result<Option<Proxy>, ProxyError>,
     /// The `host:port` that is resolved: that of the proxy, if there is one.
     name: String,
     /// Empty until the first look-up has succeeded.
@@ -25,15 +24,13 @@ pub(crate) struct Host {
 
 impl Host {
     pub(super) fn new(endpoint: Endpoint, proxy: Result<Option<Proxy>, ProxyError>) -> Self {
-        let proxy_error = proxy.as_ref().err().cloned();
-        let proxy = proxy.unwrap_or_default();
-        let name = proxy
-            .as_ref()
-            .map_or_else(|| endpoint.host_and_port(), Proxy::address);
+        let name = match &proxy {
+            Ok(Some(proxy)) => proxy.address(),
+            _ => endpoint.host_and_port(),
+        };
         Self {
             endpoint,
             proxy,
-            proxy_error,
             addresses: Mutex::new(name.parse().into_iter().collect()),
             name,
         }
@@ -42,10 +39,9 @@ impl Host {
     /// Returns the number of known addresses. An endpoint behind a proxy counts as one.
     pub(crate) fn address_count(&self) -> usize {
         let count = self.addresses.lock().len();
-        if self.proxy.is_some() {
-            count.min(1)
-        } else {
-            count
+        match self.proxy {
+            Ok(Some(_)) => count.min(1),
+            _ => count,
         }
     }
 
@@ -55,7 +51,7 @@ impl Host {
         resolver: &Resolver,
         first: usize,
     ) -> Result<Vec<SocketAddr>, TransportError> {
-        if let Some(error) = &self.proxy_error {
+        if let Err(error) = &self.proxy {
             return Err(TransportError::not_connected(error));
         }
         let found = resolver.resolve(&self.name, LOOKUP_TIMEOUT).await;

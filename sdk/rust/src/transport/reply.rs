@@ -39,7 +39,11 @@ pub(crate) enum TransportError {
 
 impl TransportError {
     pub(super) fn not_connected(error: &(dyn std::error::Error + 'static)) -> Self {
-        Self::NotConnected(root_cause(error), ConnectError::find(error))
+        let (mut why, kind) = (root_cause(error), ConnectError::find(error));
+        if kind == Some(ConnectError::ClientCertificate) {
+            why = format!("the client certificate is probably missing or refused ({why})");
+        }
+        Self::NotConnected(why, kind)
     }
 
     pub(super) fn broken(error: &(dyn std::error::Error + 'static)) -> Self {

@@ -82,6 +82,30 @@ async fn a_tunnel_carries_the_client_certificate_and_the_path() {
 }
 
 #[tokio::test]
+async fn a_missing_or_refused_client_certificate_fails_at_once() {
+    let node = Node::new(Vec::new()).await;
+    let generate = || rcgen::generate_simple_self_signed(["locks.test".to_owned()]).unwrap();
+    let (own, other) = (generate(), generate());
+    let proxy = format!("http://{}", tunnel_to(&node, &own).await);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, other.cert.pem() + &other.signing_key.serialize_pem()).unwrap();
+    let refused = ClientCertificate::from_files(&file, &file).unwrap();
+    for certificate in [None, Some(refused)] {
+        let client = client_behind(&proxy, "https://locks.test");
+        let mut client = client.with_ca(own.cert.pem().as_bytes()).unwrap();
+        if let Some(certificate) = certificate {
+            client = client.with_client_certificate(certificate);
+        }
+        let request = request().with_wait(Wait::lasting(Duration::from_secs(60)));
+        let outcome = tokio::time::timeout(Duration::from_secs(5), client.acquire(&request)).await;
+        let error = outcome.expect("the call is not retried").unwrap_err();
+        assert_eq!(error.connect_error(), Some(ConnectError::ClientCertificate));
+        assert!(error.to_string().contains("client certificate"), "{error}");
+        assert!(!error.is_outcome_unknown(), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn a_proxy_forwards_a_request_without_tls() {
     let proxy = Node::new(vec![Step::Answer(200, RELEASED)]).await;
     let client = client_behind(&proxy.url, "http://locks.test:7600/a");
