@@ -330,7 +330,8 @@ impl Connection {
         if let Some((name, _)) = self.nodes.context()? {
             variables.push((CONTEXT_VARIABLE, name.to_owned()));
         }
-        let files = self.nodes.certificate.files(self.nodes.variables()?);
+        let certificate = &self.nodes.certificate;
+        let files = certificate.files_for_children(self.nodes.variables()?)?;
         for (name, file) in files.into_iter().chain([(CA_FILE, self.nodes.ca_file()?)]) {
             // The other process may change its directory.
             if let Some(Ok(file)) = file.map(std::path::absolute) {

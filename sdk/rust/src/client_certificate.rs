@@ -74,12 +74,17 @@ fn read(paths: &[PathBuf]) -> Result<Vec<u8>, Error> {
 fn parse(pem: &[u8]) -> Result<Arc<CertifiedKey>, Error> {
     let invalid = |why: &str| Error::Environment(format!("invalid client certificate: {why}"));
     // The errors of the PEM parser may quote the key.
-    let chain: Result<_, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let chain = chain.map_err(|_| invalid("the PEM data is malformed"))?;
+    if chain.is_empty() {
+        return Err(invalid("the PEM data contains no certificate"));
+    }
     let key = PrivateKeyDer::from_pem_slice(pem);
     let key = key.map_err(|_| invalid("the PEM data contains no unencrypted private key"))?;
     let certified = CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider());
-    certified
-        .map(Arc::new)
-        .map_err(|error| invalid(&error.to_string()))
+    certified.map(Arc::new).map_err(|error| match error {
+        rustls::Error::InconsistentKeys(_) => invalid("the private key is not the certificate's"),
+        rustls::Error::InvalidCertificate(_) => invalid("the certificate is malformed"),
+        error => invalid(&error.to_string()),
+    })
 }
