@@ -32,14 +32,19 @@ record SelfSigned(KeyStore store, Path storeFile, Path caFile) {
     return new SelfSigned(store, file, ca);
   }
 
-  /** Starts a server that responds to every request with 418. */
-  HttpsServer serve(boolean needsClientCertificate) throws Exception {
+  SSLContext context() throws Exception {
     var keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
     keys.init(store, PASSWORD.toCharArray());
     var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
     trust.init(store);
     SSLContext context = SSLContext.getInstance("TLS");
     context.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
+    return context;
+  }
+
+  /** Starts a server that responds to every request with 418. */
+  HttpsServer serve(boolean needsClientCertificate) throws Exception {
+    SSLContext context = context();
     HttpsServer server = HttpsServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
     server.setHttpsConfigurator(
         new HttpsConfigurator(context) {

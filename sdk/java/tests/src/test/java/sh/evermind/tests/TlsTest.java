@@ -10,6 +10,7 @@ import java.io.DataInputStream;
 import java.net.InetAddress;
 import java.net.ProxySelector;
 import java.net.ServerSocket;
+import java.net.Socket;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
@@ -18,8 +19,12 @@ import java.security.KeyStore;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLException;
+import javax.net.ssl.SSLSocket;
 import javax.net.ssl.TrustManagerFactory;
 import javax.net.ssl.X509TrustManager;
 import org.junit.jupiter.api.Test;
@@ -127,6 +132,35 @@ class TlsTest {
       System.clearProperty("javax.net.ssl.keyStore");
       System.clearProperty("javax.net.ssl.keyStorePassword");
       server.stop(0);
+    }
+  }
+
+  @Test
+  void missingClientCertificateFailsAtOnce(@TempDir Path directory) throws Exception {
+    SelfSigned certificate = SelfSigned.create(directory, "san=ip:127.0.0.1");
+    SSLContext context = certificate.context();
+    for (String protocol : List.of("TLSv1.2", "TLSv1.3")) {
+      try (var listener = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
+          Evermind evermind =
+              Evermind.builder()
+                  .endpoints("https://127.0.0.1:" + listener.getLocalPort())
+                  .apiKey("key")
+                  .caFile(certificate.caFile())
+                  .timeout(Duration.ofSeconds(60))
+                  .build()) {
+        var call = evermind.getAsync("tls");
+        // Only one connection is served, so a retry would hang. It ends with a reset.
+        try (Socket socket = listener.accept()) {
+          socket.setTcpNoDelay(true);
+          socket.setSoLinger(true, 0);
+          var secure = (SSLSocket) context.getSocketFactory().createSocket(socket, null, true);
+          secure.setEnabledProtocols(new String[] {protocol});
+          secure.setNeedClientAuth(true);
+          assertThrows(SSLException.class, secure::startHandshake);
+        }
+        var failure = assertThrows(ExecutionException.class, () -> call.get(10, TimeUnit.SECONDS));
+        assertTrue(failure.getMessage().contains("client certificate"), failure.getMessage());
+      }
     }
   }
 

@@ -120,7 +120,7 @@ final class Connection {
 
   private void connect(SSLContext tls) throws IOException {
     closeSocket();
-    socket = new Socket(route.isForwarded() ? Proxy.NO_PROXY : route.proxy());
+    socket = route.usesTls() ? Tls.newSocket(route.proxy()) : new Socket(Proxy.NO_PROXY);
     if (isClosed) {
       throw new ConnectException("the request was cancelled");
     }

@@ -48,8 +48,10 @@ final class Endpoint {
   }
 
   /** Returns the connection that was used last, or else a new one. It never waits. */
-  Connection borrow(boolean isRepetition) {
-    if (isRepetition && !idle.isEmpty() && idle.peek().needsCheck()) {
+  Connection borrow(Batch batch) {
+    if (!idle.isEmpty()
+        && idle.peek().needsCheck()
+        && batch.attempts.stream().anyMatch(attempt -> attempt.call.deliveries > 0)) {
       // A NAT gateway that dropped the connection of the earlier request has dropped these too.
       closeIdle();
     }

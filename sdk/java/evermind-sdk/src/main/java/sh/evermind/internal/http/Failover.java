@@ -105,7 +105,7 @@ final class Failover implements TimerGroup.Member {
   void onSent(Attempt attempt) {
     int endpoints = transport.endpoints.count();
     wakeAt(pacing.hedgeAt(attempt.exchange, attempts.size() < endpoints, endpoints));
-    if (attempt.mayWait()) {
+    if (attempt.mayWait() && attempts.size() > WAITING_REQUESTS_MAX) {
       List<Attempt> waits = attempts.stream().filter(Attempt::mayWait).toList();
       if (waits.size() > WAITING_REQUESTS_MAX) {
         drop(waits.get(0));

@@ -5,7 +5,6 @@ import java.net.NoRouteToHostException;
 import java.net.UnknownHostException;
 import java.time.Duration;
 import java.util.Set;
-import javax.net.ssl.SSLException;
 import sh.evermind.errors.AuthenticationException;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.InvalidRequestException;
@@ -95,19 +94,9 @@ public record Failure(
         || isUntrusted();
   }
 
-  /** Returns true if the peer has an invalid certificate, or does not use TLS. */
+  /** Returns true if the peer has an invalid certificate, refuses the client, or has no TLS. */
   private boolean isUntrusted() {
-    return is("untrusted_certificate") || isPlaintext(cause);
-  }
-
-  /** Returns true if the reply to a TLS handshake was not TLS. The JDK has no type for this. */
-  static boolean isPlaintext(Throwable error) {
-    for (Throwable cause = error; cause != null; cause = cause.getCause()) {
-      if (cause instanceof SSLException && cause.toString().contains("nrecognized SSL message")) {
-        return true;
-      }
-    }
-    return false;
+    return is("untrusted_certificate") || NetworkErrors.tlsMismatch(cause) != null;
   }
 
   /** Returns true if the endpoint is probably misconfigured. */

@@ -140,8 +140,7 @@ final class Lane implements TimerGroup.Member {
 
   private Exchange open(Batch batch) {
     batch.attempts.forEach(queue::remove);
-    boolean isRepetition = batch.attempts.stream().anyMatch(attempt -> attempt.call.deliveries > 0);
-    return Exchange.open(transport, this, endpoint.borrow(isRepetition), batch);
+    return Exchange.open(transport, this, endpoint.borrow(batch), batch);
   }
 
   /** Sends requests in an I/O thread until the queue is empty. */

@@ -137,10 +137,11 @@ public record Reply(Object json, Failure failure, Moment sent) {
    *     left is enough
    */
   boolean isStaleGrant(boolean hasCleanUp) {
+    if (failure != null || time("waited").isZero()) {
+      return false;
+    }
     Duration enough = Durations.scale(Durations.min(time("expiresIn"), TRUST_MAX), 2.0 / 3);
-    return failure == null
-        && !time("waited").isZero()
-        && (hasCleanUp ? deadline().remaining().compareTo(enough) < 0 : deadline().isPast());
+    return hasCleanUp ? deadline().remaining().compareTo(enough) < 0 : deadline().isPast();
   }
 
   /**

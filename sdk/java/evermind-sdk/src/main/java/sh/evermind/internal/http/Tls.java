@@ -1,7 +1,11 @@
 package sh.evermind.internal.http;
 
+import java.io.FilterOutputStream;
 import java.io.IOException;
+import java.io.OutputStream;
+import java.net.Proxy;
 import java.net.Socket;
+import java.net.SocketException;
 import java.security.cert.CertificateException;
 import java.security.cert.X509Certificate;
 import java.util.Collection;
@@ -18,6 +22,28 @@ final class Tls {
   private static final int DNS_NAME = 2;
 
   private Tls() {}
+
+  /**
+   * Returns a socket that leaves it to the next read to report a broken connection. A peer that
+   * refuses the client sends an alert and closes, and the JDK reads no alert after a failed write.
+   */
+  static Socket newSocket(Proxy proxy) {
+    return new Socket(proxy) {
+      @Override
+      public OutputStream getOutputStream() throws IOException {
+        return new FilterOutputStream(super.getOutputStream()) {
+          @Override
+          public void write(byte[] bytes, int offset, int length) throws IOException {
+            try {
+              out.write(bytes, offset, length);
+            } catch (SocketException e) {
+              // The read that follows gets the alert, or else fails too.
+            }
+          }
+        };
+      }
+    };
+  }
 
   static Socket handshake(SSLContext context, Socket socket, Route route) throws IOException {
     String host = route.host();
