@@ -1,10 +1,14 @@
 """Outbound proxies, and gateways with their own TLS."""
 
 import asyncio
+import contextlib
 import os
 import socket
+import socketserver
 import ssl
 import subprocess
+import threading
+import time
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -77,6 +81,51 @@ def test_a_gateway_gets_the_client_certificate_under_an_absolute_name(
 
     asyncio.run(main())
     assert resumed == [False, kind is evermind.Client]
+
+
+@both_clients
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+@pytest.mark.parametrize("has_certificate", [False, True], ids=["missing", "untrusted"])
+def test_a_refused_client_certificate_ends_a_wait(
+    kind: Any, version: ssl.TLSVersion, has_certificate: bool, pem: Path
+) -> None:
+    # The gateway trusts no authority. Unlike `serving`, it sends an alert before it closes.
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(pem)
+    tls.verify_mode, tls.maximum_version = ssl.CERT_REQUIRED, version
+    context = ssl.create_default_context(cafile=pem)
+    context.check_hostname = False
+    if has_certificate:
+        context.load_cert_chain(pem)
+
+    def refuse(connection: socket.socket, *_: object) -> Any:
+        with contextlib.suppress(OSError):
+            tls.wrap_socket(connection.dup(), server_side=True).close()
+        # A reset could overtake the alert.
+        with contextlib.suppress(OSError):
+            while connection.recv(4096):
+                pass
+
+    async def main(port: int) -> None:
+        urls = [f"https://127.0.0.1:{port}/{path}" for path in "ab"]
+        client = kind(urls, api_key="k", ssl_context=context, timeout=PATIENCE)
+        acquire = client.lock("k").acquire
+        waiting = acquire() if kind is aio.Client else asyncio.to_thread(acquire)
+        try:
+            with pytest.raises(evermind.Unavailable, match="client certificate"):
+                await asyncio.wait_for(waiting, PATIENCE / 4)
+        finally:
+            await close(client)
+
+    with socketserver.TCPServer(("127.0.0.1", 0), refuse) as gateway:
+        threading.Thread(target=gateway.serve_forever, args=(0.01,), daemon=True).start()
+        began = time.monotonic()
+        try:
+            asyncio.run(main(gateway.server_address[1]))
+        finally:
+            gateway.shutdown()
+    # No clean-up delays the closing, because no request has reached the cluster.
+    assert time.monotonic() - began < PATIENCE / 2
 
 
 @both_clients

@@ -1,8 +1,6 @@
 """One try of a call."""
 
 import json
-import socket
-import ssl
 from collections.abc import Callable
 from typing import Any, Protocol
 
@@ -16,36 +14,15 @@ from evermind._errors import (
 )
 from evermind._http.node import Node
 from evermind._http.request import Request
-from evermind._runtime.connection import NotSent
+from evermind._runtime.causes import NAME_HINT, NotSent, hint
 from evermind._runtime.parser import Response
 from evermind._secrets import redact
 from evermind._time import now
 
 _EXPIRED = ("client_expired", "operation_stale", "idempotency_mismatch")
-_NAME_HINT = "; hint: check the name, and the name server"
 _CLUSTER_HINT = "; hint: check the endpoints, or restart the client if its cluster was replaced"
 
 _decode = json.JSONDecoder().decode
-
-
-def is_plaintext(failure: BaseException | None) -> bool:
-    """Return `True` if the reply to a TLS handshake was not TLS."""
-    # The reason depends on the version of OpenSSL.
-    reasons = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
-    return isinstance(failure, NotSent) and getattr(failure.__cause__, "reason", None) in reasons
-
-
-def _hint(failure: Exception) -> str:
-    """Return the end of the message for a failure that a wrong endpoint usually causes."""
-    if isinstance(failure.__cause__, ConnectionRefusedError):
-        return "; hint: check that the cluster is running, and check EVERMIND_BASE_URL"
-    if isinstance(failure.__cause__, socket.gaierror):
-        return _NAME_HINT
-    if is_plaintext(failure):
-        return "; hint: if the cluster does not use TLS, use http://"
-    if isinstance(failure.__cause__, ssl.SSLCertVerificationError):
-        return "; hint: check the endpoint's name, and ca_file or EVERMIND_CA_FILE"
-    return ""
 
 
 class _Exchange(Protocol):
@@ -130,7 +107,7 @@ class Attempt:
     def receive(self, outcome: Response | Exception) -> None:
         """Take a whole response, or the reason why there is none."""
         if isinstance(outcome, Exception):
-            message = f"no response from {self.node.name}: {outcome}{_hint(outcome)}"
+            message = f"no response from {self.node.name}: {outcome}{hint(outcome)}"
             error = Unavailable(message, "unreachable")
             error.__cause__ = outcome
             self._finish(error)
@@ -180,7 +157,7 @@ class Attempt:
         """Create the error for a response that has not arrived in time."""
         message = f"no response from {self.node.name} in time"
         if not self.node.address:
-            message = f"the name {self.node.resolver.host} was not resolved in time{_NAME_HINT}"
+            message = f"the name {self.node.resolver.host} was not resolved in time{NAME_HINT}"
         if self.request.once and self.exchange:
             return OutcomeUnknown(message, "outcome_unknown")
         return Unavailable(message, "unreachable")

@@ -6,9 +6,9 @@ from operator import attrgetter
 
 from evermind._errors import EvermindError, Unavailable
 from evermind._http.attempt import Attempt
+from evermind._http.attempts import Attempts
 from evermind._http.cluster import Cluster
 from evermind._http.history import History
-from evermind._http.node import Node
 from evermind._http.operations import Operation
 from evermind._http.request import Request
 from evermind._http.router import Router
@@ -16,18 +16,12 @@ from evermind._http.schedule import Schedule
 from evermind._runtime.task import Waiter
 from evermind._time import now
 
-# The open requests of a waiting acquire.
-_WAITS_MAX = 3
-
 _is_open = attrgetter("is_open")
 
 
 class Call:
     """Sends attempts until one has a final response, or the time limit has passed."""
 
-    _newest: Attempt
-    _tried: frozenset[Node] = frozenset()
-    _tries = 0
     _retry_at = 0.0
     _heard = 0.0
     _queued: Attempt | None = None
@@ -39,29 +33,27 @@ class Call:
     ) -> None:
         self._cluster = cluster
         self._router = router
-        self._origin = router.nodes[0]
         self._request = request
         self._operation = operation
         self._schedule = Schedule(request, cluster.config.timeout)
         self._began = now()
         self._history = History(request, operation)
-        self._is_single = request.alone
-        self._attempts: list[Attempt] = []
         self._waiter = request.waiter = Waiter()
+        self._attempts = Attempts(router, request, operation, self._schedule, self._waiter.wake)
 
     async def run(self) -> Attempt:
         """Return the attempt that has succeeded, or raise."""
-        request, schedule = self._request, self._schedule
+        request, schedule, attempts = self._request, self._schedule, self._attempts
         if request.timeout is not None and request.window + request.timeout <= 0:
             raise Unavailable("the call has expired in the client's queue", "unreachable")
         try:
             node = request.node
-            self._send(is_repeat=False, node=node if node and not node.is_slow else None)
+            attempts.send(is_repeat=False, node=node if node and not node.is_slow else None)
             while not request.aborted:
                 if final := self._collect():
                     return self._conclude(final)
                 time, due = now(), self._due()
-                is_hopeless = due >= schedule.expires and not self._attempts
+                is_hopeless = due >= schedule.expires and not attempts.open
                 end = schedule.waits_until if is_hopeless else schedule.expires
                 if time >= end:
                     if await self._catch_up():
@@ -69,90 +61,48 @@ class Call:
                     raise self._timed_out()
                 if time < due:
                     await self._waiter.until(min(due, end))
-                elif self._newest.is_accepted and await self._catch_up():
+                elif attempts.newest.is_accepted and await self._catch_up():
                     # No caller has awaited the body, so the loop may not have run since the head.
                     continue
-                elif self._newest.is_open:
-                    self._hedge(self._newest)
+                elif attempts.newest.is_open:
+                    self._hedge(attempts.newest)
                 else:
-                    self._send(is_repeat=True, is_free=self._may_be_queued())
+                    attempts.send(is_repeat=True, is_free=attempts.may_be_queued())
             raise request.aborted
         finally:
-            for attempt in self._attempts:
+            for attempt in attempts.open:
                 attempt.stop()
 
     def _timed_out(self) -> EvermindError:
         provider, history = self._cluster.provider, self._history
-        no_token = provider.error() if provider and not self._newest.exchange else None
-        trouble = self._request.trouble or self._newest.overdue()
+        no_token = provider.error() if provider and not self._attempts.newest.exchange else None
+        trouble = self._request.trouble or self._attempts.newest.overdue()
         return history.gone or no_token or history.explain(history.with_doubt(trouble))
 
     async def _catch_up(self) -> bool:
         """Wait once for responses that may be unread. Return `False` if there can be none."""
         delay = self._cluster.runtime.catch_up
-        is_behind = any(each.exchange and each.exchange.lag() for each in self._attempts)
+        is_behind = any(each.exchange and each.exchange.lag() for each in self._attempts.open)
         if self._has_caught_up or not (delay and is_behind):
             return False
         self._has_caught_up = True
-        for attempt in self._attempts:
+        for attempt in self._attempts.open:
             if not attempt.exchange:
                 attempt.stop()
         await self._waiter.until(now() + delay)
         return True
 
-    def _send(self, is_repeat: bool, is_free: bool = False, node: Node | None = None) -> None:
-        if self._tries:
-            # A single request may be waiting at a node, which a batch cannot take over.
-            self._is_single |= self._newest.is_waiting()
-            if self._schedule.renew_body() and self._operation:
-                self._operation.renew()
-            self._close_oldest_wait()
-            self._tried |= {self._newest.node}
-            if self._tried.issuperset(self._router.nodes):
-                self._tried = frozenset(each.node for each in self._attempts)
-        self._add_attempt(is_repeat, is_free, node)
-
-    def _add_attempt(self, is_repeat: bool, is_free: bool, node: Node | None) -> None:
-        request, operation, schedule = self._request, self._operation, self._schedule
-        if not node or node not in self._router.nodes:
-            node = self._router.choose(self._tried)
-        attempt = self._newest = Attempt(request, schedule.body, node, self._waiter.wake)
-        attempt.avoid, attempt.part = self._tried, schedule.part
-        attempt.may_wait, attempt.window_end = schedule.may_wait, schedule.window_end
-        attempt.is_single = self._must_be_single()
-        attempt.is_repeat = is_repeat
-        attempt.needs_token = is_repeat and not is_free and request.lane == "acquire"
-        if operation:
-            attempt.client, attempt.operation = operation.client.hex, operation.header()
-        self._attempts.append(attempt)
-        self._tries += 1
-        self._router.send(attempt)
-
-    def _must_be_single(self) -> bool:
-        return self._request.alone or (self._is_single and self._schedule.may_wait)
-
-    def _may_be_queued(self) -> bool:
-        is_waiting = any(map(Attempt.is_waiting, self._attempts))
-        return self._schedule.may_wait and (is_waiting or now() < self._schedule.queued_until)
-
-    def _close_oldest_wait(self) -> None:
-        """Make room for another waiting request."""
-        waits = list(filter(Attempt.is_waiting, self._attempts))
-        if len(waits) >= _WAITS_MAX:
-            self._attempts.remove(waits[0])
-            waits[0].stop()
-
     def _due(self) -> float:
-        if not self._newest.is_open:
+        newest, nodes = self._attempts.newest, len(self._router.nodes)
+        if not newest.is_open:
             return self._retry_at
-        nodes = len(self._router.nodes)
-        return self._schedule.hedge_time(self._newest, nodes, len(self._attempts) < nodes)
+        return self._schedule.hedge_time(newest, nodes, len(self._attempts.open) < nodes)
 
     def _collect(self) -> Attempt | None:
         """Handle what has happened to the attempts. Return the one with the outcome, if any."""
-        ended, stale = list(filterfalse(_is_open, self._attempts)), None
+        ended, stale = list(filterfalse(_is_open, self._attempts.open)), None
         for attempt in ended:
-            self._attempts.remove(attempt)
+            self._attempts.open.remove(attempt)
             if self._is_stale(attempt):
                 stale = attempt
             elif attempt.is_final() and not self._is_unseen(attempt):
@@ -161,31 +111,30 @@ class Call:
                 self._history.failed[attempt.node] = attempt
         if stale:
             self._request.is_uncertain, self._schedule.hedges = True, 0
-            self._close_oldest_wait()
-            self._add_attempt(is_repeat=False, is_free=True, node=stale.node)
+            self._attempts.read_again(stale.node)
             return None
-        for attempt in self._attempts[::-1]:
+        for attempt in self._attempts.open[::-1]:
             # The request of an earlier window stays open until that of the next is heard.
             if attempt.heard > self._heard and attempt.part == self._schedule.part:
                 self._hear(attempt)
                 break
         for attempt in ended:
-            if attempt.is_queued() and not self._must_be_single():
+            if attempt.is_queued() and not self._attempts.must_be_single():
                 # The node keeps the position for a single request.
-                self._is_single = self._request.is_uncertain = True
+                self._attempts.is_single = self._request.is_uncertain = True
                 self._schedule.record_queued(attempt)
-                self._newest.stop()
-                self._send(is_repeat=False, node=attempt.node)
-            elif attempt is self._newest and attempt.is_temporary():
+                self._attempts.newest.stop()
+                self._attempts.send(is_repeat=False, node=attempt.node)
+            elif attempt is self._attempts.newest and attempt.is_temporary():
                 self._retry(attempt)
-            elif attempt is self._newest and self._is_unseen(attempt):
+            elif attempt is self._attempts.newest and self._is_unseen(attempt):
                 self._retry_at = self._schedule.retry_time(attempt)
         return None
 
     def _is_stale(self, attempt: Attempt) -> bool:
         """Return `True` for a grant that was waited for, and has too little time left."""
         is_stale = self._request.is_stale
-        has_waited = attempt.is_accepted or attempt is not self._newest
+        has_waited = attempt.is_accepted or attempt is not self._attempts.newest
         if not (is_stale and has_waited and attempt.is_final()) or attempt.error:
             return False
         return now() < self._schedule.expires and is_stale(attempt.result, attempt.sent)
@@ -193,24 +142,21 @@ class Call:
     def _is_unseen(self, attempt: Attempt) -> bool:
         """Return `True` if the grant of an earlier request has expired, and the wait has not."""
         has_ended = attempt.error is not None and attempt.error.code == "grant_ended"
-        return has_ended and self._tries > 1 and now() < self._schedule.waits_until
+        return has_ended and self._attempts.total > 1 and now() < self._schedule.waits_until
 
     def _hear(self, attempt: Attempt) -> None:
         """Continue with the request that is in the lock's queue, and close the others."""
         if attempt is not self._queued:
-            self._stay_at(attempt)
-        for other in self._attempts:
-            if other is not attempt:
-                other.stop()
-        self._attempts, self._tried = [attempt], frozenset()
-        self._newest = self._queued = attempt
+            self._attempts.stay_at(attempt)
+        self._attempts.keep_only(attempt)
+        self._queued = attempt
         self._heard, self._has_caught_up = attempt.heard, False
         self._request.is_uncertain, self._request.trouble = True, None
         self._history.failed.clear()
         self._schedule.hedges = 0
         self._schedule.record_queued(attempt)
         if self._schedule.needs_next_window():
-            self._send(is_repeat=False, node=attempt.node)
+            self._attempts.send(is_repeat=False, node=attempt.node)
 
     def _hedge(self, attempt: Attempt) -> None:
         """Handle an attempt that has no response yet."""
@@ -219,9 +165,9 @@ class Call:
             attempt.sent = now()
             if not attempt.node.address:
                 self._history.failed[attempt.node] = attempt
-            if len(self._attempts) < len(self._router.nodes):
-                self._attempts.pop().stop()
-                self._send(attempt.is_repeat, is_free=not attempt.needs_token)
+            if len(self._attempts.open) < len(self._router.nodes):
+                self._attempts.open.pop().stop()
+                self._attempts.send(attempt.is_repeat, is_free=not attempt.needs_token)
             return
         self._request.is_uncertain = True
         self._schedule.hedges += 1
@@ -231,7 +177,7 @@ class Call:
             self._request.trouble = self._request.trouble or attempt.overdue()
             self._history.failed[attempt.node] = attempt
             attempt.exchange.mark_slow(is_sole=len(self._router.nodes) == 1)
-        self._send(is_repeat=True, is_free=is_wait)
+        self._attempts.send(is_repeat=True, is_free=is_wait)
 
     def _retry(self, attempt: Attempt) -> None:
         """Handle a temporary failure: set the time of the next attempt, or raise."""
@@ -240,7 +186,7 @@ class Call:
         if attempt.exchange:
             attempt.exchange.mark_slow()
         self._history.record(attempt, error)
-        if self._history.gone and self._tries >= len(self._router.nodes):
+        if self._history.gone and self._attempts.total >= len(self._router.nodes):
             raise self._history.gone
         if self._is_misconfigured():
             raise self._history.explain(error)
@@ -255,19 +201,12 @@ class Call:
         # An older call, or one that has been queued, more likely meets a proxy that restarts.
         if self._schedule.queued_until or now() >= self._began + self._cluster.config.timeout:
             return False
-        return not self._attempts and self._history.looks_permanent(self._router.nodes)
-
-    def _stay_at(self, attempt: Attempt) -> None:
-        """Move new calls to a node that has responded, if the client's first node has not."""
-        first = self._router.nodes[0]
-        # A call that has begun before a move to the leader must not undo that move.
-        if first.is_slow or (first in attempt.avoid and first is self._origin):
-            self._router.prefer(attempt.node)
+        return not self._attempts.open and self._history.looks_permanent(self._router.nodes)
 
     def _conclude(self, attempt: Attempt) -> Attempt:
         error = attempt.error
         if attempt is not self._queued:
-            self._stay_at(attempt)
+            self._attempts.stay_at(attempt)
         # Other refusals happen before the cluster records the client id.
         if self._operation and (not error or error.status in (404, 409, 423)):
             self._operation.answered()

@@ -1,13 +1,13 @@
 """The failures of a call (docs/internals/client-protocol.md#endpoints-that-fail)."""
 
-import ssl
 from collections.abc import Iterable
 
 from evermind._errors import NOTHING_DONE, EvermindError, OutcomeUnknown
-from evermind._http.attempt import Attempt, is_plaintext
+from evermind._http.attempt import Attempt
 from evermind._http.node import Node
 from evermind._http.operations import Operation
 from evermind._http.request import Request
+from evermind._runtime.causes import tls_hint
 from evermind._runtime.tunnel import TunnelRefused
 
 
@@ -85,7 +85,7 @@ class History:
 
 
 def _looks_permanent(attempt: Attempt) -> bool:
-    """Return `True` for an untrusted certificate, a port without TLS, or a foreign refusal."""
+    """Return `True` for a refused certificate, a port without TLS, or a foreign refusal."""
     error = attempt.error
     if not error or attempt.is_outdated:
         return False
@@ -94,7 +94,7 @@ def _looks_permanent(attempt: Attempt) -> bool:
         return _is_lasting(cause.status)
     if attempt.is_foreign and error.status:
         return _is_lasting(error.status)
-    return isinstance(cause, ssl.SSLCertVerificationError) or is_plaintext(error.__cause__)
+    return bool(tls_hint(error.__cause__))
 
 
 def _is_lasting(status: int) -> bool:

@@ -13,7 +13,7 @@ from evermind._http.pool import Pool
 from evermind._http.probe import Probe
 from evermind._http.request import LANE_WIDTHS
 from evermind._proxy import port_of
-from evermind._runtime.connection import NotSent
+from evermind._runtime.causes import NotSent
 from evermind._runtime.resolver import Address, Resolver
 
 

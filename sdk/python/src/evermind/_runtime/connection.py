@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, TypeAlias
 
 from evermind._errors import raise_if_alarm
+from evermind._runtime.causes import NotSent, refuses_certificate
 from evermind._runtime.parser import Response, ResponseParser
 
 Done: TypeAlias = Callable[[Response | Exception], None]
@@ -23,10 +24,6 @@ class Target(NamedTuple):
     """The newest TLS session with this address. Only its own context can resume it."""
     tunnel: bytes
     """The `CONNECT` request if the address is a proxy's, or else empty."""
-
-
-class NotSent(ConnectionError):
-    """No connection could be opened, so the request had no effect."""
 
 
 class Connection(ABC):
@@ -109,7 +106,8 @@ class Connection(ABC):
     def _fail(self, error: Exception) -> None:
         done = self._done
         self.close()
-        if not self.is_established:
+        # In TLS 1.3, the client's handshake ends before the server has checked its certificate.
+        if not self.is_established or refuses_certificate(error):
             cause, error = error, NotSent(str(error) or type(error).__name__)
             error.__cause__ = cause
         if done:
