@@ -6,19 +6,13 @@ import type { Part } from './wait.js';
 /** The most open requests of a waiting acquire, and of any call at a sole endpoint. */
 const OPEN_MAX = 3;
 
-/** An open request of a call, with the part of the wait that it covers. */
-interface Attempt {
-  readonly flight: Flight;
-  readonly part: Part | undefined;
-}
-
 /** The open requests of one call. */
 export class Attempts {
   /** The number of requests so far, including those that have ended. */
   total = 0;
   readonly #passenger: Passenger;
-  /** Oldest first. */
-  #open: Attempt[] = [];
+  /** Oldest first, each with the part of the wait that it covers. */
+  readonly #open = new Map<Flight, Part | undefined>();
   #latestPart: Part | undefined;
 
   constructor(passenger: Passenger) {
@@ -26,32 +20,32 @@ export class Attempts {
   }
 
   get size(): number {
-    return this.#open.length;
+    return this.#open.size;
   }
 
   /** True if a request for the latest part is not overdue yet. Its timer will trigger the next request. */
   get hasTimely(): boolean {
-    return this.#open.some(({ flight, part }) => !flight.isOverdue && part === this.#latestPart);
+    return [...this.#open].some(([flight, part]) => !flight.isOverdue && part === this.#latestPart);
   }
 
   get hasOverdue(): boolean {
-    return this.#open.some(({ flight }) => flight.isOverdue);
+    return [...this.#open].some(([flight]) => flight.isOverdue);
   }
 
   add(flight: Flight, part: Part | undefined): void {
     this.total += 1;
     this.#latestPart = part;
-    this.#open.push({ flight, part });
-    const [oldest] = this.#open;
-    if (oldest && flight.lane === 'waits' && this.size > OPEN_MAX) this.close(oldest.flight);
+    this.#open.set(flight, part);
+    const [oldest] = this.#open.keys();
+    if (oldest && flight.lane === 'waits' && this.size > OPEN_MAX) this.close(oldest);
   }
 
   partOf(flight: Flight): Part | undefined {
-    return this.#open.find((attempt) => attempt.flight === flight)?.part;
+    return this.#open.get(flight);
   }
 
   isAt(endpoint: Endpoint): boolean {
-    return this.#open.some(({ flight }) => flight.endpoint === endpoint);
+    return [...this.#open].some(([flight]) => flight.endpoint === endpoint);
   }
 
   /** Returns true if another request can reach another node. A sole endpoint may be a load balancer. */
@@ -68,11 +62,11 @@ export class Attempts {
   }
 
   close(flight: Flight): void {
-    this.#open = this.#open.filter((attempt) => attempt.flight !== flight);
+    this.#open.delete(flight);
     flight.leave(this.#passenger);
   }
 
   closeAll(except?: Flight): void {
-    for (const { flight } of this.#open) if (flight !== except) this.close(flight);
+    for (const flight of this.#open.keys()) if (flight !== except) this.close(flight);
   }
 }

@@ -48,10 +48,10 @@ export class PendingCall implements QueuedCall {
   readonly #wait: Wait | undefined;
   readonly #claimSlot: (() => boolean) | undefined;
   readonly #attempts = new Attempts(this);
+  readonly #failures = new Failures();
   #hasEnded = false;
   #body: string | null;
   #operation: Operation | undefined;
-  #failures: Failures | undefined;
   /** The endpoint that must get the next request. */
   #pinned: Endpoint | undefined;
   /** The token that has got a 401 since the last request. A provider without a token has '' too. */
@@ -118,7 +118,7 @@ export class PendingCall implements QueuedCall {
     const last = this.call.sticky?.endpoint;
     if (this.#attempts.total === 0) return last && !last.isSlow && all.includes(last) ? [last] : all;
     if (this.#pinned) return [this.#pinned];
-    const usable = all.filter((one) => !one.isResolving && !this.#failures?.isHopeless(one));
+    const usable = all.filter((one) => !one.isResolving && !this.#failures.isHopeless(one));
     const others =
       this.#wait && this.lane === 'waits'
         ? this.#wait.next(usable.length > 0 ? usable : all)
@@ -165,7 +165,7 @@ export class PendingCall implements QueuedCall {
       };
     }
     const { length } = this.#route.endpoints.all;
-    const delay = this.#hedgeDelay(length === 1 || this.#attempts.size === 1);
+    const delay = timing.hedge(this.lane, this.#route.timeout, length === 1 || this.#attempts.size === 1);
     const hedge = length === 1 ? 2 * delay : delay;
     const wait = this.#wait;
     if (!wait || flight.lane !== 'waits') return { overdue: hedge, limit: timing.REQUEST_MAX };
@@ -191,12 +191,15 @@ export class PendingCall implements QueuedCall {
     // The request of an earlier part only keeps the position until the current part is queued.
     if (this.#attempts.partOf(flight) === wait.part) {
       wait.recordHeard(flight.endpoint);
-      (this.#failures ??= new Failures()).recordQueued();
+      this.#failures.recordQueued();
       this.#attempts.closeAll(flight);
       if (wait.isRenewalDue) this.#repeatAt(flight.endpoint);
       else this.#dequeue();
     }
-    return Math.min(wait.heardLimit(flight.jitter), rest + this.#hedgeDelay(true));
+    return Math.min(
+      wait.heardLimit(flight.jitter),
+      rest + timing.hedge(this.lane, this.#route.timeout, true),
+    );
   }
 
   onOverdue(flight: Flight, error: EvermindError): void {
@@ -215,7 +218,7 @@ export class PendingCall implements QueuedCall {
 
   onBatchRefused(flight: Flight, mayBeApplied: boolean): void {
     this.#attempts.close(flight);
-    if (mayBeApplied) (this.#failures ??= new Failures()).mayBeApplied = true;
+    if (mayBeApplied) this.#failures.mayBeApplied = true;
     this.#stopBatching();
     this.#enqueue(false);
   }
@@ -236,13 +239,12 @@ export class PendingCall implements QueuedCall {
     if (flight.isBatch && isQueued(reply)) this.#onQueued(flight, wait);
     else if (reply.error?.code === 'grant_ended' && this.#attempts.total > 1 && monotonic() < wait.end) {
       // The grant of an earlier request has expired, and the caller has never seen it.
-      const failures = (this.#failures ??= new Failures());
-      failures.mayBeApplied = true;
+      this.#failures.mayBeApplied = true;
       this.#attempts.closeAll();
       wait.startOver();
-      this.#retry(flight, failures, reply.error);
+      this.#retry(flight, reply.error);
     } else if ((flight.isAccepted || flight.isOverdue) && isStaleGrant(reply, this.call)) {
-      (this.#failures ??= new Failures()).recordQueued();
+      this.#failures.recordQueued();
       wait.isGranted = true;
       this.#repeatAt(flight.endpoint);
     } else this.#accept(flight, reply);
@@ -262,7 +264,7 @@ export class PendingCall implements QueuedCall {
     if (flight.isAccepted) this.#route.endpoints.markSlow(flight.endpoint);
     if (this.#attempts.hasTimely) return;
     wait.recordSilence();
-    this.#failures?.resetBackoff();
+    this.#failures.resetBackoff();
     // Free, because the wait would lose its position at a frozen node. Wait slots bound these requests.
     this.#enqueue(false);
   }
@@ -288,7 +290,7 @@ export class PendingCall implements QueuedCall {
     if (!reply.error || isDecision(reply.error)) {
       this.#operation?.answered();
       // The uuid no longer holds the lock, so the earlier request released it.
-      if (this.#failures?.isForgotten && this.call.path === '/lock/release') {
+      if (this.#failures.isForgotten && this.call.path === '/lock/release') {
         reply = { ...reply, body: { released: true, message: null }, softened: true };
       }
     }
@@ -297,7 +299,7 @@ export class PendingCall implements QueuedCall {
 
   #onFailure(flight: Flight, outcome: Outcome): void {
     const { endpoints } = this.#route;
-    const failures = (this.#failures ??= new Failures());
+    const failures = this.#failures;
     failures.record(flight.endpoint, outcome);
     endpoints.markSlow(flight.endpoint);
     if (this.#attempts.hasTimely) return;
@@ -315,12 +317,12 @@ export class PendingCall implements QueuedCall {
     const isEarly = !this.#wait?.wasQueued && monotonic() < this.#start + this.#route.timeout;
     if (isHopeless && failures.gone) this.#finish(failures.gone);
     else if ((isHopeless && isEarly) || (this.call.once && failures.mayBeApplied)) this.#giveUp();
-    else this.#retry(flight, failures, outcome.error);
+    else this.#retry(flight, outcome.error);
   }
 
   /** Continues under a new client id. This request had no effect, but an earlier one may have. */
   #changeClientId(flight: Flight, outcome: Outcome, reply: Reply): void {
-    const failures = (this.#failures ??= new Failures());
+    const failures = this.#failures;
     const isMismatch = reply.error?.code === 'idempotency_mismatch';
     failures.record(flight.endpoint, outcome);
     failures.isForgotten ||= this.#mayBeApplied();
@@ -331,11 +333,11 @@ export class PendingCall implements QueuedCall {
       this.call.path === '/lock/extend' && (failures.isForgotten || failures.hasReachedCluster);
     if (isMismatch && failures.hadMismatch) this.#finish(reply);
     else if (isUnsafe) this.#giveUp();
-    else this.#retry(flight, failures, reply.error);
+    else this.#retry(flight, reply.error);
     failures.hadMismatch ||= isMismatch;
   }
 
-  #retry(flight: Flight, failures: Failures, error = unanswered()): void {
+  #retry(flight: Flight, error = unanswered()): void {
     const now = flight.ended.monotonic;
     const waitsUntil = this.#expires === Infinity ? Infinity : (this.#wait?.end ?? now);
     const requested = timing.requestedDelay(error, waitsUntil - now);
@@ -344,18 +346,13 @@ export class PendingCall implements QueuedCall {
       return;
     }
     const max = this.#wait?.hasPosition ? timing.QUEUED_BACKOFF_MAX : timing.backoffMax(this.#route.timeout);
-    const delay = requested + failures.backoff(flight.jitter, max);
+    const delay = requested + this.#failures.backoff(flight.jitter, max);
     this.#report(flight, error, delay);
     this.#enqueue(!this.#wait?.hasPosition, now + delay);
   }
 
   #mayBeApplied(): boolean {
-    return this.#attempts.size > 0 || this.#failures?.mayBeApplied === true;
-  }
-
-  #hedgeDelay(isFirst: boolean): number {
-    if (this.lane === 'releases') return timing.RELEASE_HEDGE;
-    return timing.defaultHedge(this.#route.timeout, isFirst);
+    return this.#attempts.size > 0 || this.#failures.mayBeApplied;
   }
 
   #report({ endpoint }: Flight, error: EvermindError, delay: number): void {
@@ -404,10 +401,9 @@ export class PendingCall implements QueuedCall {
   #giveUp(): void {
     const isInDoubt = this.call.once && this.#attempts.size > 0;
     const noToken = this.#attempts.hasTimely ? undefined : this.#route.apiKey?.error?.();
-    const failures = this.#failures;
-    if (failures) failures.mayBeApplied ||= this.#attempts.hasOverdue;
+    this.#failures.mayBeApplied ||= this.#attempts.hasOverdue;
     const result =
-      noToken ?? (failures && !isInDoubt ? failures.result(this.call, !!this.#operation) : unanswered());
+      noToken ?? (isInDoubt ? unanswered() : this.#failures.result(this.call, !!this.#operation));
     if (EvermindError.is(result)) this.abort(this.#route.endpoints.resolver?.explain(result) ?? result);
     else this.#finish(result);
   }
@@ -422,8 +418,8 @@ export class PendingCall implements QueuedCall {
     this.#hasEnded = true;
     const { affinity } = this.call;
     if (affinity) {
-      affinity.wasSent ||= this.#attempts.total > (this.#failures?.unsent ?? 0);
-      affinity.isInDoubt ||= this.#mayBeApplied() || this.#failures?.isForgotten === true;
+      affinity.wasSent ||= this.#attempts.total > this.#failures.unsent;
+      affinity.isInDoubt ||= this.#mayBeApplied() || this.#failures.isForgotten;
     }
     this.#stopTimer();
     this.#stopListening?.();

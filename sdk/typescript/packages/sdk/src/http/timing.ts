@@ -1,12 +1,13 @@
 // The delays of "Retries have a budget" in docs/reference/clients.md, in ms.
 import type { EvermindError } from '../errors.js';
+import type { LaneName } from './endpoint.js';
 
 /** The time after which a request without a response is closed. */
 export const REQUEST_MAX = 5_000;
 /** The longest backoff of an acquire whose position the cluster is keeping. */
 export const QUEUED_BACKOFF_MAX = 250;
 /** The hedge delay of a release: short enough to reach five nodes in 2 s. */
-export const RELEASE_HEDGE = 400;
+const RELEASE_HEDGE = 400;
 
 /**
  * Returns the hedge delay of a renewal with `rest` ms until its deadline. A hedge may cost a handshake,
@@ -16,9 +17,9 @@ export function renewalHedge(rest: number, jitter: number): number {
   return Math.max(250, (rest / 6) * (2 + jitter));
 }
 
-/** Returns the hedge delay of an acquire or a read. */
-export function defaultHedge(timeout: number, isFirst: boolean): number {
-  return Math.min(1_000, timeout / 3) / (isFirst ? 1 : 2);
+/** Returns the hedge delay of any call but a renewal. */
+export function hedge(lane: LaneName, timeout: number, isFirst: boolean): number {
+  return lane === 'releases' ? RELEASE_HEDGE : Math.min(1_000, timeout / 3) / (isFirst ? 1 : 2);
 }
 
 /** Returns the longest backoff, which leaves time for several retries. */
