@@ -149,6 +149,8 @@ pub enum Condition {
     SheddingKeepAlives,
     /// The node is a leader that asks clients to send their requests to it.
     Preferred,
+    /// The node gets too little CPU time: see [`evermind_raft::api::SCHEDULING_DELAY_MAX`].
+    CpuStarved,
 }
 
 /// The status of a node at one point in time.
@@ -243,6 +245,7 @@ impl Backend for Node {
         match condition {
             Condition::Ready => self.is_ready(),
             Condition::Preferred => self.is_preferred(),
+            Condition::CpuStarved => self.is_cpu_starved(),
             Condition::InRole => self.has_role(),
             Condition::SheddingKeepAlives => self.sheds_keep_alives(),
         }

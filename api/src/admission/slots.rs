@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::authenticated::Authenticated;
-use self::lock_clients::LockClients;
+pub(crate) use self::lock_clients::Shortage;
+use self::lock_clients::{LockClient, LockClients, Role};
 use self::unauthenticated::Unauthenticated;
 use super::rate_limit::network;
 
@@ -44,7 +45,7 @@ const UNAUTHENTICATED_SHARE: usize = 50;
 /// wait for minutes.
 ///
 /// Evicting a client that holds a lock would only make it connect again, and evict the next one. So
-/// new clients are turned away earlier: see [`Slot::is_surplus`].
+/// new clients are turned away earlier: see [`Slot::shortage`].
 pub(crate) struct Slots {
     max: usize,
     /// The number of authenticated requests answered so far. A logical clock for `idle_since`.
@@ -75,15 +76,6 @@ const BUSY: u8 = 2;
 /// Connection phase: evicted. The phase never changes again.
 const EVICTED: u8 = 3;
 
-/// Connection role: it has sent no lock request with a valid key.
-const OTHER: u8 = 0;
-/// Connection role: its first lock request is in progress.
-const JOINING: u8 = 1;
-/// Connection role: like [`JOINING`], but the node is crowded.
-const SURPLUS: u8 = 2;
-/// Connection role: it may hold a lock.
-const HOLDER: u8 = 3;
-
 struct Connection {
     network: IpAddr,
     /// A sequence number that is this connection's key in the eviction maps. Lower means older.
@@ -99,8 +91,8 @@ pub(crate) struct Slot {
     slots: Arc<Slots>,
     connection: Arc<Connection>,
     is_health: bool,
-    /// Only the connection's own task uses it.
-    role: AtomicU8,
+    /// Only the connection's own task locks it, and before [`Slots::state`].
+    lock_client: Mutex<Option<LockClient>>,
 }
 
 impl Slots {
@@ -152,8 +144,13 @@ impl Slots {
             slots: Arc::clone(self),
             connection,
             is_health,
-            role: AtomicU8::new(OTHER),
+            lock_client: Mutex::default(),
         }
+    }
+
+    /// Returns the connections that are reserved for lock clients, and the limit.
+    pub(crate) fn usage(&self) -> (usize, usize) {
+        (self.state.lock().lock_clients.reserved(), self.max)
     }
 
     /// Returns `true` if accepting should pause until evicted connections have closed.
@@ -221,22 +218,22 @@ impl Slot {
         2 * self.slots.state.lock().used < self.slots.max
     }
 
-    /// Returns `true` during the connection's first lock request, if the node was crowded. Such a
-    /// request may keep or release a lock, but not acquire one.
-    pub(crate) fn is_surplus(&self) -> bool {
-        self.role.load(Ordering::Relaxed) == SURPLUS
+    /// Returns what the node lacked when the connection's first lock request began, until that
+    /// request ends. Such a request may keep or release a lock, but not acquire one.
+    pub(crate) fn shortage(&self) -> Option<Shortage> {
+        match (*self.lock_client.lock())?.role {
+            Role::Surplus(shortage) => Some(shortage),
+            Role::Joining | Role::Holder => None,
+        }
     }
 
     /// Records that the current request, whose key was accepted, is for the locks of `licence`.
-    pub(crate) fn use_for_locks(&self, licence: LicenceId) {
-        if self.role.load(Ordering::Relaxed) != OTHER {
-            return;
-        }
-        let clients = &mut self.slots.state.lock().lock_clients;
-        let is_crowded = clients.is_crowded_for(licence, self.slots.max);
-        clients.insert(self.connection.order(), licence);
-        let role = if is_crowded { SURPLUS } else { JOINING };
-        self.role.store(role, Ordering::Relaxed);
+    pub(crate) fn use_for_locks(&self, licence: LicenceId, is_cpu_starved: impl FnOnce() -> bool) {
+        self.lock_client.lock().get_or_insert_with(|| {
+            let is_cpu_starved = is_cpu_starved();
+            let clients = &mut self.slots.state.lock().lock_clients;
+            clients.join(licence, self.slots.max, is_cpu_starved)
+        });
     }
 
     pub(crate) fn has_key(&self) -> bool {
@@ -273,10 +270,11 @@ impl Slot {
         match self.connection.phase() {
             IDLE | BUSY if is_rejected => self.drop_key(),
             BUSY => {
-                if matches!(self.role.load(Ordering::Relaxed), JOINING | SURPLUS) {
-                    self.role.store(HOLDER, Ordering::Relaxed);
+                if let Some(client) = &mut *self.lock_client.lock()
+                    && client.role != Role::Holder
+                {
                     let clients = &mut self.slots.state.lock().lock_clients;
-                    clients.end_first_request(self.connection.order());
+                    clients.end_first_request(client);
                 }
                 // Stored before the phase changes, because eviction compares idle connections by
                 // this value.
@@ -286,21 +284,22 @@ impl Slot {
             }
             // An unauthenticated request does not reset the idle time of an authenticated
             // connection. It keeps the connection open, though, even after its key was deleted.
-            IDLE => self.leave_lock_clients(&mut self.slots.state.lock()),
+            IDLE => self.leave_lock_clients(),
             EVICTED => {}
             _ => self.touch(),
         }
     }
 
-    fn leave_lock_clients(&self, state: &mut State) {
-        state.lock_clients.remove(self.connection.order());
-        self.role.store(OTHER, Ordering::Relaxed);
+    fn leave_lock_clients(&self) {
+        if let Some(client) = self.lock_client.lock().take() {
+            self.slots.state.lock().lock_clients.remove(client);
+        }
     }
 
     fn drop_key(&self) {
+        self.leave_lock_clients();
         let mut state = self.slots.state.lock();
         if state.authenticated.remove(&self.connection) {
-            self.leave_lock_clients(&mut state);
             let order = state.next_order();
             self.connection.order.store(order, Ordering::Relaxed);
             self.connection.phase.store(NO_KEY, Ordering::Release);
@@ -330,8 +329,8 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
+        self.leave_lock_clients();
         let mut state = self.slots.state.lock();
-        state.lock_clients.remove(self.connection.order());
         if state.unauthenticated.remove(&self.connection)
             || state.authenticated.remove(&self.connection)
         {

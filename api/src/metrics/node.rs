@@ -27,6 +27,8 @@ pub(crate) async fn page<B: Backend>(state: &AppState<B>) -> Page {
         state.backend.is(Condition::Ready),
     );
     write_node(&mut page, status.metrics);
+    let (reserved, connections_max) = state.slots.usage();
+    write_usage(&mut page, "connections", reserved, connections_max);
     state.http_metrics.write(&mut page);
     page.count(FAILING_RULES, &[], state.tokens.failing_rules() as u64);
     state.gauges.write(&mut page);
@@ -94,12 +96,15 @@ fn write_node(page: &mut Page, node: NodeMetrics) {
     page.count(LEASES, &[], node.leases as u64);
     page.count(WAITERS, &[], node.waiters as u64);
     for (limit, used, bound) in node.limits {
-        #[allow(
-            clippy::cast_precision_loss,
-            reason = "a ratio needs no more precision"
-        )]
-        let share = used as f64 / bound as f64;
-        page.number(LIMIT_USAGE, &[limit], share);
+        write_usage(page, limit, used, bound);
     }
     page.distribution(DISK_SYNC, &[], node.syncs);
+}
+
+#[allow(
+    clippy::cast_precision_loss,
+    reason = "a ratio needs no more precision"
+)]
+fn write_usage(page: &mut Page, limit: &str, used: usize, bound: usize) {
+    page.number(LIMIT_USAGE, &[limit], used as f64 / bound as f64);
 }

@@ -53,7 +53,7 @@ metrics! {
     WAITERS = "evermind_waiters" Gauge [] "Number of acquires waiting in lock queues",
     DEADLOCKS = "evermind_deadlocks" Gauge [] "Number of groups of sessions that wait for each other's locks",
     DEADLOCK_SEARCHES_INCOMPLETE = "evermind_deadlock_searches_incomplete" Gauge [] "Number of tenants with too many waits for a complete search, whose deadlocks may be missing from the count",
-    LIMIT_USAGE = "evermind_limit_usage_ratio" Gauge ["limit"] "Used fraction of a cluster-wide limit, from 0 to 1",
+    LIMIT_USAGE = "evermind_limit_usage_ratio" Gauge ["limit"] "Used fraction of a cluster-wide limit, or of this node's connections for lock clients, from 0 to 1",
     LOCK_WAIT = "evermind_lock_wait_seconds" Histogram [] "Wait time of the acquires granted through this node",
     REQUESTS = "evermind_http_requests" Counter ["operation", "outcome"] "HTTP requests, the operations of batches and Redis lock commands, by outcome: ok, queued, disconnected, or the error code",
     REQUEST_DURATION = "evermind_http_request_duration_seconds" Histogram ["operation"] "Latency of successful requests, excluding acquires that waited for their lock",

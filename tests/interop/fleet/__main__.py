@@ -13,6 +13,7 @@ from ..support.cluster import Cluster
 from ..support.entry import start_suite, to_repeat
 from ..support.process import BINARY, TIMEOUT_S, output, read_line, run, start, until
 from . import usage
+from .cpu_limit import limit_cpu
 from .etcd import Etcd
 
 WORKERS = Path(__file__).parent / "workers"
@@ -75,6 +76,9 @@ def measure(stack, program, arguments):
         for node in cluster.nodes:
             node["command"].append(f"--max-connections={arguments.max_connections}")
             cluster.restart(node)
+    if arguments.node_cores:
+        for node in cluster.nodes:
+            limit_cpu(stack, node["pid"], arguments.node_cores)
     fleet = Fleet(stack, program, cluster.environment, arguments)
     start_s = TIMEOUT_S + arguments.clients / arguments.rate
     until("every client has started", fleet.has_started, start_s, interval_s=1)
@@ -91,7 +95,7 @@ def measure(stack, program, arguments):
 def problems(report, arguments):
     """Returns the requirements that a report does not meet."""
     checks = {"locks were lost": not any(report["lost"].values())}
-    if arguments.max_connections:
+    if arguments.max_connections or arguments.node_cores:
         checks["no client was told that there is no room"] = "no room" in report["error"]
     else:
         checks["clients were refused"] = report["refused"] == 0
@@ -112,6 +116,7 @@ def main():
     parser.add_argument("--rate", type=int, default=400, help="clients that start each second (default: %(default)s)")
     parser.add_argument("--fault", choices=FAULTS, nargs="+", default=[], help="in this order (default: none)")
     parser.add_argument("--max-connections", type=int, help="of each node; some clients must then be turned away")
+    parser.add_argument("--node-cores", type=float, help="a CPU limit for each node, with the same effect (needs root)")
     parser.add_argument("--system", choices=["evermind", "etcd"], default="evermind", help="default: %(default)s")
     parser.add_argument("--runs", type=int, default=1, help="default: %(default)s")
     parser.add_argument("--json", action="store_true", help="print one JSON object for each run")

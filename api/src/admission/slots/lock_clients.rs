@@ -5,55 +5,84 @@ use std::collections::hash_map::Entry;
 
 use evermind_lock::command::LicenceId;
 
-/// The connections that have sent a lock request, by their [`super::Connection::order`].
+/// With fewer lock clients than this, a shortage of CPU time has another cause than their number,
+/// and turning new ones away would not help the others.
+const STARVING_CLIENTS_MIN: usize = 1_000;
+
+/// The reason that a node has no room for a new client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shortage {
+    Connections,
+    Cpu,
+}
+
+/// One connection that has sent a lock request.
+#[derive(Clone, Copy)]
+pub(super) struct LockClient {
+    licence: LicenceId,
+    pub(super) role: Role,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// Its first lock request is in progress, and may be a long wait.
+    Joining,
+    /// Like `Joining`, but the node is crowded.
+    Surplus(Shortage),
+    /// It may hold a lock.
+    Holder,
+}
+
+/// Counts the [`LockClient`]s of a node.
 #[derive(Default)]
 pub(super) struct LockClients {
-    all: HashMap<u64, Client>,
+    count: usize,
     /// The number of connections of each licence that has any.
     by_licence: HashMap<LicenceId, usize>,
-    /// The number of connections that may hold a lock.
     holders: usize,
 }
 
-struct Client {
-    licence: LicenceId,
-    /// False during its first lock request, which may be a long wait.
-    may_hold: bool,
-}
-
 impl LockClients {
-    /// Returns `true` if a node with `slots` connections should turn a new client of `licence` away.
+    /// Returns the number of connections to reserve. If one of three nodes fails, each other node
+    /// gets half as many holders again, so a holder counts as one and a half connections.
+    pub(super) fn reserved(&self) -> usize {
+        self.count + self.holders / 2
+    }
+
+    /// Counts a new client of `licence`, on a node with `slots` connections.
     ///
-    /// If one of three nodes fails, each other node gets half as many holders again. So a holder
-    /// counts as one and a half connections. A licence with fewer connections than the average is
-    /// never turned away, so every tenant gets at least that share.
-    pub(super) fn is_crowded_for(&self, licence: LicenceId, slots: usize) -> bool {
+    /// A licence with fewer connections than the average is never turned away, so every tenant gets
+    /// at least that share.
+    pub(super) fn join(
+        &mut self,
+        licence: LicenceId,
+        slots: usize,
+        is_cpu_starved: bool,
+    ) -> LockClient {
         let own = self.by_licence.get(&licence);
-        self.all.len() + self.holders / 2 >= slots
-            && own.is_some_and(|own| own * self.by_licence.len() >= self.all.len())
-    }
-
-    pub(super) fn insert(&mut self, connection: u64, licence: LicenceId) {
-        let client = Client {
-            licence,
-            may_hold: false,
+        let has_its_share = own.is_some_and(|own| own * self.by_licence.len() >= self.count);
+        let role = if !has_its_share {
+            Role::Joining
+        } else if self.reserved() >= slots {
+            Role::Surplus(Shortage::Connections)
+        } else if is_cpu_starved && self.count >= STARVING_CLIENTS_MIN {
+            Role::Surplus(Shortage::Cpu)
+        } else {
+            Role::Joining
         };
-        self.all.insert(connection, client);
+        self.count += 1;
         *self.by_licence.entry(licence).or_default() += 1;
+        LockClient { licence, role }
     }
 
-    pub(super) fn end_first_request(&mut self, connection: u64) {
-        if let Some(client) = self.all.get_mut(&connection) {
-            client.may_hold = true;
-            self.holders += 1;
-        }
+    pub(super) fn end_first_request(&mut self, client: &mut LockClient) {
+        client.role = Role::Holder;
+        self.holders += 1;
     }
 
-    pub(super) fn remove(&mut self, connection: u64) {
-        let Some(client) = self.all.remove(&connection) else {
-            return;
-        };
-        self.holders -= usize::from(client.may_hold);
+    pub(super) fn remove(&mut self, client: LockClient) {
+        self.count -= 1;
+        self.holders -= usize::from(client.role == Role::Holder);
         if let Entry::Occupied(mut own) = self.by_licence.entry(client.licence) {
             *own.get_mut() -= 1;
             if *own.get() == 0 {
@@ -64,6 +93,6 @@ impl LockClients {
 
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.all.is_empty() && self.by_licence.is_empty() && self.holders == 0
+        self.count == 0 && self.by_licence.is_empty() && self.holders == 0
     }
 }

@@ -384,7 +384,11 @@ impl Backend for Fake {
 
     fn is(&self, condition: Condition) -> bool {
         let lags = matches!(self.state.borrow().answer, Answer::Lag);
-        !lags && condition != Condition::SheddingKeepAlives && self.check_available().is_ok()
+        let is_trouble = matches!(
+            condition,
+            Condition::SheddingKeepAlives | Condition::CpuStarved
+        );
+        !lags && !is_trouble && self.check_available().is_ok()
     }
 
     async fn next_leader(&self, _known: Option<NodeId>) -> NodeId {

@@ -13,6 +13,7 @@ use evermind_storage::disk;
 use evermind_storage::histogram::Distribution;
 
 use super::Node;
+use crate::api::SCHEDULING_DELAY_MAX;
 
 /// A node's counters and gauges. Lock grants, releases and expiries are counted only while the node
 /// is the leader.
@@ -52,6 +53,12 @@ pub struct NodeMetrics {
 }
 
 impl Node {
+    /// Returns `true` if this node's scheduling delay exceeds [`SCHEDULING_DELAY_MAX`].
+    pub fn is_cpu_starved(&self) -> bool {
+        let health = &self.inner.state.leadership.health;
+        health.scheduling_delays.lock().percentile(50) > SCHEDULING_DELAY_MAX
+    }
+
     /// Returns this node's metrics. Makes no network request.
     pub fn metrics(&self) -> NodeMetrics {
         let state = &self.inner.state;
