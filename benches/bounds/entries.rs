@@ -119,7 +119,7 @@ impl Case {
         w.now_ms = MEASURED_MS + w.delay_ms;
         let mut entry = Some(w.entry(action));
         w.table.take_changes();
-        let _snapshot = w.table.freeze();
+        let _snapshot = w.table.view();
         let (mut events, mut outcome) = (Vec::new(), Outcome::Stale);
         let measured = measure(&mut || {
             let (at, command) = entry.take().unwrap();

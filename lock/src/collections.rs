@@ -1,7 +1,7 @@
 //! Collections for a table of a million locks. See `docs/internals/adr/0008-own-collections.md` for the
 //! measurements against the standard collections.
 //!
-//! - `CowMap`: a sharded map that is frozen in time proportional to its groups, not to its entries.
+//! - `CowMap`: a sharded map that is cloned in time proportional to its groups, not to its entries.
 //! - `AdaptiveMap`: one shard of it, a queue, or the holders of a lock. A sorted list while it is
 //!   small, a copy-on-write tree when it is large.
 //! - `ChunkedMap`: a deadline queue, for entries that are mostly added at the end.

@@ -26,7 +26,7 @@ pub use acceptance::Acceptable;
 pub use deadlocks::{Blockers, DEADLOCK_EDGES_MAX, Deadlocks, Party, PartyKind, WaitEdge};
 pub use read::AttachmentState;
 pub use restored::Restoration;
-pub use snapshot::{Frozen, RestoreError};
+pub use snapshot::{RestoreError, TableView};
 
 /// The log index, term and timestamps of the log entry to apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +85,7 @@ pub struct LockTable {
 /// Compares only the records, as all other state is derived from them.
 impl PartialEq for LockTable {
     fn eq(&self, other: &Self) -> bool {
-        self.freeze() == other.freeze()
+        self.view() == other.view()
     }
 }
 

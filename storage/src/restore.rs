@@ -13,7 +13,7 @@ use evermind_lock::command::{AuditId, NodeId};
 use evermind_lock::limits::{AUDIT_EVENTS_MAX, LEASE_MS_MAX};
 use evermind_lock::lineage::Ancestor;
 use evermind_lock::record::{Record, RecordKey};
-use evermind_lock::table::{ApplyBudget, Frozen, LockTable, Restoration};
+use evermind_lock::table::{ApplyBudget, LockTable, Restoration, TableView};
 use futures_util::stream;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftStateMachine};
 
@@ -38,7 +38,7 @@ const TOKENS_SKIPPED: u64 = 1 << 32;
 
 /// Returns the default duration of the pause in grants after restoring the table `old`, in ms. It
 /// equals the longest lease that `old` recently granted, but is at least 30 s.
-pub fn default_hold_off_ms(old: &Frozen) -> u64 {
+pub fn default_hold_off_ms(old: &TableView) -> u64 {
     old.longest_lease_ms().clamp(HOLD_OFF_MS_MIN, LEASE_MS_MAX)
 }
 
@@ -88,7 +88,7 @@ pub struct OldState {
     /// The newest log entry that the state covers.
     pub last: LogIdRecord,
     /// The lock table.
-    pub table: Frozen,
+    pub table: TableView,
 }
 
 impl OldState {
@@ -170,7 +170,7 @@ pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError>
     Ok(OldState {
         cluster,
         last: last.into(),
-        table: handle.read(LockTable::freeze),
+        table: handle.read(LockTable::view),
     })
 }
 
@@ -201,7 +201,7 @@ fn copy_checkpoint(table: &Path, scratch: &Path) -> PathBuf {
 
 /// Returns the new cluster's records, with `event` added to the audit log.
 fn records(
-    old: Frozen,
+    old: TableView,
     restoration: Restoration,
     event: AuditEvent,
 ) -> impl Iterator<Item = (RecordKey, Record)> {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::Bound;
 
-use super::Frozen;
+use super::TableView;
 use crate::claim::{KeySelection, LockMode};
 use crate::description::{ClaimId, Description};
 use crate::limits::LEASE_MS_MAX;
@@ -72,7 +72,7 @@ pub(super) fn view(
     })
 }
 
-impl Frozen {
+impl TableView {
     pub(super) fn end_ms(&self, lock: &Lock, grant: &Grant) -> u64 {
         end_ms(&self.sessions, &lock.grants, grant)
     }

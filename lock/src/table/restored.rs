@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::Frozen;
 use super::LockTable;
+use super::TableView;
 use crate::ids::NodeId;
 use crate::limits::MEMBERS_MAX;
 use crate::lineage::{Ancestor, Lineage};
@@ -37,10 +37,10 @@ impl LockTable {
     }
 }
 
-impl Frozen {
+impl TableView {
     /// Returns the table of a cluster that has lost all its data, for its successor to start from.
     pub fn of_lost_cluster(global_prefix: String) -> Self {
-        let mut table = LockTable::new().freeze();
+        let mut table = LockTable::new().view();
         table.meta.cluster.global_prefix = Some(global_prefix);
         table
     }
@@ -66,7 +66,7 @@ impl Frozen {
         peers.filter(|peer| !peer.is_empty()).collect()
     }
 
-    /// Sets the lineage of the cluster that [`Frozen::into_restored`] creates. For a drill, also
+    /// Sets the lineage of the cluster that [`TableView::into_restored`] creates. For a drill, also
     /// deletes all API keys and withdraws all admitted names.
     #[must_use]
     pub fn with_lineage(mut self, lineage: Lineage) -> Self {
@@ -127,7 +127,7 @@ impl Frozen {
         self.members.len()
     }
 
-    /// Makes [`Frozen::into_restored`] admit exactly these names as voters, up to
+    /// Makes [`TableView::into_restored`] admit exactly these names as voters, up to
     /// [`MEMBERS_MAX`], instead of the names in the backup.
     #[must_use]
     pub fn with_admitted_names(mut self, names: impl IntoIterator<Item = NodeName>) -> Self {
@@ -140,7 +140,7 @@ impl Frozen {
 
     /// Converts a backup into the initial records of a new cluster, in unspecified order.
     ///
-    /// - The node [`Frozen::restored_node`] is the only member.
+    /// - The node [`TableView::restored_node`] is the only member.
     /// - The admitted names are pending, so that empty nodes can join under them.
     /// - The first fencing token is recorded, and is higher than the old cluster's.
     /// - Every lease and session restarts with its full duration, because its client may have

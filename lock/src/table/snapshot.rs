@@ -69,7 +69,7 @@ pub enum RestoreError {
 ///
 /// It shares memory with the table, which copies a shard before modifying it (copy-on-write).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Frozen {
+pub struct TableView {
     pub(super) meta: Meta,
     pub(super) locks: CowMap<Resource, SharedLock>,
     idempotency: CowMap<IdempotencyId, IdempotencyRecord>,
@@ -90,7 +90,7 @@ pub struct Frozen {
     pub(super) lineage: Lineage,
 }
 
-impl Frozen {
+impl TableView {
     /// Returns every record, in a fixed order.
     pub fn records(&self) -> impl Iterator<Item = (RecordKey, Record)> + use<> {
         self.clone().into_records()
@@ -220,10 +220,10 @@ fn wrap<K, V>(
 
 impl LockTable {
     /// Returns an immutable copy-on-write view of the table, in constant time.
-    pub fn freeze(&self) -> Frozen {
+    pub fn view(&self) -> TableView {
         let state = &self.state;
         let (next_licence, next_key) = state.accounts.next();
-        Frozen {
+        TableView {
             meta: Meta {
                 now_ms: state.now_ms,
                 wall_ms: state.wall_ms,
@@ -276,7 +276,7 @@ impl LockTable {
         hash_key: HashKey,
         records: impl IntoIterator<Item = (RecordKey, Record)>,
     ) -> Result<LockTable, RestoreError> {
-        let mut view = LockTable::with_hash_key(hash_key).freeze();
+        let mut view = LockTable::with_hash_key(hash_key).view();
         let mut has_meta = false;
         let mut identities = Identities::default();
         let mut leads = Vec::new();
@@ -309,7 +309,7 @@ impl LockTable {
     }
 }
 
-impl Frozen {
+impl TableView {
     fn add(
         &mut self,
         key: RecordKey,

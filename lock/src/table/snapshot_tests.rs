@@ -1,4 +1,4 @@
-//! The cost of a frozen view, counted and not timed.
+//! The cost of a view, counted and not timed.
 
 #![allow(clippy::unwrap_used)]
 
@@ -7,7 +7,7 @@ use crate::command::{Acquire, Action, Claim, Command, KeyHash, KeyId, OpId, Oper
 use crate::names::{Holder, Key, Resource, TenantId};
 use crate::outcome::Outcome;
 use crate::record::RecordKey;
-use crate::table::{EntryContext, Frozen, LockTable};
+use crate::table::{EntryContext, LockTable, TableView};
 use crate::view::PageSize;
 
 const LEASES: u64 = 200_000;
@@ -76,14 +76,14 @@ fn a_view_is_whole_and_shares_what_does_not_change() {
     table.take_changes();
     assert_eq!(table.live_leases() as u64, LEASES);
 
-    let frozen = table.freeze();
-    is_for_other_threads(&frozen);
-    assert_eq!(unshared(&table, &frozen), 0, "freezing copied something");
+    let view = table.view();
+    is_for_other_threads(&view);
+    assert_eq!(unshared(&table, &view), 0, "taking a view copied something");
 
     // Each entry copies the shard that it writes to, once.
     for number in 0..50 {
         assert_eq!(take(&mut table, LEASES + number, "b"), Outcome::Queued);
-        let copied = unshared(&table, &frozen) as u64;
+        let copied = unshared(&table, &view) as u64;
         assert!(copied <= number + 1, "{copied} parts for {number} entries");
     }
     // Meta, one record, the licence that is charged, and the locks.
@@ -101,18 +101,18 @@ fn a_view_is_whole_and_shares_what_does_not_change() {
         key: Key::new("key/7").unwrap(),
     };
     assert_eq!(table.lock(&resource).unwrap().waiting, 1);
-    assert_eq!(frozen.count() as u64, LEASES + 4);
-    assert!(frozen.record(&RecordKey::Lock(resource.clone())).is_some());
-    let restored = LockTable::restore(frozen.records()).unwrap();
+    assert_eq!(view.count() as u64, LEASES + 4);
+    assert!(view.record(&RecordKey::Lock(resource.clone())).is_some());
+    let restored = LockTable::restore(view.records()).unwrap();
     assert_eq!(restored.lock(&resource).unwrap().waiting, 0);
-    assert_eq!(restored.freeze(), frozen);
+    assert_eq!(restored.view(), view);
 }
 
 #[test]
 fn shards_that_a_view_has_dropped_are_not_copied() {
     let leases = 50_000;
     let mut table = full_table(leases);
-    let mut records = table.freeze().into_records();
+    let mut records = table.view().into_records();
     let half = usize::try_from(leases / 2).unwrap();
     let given: Vec<_> = records.by_ref().take(half).collect();
     let holder = Holder::new("a").unwrap();
@@ -140,15 +140,15 @@ fn shards_that_a_view_has_dropped_are_not_copied() {
         panic!("{last:?} is no lock");
     };
 
-    let view = table.freeze();
+    let view = table.view();
     let before = address(&table, &resource);
     table.state.locks.keep_on_disconnect(&resource, &holder);
     assert_ne!(address(&table, &resource), before);
     drop(view);
 }
 
-fn unshared(table: &LockTable, frozen: &Frozen) -> usize {
-    table.state.locks.records().unshared_with(&frozen.locks)
+fn unshared(table: &LockTable, view: &TableView) -> usize {
+    table.state.locks.records().unshared_with(&view.locks)
 }
 
 #[test]
@@ -158,10 +158,9 @@ fn a_listing_is_in_order_and_complete() {
     let mut keys = Vec::new();
     let mut after = None;
     loop {
-        let page =
-            table
-                .freeze()
-                .locks(&identity(), "key/12", after.as_ref(), PageSize::listing(50));
+        let page = table
+            .view()
+            .locks(&identity(), "key/12", after.as_ref(), PageSize::listing(50));
         keys.extend(page.locks.into_iter().map(|lock| lock.key));
         let Some(next) = page.next_after else {
             break;

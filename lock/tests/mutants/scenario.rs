@@ -194,7 +194,7 @@ impl Scenario {
 
     /// The node restarts from its records.
     pub(crate) fn restarts(&mut self) {
-        let records: Vec<_> = self.table.freeze().records().collect();
+        let records: Vec<_> = self.table.view().records().collect();
         // As text in between, because a queue is rebuilt when it is decoded.
         let kept = serde_json::to_string(&records).expect("records can be written");
         let records: Vec<_> = serde_json::from_str(&kept).expect("and read");

@@ -260,7 +260,7 @@ fn holders_descriptions_and_the_pages_that_show_them_are_bounded() {
         )
     );
 
-    let list = |prefix, size| log.table.freeze().locks(&identity(), prefix, None, size);
+    let list = |prefix, size| log.table.view().locks(&identity(), prefix, None, size);
     let page = list("k", PageSize::listing(1_000));
     assert_eq!((page.locks.len(), page.next_after.is_some()), (10, true));
     assert_eq!(

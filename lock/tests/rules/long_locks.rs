@@ -6,7 +6,7 @@ use crate::log::Log;
 fn each_key_of_a_hold_is_listed_with_its_owner() {
     let mut log = Log::new();
     log.run("acquire a u keys=a,b as-hold owner=ann");
-    let table = log.table.freeze();
+    let table = log.table.view();
     let owners = table
         .long_locks()
         .filter_map(|(_, grant)| grant.description.owner);

@@ -52,8 +52,8 @@ fn leases_that_expire_together_are_gone_at_once_and_removed_in_pieces() {
 
     // The rest is gone for every read and every command.
     assert_eq!(log.table.lock(&resource("k4000")), None);
-    let frozen = log.table.freeze();
-    let page = frozen.locks(&identity(), "", None, PageSize::listing(10));
+    let view = log.table.view();
+    let page = view.locks(&identity(), "", None, PageSize::listing(10));
     assert_eq!(page.locks.len(), 1, "{page:?}");
     assert!(matches!(
         log.acquire("k4000", "cat", 1, 0),

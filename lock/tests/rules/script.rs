@@ -19,7 +19,7 @@ use evermind_lock::names::Key;
 use evermind_lock::outcome::{Event, Outcome};
 use evermind_lock::record::RecordKey;
 use evermind_lock::table::{
-    ApplyBudget, AttachmentState, EntryContext, Frozen, LockTable, Restoration,
+    ApplyBudget, AttachmentState, EntryContext, LockTable, Restoration, TableView,
 };
 use evermind_lock::view::{PageSize, WaiterView, WaitersPage};
 
@@ -117,7 +117,7 @@ impl Script {
         if let Outcome::Refused(refusal) = &decision.outcome {
             self.samples.add(refusal);
         }
-        for (key, record) in self.table.freeze().into_records() {
+        for (key, record) in self.table.view().into_records() {
             self.samples.add(&key);
             self.samples.add(&record);
         }
@@ -243,22 +243,22 @@ impl Script {
                 format!("{:?}", self.apply_budget)
             }
             "restore" => {
-                let frozen = self.table.freeze();
-                let table = LockTable::restore(frozen.records().map(|record| decoded(&record)));
+                let view = self.table.view();
+                let table = LockTable::restore(view.records().map(|record| decoded(&record)));
                 let table = table.map_err(|e| e.to_string())?;
                 table.check_invariants();
                 assert_eq!(table, self.table);
                 self.table = table.with_budget(self.apply_budget);
-                format!("{} records", frozen.count())
+                format!("{} records", view.count())
             }
             "new-cluster" => {
                 let restoration = Restoration {
                     token_floor: line.number(1)?,
                     hold_off_ms: line.number(2)?,
                 };
-                let frozen = admitting(self.table.freeze(), line);
-                let (node, longest_ms) = (frozen.restored_node(), frozen.longest_lease_ms());
-                let records = frozen.into_restored(restoration);
+                let view = admitting(self.table.view(), line);
+                let (node, longest_ms) = (view.restored_node(), view.longest_lease_ms());
+                let records = view.into_restored(restoration);
                 let table = LockTable::restore(records).map_err(|e| e.to_string())?;
                 table.check_invariants();
                 self.table = table.with_budget(self.apply_budget);
@@ -273,7 +273,7 @@ impl Script {
 
 /// The locks and the idempotency records.
 fn stored_text(table: &LockTable) -> String {
-    let lines = table.freeze().into_records().filter_map(|(key, _)| {
+    let lines = table.view().into_records().filter_map(|(key, _)| {
         Some(match &key {
             RecordKey::Lock(resource) => format!("lock {}", resource.key),
             RecordKey::Idempotency(id) => {
@@ -337,7 +337,7 @@ fn lock_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
 fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
     let after = line.options.get("after");
     let after = after.map(|key| Key::new(key).unwrap());
-    let page = table.freeze().locks(
+    let page = table.view().locks(
         &line.resource(0)?.identity,
         line.options.get("prefix").unwrap_or(&""),
         after.as_ref(),
@@ -427,13 +427,13 @@ fn cluster_text(table: &LockTable) -> String {
 }
 
 /// Applies the option `names=a,b` or the word `drill` of a restore.
-fn admitting(frozen: Frozen, line: &Line<'_>) -> Frozen {
+fn admitting(view: TableView, line: &Line<'_>) -> TableView {
     if line.words.contains(&"drill") {
-        return frozen.with_lineage(Lineage::DRILL);
+        return view.with_lineage(Lineage::DRILL);
     }
     match line.options.get("names") {
-        Some(names) => frozen.with_admitted_names(names.split(',').map(|n| n.parse().unwrap())),
-        None => frozen,
+        Some(names) => view.with_admitted_names(names.split(',').map(|n| n.parse().unwrap())),
+        None => view,
     }
 }
 

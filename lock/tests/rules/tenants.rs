@@ -125,7 +125,7 @@ fn a_multi_key_claim_is_stored_once() {
     for holder in 0..100 {
         log.run(&format!("acquire - u{holder} owner=ann {}", keys(0)));
     }
-    let records = log.table.freeze().into_records();
+    let records = log.table.view().into_records();
     let encode = |record| bincode::serde::encode_to_vec(record, bincode::config::standard());
     let bytes: usize = records.map(|record| encode(record).unwrap().len()).sum();
     // Each request has 4,096 bytes of keys.

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use evermind_lock::table::Frozen;
+use evermind_lock::table::TableView;
 use evermind_process::exit::Failure;
 use evermind_process::say;
 use evermind_raft::node::{SeedClient, SuccessionError};
@@ -21,7 +21,7 @@ use crate::tls::{Credentials, PeerTls};
 /// If the settings are invalid, or a seed may belong to a running cluster.
 pub async fn check_succession(
     file: Option<&Path>,
-    table: &Frozen,
+    table: &TableView,
     connector: Arc<dyn Connect>,
 ) -> Result<(), Failure> {
     let mut settings = layers::file_and_variables(file)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use evermind_client::{Client, Error, LONG_LEASE_MS_MAX};
 use evermind_lock::limits::{LEASE_MS_MAX, NO_EXPIRY};
-use evermind_lock::table::Frozen;
+use evermind_lock::table::TableView;
 use evermind_process::say;
 use serde::Serialize;
 
@@ -36,7 +36,7 @@ pub(crate) struct LongLocks {
 }
 
 impl LongLocks {
-    pub(super) fn of_table(table: &Frozen) -> Self {
+    pub(super) fn of_table(table: &TableView) -> Self {
         let mut all = Self::default();
         for (resource, grant) in table.long_locks() {
             let metadata = grant.description.metadata;

@@ -58,7 +58,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let old = OldState {
         cluster: header.cluster,
         last,
-        table: table.freeze(),
+        table: table.view(),
     };
     // Free the table's memory: the frozen copy does not need it.
     drop(table);

@@ -70,7 +70,7 @@ impl Summary {
         let table = backup.load().map_err(|error| damaged(path, &error))?;
         let Self { mut json, text } = Self::of_header(path, &backup)?;
         let leases = table.live_leases();
-        let longest_ms = table.freeze().longest_lease_ms();
+        let longest_ms = table.view().longest_lease_ms();
         let licences = count_licences(&table);
         let keys = table.api_keys();
         let next_token = table.next_fencing_token();

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use evermind_client::ClusterIdentity;
 use evermind_lock::limits::{FENCING_TOKEN_MAX, LEASE_MS_MAX};
 use evermind_lock::lineage::{Ancestor, GIVEN_ANCESTORS_MAX, Lineage};
-use evermind_lock::table::{Frozen, Restoration};
+use evermind_lock::table::{Restoration, TableView};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::no_randomness;
 use evermind_process::runtime::single_threaded;
@@ -87,7 +87,7 @@ impl Terms {
 
     /// Chooses the parameters of a restored cluster: its ids, its first fencing token, and the
     /// delay before it grants locks. `made_ms` is the Unix time at which the state was saved.
-    pub(super) fn new_cluster(&self, old: &Frozen, made_ms: u64) -> Result<NewCluster, Failure> {
+    pub(super) fn new_cluster(&self, old: &TableView, made_ms: u64) -> Result<NewCluster, Failure> {
         let mut random = [0; 36];
         getrandom::fill(&mut random).map_err(no_randomness)?;
         let [id @ .., _, _, _, _] = random;
@@ -112,7 +112,7 @@ impl Terms {
         })
     }
 
-    fn hold_off_ms(&self, old: &Frozen) -> Result<u64, Failure> {
+    fn hold_off_ms(&self, old: &TableView) -> Result<u64, Failure> {
         match self.hold_off.map(as_ms) {
             None if old.lineage().is_drill => Ok(0),
             None => Ok(default_hold_off_ms(old)),

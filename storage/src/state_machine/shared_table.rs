@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evermind_lock::changes::Changes;
-use evermind_lock::table::{Frozen, LockTable};
+use evermind_lock::table::{LockTable, TableView};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
@@ -42,15 +42,15 @@ impl TableState {
     }
 }
 
-pub(super) struct FrozenState {
+pub(super) struct StateView {
     pub(super) meta: StateMeta,
-    pub(super) records: Frozen,
+    pub(super) records: TableView,
 }
 
 /// An immutable view of the lock table, and the keys changed since the previous call of
 /// [`SharedTable::changed`].
 pub(super) struct Changed {
-    pub(super) state: FrozenState,
+    pub(super) state: StateView,
     pub(super) changes: Changes,
     pub(super) generation: u64,
 }
@@ -90,11 +90,11 @@ impl SharedTable {
     }
 
     /// Returns an immutable view of the lock table, at the cost of one pointer copy per shard.
-    pub(super) fn freeze(&self) -> FrozenState {
+    pub(super) fn view(&self) -> StateView {
         let state = self.read();
-        FrozenState {
+        StateView {
             meta: state.meta(),
-            records: state.table.freeze(),
+            records: state.table.view(),
         }
     }
 
@@ -109,9 +109,9 @@ impl SharedTable {
         // Under one lock: the changes must lead to exactly this state.
         let mut state = self.write();
         Changed {
-            state: FrozenState {
+            state: StateView {
                 meta: state.meta(),
-                records: state.table.freeze(),
+                records: state.table.view(),
             },
             changes: state.table.take_changes(),
             generation: state.generation,
@@ -169,9 +169,9 @@ impl StateMachineHandle {
     }
 
     /// Returns an immutable view of the table, and its apply progress.
-    pub fn freeze(&self) -> (Frozen, Progress) {
+    pub fn view(&self) -> (TableView, Progress) {
         let state = self.0.read();
-        (state.table.freeze(), state.progress())
+        (state.table.view(), state.progress())
     }
 
     /// Returns how far the table has applied the log.

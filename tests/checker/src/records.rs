@@ -219,7 +219,7 @@ pub struct UsageRecord {
 ///
 /// # Panics If the server writes a format that differs from this module's.
 pub fn read(table: &LockTable) -> Records {
-    let records = table.freeze().records();
+    let records = table.view().records();
     let read = records.map(|(key, record)| {
         let read = codec::decode(&codec::encode(&record));
         let record =

@@ -151,7 +151,7 @@ impl StoredNode<'_> {
             });
         }
         let table = match applied {
-            Some(_) => LockTable::restore(handle.read(LockTable::freeze).records())?,
+            Some(_) => LockTable::restore(handle.read(LockTable::view).records())?,
             None => LockTable::new(),
         };
         let mut table = table.with_budget(committed.apply_budget());

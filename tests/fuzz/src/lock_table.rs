@@ -84,8 +84,8 @@ impl World {
         let half = log.len() / 2;
         for (number, (at, command)) in log.iter().enumerate() {
             if number == half {
-                let frozen = replica.freeze();
-                let stored = frozen
+                let view = replica.view();
+                let stored = view
                     .records()
                     .map(|record| decode(&encode(&record)).expect("its own bytes"));
                 replica = LockTable::restore(stored).expect("its own records");

@@ -179,7 +179,7 @@ fn damage(steps: &[Step], damages: &[Damage], piece: u8) {
 
 fn forge(steps: &[Step], changes: &[Change<'_>], then: &[Step]) {
     let mut world = world(steps);
-    let before = world.table.freeze().record(&RecordKey::Meta);
+    let before = world.table.view().record(&RecordKey::Meta);
     let mut records = fuzzing::records(&world.table);
     for change in changes.iter().take(DAMAGES_MAX) {
         changed(&mut records, change);
@@ -189,7 +189,7 @@ fn forge(steps: &[Step], changes: &[Change<'_>], then: &[Step]) {
     };
     // The accepted table must accept further commands. Tables with changed counters are skipped:
     // one whose time or tokens are used up stops on purpose.
-    let counters = |table: &LockTable| table.freeze().record(&RecordKey::Meta);
+    let counters = |table: &LockTable| table.view().record(&RecordKey::Meta);
     if counters(&table) != before {
         return;
     }

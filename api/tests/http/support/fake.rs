@@ -322,7 +322,7 @@ impl Backend for Fake {
             limit: size.locks,
         };
         self.state.send_modify(|state| state.listings.push(listing));
-        let table = self.read(consistency, LockTable::freeze).await?;
+        let table = self.read(consistency, LockTable::view).await?;
         let page = table.locks(identity, prefix, after, size);
         Ok((page, EventPosition::after_entry(9)))
     }

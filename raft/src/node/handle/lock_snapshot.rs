@@ -62,7 +62,7 @@ impl Node {
         let prefix = prefix.to_owned();
         let after = after.cloned();
         let list = move || {
-            let (view, progress) = node.inner.state.replica.table.freeze();
+            let (view, progress) = node.inner.state.replica.table.view();
             let page = view.locks(&owner, &prefix, after.as_ref(), size);
             (page, EventPosition::after_entry(applied_index(&progress)))
         };

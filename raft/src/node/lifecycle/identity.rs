@@ -7,7 +7,7 @@ use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::NodeId;
 use evermind_lock::member::NodeInfo;
 use evermind_lock::names::NodeName;
-use evermind_lock::table::Frozen;
+use evermind_lock::table::TableView;
 use evermind_storage::data_dir::{DataDir, DiskHistory, Enrolment};
 use evermind_storage::entry::LogIdRecord;
 
@@ -54,7 +54,7 @@ impl SeedClient {
     pub async fn check_succession(
         &self,
         seeds: &[String],
-        table: &Frozen,
+        table: &TableView,
     ) -> Result<(), SuccessionError> {
         succession::check(&self.0, seeds, &table.peer_addresses(), table.lineage()).await
     }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use evermind_lock::record::RecordKey;
-use evermind_lock::table::Frozen;
+use evermind_lock::table::TableView;
 
 use super::{CheckpointMeta, META_KEY, UNFINISHED_KEY};
 use crate::codec;
 use crate::state_machine::meta::StateMeta;
 use crate::state_machine::observer::Observer;
 use crate::state_machine::record::{Digest, RawRecord, encode_key, encode_record};
-use crate::state_machine::shared_table::{Changed, FrozenState, SharedTable};
+use crate::state_machine::shared_table::{Changed, SharedTable, StateView};
 use crate::state_machine::table::{TableError, TableStore, WriteBatch};
 use crate::types::LogId;
 
@@ -48,7 +48,7 @@ enum Contents {
     /// copy-on-write view of the lock table makes writes to the table more expensive.
     Changes(Vec<(Vec<u8>, Option<Vec<u8>>)>),
     /// All records. Used when the stored checkpoint does not match the lock table.
-    Whole(Box<Frozen>),
+    Whole(Box<TableView>),
 }
 
 /// Writes incremental checkpoints of the lock table.
@@ -152,7 +152,7 @@ impl Checkpointer {
             changes,
             generation,
         } = self.shared.changed();
-        let FrozenState { meta, records } = state;
+        let StateView { meta, records } = state;
         let contents = if self.rewrite || generation != self.generation {
             Contents::Whole(Box::new(records))
         } else {
@@ -204,7 +204,7 @@ impl Checkpointer {
         Ok(records)
     }
 
-    fn write_whole(&mut self, table: Frozen, meta: &StateMeta) -> Result<usize, TableError> {
+    fn write_whole(&mut self, table: TableView, meta: &StateMeta) -> Result<usize, TableError> {
         let covered = self.mark_unfinished()?;
         // `clear` also deletes the marker, so rewrite it. A crash in between only skips a log
         // check.

@@ -21,7 +21,7 @@ use crate::data_dir::ClusterId;
 use crate::disk::{DiskFile, MemoryFile, RealDisk, read_exact_at};
 use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record::RawRecord;
-use crate::state_machine::shared_table::{FrozenState, StateMachineHandle};
+use crate::state_machine::shared_table::{StateMachineHandle, StateView};
 
 /// Minimum bytes in each chunk of a backup stream but the last. A chunk takes under 1 ms to encode.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -77,7 +77,7 @@ impl StateMachineHandle {
         origin: BackupOrigin,
         executor: Arc<dyn BlockingExecutor>,
     ) -> BackupStream {
-        let FrozenState { meta, records } = self.0.freeze();
+        let StateView { meta, records } = self.0.view();
         let header = BackupHeader {
             cluster: origin.cluster,
             cluster_version: records.cluster_version(),

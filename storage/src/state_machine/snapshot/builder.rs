@@ -11,7 +11,7 @@ use super::file::SnapshotFile;
 use super::store::{SnapshotOrigin, SnapshotStore};
 use crate::blocking::{BlockingExecutor, offload};
 use crate::state_machine::observer::Observer;
-use crate::state_machine::shared_table::{FrozenState, SharedTable};
+use crate::state_machine::shared_table::{SharedTable, StateView};
 use crate::types::TypeConfig;
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
@@ -24,7 +24,7 @@ pub struct SnapshotBuilder {
     snapshots: Arc<SnapshotStore>,
     executor: Arc<dyn BlockingExecutor>,
     observer: Arc<dyn Observer>,
-    state: Option<FrozenState>,
+    state: Option<StateView>,
 }
 
 impl SnapshotBuilder {
@@ -34,7 +34,7 @@ impl SnapshotBuilder {
         executor: Arc<dyn BlockingExecutor>,
         observer: Arc<dyn Observer>,
     ) -> Self {
-        let state = Some(table.freeze());
+        let state = Some(table.view());
         Self {
             table,
             snapshots,
@@ -64,8 +64,8 @@ impl SnapshotBuilder {
     }
 
     async fn build(&mut self) -> Result<Snapshot, io::Error> {
-        // 1. Freeze the state. The first call uses the one frozen at creation.
-        let state = self.state.take().unwrap_or_else(|| self.table.freeze());
+        // 1. Take a view of the state. The first call uses the one taken at creation.
+        let state = self.state.take().unwrap_or_else(|| self.table.view());
         if let Some(current) = self.snapshots.current()
             && current.supersedes(&state.meta)
         {

@@ -39,8 +39,8 @@ pub fn encode<'a>(
 
 /// Encodes all records of a table.
 pub fn records(table: &LockTable) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let frozen = table.freeze();
-    let raw = frozen.records().map(|(key, record)| {
+    let view = table.view();
+    let raw = view.records().map(|(key, record)| {
         let raw = RawRecord::new(&key, &record);
         (raw.key, raw.value)
     });

@@ -18,7 +18,7 @@ use crate::entry::LogIdRecord;
 use crate::state_machine::error::StateOpenError;
 use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record::RawRecord;
-use crate::state_machine::shared_table::FrozenState;
+use crate::state_machine::shared_table::StateView;
 use crate::types::LogId;
 
 /// Limits a snapshot build to 25 % of a CPU core. With a lower limit, the log could grow faster
@@ -197,7 +197,7 @@ impl SnapshotStore {
     }
 
     /// Writes a view of the lock table to a temporary snapshot file and syncs it. Blocks.
-    pub(in crate::state_machine) fn write(&self, state: FrozenState) -> io::Result<SnapshotFile> {
+    pub(in crate::state_machine) fn write(&self, state: StateView) -> io::Result<SnapshotFile> {
         let throttle = self.executor.throttle(BUILD_SLOWDOWN);
         self.write_records(state.meta, state.records.into_records(), throttle)
     }

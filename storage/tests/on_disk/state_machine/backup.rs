@@ -64,7 +64,7 @@ async fn a_backup_has_the_table_as_it_was_when_it_began() {
     let header = backup.header();
     assert_eq!(header.cluster, [7; 16]);
     assert_eq!(header.state.last_applied.unwrap().index, 5_500);
-    assert_eq!(backup.load().unwrap().freeze(), before);
+    assert_eq!(backup.load().unwrap().view(), before);
 }
 
 #[tokio::test]
@@ -120,7 +120,7 @@ async fn old_state(entries: usize) -> OldState {
     OldState {
         cluster: [7; 16],
         last: last.into(),
-        table: node.machine.handle().read(LockTable::freeze),
+        table: node.machine.handle().read(LockTable::view),
     }
 }
 

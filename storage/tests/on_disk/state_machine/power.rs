@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use evermind_lock::table::Frozen;
+use evermind_lock::table::TableView;
 use evermind_storage::data_dir::DataDir;
 use evermind_storage::state_machine::CheckpointStep;
 use evermind_storage::testing::{Fault, SimDisk};
@@ -55,7 +55,7 @@ async fn a_snapshot_is_built_completely_or_not_at_all() {
 }
 
 /// Starts a node on the surviving data, and returns the index of the matching model.
-fn found(disk: &SimDisk, last: u64, purged: u64, models: &[Frozen]) -> usize {
+fn found(disk: &SimDisk, last: u64, purged: u64, models: &[TableView]) -> usize {
     let place = Place::on(disk.clone());
     let node = place.start(last, purged).unwrap();
     let state = node.state();

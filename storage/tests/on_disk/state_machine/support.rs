@@ -11,7 +11,7 @@ use evermind_lock::command::{
 };
 use evermind_lock::names::{Holder, Key, TenantId};
 use evermind_lock::outcome::Event;
-use evermind_lock::table::{ApplyBudget, Frozen, LockTable};
+use evermind_lock::table::{ApplyBudget, LockTable, TableView};
 use evermind_storage::blocking::{BlockingExecutor, Signal, ThreadExecutor};
 use evermind_storage::disk::{Disk, RealDisk};
 use evermind_storage::state_machine::{
@@ -341,13 +341,13 @@ impl Node {
         last.map_or(0, |last| last.index)
     }
 
-    pub(crate) fn state(&self) -> Frozen {
-        self.machine.handle().read(LockTable::freeze)
+    pub(crate) fn state(&self) -> TableView {
+        self.machine.handle().read(LockTable::view)
     }
 }
 
 /// Returns the state after the first `entries` entries of a log.
-pub(crate) async fn model(seed: u64, entries: usize) -> Frozen {
+pub(crate) async fn model(seed: u64, entries: usize) -> TableView {
     let place = Place::without_sled();
     let mut node = place.start(0, 0).unwrap();
     node.apply(Log::new(seed).take(entries)).await;

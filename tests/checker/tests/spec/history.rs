@@ -44,7 +44,7 @@ impl History {
 
     /// Returns the table that a node loads from the stored records of `table`.
     pub(crate) fn reloaded(&self, table: &LockTable) -> LockTable {
-        let stored = table.freeze().records();
+        let stored = table.view().records();
         let read = stored.map(|record| codec::decode(&codec::encode(&record)).unwrap());
         LockTable::restore(read).unwrap().with_budget(self.budget)
     }

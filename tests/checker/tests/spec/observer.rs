@@ -21,23 +21,23 @@ fn update_checkpoint(
     kept: &mut BTreeMap<RecordKey, Record>,
     table: &mut LockTable,
 ) -> TestCaseResult {
-    let frozen = table.freeze();
+    let view = table.view();
     for key in table.take_changes().keys() {
-        match frozen.record(&key) {
+        match view.record(&key) {
             Some(record) => kept.insert(key, record),
             None => kept.remove(&key),
         };
     }
-    let whole: BTreeMap<_, _> = frozen.records().collect();
+    let whole: BTreeMap<_, _> = view.records().collect();
     prop_assert!(whole == *kept, "a changed record was not reported");
     Ok(())
 }
 
 fn check_records(history: &History, table: &LockTable) -> TestCaseResult {
-    let frozen = table.freeze();
-    prop_assert_eq!(frozen.records().count(), frozen.count());
-    for (key, record) in frozen.records() {
-        prop_assert_eq!(frozen.record(&key), Some(record));
+    let view = table.view();
+    prop_assert_eq!(view.records().count(), view.count());
+    for (key, record) in view.records() {
+        prop_assert_eq!(view.record(&key), Some(record));
     }
     let restored = history.reloaded(table);
     restored.check_invariants();

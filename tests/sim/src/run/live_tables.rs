@@ -146,11 +146,8 @@ fn running(world: &World, id: HostId) -> Option<Node> {
 fn view(id: HostId, node: &Node) -> Option<LiveView> {
     let identity = TenantId::new(IDENTITY).expect("a valid identity");
     let applied = node.applied_index();
-    let table = node.read_local(|table| {
-        table
-            .check_key(LiveView::FIRST_KEY)
-            .map(|()| table.freeze())
-    });
+    let table =
+        node.read_local(|table| table.check_key(LiveView::FIRST_KEY).map(|()| table.view()));
     let page = (table.ok()?).locks(&identity, "", None, PageSize::listing(PAGE));
     assert!(page.next_after.is_none(), "more locks than a page holds");
     let held = page.locks.into_iter().map(|lock| {

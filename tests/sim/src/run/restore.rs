@@ -263,7 +263,7 @@ fn recover(
 ) -> Result<u64, String> {
     let failed = |why: &dyn std::fmt::Display| format!("no restore: {why:#}");
     let backup = BackupFile::from_bytes(bytes.to_vec()).map_err(|why| failed(&why))?;
-    let default_ms = default_hold_off_ms(&backup.load().map_err(|why| failed(&why))?.freeze());
+    let default_ms = default_hold_off_ms(&backup.load().map_err(|why| failed(&why))?.view());
     let given_ms = is_longest.then_some(LEASE_MS_MAX);
     let members = scene.world.seeds();
     let name = match recovery {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use evermind_lock::audit::{AuditEntry, AuditEvent};
 use evermind_lock::lineage::Lineage;
 use evermind_lock::names::AuditText;
-use evermind_lock::table::{Frozen, Restoration};
+use evermind_lock::table::{Restoration, TableView};
 use evermind_storage::blocking::offload;
 use evermind_storage::data_dir::{BootstrapPlan, ClusterId, DataDir};
 use evermind_storage::entry::LogIdRecord;
@@ -49,7 +49,7 @@ impl Restore {
             }
             None if request.ancestors.is_empty() => return Ok(None),
             None => {
-                let table = Frozen::of_lost_cluster(plan.global_prefix.clone());
+                let table = TableView::of_lost_cluster(plan.global_prefix.clone());
                 let old = OldState {
                     cluster: ClusterId::default(),
                     last: LogIdRecord { term: 1, index: 1 },
@@ -83,7 +83,7 @@ impl Restore {
         }))
     }
 
-    pub(super) fn table(&self) -> &Frozen {
+    pub(super) fn table(&self) -> &TableView {
         &self.old.table
     }
 
@@ -128,7 +128,7 @@ async fn read(environment: &Environment, backup: BackupFile) -> Result<OldState,
     let cluster = backup.header().cluster;
     let last = backup.header().state.last_applied;
     let last = last.ok_or_else(|| BootstrapError::Backup("it is empty".to_owned()))?;
-    let load = move || backup.load().map(|table| table.freeze());
+    let load = move || backup.load().map(|table| table.view());
     let table = offload(&*environment.executor, "load-backup", load).await;
     let table = table.map_err(|error| BootstrapError::Backup(error.to_string()))?;
     Ok(OldState {

@@ -16,7 +16,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
-use evermind_lock::table::Frozen;
+use evermind_lock::table::TableView;
 use evermind_storage::data_dir::{BootstrapPlan, Enrolment};
 use futures_util::future::join_all;
 use tokio::time::{sleep, sleep_until};
@@ -96,8 +96,8 @@ async fn attempt(
         .await?
         .map(Box::new);
     let old = restore.as_ref().map(|restore| restore.table());
-    let lineage = old.map(Frozen::lineage).cloned().unwrap_or_default();
-    let old_members = old.map(Frozen::peer_addresses).unwrap_or_default();
+    let lineage = old.map(TableView::lineage).cloned().unwrap_or_default();
+    let old_members = old.map(TableView::peer_addresses).unwrap_or_default();
     succession::check(node.endpoint, node.seeds, &old_members, &lineage).await?;
 
     // 2. Propose.

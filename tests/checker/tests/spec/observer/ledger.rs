@@ -125,7 +125,7 @@ fn record(table: &LockTable, acquire: &Acquire) -> Option<serde_json::Value> {
         identity: tenant_of(acquire.caller),
         operation: OperationKind::Acquire,
     };
-    match table.freeze().record(&RecordKey::Idempotency(id)) {
+    match table.view().record(&RecordKey::Idempotency(id)) {
         Some(Record::Idempotency(record)) => serde_json::to_value(record).ok(),
         _ => None,
     }

@@ -43,9 +43,9 @@ impl World {
         let Some(first) = first.filter(|_| command.operation.is_some()) else {
             return self.enter(table, at, command);
         };
-        let before = table.freeze();
+        let before = table.view();
         self.enter(table, at, command)?;
-        prop_assert!(before == table.freeze(), "a duplicate had an effect");
+        prop_assert!(before == table.view(), "a duplicate had an effect");
         let (decision, events) = &self.results[self.results.len() - 1];
         prop_assert!(events.is_empty());
         let same = *decision == self.results[first].0;

@@ -39,7 +39,7 @@ pub(super) fn restore(
     let old = OldState {
         cluster: header.cluster,
         last: last.ok_or_else(|| anyhow::anyhow!("the backup is empty"))?,
-        table: backup.load()?.freeze(),
+        table: backup.load()?.view(),
     };
     let named = Ancestor {
         id: short_id(old.cluster),
