@@ -9,7 +9,7 @@ use evermind_lock::outcome::{Limit, Outcome, Refusal};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::world::{MEASURED_MS, World};
-use crate::{admin, expiry, locks, pools, trust_rules, values};
+use crate::{admin, expiry, freezes, locks, pools, trust_rules, values};
 
 const TIME_MAX: Duration = Duration::from_millis(50);
 /// Other processes can slow a run down through the caches, so a slow case gets further runs.
@@ -46,7 +46,8 @@ cases! {
         locks::acquire_copies_64_semaphores, locks::acquire_meets_2048_expired_holders,
         locks::acquire_as_api_keys_expire, locks::acquire_in_full_cluster,
         locks::own_waits_as_api_keys_expire, locks::own_waits_in_full_cluster,
-        pools::pool_meets_64_expired_members, pools::pool_as_api_keys_expire;
+        pools::pool_meets_64_expired_members, pools::pool_as_api_keys_expire,
+        freezes::pool_meets_all_prefixes;
     Action::Resume(_) => locks::resume_starts_32_grants;
     Action::Extend(_) => locks::extend_settles_8192_waits;
     Action::Release(_) => locks::release_hands_over_64_keys, locks::release_wakes_readers,
@@ -70,7 +71,11 @@ cases! {
         expiry::expire_for_16000_tenants, expiry::expire_all_api_keys,
         expiry::expire_all_licences,
         expiry::expire_clients_in_full_cluster, expiry::expire_waits_in_full_cluster,
-        expiry::expire_waits_as_api_keys_expire, pools::pool_members_expire;
+        expiry::expire_waits_as_api_keys_expire, pools::pool_members_expire,
+        freezes::freeze_expires_over_10000_queues, freezes::sweep_passes_frozen_queues,
+        freezes::sweep_passes_frozen_waits, freezes::expire_all_freezes;
+    Action::AddFreeze(_) => freezes::freeze_suspends_heavy_waits;
+    Action::RemoveFreeze(_) => freezes::unfreeze_10000_queues, freezes::unfreeze_heavy_waits;
     Action::CreateLicence(_) => admin::create_licence;
     Action::UpdateLicence(_) => admin::renew_licence;
     Action::RevokeLicence(_) => admin::revoke_licence;

@@ -7,6 +7,7 @@
 mod admin;
 mod entries;
 mod expiry;
+mod freezes;
 mod locks;
 mod memory;
 mod pools;

@@ -1,6 +1,7 @@
 //! Change tracking for incremental checkpoints.
 
 use crate::description::ClaimId;
+use crate::freeze::FreezeId;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::logout::LoginGroup;
 use crate::names::Resource;
@@ -29,6 +30,7 @@ pub struct Changes {
     pub(crate) sessions: Changed<SessionId>,
     pub(crate) pinned_limits: Changed<Resource>,
     pub(crate) logouts: Changed<LoginGroup>,
+    pub(crate) freezes: Changed<FreezeId>,
 }
 
 impl Changes {
@@ -51,6 +53,7 @@ impl Changes {
             + self.sessions.len()
             + self.pinned_limits.len()
             + self.logouts.len()
+            + self.freezes.len()
     }
 
     /// Returns `true` if nothing changed.
@@ -93,6 +96,7 @@ impl Changes {
             .chain(self.roster.then_some(RecordKey::Roster))
             .chain(self.logouts.keys().copied().map(RecordKey::Logouts))
             .chain(self.trust_rules.keys().copied().map(RecordKey::TrustRule))
+            .chain(self.freezes.keys().cloned().map(RecordKey::Freeze))
     }
 }
 

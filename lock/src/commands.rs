@@ -17,6 +17,7 @@ mod conditional;
 mod detach_node;
 mod extend;
 mod force;
+mod freeze;
 pub(crate) mod idempotency;
 #[cfg(feature = "next-version")]
 mod next_version;
@@ -93,6 +94,8 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::JoinMember(join) => return state.cluster.join(join).map(Outcome::MemberAdded),
         Action::CloseSession(close) => session::force_close(t, close)?,
         Action::EvictWaiter(evict) => force::evict(t, evict)?,
+        Action::AddFreeze(add) => freeze::add(t, add)?,
+        Action::RemoveFreeze(remove) => freeze::remove(t, remove)?,
         Action::AddApiKey { hash, identity } => accounts::add_api_key(t, hash, &identity)?,
         Action::UpdateLicence(update) => accounts::update_licence(t, update)?,
         Action::RewindDate(wall_ms) => accounts::rewind_date(t, wall_ms)?,

@@ -86,9 +86,9 @@ mod transition;
 
 pub use format::record;
 pub use model::{
-    audit, claim, cluster_version, command, conditional, description, details, key_set, key_terms,
-    licence, limits, lineage, lock_event, logout, member, metering, names, outcome, session,
-    trust_rule, view,
+    audit, claim, cluster_version, command, conditional, description, details, freeze, key_set,
+    key_terms, licence, limits, lineage, lock_event, logout, member, metering, names, outcome,
+    session, trust_rule, view,
 };
 pub(crate) use model::{
     client_operation, ids, job_outcome, key_selection, lock_mode, pattern, request,

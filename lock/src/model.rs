@@ -8,6 +8,7 @@ pub mod command;
 pub mod conditional;
 pub mod description;
 pub mod details;
+pub mod freeze;
 pub(crate) mod ids;
 pub(crate) mod job_outcome;
 pub(crate) mod key_selection;

@@ -260,6 +260,10 @@ mutants! {
     UnknownOutcomeAsNull = "unknown-outcome-as-null": "a Redis command whose outcome is unknown is answered with null";
     RuleLostOverSnapshot = "rule-lost-over-snapshot": "loading a snapshot drops the trust rules, and keeps their API keys";
     ExpiredTokenCached = "expired-token-cached": "a node accepts a token from its cache without checking the expiry again";
+    FreezeLetsQueuePass = "freeze-lets-queue-pass": "a freeze stops new requests, but the waiters for one key are still granted";
+    FreezeMissesLaterKeys = "freeze-misses-later-keys": "only the first key of a multi-key request is checked for a freeze";
+    PoolTakesFrozenMember = "pool-takes-frozen-member": "a request for a pool can get a frozen member";
+    FreezeLostOverSnapshot = "freeze-lost-over-snapshot": "loading a snapshot drops the freezes";
 }
 
 impl Mutant {

@@ -10,6 +10,7 @@ use audit_log::AuditLog;
 use cluster::Cluster;
 use dedup::Requests;
 use dedup::node_records::NodeRecords;
+use freezes::Freezes;
 use locks::Locks;
 use locks::attachments::Attachments;
 use locks::descriptions::Descriptions;
@@ -27,7 +28,7 @@ use crate::collections::{CowMap, HashKey};
 use crate::ids::{NodeId, SessionId};
 use crate::key_set::KeySet;
 use crate::lineage::Lineage;
-use crate::lock_event::{AcquireParams, LockChange, LockEvent, LockUse, WaitEnd};
+use crate::lock_event::{AcquireParams, EventDetails, LockChange, LockEvent, LockUse, WaitEnd};
 use crate::names::{Holder, Resource, TenantId};
 use crate::outcome::Refusal;
 
@@ -36,6 +37,7 @@ pub(crate) mod audit_log;
 pub(crate) mod changed;
 pub(crate) mod cluster;
 pub(crate) mod dedup;
+pub(crate) mod freezes;
 pub(crate) mod locks;
 pub(crate) mod logouts;
 pub(crate) mod roster;
@@ -63,6 +65,7 @@ pub(crate) struct State {
     pub(crate) sessions: Sessions,
     pub(crate) pinned_limits: PinnedLimits,
     pub(crate) logouts: LogoutLists,
+    pub(crate) freezes: Freezes,
     /// The lock events emitted by the log entry being applied. Not replicated.
     pub(crate) lock_events: Vec<LockEvent>,
 }
@@ -116,6 +119,7 @@ impl State {
             sessions: Sessions::new(hash_key),
             pinned_limits: PinnedLimits::new(hash_key),
             logouts: LogoutLists::restore(CowMap::new(hash_key)),
+            freezes: Freezes::default(),
             lock_events: Vec::new(),
         }
     }
@@ -132,13 +136,19 @@ impl State {
             {
                 continue;
             }
+            let asked = asked.map(|asked| AcquireParams {
+                is_frozen: self.freezes.is_frozen(&resource),
+                ..asked
+            });
             self.lock_events.push(LockEvent {
                 resource: resource.into_owned(),
                 change,
                 at_ms: self.now_ms,
                 held_ms: subject.held_ms,
-                details: has_details
-                    .then(|| Box::new((description.cloned().unwrap_or_default(), subject.mode))),
+                details: has_details.then(|| {
+                    let description = description.cloned().unwrap_or_default();
+                    Box::new(EventDetails::Client(description, subject.mode))
+                }),
                 asked: asked.unwrap_or_default(),
                 outcome: None,
             });
@@ -158,7 +168,10 @@ impl State {
             at_ms: self.now_ms,
             held_ms: None,
             details: None,
-            asked,
+            asked: AcquireParams {
+                is_frozen: self.freezes.is_frozen(resource),
+                ..asked
+            },
             outcome: None,
         });
     }
@@ -184,7 +197,10 @@ impl State {
             resource: Resource::of_identity(session.identity),
             at_ms: self.now_ms,
             held_ms: None,
-            details: Some(Box::new((session.description, LockMode::Exclusive))),
+            details: Some(Box::new(EventDetails::Client(
+                session.description,
+                LockMode::Exclusive,
+            ))),
             asked: AcquireParams::default(),
             outcome: None,
         });
@@ -305,21 +321,27 @@ impl State {
     }
 
     /// Returns `true` if a lock can be granted now, or if a disconnect, a revoked API key, an
-    /// abandoned acquire or an ended session still needs cleanup.
+    /// abandoned acquire, an ended session or a freeze still needs cleanup.
     pub(crate) fn has_follow_ups(&self) -> bool {
         !self.locks.index.grantable.is_empty()
             || self.attachments.has_stale()
             || !self.revocations.is_empty()
             || self.has_settled_waits()
             || self.has_ended_session(None)
+            || !self.freezes.sweeps.is_empty()
     }
 
-    /// Returns the earliest expiry of a lease, session or queue entry. Deduplication records are
+    /// Returns the earliest expiry of a lease, session, freeze or queue entry. Deduplication records are
     /// excluded, so that their expiry causes no log writes in an idle cluster.
     pub(crate) fn first_deadline_ms(&self) -> Option<u64> {
         let session_ms = self.sessions.index.ends.first(None).map(|(_, ms, _)| ms);
         let first_ms = self.locks.index.first_deadline_ms();
-        first_ms.into_iter().chain(session_ms).min()
+        let freeze_ms = self.freezes.first_end_ms();
+        first_ms
+            .into_iter()
+            .chain(session_ms)
+            .chain(freeze_ms)
+            .min()
     }
 
     /// Returns `true` if `identity` (any tenant if `None`) has an expired or closed session that is

@@ -13,6 +13,7 @@ mod acceptance;
 mod changes;
 mod deadlocks;
 mod details;
+mod freezes;
 mod invariants;
 mod listing;
 mod read;
@@ -66,8 +67,10 @@ impl Default for ApplyBudget {
 /// Invariants, all checked by [`LockTable::check_invariants`]:
 /// - a resource has one exclusive holder, or only shared holders, or only semaphore holders;
 /// - every grant has a unique fencing token, lower than the next token;
-/// - no free resource has a connected waiter, and no expired lease or wait is left, unless the last
-///   log entry used up its work budget: see [`ApplyBudget`];
+/// - a free resource has a connected waiter only if a freeze or a multi-key request blocks it, and
+///   no expired lease, wait or freeze is left, unless the last log entry used up its work budget:
+///   see [`ApplyBudget`];
+/// - a parked lock and a suspended waiter have a freeze, or a sweep that has yet to reach them;
 /// - the deadline indexes contain exactly the leases, waits, disconnected waiters and completed
 ///   idempotency records;
 /// - the idempotency record of a waiting acquire belongs to exactly one waiter, which refers to it;

@@ -1,8 +1,7 @@
 //! The application of one log entry: the state, the emitted events and the remaining budget.
 //!
-//! The files build on each other in this order: [`waits`], [`overdue`], [`grants`], [`expire_due`],
-//! [`backlog`].
-//! The commands use them all.
+//! The files build on each other in this order: [`waits`], [`overdue`], [`freezes`], [`grants`],
+//! [`expire_due`], [`backlog`]. The commands use them all.
 
 use crate::command::Operation;
 use crate::ids::OpId;
@@ -14,6 +13,7 @@ use crate::state::State;
 
 mod backlog;
 mod expire_due;
+mod freezes;
 mod grants;
 #[cfg(evermind_mutants)]
 mod mutated;
@@ -54,6 +54,14 @@ impl Transition<'_> {
     /// Deducts the cost of changing a grant or a wait on `count` keys from the entry's work budget.
     fn spend_keys(&mut self, count: u32) {
         self.budget = self.budget.saturating_sub(count);
+    }
+
+    /// Charges the command's cleanup budget for removing a grant or wait with `key_count` keys.
+    /// Returns `false` if the budget is used up; a later log entry must then do the removal.
+    fn may_clean(&mut self, key_count: u32) -> bool {
+        self.is_cleanup_pending |= self.cleanup_budget == 0;
+        self.cleanup_budget = self.cleanup_budget.saturating_sub(key_count);
+        !self.is_cleanup_pending
     }
 
     /// Emits the response to a waiting request, and deducts the cost of responding from the current

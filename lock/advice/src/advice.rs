@@ -71,8 +71,8 @@ pub fn is_confident(lock: &LockSummary) -> bool {
 /// Returns advice for a lock, most important first. Below [`SAMPLES_MIN`] acquires, only a lock
 /// whose leases mostly expire gets advice.
 pub fn advise(lock: &LockSummary) -> Vec<Advice> {
-    // A hold refuses clients, and expires, on purpose.
-    if lock.was_frozen {
+    // A freeze or a long lock refuses clients on purpose.
+    if lock.was_closed {
         return Vec::new();
     }
     let counts = &lock.counts;
@@ -183,7 +183,7 @@ mod tests {
             },
             reach_ms: 1_000_000,
             failover_ms: 1_000,
-            was_frozen: false,
+            was_closed: false,
             asked: AcquireParams {
                 since_ms: 0,
                 lease_ms: 10_000,
@@ -193,7 +193,7 @@ mod tests {
                 is_shared: false,
                 is_several: false,
                 is_pool: false,
-                is_hold: false,
+                is_frozen: false,
                 caller: 0,
             },
             counts: Counts {

@@ -41,8 +41,9 @@ pub(super) struct LockRecord {
     expired: VecDeque<Open>,
     busy_since_ms: u64,
     queue: u32,
-    /// The end of the last hold or long lock; `u64::MAX` while it lasts.
-    pub(super) frozen_until_ms: Option<u64>,
+    /// The last time at which a request met a freeze, or a long lock ended; `u64::MAX` while a long
+    /// lock lasts.
+    pub(super) closed_until_ms: Option<u64>,
     pub(super) arrivals: Option<Box<Arrivals>>,
 }
 
@@ -58,7 +59,7 @@ impl LockRecord {
             expired: VecDeque::new(),
             busy_since_ms: at_ms,
             queue: 0,
-            frozen_until_ms: None,
+            closed_until_ms: None,
             arrivals: None,
         }
     }
@@ -101,6 +102,9 @@ impl LockRecord {
         let now_ms = event.at_ms;
         let asked = event.asked;
         self.turn(now_ms);
+        if asked.is_frozen {
+            self.closed_until_ms = self.closed_until_ms.max(Some(now_ms));
+        }
         let waited_ms = now_ms.saturating_sub(asked.since_ms);
         let counts = &mut self.current.counts;
         match event.change {
@@ -116,8 +120,8 @@ impl LockRecord {
                 }
                 self.current.waits.add(waited_ms);
                 self.asked = asked;
-                if asked.is_hold || u64::from(asked.lease_ms) > LEASE_MS_MAX {
-                    self.frozen_until_ms = Some(u64::MAX);
+                if u64::from(asked.lease_ms) > LEASE_MS_MAX {
+                    self.closed_until_ms = Some(u64::MAX);
                 }
                 self.open(token, now_ms, asked);
             }
@@ -157,6 +161,8 @@ impl LockRecord {
             | LockChange::DelayEnded(_)
             | LockChange::Downgraded(_)
             | LockChange::ReleaseDeferred(_)
+            | LockChange::Frozen
+            | LockChange::Unfrozen(_)
             | LockChange::LimitChanged(_) => {}
             LockChange::Extended(token) => {
                 counts.extended += 1;
@@ -194,7 +200,7 @@ impl LockRecord {
     }
 
     fn close(&mut self, fencing_token: u64, now_ms: u64, end: ArrivalEnd) {
-        self.frozen_until_ms = self.frozen_until_ms.map(|until_ms| until_ms.min(now_ms));
+        self.closed_until_ms = self.closed_until_ms.map(|until_ms| until_ms.min(now_ms));
         let mut open = self.open.iter();
         let Some(place) = open.position(|open| open.fencing_token == fencing_token) else {
             return;

@@ -44,8 +44,8 @@ pub struct LockSummary {
     pub failover_ms: u64,
     /// Parameters of the most recent acquire.
     pub asked: AcquireParams,
-    /// True if a hold or a long lock had the lock in this time span.
-    pub was_frozen: bool,
+    /// True if a freeze or a long lock kept clients out in this time span.
+    pub was_closed: bool,
     /// Event counts.
     pub counts: Counts,
     /// Hold times of grants that their holders released.
@@ -70,7 +70,7 @@ impl LockSummary {
             reach_ms,
             failover_ms,
             asked: record.asked,
-            was_frozen: record.frozen_until_ms >= Some(now_ms.saturating_sub(reach_ms)),
+            was_closed: record.closed_until_ms >= Some(now_ms.saturating_sub(reach_ms)),
             counts: recent.counts,
             holds: Times::new(&recent.holds, &nothing),
             waits: Times::new(&recent.waits, &recent.cut_waits),

@@ -36,8 +36,8 @@ pub(super) fn run(
     }
     let key = acquire.claim.first_key();
     let caller = authorize(t, acquire.caller, key, acquire.claim.options.keys.set())?;
-    if acquire.claim.needs_hold_permission() && !caller.may_hold {
-        return Err(Refusal::Forbidden(Missing::Hold));
+    if acquire.claim.is_long() && !caller.allows_long_leases {
+        return Err(Refusal::Forbidden(Missing::LongLease));
     }
     let resource = Resource {
         identity: caller.identity.clone(),
@@ -225,7 +225,12 @@ fn wait(
         }
         return Err(request.refuse(t));
     }
-    let limit = t.state.locks.waiter_limit(resource, queue_len, claim);
+    let locks = &t.state.locks;
+    let mut limit = locks.waiter_limit(resource, queue_len, claim);
+    if t.state.freezes.is_frozen(resource) {
+        // The lock may have no holder whose lease the grant would replace.
+        limit = limit.or_else(|| locks.lease_limit(resource, 1));
+    }
     begin(t, request, resource, limit, &description)?;
     t.join(resource, waiter);
     Ok(Outcome::Queued)

@@ -3,6 +3,7 @@
 use super::request::Request;
 use crate::command::Acquire;
 use crate::limits::{ATTACHMENTS_PER_WAITER_MAX, IDEMPOTENCY_KEYS_PER_WAITER_MAX};
+use crate::names::Resource;
 use crate::outcome::{Limit, Outcome, Refusal};
 use crate::state::locks::waiter::Waiter;
 use crate::transition::Transition;
@@ -24,8 +25,7 @@ pub(super) fn attach(
         // An open idempotency record has its waiter: see `LockTable`.
         return Ok(Outcome::Stale);
     };
-    let free = locks.open_for(&request.resource, waiter);
-    let is_free = free.is_some();
+    let free = t.state.open_for(&request.resource, waiter);
     let ticket = waiter.ticket;
     let key_count = waiter.key_count();
 
@@ -36,7 +36,7 @@ pub(super) fn attach(
         Some(Limit::AttachmentsPerWaiter)
     } else if new_name.is_some() && waiter.request_ids.len() >= IDEMPOTENCY_KEYS_PER_WAITER_MAX {
         Some(Limit::IdempotencyKeysPerWaiter)
-    } else if is_free {
+    } else if free.is_some() {
         locks.lease_limit(&request.resource, key_count)
     } else {
         None
@@ -45,10 +45,11 @@ pub(super) fn attach(
         return Err(Refusal::LimitReached(limit));
     }
 
-    // 2. A request that does not wait is refused if the lock is held. The wait of the others
-    //    continues.
+    // 2. A request that does not wait is refused if the lock is held or frozen. The wait of the
+    //    others continues.
     let progress = request.progress;
-    if !is_retry && acquire.window_ms <= progress.waited_ms && !is_free {
+    let is_open = |lock: &Resource| !t.state.is_any_frozen(lock, waiter.granted_keys());
+    if !is_retry && acquire.window_ms <= progress.waited_ms && !free.as_ref().is_some_and(is_open) {
         t.state
             .accounts
             .check_quota(request.bill, t.state.wall_ms)?;

@@ -18,7 +18,8 @@ pub(super) enum Case {
     Free,
     /// This member of the pool can be granted now.
     FreeMember(Resource),
-    /// A key is held, or reserved for an earlier waiter. `queue_len` is the longest queue's length.
+    /// A key is held, frozen, or reserved for an earlier waiter. `queue_len` is the longest queue's
+    /// length.
     Busy { queue_len: usize },
 }
 
@@ -67,16 +68,16 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
     let free = if claim.options.keys.pool().is_some() {
         free_member(state, request)
     } else {
-        is_free.then_some(Case::Free)
+        let is_frozen = || state.is_any_frozen(resource, claim.options.keys.all());
+        (is_free && !is_frozen()).then_some(Case::Free)
     };
     Ok(free.unwrap_or(Case::Busy { queue_len }))
 }
 
 fn free_member(state: &State, request: &Request<'_>) -> Option<Case> {
-    let locks = &state.locks;
     let pool = request.acquire.claim.options.keys.pool()?;
-    locks
-        .choose_member(&request.resource, pool, locks.next_ticket())
+    state
+        .choose_member(&request.resource, pool, state.locks.next_ticket())
         .map(Case::FreeMember)
 }
 

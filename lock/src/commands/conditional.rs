@@ -105,7 +105,7 @@ fn extend(
     }
     let leases = targets
         .iter()
-        .map(|target| new_left_ms(target.left_ms, change, true, caller.may_hold))
+        .map(|target| new_left_ms(target.left_ms, change, true, caller.allows_long_leases))
         .collect::<Result<Vec<_>, _>>()?;
     let mut changed = 0;
     for ((target, token), left_ms) in targets.iter().zip(tokens).zip(leases) {

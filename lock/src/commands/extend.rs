@@ -26,7 +26,13 @@ pub(super) fn run(t: &mut Transition<'_>, extend: &mut Extend) -> Result<Outcome
         &request,
         extend.idempotency.take(),
         |t, resource, caller| {
-            extend_lease(t, resource, request.holder, extend.change, caller.may_hold)
+            extend_lease(
+                t,
+                resource,
+                request.holder,
+                extend.change,
+                caller.allows_long_leases,
+            )
         },
     )
 }
@@ -36,7 +42,7 @@ fn extend_lease(
     resource: &Resource,
     holder: &Holder,
     change: LeaseChange,
-    may_hold: bool,
+    allows_long_leases: bool,
 ) -> Result<(Outcome, Answer), Refusal> {
     let now_ms = t.now_ms();
     let (lock, grant) = match t.state.held_by(resource, holder) {
@@ -56,12 +62,14 @@ fn extend_lease(
         remaining_ms(before_ms, now_ms),
         change,
         can_be_long,
-        may_hold,
+        allows_long_leases,
     )?;
     let expires_at_ms = now_ms.saturating_add(left_ms);
     if let Some((latest_ms, writer)) = lock.latest_end_ms(grant, now_ms)
         && expires_at_ms > latest_ms
         && expires_at_ms >= before_ms
+        // Stopping the readers of a frozen lock would not help the writer.
+        && !(writer.is_some() && t.state.freezes.is_frozen(resource))
     {
         return Err(Refusal::MaxHold {
             left_ms: before_ms - now_ms,
@@ -103,7 +111,7 @@ pub(super) fn new_left_ms(
     left_ms: u64,
     change: LeaseChange,
     can_be_long: bool,
-    may_hold: bool,
+    allows_long_leases: bool,
 ) -> Result<u64, Refusal> {
     let past_limit = Refusal::ExtendPastLimit { left_ms };
     let new_ms = match change {
@@ -119,9 +127,9 @@ pub(super) fn new_left_ms(
         return Err(past_limit);
     }
     match change {
-        _ if may_hold => Ok(new_ms),
+        _ if allows_long_leases => Ok(new_ms),
         LeaseChange::Add(_) => Err(past_limit),
-        LeaseChange::Set(_) => Err(Refusal::Forbidden(Missing::Hold)),
+        LeaseChange::Set(_) => Err(Refusal::Forbidden(Missing::LongLease)),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::key_terms::Permission;
 use crate::limits::{FORCED_RELEASE_MS, PERMITS_MAX};
 use crate::lock_event::{AcquireParams, LockChange};
 use crate::names::Resource;
-use crate::outcome::{HeldReason, Missing, Outcome, Refusal};
+use crate::outcome::{HeldReason, Outcome, Refusal};
 use crate::state::accounts::Caller;
 use crate::state::locks::forced_releases::ForcedRelease;
 use crate::state::locks::lock::Lock;
@@ -15,8 +15,7 @@ use crate::transition::Transition;
 
 /// Force-releases the grant with a given fencing token. A retry gets the original outcome.
 pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Outcome, Refusal> {
-    let permission = permission_for(t, &force);
-    let (resource, caller) = authorized(t, force.caller, permission, force.resource)?;
+    let (resource, caller) = authorized(t, force.caller, force.resource)?;
     let token = force.fencing_token;
     t.expire_due_grants(&resource);
     crate::mutant!(ForceReleasesNext: if t.end_any_grant(&resource) { return Ok(Outcome::ForceReleased(None)) });
@@ -32,7 +31,6 @@ pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Out
             None => Err(Refusal::LockNotFound),
             // The grant has expired, and its lock delay still blocks the lock.
             Some((current, _)) if current == token => {
-                check_force(permission)?;
                 t.end_grant(&resource, token, LockChange::ForceReleased);
                 Ok(Outcome::ForceReleased(None))
             }
@@ -40,9 +38,6 @@ pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Out
         };
     };
     let options = lock.grants.options_of(token).clone();
-    if !options.is_hold && !grant.is_long() {
-        check_force(permission)?;
-    }
     let (holder, keys) = (grant.holder.clone(), options.keys.all());
     caller.map_or(Ok(()), |caller| caller.check_keys(keys))?;
     let description = t.state.descriptions.get(&resource.lead(keys), &holder);
@@ -71,32 +66,8 @@ pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Out
     Ok(Outcome::ForceReleased(owner))
 }
 
-/// Returns the permission under which a forced release runs: `hold` if the API key has only that.
-fn permission_for(t: &Transition<'_>, force: &ForceRelease) -> Permission {
-    let state = &*t.state;
-    let has = |key, permission| {
-        state
-            .accounts
-            .authenticate(key, permission, None, state.wall_ms)
-            .is_ok()
-    };
-    let only_holds = |key| !has(key, Permission::Force) && has(key, Permission::Hold);
-    if force.caller.is_some_and(only_holds) {
-        Permission::Hold
-    } else {
-        Permission::Force
-    }
-}
-
-fn check_force(permission: Permission) -> Result<(), Refusal> {
-    match permission {
-        Permission::Force => Ok(()),
-        _ => Err(Refusal::Forbidden(Missing::Force)),
-    }
-}
-
 pub(super) fn evict(t: &mut Transition<'_>, evict: EvictWaiter) -> Result<(), Refusal> {
-    let (resource, caller) = authorized(t, evict.caller, Permission::Force, evict.resource)?;
+    let (resource, caller) = authorized(t, evict.caller, evict.resource)?;
     let ticket = evict.ticket;
     if t.state.is_behind() && t.state.locks.waiter(&resource, ticket).is_some() {
         t.expire_due_wait(&resource, ticket);
@@ -111,7 +82,7 @@ pub(super) fn evict(t: &mut Transition<'_>, evict: EvictWaiter) -> Result<(), Re
 /// Sets a semaphore's limit. Current holders keep their permits. Waiters that request more permits
 /// than the new limit are refused.
 pub(super) fn set_limit(t: &mut Transition<'_>, set: SetLimit) -> Result<Outcome, Refusal> {
-    let (resource, _) = authorized(t, set.caller, Permission::Force, set.resource)?;
+    let (resource, _) = authorized(t, set.caller, set.resource)?;
     let limit = set.limit.clamp(1, PERMITS_MAX);
     t.expire_due_grants(&resource);
     t.expire_due_sharers(&resource);
@@ -139,19 +110,18 @@ pub(super) fn set_limit(t: &mut Transition<'_>, set: SetLimit) -> Result<Outcome
 }
 
 /// Checks that the caller may administer a lock. An operator may access any tenant's locks; an API
-/// key needs `permission` and is confined to its own tenant. Returns the lock's full name
+/// key needs the permission `force`, and is confined to its own tenant. Returns the lock's full name
 /// and the authenticated caller (`None` for an operator).
 fn authorized(
     t: &mut Transition<'_>,
     caller: Option<KeyId>,
-    permission: Permission,
     resource: Resource,
 ) -> Result<(Resource, Option<Caller>), Refusal> {
     let Some(caller) = caller else {
         return Ok((resource, None));
     };
     let (accounts, wall_ms) = (&mut t.state.accounts, t.state.wall_ms);
-    let caller = accounts.caller(caller, permission, Some(&resource.key), wall_ms)?;
+    let caller = accounts.caller(caller, Permission::Force, Some(&resource.key), wall_ms)?;
     let (identity, key) = (caller.identity.clone(), resource.key);
     Ok((Resource { identity, key }, Some(caller)))
 }

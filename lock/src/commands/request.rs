@@ -47,6 +47,7 @@ impl Request<'_> {
             credit: self.bill.credit(),
             lease_ms,
             fifo: acquire.fifo,
+            is_suspended: false,
             attached: vec![self.attached(t)].into(),
             detached: Vec::new().into(),
             ticket_expires_ms: None,

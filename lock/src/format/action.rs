@@ -44,7 +44,9 @@ impl Action {
             | Self::LogOut(..)
             | Self::IssueApiKey { .. }
             | Self::Conditional(_)
-            | Self::CreateTrustRule(_) => CLUSTER_VERSION_5,
+            | Self::CreateTrustRule(_)
+            | Self::AddFreeze(_)
+            | Self::RemoveFreeze(_) => CLUSTER_VERSION_5,
             #[cfg(feature = "next-version")]
             Self::SkipToken => crate::cluster_version::CLUSTER_VERSION_6,
         }

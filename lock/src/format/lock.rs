@@ -7,6 +7,7 @@ use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 use crate::state::locks::grants::Grants;
 use crate::state::locks::holders::{Holders, Holding};
 use crate::state::locks::lock::Lock;
+use crate::state::locks::queue::Queue;
 use crate::state::locks::waiter::Waiter;
 
 impl Lock {
@@ -23,15 +24,17 @@ impl Lock {
 impl Serialize for Lock {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
         let waiters: Vec<_> = self.queue.iter().collect();
-        (&self.grants, waiters).serialize(s)
+        (&self.grants, waiters, self.queue.is_parked()).serialize(s)
     }
 }
 
 impl<'de> Deserialize<'de> for Lock {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (grants, waiters): (Grants, Vec<Waiter>) = Deserialize::deserialize(deserializer)?;
+        let (grants, waiters, is_parked): (Grants, Vec<Waiter>, bool) =
+            Deserialize::deserialize(deserializer)?;
         crate::mutant!(DelayLostOverSnapshot: let grants = grants.delay().map_or(grants, |_| Grants::None));
-        let queue = waiters.into();
+        let mut queue = Queue::from(waiters);
+        queue.set_parked(is_parked);
         Ok(Self { grants, queue })
     }
 }
@@ -122,6 +125,7 @@ mod tests {
             credit: u32::MAX,
             lease_ms: many,
             fifo: true,
+            is_suspended: true,
             attached: vec![request.clone(); ATTACHMENTS_PER_WAITER_MAX].into(),
             detached: vec![request; ATTACHMENTS_PER_WAITER_MAX].into(),
             ticket_expires_ms: Some(many),
@@ -141,7 +145,6 @@ mod tests {
             lock_delay_ms: many,
             session: Some(SessionId([0xff; 16])),
             keys: KeySelection::All(keys),
-            is_hold: true,
             // Only an exclusive grant has one.
             value: None,
         };

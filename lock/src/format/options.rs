@@ -38,7 +38,6 @@ pub(super) enum TaggedOption {
     Keys(KeySet),
     ReleaseAfterMs(u64),
     Pool(KeySet),
-    Hold,
     /// The time of an extend is the new remaining time.
     SetsLease,
     Outcome(JobOutcome),
@@ -57,7 +56,6 @@ impl TaggedOption {
             | Self::Keys(_)
             | Self::ReleaseAfterMs(_)
             | Self::Pool(_)
-            | Self::Hold
             | Self::SetsLease
             | Self::Outcome(_)
             | Self::Value(_) => CLUSTER_VERSION_5,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::audit::AuditEvent;
 use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 pub use crate::description::{ClaimId, Description};
+pub use crate::freeze::{FreezeId, FreezeRecord};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
 pub use crate::licence::{ApiKey, Licence};
@@ -68,6 +69,8 @@ pub enum RecordKey {
     Logouts(LoginGroup),
     /// The trust rule of an API key.
     TrustRule(KeyId),
+    /// A freeze, or the remaining work of one that has ended.
+    Freeze(FreezeId),
 }
 
 impl RecordKey {
@@ -91,7 +94,8 @@ impl RecordKey {
             | Self::Roster
             | Self::Lineage
             | Self::Logouts(_)
-            | Self::TrustRule(_) => CLUSTER_VERSION_5,
+            | Self::TrustRule(_)
+            | Self::Freeze(_) => CLUSTER_VERSION_5,
         }
     }
 }
@@ -118,6 +122,7 @@ pub enum Record {
     Lineage(Lineage),
     Logouts(Logouts),
     TrustRule(Arc<TrustRule>),
+    Freeze(FreezeRecord),
 }
 
 impl Record {
@@ -141,7 +146,8 @@ impl Record {
             | Self::Roster(_)
             | Self::Lineage(_)
             | Self::Logouts(_)
-            | Self::TrustRule(_) => CLUSTER_VERSION_5,
+            | Self::TrustRule(_)
+            | Self::Freeze(_) => CLUSTER_VERSION_5,
         }
     }
 }

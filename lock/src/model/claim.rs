@@ -103,9 +103,9 @@ impl Claim {
         self.options.keys.all().map_or(1, KeySet::count)
     }
 
-    /// Returns `true` for a hold or a long lock, which need [`crate::key_terms::Permission::Hold`].
-    pub fn needs_hold_permission(&self) -> bool {
-        self.options.is_hold || (self.lease_ms > LEASE_MS_MAX && self.options.session.is_none())
+    /// Returns `true` for a long lock, which needs [`crate::key_terms::Permission::LongLease`].
+    pub fn is_long(&self) -> bool {
+        self.lease_ms > LEASE_MS_MAX && self.options.session.is_none()
     }
 
     pub(crate) fn clamp(&mut self) {
@@ -129,7 +129,6 @@ impl Claim {
             let shortest_ms = options.session.map_or(self.lease_ms, |_| 1);
             *ms = (*ms).clamp(shortest_ms, LONG_LEASE_MS_MAX);
         }
-        options.is_hold &= is_exclusive && options.session.is_none();
         let has_delay = is_exclusive && options.keys.all().is_none();
         let delay_ms_max = if has_delay { LOCK_DELAY_MS_MAX } else { 0 };
         options.lock_delay_ms = options.lock_delay_ms.min(delay_ms_max);
@@ -152,9 +151,6 @@ pub struct ClaimOptions {
     pub session: Option<SessionId>,
     /// The keys, if there are several.
     pub keys: KeySelection,
-    /// True if every API key with [`crate::key_terms::Permission::Hold`] may force-release the
-    /// grant. Only for an exclusive lease.
-    pub is_hold: bool,
     /// The value of a grant that a conditional action has made. An acquire must have none.
     pub value: Option<LockValue>,
 }
@@ -165,7 +161,6 @@ pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
     lock_delay_ms: 0,
     session: None,
     keys: KeySelection::One,
-    is_hold: false,
     value: None,
 };
 
@@ -178,13 +173,9 @@ impl ClaimOptions {
             lock_delay_ms: _,
             value: _,
             keys,
-            is_hold,
             session,
             max_hold_ms,
         } = self;
-        *keys == other.keys
-            && *is_hold == other.is_hold
-            && *session == other.session
-            && *max_hold_ms == other.max_hold_ms
+        *keys == other.keys && *session == other.session && *max_hold_ms == other.max_hold_ms
     }
 }

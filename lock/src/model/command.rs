@@ -10,6 +10,7 @@ pub use crate::client_operation::{ClientOperation, Settled};
 use crate::cluster_version::ClusterVersion;
 pub use crate::conditional::Conditional;
 pub use crate::description::Description;
+pub use crate::freeze::{AddFreeze, RemoveFreeze};
 pub use crate::ids::{AuditId, ClientId, KeyHash, KeyId, LicenceId, NodeId, OpId, SessionId};
 pub use crate::job_outcome::JobOutcome;
 pub use crate::key_set::{KeySet, LockKeys};
@@ -207,6 +208,10 @@ pub enum Action {
     Conditional(Conditional),
     /// Creates an API key that has a trust rule in place of a secret, or replaces one.
     CreateTrustRule(Box<CreateTrustRule>),
+    /// Freezes a key or a prefix, or changes its freeze.
+    AddFreeze(AddFreeze),
+    /// Ends a freeze.
+    RemoveFreeze(RemoveFreeze),
     /// Leaves the next fencing token unused. Needs cluster version 6, which only tests have.
     #[cfg(feature = "next-version")]
     SkipToken,
@@ -251,6 +256,8 @@ impl Action {
             Action::IssueApiKey { .. } => "issue-api-key",
             Action::Conditional(_) => "conditional",
             Action::CreateTrustRule(_) => "create-trust-rule",
+            Action::AddFreeze(_) => "add-freeze",
+            Action::RemoveFreeze(_) => "remove-freeze",
             #[cfg(feature = "next-version")]
             Action::SkipToken => "skip-token",
         }
@@ -357,7 +364,7 @@ pub struct Release {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForceRelease {
     /// The caller's API key, which needs the `force` permission and can affect only its own
-    /// tenant's locks. `None` for an operator. For a hold or a long lock, `hold` is enough.
+    /// tenant's locks. `None` for an operator.
     pub caller: Option<KeyId>,
     /// The lock.
     pub resource: Resource,

@@ -4,6 +4,7 @@
 //! that responds reads them, with [`crate::table::LockTable::acquire_details`].
 
 use crate::description::Description;
+use crate::freeze::FreezeView;
 use crate::names::{Key, Owner};
 use crate::outcome::{Decision, Outcome};
 use crate::view::WaiterView;
@@ -39,6 +40,8 @@ pub struct AcquireDetails {
     pub terms: Option<GrantTerms>,
     /// The holder or waiter that caused the refusal, if the lock was not available.
     pub blocker: Option<Blocker>,
+    /// The freeze of a requested key that ends last, if the lock was not available.
+    pub freeze: Option<FreezeView>,
 }
 
 /// The terms that a grant actually has. The first request with a uuid sets them, so they can differ

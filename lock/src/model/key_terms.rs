@@ -14,9 +14,11 @@ pub enum Permission {
     Read,
     /// Force-release grants, evict waiters and set limits. Must be granted explicitly.
     Force,
-    /// Acquire holds and long locks, and force-release any of them. Must be granted
-    /// explicitly, except to the API keys from the node configuration.
-    Hold,
+    /// Use leases above 24 h. Must be granted explicitly, except to the API keys from the node
+    /// configuration.
+    LongLease,
+    /// Add and remove freezes. Granted like [`Permission::LongLease`].
+    Freeze,
 }
 
 /// A set of [`Permission`]s.
@@ -27,8 +29,8 @@ impl Permissions {
     /// The permissions of an unrestricted key: [`Permission::Acquire`] and [`Permission::Read`].
     pub const DEFAULT: Self = Self(0b11);
     /// The permissions of a built-in licence's key without restrictions, such as the first API key:
-    /// the default ones, and [`Permission::Hold`].
-    pub const CONFIGURED: Self = Self(0b1011);
+    /// the default ones, [`Permission::LongLease`] and [`Permission::Freeze`].
+    pub const CONFIGURED: Self = Self(0b1_1011);
 
     /// Creates a set of exactly these permissions.
     pub fn of(permissions: impl IntoIterator<Item = Permission>) -> Self {
@@ -41,12 +43,28 @@ impl Permissions {
         self.0 & Self::bit(permission) != 0
     }
 
+    /// Fails with [`Refusal::Forbidden`] unless the set contains the permission.
+    #[inline]
+    pub(crate) fn check(self, permission: Permission) -> Result<(), Refusal> {
+        if self.allow(permission) {
+            return Ok(());
+        }
+        Err(Refusal::Forbidden(match permission {
+            Permission::Acquire => Missing::Acquire,
+            Permission::Read => Missing::Read,
+            Permission::Force => Missing::Force,
+            Permission::LongLease => Missing::LongLease,
+            Permission::Freeze => Missing::Freeze,
+        }))
+    }
+
     fn bit(permission: Permission) -> u8 {
         match permission {
             Permission::Acquire => 0b01,
             Permission::Read => 0b10,
             Permission::Force => 0b100,
-            Permission::Hold => 0b1000,
+            Permission::LongLease => 0b1000,
+            Permission::Freeze => 0b1_0000,
         }
     }
 }
@@ -104,14 +122,7 @@ impl KeyTerms {
     ///
     /// [`Refusal::Forbidden`] if the permission is missing or `key` lacks the required prefix.
     pub fn check(&self, permission: Permission, key: Option<&str>) -> Result<(), Refusal> {
-        if !self.permissions.allow(permission) {
-            return Err(Refusal::Forbidden(match permission {
-                Permission::Acquire => Missing::Acquire,
-                Permission::Read => Missing::Read,
-                Permission::Force => Missing::Force,
-                Permission::Hold => Missing::Hold,
-            }));
-        }
+        self.permissions.check(permission)?;
         let prefix = self.prefix.as_ref().map_or("", Key::as_str);
         let is_inside = key.is_none_or(|key| key.starts_with(prefix));
         is_inside

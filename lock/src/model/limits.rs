@@ -18,7 +18,7 @@ pub const HOLDER_BYTES_MAX: usize = 128;
 /// lock.
 pub const LEASE_MS_MAX: u64 = 86_400_000;
 /// Maximum lease of a long lock, in ms (366 days). A long lock is exclusive, has no session, and
-/// needs [`crate::key_terms::Permission::Hold`].
+/// needs [`crate::key_terms::Permission::LongLease`].
 pub const LONG_LEASE_MS_MAX: u64 = 366 * LEASE_MS_MAX;
 /// The lease, the remaining time and the expiry of a long lock that never expires.
 pub const NO_EXPIRY: u64 = u64::MAX;
@@ -108,6 +108,17 @@ pub const PINNED_LIMIT_MS: u64 = 86_400_000;
 pub const PINNED_LIMITS_MAX: usize = 131_072;
 /// Maximum semaphore limit overrides (set by an administrative request) per tenant.
 pub const PINNED_LIMITS_PER_IDENTITY_MAX: usize = 16_384;
+/// Maximum duration of a freeze that has an end, in ms (366 days).
+pub const FREEZE_MS_MAX: u64 = LONG_LEASE_MS_MAX;
+/// Maximum freezes in total. An ended freeze counts until its queues have been swept.
+pub const FREEZES_MAX: usize = 16_384;
+/// Maximum freezes per tenant.
+pub const FREEZES_PER_IDENTITY_MAX: usize = 1_024;
+/// Maximum freezes of prefixes per tenant. Each of its grants is compared with all of them.
+pub const PREFIX_FREEZES_PER_IDENTITY_MAX: usize = 128;
+/// The remaining time in ms that a conditional action reports for a frozen key without a holder.
+/// Redis clients sleep for this time before they try again.
+pub const FROZEN_LEFT_MS: u64 = 1_000;
 /// Maximum holders of a shared lock or semaphore. Further requests wait even if permits are free.
 /// This bounds the work when all holders expire at once.
 pub const HOLDERS_PER_RESOURCE_MAX: usize = 2_048;
@@ -172,7 +183,7 @@ pub const DESCRIPTION_OVERHEAD_BYTES: usize = 128;
 pub const DESCRIPTION_BYTES_MAX: usize = 256 << 20;
 /// Maximum bytes in the owner labels and metadata of one tenant: 64 MiB.
 pub const DESCRIPTION_BYTES_PER_IDENTITY_MAX: usize = 64 << 20;
-/// Maximum bytes in the reason of a forced release.
+/// Maximum bytes in the reason of a forced release or a freeze.
 pub const REASON_BYTES_MAX: usize = 256;
 /// Maximum bytes in the message of a job's outcome.
 pub const OUTCOME_MESSAGE_BYTES_MAX: usize = 256;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::claim::LockMode;
 use crate::description::Description;
+use crate::freeze::FreezeView;
 pub use crate::job_outcome::JobOutcome;
 use crate::names::Resource;
 use crate::outcome::{HeldReason, RevokeReason};
@@ -11,7 +12,7 @@ use crate::outcome::{HeldReason, RevokeReason};
 /// A change to a lock or its queue. All nodes emit the same events in the same order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockEvent {
-    /// The lock that changed. For [`LockChange::SessionEnded`], a placeholder with an empty key.
+    /// The lock that changed. For the event of a session or a freeze, a placeholder with an empty key.
     pub resource: Resource,
     /// The kind of change.
     pub change: LockChange,
@@ -19,13 +20,22 @@ pub struct LockEvent {
     pub at_ms: u64,
     /// The time for which the lock was held, in ms. Set on events that end a grant.
     pub held_ms: Option<u64>,
-    /// The client's owner label, metadata and lock mode. `None` for an unlabelled exclusive lock.
-    pub details: Option<Box<(Description, LockMode)>>,
+    /// The client or the freeze that the event concerns. `None` for an unlabelled exclusive lock.
+    pub details: Option<Box<EventDetails>>,
     /// The acquire's parameters. All zero if the event does not concern an acquire request.
     pub asked: AcquireParams,
     /// The outcome that a release reported. Only on [`LockChange::Released`] and
     /// [`LockChange::ReleaseDeferred`].
     pub outcome: Option<JobOutcome>,
+}
+
+/// The parts of a [`LockEvent`] that most events lack.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum EventDetails {
+    /// The client's owner label, metadata and lock mode.
+    Client(Description, LockMode),
+    /// The freeze, as of the event.
+    Freeze(FreezeView),
 }
 
 /// The parameters of an acquire, for statistics.
@@ -49,8 +59,8 @@ pub struct AcquireParams {
     pub is_several: bool,
     /// True if the request is for any one member of a pool.
     pub is_pool: bool,
-    /// True for a hold: see [`crate::claim::ClaimOptions::is_hold`].
-    pub is_hold: bool,
+    /// True if the lock was frozen at the time of the event.
+    pub is_frozen: bool,
     /// A hash of the owner label (or of the holder id if there is no label), used to recognise a
     /// client's retries. Hashes computed on different nodes cannot be compared.
     pub caller: u32,
@@ -59,13 +69,26 @@ pub struct AcquireParams {
 impl LockEvent {
     /// Returns the client's owner label and metadata.
     pub fn description(&self) -> Option<&Description> {
-        self.details.as_ref().map(|details| &details.0)
+        match self.details.as_deref()? {
+            EventDetails::Client(description, _) => Some(description),
+            EventDetails::Freeze(_) => None,
+        }
     }
 
     /// Returns the client's lock mode.
     pub fn mode(&self) -> LockMode {
-        let details = self.details.as_ref();
-        details.map_or(LockMode::Exclusive, |details| details.1)
+        match self.details.as_deref() {
+            Some(EventDetails::Client(_, mode)) => *mode,
+            Some(EventDetails::Freeze(_)) | None => LockMode::Exclusive,
+        }
+    }
+
+    /// Returns the freeze of a [`LockChange::Frozen`] or [`LockChange::Unfrozen`].
+    pub fn freeze(&self) -> Option<&FreezeView> {
+        match self.details.as_deref()? {
+            EventDetails::Freeze(freeze) => Some(freeze),
+            EventDetails::Client(..) => None,
+        }
     }
 }
 
@@ -100,6 +123,19 @@ pub enum LockChange {
     /// The grant with this fencing token was released with a delay, after which it ends as
     /// `Released`. Used only for the history.
     ReleaseDeferred(u64),
+    /// A freeze was added or replaced: see [`LockEvent::freeze`].
+    Frozen,
+    /// A freeze ended: see [`LockEvent::freeze`].
+    Unfrozen(FreezeEnd),
+}
+
+/// The reason why a freeze ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FreezeEnd {
+    /// A client removed it.
+    Removed,
+    /// Its time was up.
+    Expired,
 }
 
 /// A request that changed neither the holders nor the queue of a lock.

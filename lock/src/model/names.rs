@@ -148,7 +148,7 @@ name!(
         && !text.chars().any(char::is_control)
 );
 name!(
-    /// The reason for a forced release: 1 to 256 bytes of UTF-8, no control characters.
+    /// The reason for a forced release or a freeze: 1 to 256 bytes of UTF-8, no control characters.
     Reason,
     Reason,
     |text| (1..=REASON_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)

@@ -102,7 +102,7 @@ pub struct Granted {
 /// The reason why a command was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    /// Another holder has the lock.
+    /// Another holder has the lock, or it is frozen.
     LockHeld {
         /// The reason why the request stopped waiting, or never waited.
         reason: HeldReason,
@@ -223,6 +223,10 @@ pub enum Refusal {
         /// The API key of the existing rule.
         key: KeyId,
     },
+    /// The target already has a freeze, and the request does not replace it.
+    AlreadyFrozen,
+    /// The target has no freeze of its own.
+    FreezeNotFound,
 }
 
 /// The access right that an API key lacks.
@@ -236,8 +240,10 @@ pub enum Missing {
     Prefix,
     /// The permission to force-release grants, evict waiters and set limits.
     Force,
-    /// The permission for holds and long locks.
-    Hold,
+    /// The permission for leases above 24 h.
+    LongLease,
+    /// The permission to add and remove freezes.
+    Freeze,
 }
 
 /// The reason why a membership or version change was refused.
@@ -367,6 +373,10 @@ pub enum Limit {
     /// The cluster has too many trust rules ([`crate::limits::TRUST_RULES_MAX`]), or the rule is too
     /// large.
     TrustRules,
+    /// A limit on freezes was reached: [`crate::limits::FREEZES_MAX`],
+    /// [`crate::limits::FREEZES_PER_IDENTITY_MAX`] or
+    /// [`crate::limits::PREFIX_FREEZES_PER_IDENTITY_MAX`].
+    Freezes,
 }
 
 /// An effect of a log entry on an earlier acquire request that is still waiting.

@@ -97,8 +97,6 @@ pub struct GrantView {
     /// True if the holder has released the lock with a delay. The lock becomes free after
     /// `expires_in_ms`.
     pub is_released: bool,
-    /// True for a hold: see [`crate::claim::ClaimOptions::is_hold`].
-    pub is_hold: bool,
 }
 
 /// A client that waits for a lock, as shown in listings. Omits its uuid.
@@ -119,6 +117,8 @@ pub struct WaiterView {
     /// True if the waiter's client is connected. A disconnected waiter is skipped, and soon
     /// removed.
     pub connected: bool,
+    /// True for a multi-key request that is skipped in all its queues, because one key is frozen.
+    pub is_suspended: bool,
 }
 
 /// One page of a lock's waiters, in queue order.

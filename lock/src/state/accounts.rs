@@ -5,7 +5,7 @@ use crate::collections::{CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::key_set::KeySet;
-use crate::key_terms::{KeyTerms, Permission};
+use crate::key_terms::{KeyTerms, Permission, Permissions};
 use crate::licence::{ApiKey, ApiKeyView, FoundKey, FoundLicence, Licence, LicenceView};
 use crate::limits::{
     API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, LAST_USE_EVERY_MS, LICENCES_MAX, REQUEST_RECORDS_MIN,
@@ -49,7 +49,7 @@ pub(crate) struct Caller {
     /// The prefix that every lock key of this API key must have, if any.
     pub(crate) prefix: Option<Key>,
     pub(crate) has_quota: bool,
-    pub(crate) may_hold: bool,
+    pub(crate) allows_long_leases: bool,
 }
 
 impl Caller {
@@ -144,8 +144,10 @@ impl Accounts {
             return Err(Refusal::LicenceInactive);
         }
         let mut prefix = None;
-        // See `Permissions::CONFIGURED`.
-        let mut may_hold = licence.key.is_none();
+        let mut permissions = match licence.key {
+            Some(_) => Permissions::DEFAULT,
+            None => Permissions::CONFIGURED,
+        };
         if known.has_terms
             && let Some(terms) = self.key_terms.get(&key)
         {
@@ -154,18 +156,16 @@ impl Accounts {
             }
             terms.check(permission, lock.map(Key::as_str))?;
             prefix.clone_from(&terms.prefix);
-            may_hold = terms.permissions.allow(Permission::Hold);
-        } else if permission == Permission::Force {
-            return Err(Refusal::Forbidden(Missing::Force));
-        } else if permission == Permission::Hold && !may_hold {
-            return Err(Refusal::Forbidden(Missing::Hold));
+            permissions = terms.permissions;
+        } else {
+            permissions.check(permission)?;
         }
         let caller = Caller {
             licence: known.licence,
             identity: licence.identity.clone(),
             prefix,
             has_quota: licence.limit.is_some(),
-            may_hold,
+            allows_long_leases: permissions.allow(Permission::LongLease),
         };
         Ok((caller, known.used_ms))
     }

@@ -246,22 +246,45 @@ impl Locks {
         let (ticket, is_multi_key) = (self.mint_ticket(), waiter.keys().is_some());
         waiter.ticket = ticket;
         self.index.add_waiter(resource, ticket, waiter.deadlines());
+        self.index.add_multi_key_wait(resource, &waiter);
         self.change(resource, |lock| lock.queue.put(Arc::new(waiter)));
         if is_multi_key {
-            self.index.multi_key += 1;
             self.copy_waiter(resource, ticket);
         }
     }
 
     /// Removes a waiter from the queues of all its keys, of which `resource` is the first.
     pub(crate) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<Arc<Waiter>> {
-        let waiter = self.change(resource, |lock| lock.queue.remove(ticket))?;
+        let waiter = self.leave_queue(resource, ticket)?;
         (self.index).remove_waiter(resource, ticket, waiter.deadlines());
-        self.index.multi_key -= usize::from(waiter.keys().is_some());
+        self.index.remove_multi_key_wait(resource, &waiter);
         for other in resource.others(waiter.keys()) {
-            self.change(&other, |lock| lock.queue.remove(ticket));
+            self.leave_queue(&other, ticket);
         }
         Some(waiter)
+    }
+
+    /// Removes a waiter from one queue. An empty queue is no longer parked.
+    fn leave_queue(&mut self, resource: &Resource, ticket: u64) -> Option<Arc<Waiter>> {
+        let (waiter, is_unparked) = self.change(resource, |lock| {
+            let was_parked = lock.queue.is_parked();
+            let waiter = lock.queue.remove(ticket);
+            (waiter, was_parked && lock.queue.is_empty())
+        });
+        if is_unparked {
+            self.index.parked.remove(resource);
+        }
+        waiter
+    }
+
+    /// Parks or unparks the queue of a lock that has waiters.
+    pub(crate) fn set_parked(&mut self, resource: &Resource, is_parked: bool) {
+        self.change(resource, |lock| lock.queue.set_parked(is_parked));
+        if is_parked {
+            self.index.parked.insert(resource.clone());
+        } else {
+            self.index.parked.remove(resource);
+        }
     }
 
     /// Modifies a waiter. `change` must not alter the holder or the ticket.

@@ -27,6 +27,7 @@ impl LockTable {
             sessions: take(&mut state.sessions.changed),
             pinned_limits: take(&mut state.pinned_limits.changed),
             logouts: take(&mut state.logouts.changed),
+            freezes: take(&mut state.freezes.changed),
             licences: take(&mut state.accounts.changed_licences),
         }
     }

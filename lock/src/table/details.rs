@@ -46,6 +46,11 @@ impl LockTable {
             Outcome::Refused(_) => {}
             _ => return None,
         }
+        if matches!(outcome, Outcome::Refused(Refusal::LockHeld { .. })) {
+            let locks = resource.each(claim.options.keys.set());
+            let freezes = locks.filter_map(|lock| self.freeze_of(&lock));
+            details.freeze = freezes.max_by_key(|freeze| freeze.expires_in_ms);
+        }
         if claim.options.mode.limit().is_some() {
             details.pinned_limit = self.state.pinned_limit(resource);
         }

@@ -28,6 +28,7 @@ impl LockTable {
             + state.locks.waiters()
             + state.sessions.records().len()
             + state.pinned_limits.records().len()
+            + state.freezes.records().len()
             + state.requests.keys.records().len()
             + state.requests.clients.records().len()
             + state.accounts.api_keys().len()
@@ -71,6 +72,10 @@ impl LockTable {
             "the session index does not match the session and lock records"
         );
         ensure!(
+            state.freezes.is_index_consistent(),
+            "the index of freezes does not match the records"
+        );
+        ensure!(
             state.descriptions.is_index_consistent()
                 && state.forced_releases.is_index_consistent()
                 && state.pinned_limits.is_index_consistent(),
@@ -98,6 +103,7 @@ impl LockTable {
         state.forced_releases.check()?;
         state.sessions.check()?;
         state.pinned_limits.check()?;
+        state.freezes.check()?;
         for (ClaimId { resource, holder }, _) in state.descriptions.records().iter() {
             let lock = state.locks.get(resource);
             ensure!(
@@ -113,6 +119,11 @@ impl LockTable {
                 limit.is_none_or(|limit| lock.grants.permits() <= limit.into())
                     || state.pinned_limits.get(resource).is_some(),
                 "a semaphore's held permits exceed its limit, which was never lowered"
+            );
+            ensure!(
+                !lock.queue.is_parked() || state.freezes.will_unpark(resource),
+                "{} is parked, but no freeze will unpark it",
+                resource.key
             );
             for waiter in lock.queue.iter().filter(|waiter| waiter.leads(resource)) {
                 self.check_waiter(resource, waiter)?;
@@ -138,6 +149,11 @@ impl LockTable {
                 .get(&waiter.licence)
                 .is_some(),
             "waiter {holder} refers to an unknown licence"
+        );
+        ensure!(
+            waiter.is_suspended == self.state.must_suspend(resource, waiter)
+                || self.state.freezes.will_sweep(&resource.identity, waiter),
+            "the suspension of waiter {holder} does not match the freezes"
         );
         for name in &waiter.request_ids {
             let open = self.state.requests.open(resource, name);

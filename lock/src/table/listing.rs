@@ -33,7 +33,6 @@ pub(super) fn view(
         held_ms: Some(grant.origin.held_ms(now_ms)),
         api_key: Some(grant.origin.api_key),
         is_released: grant.holder.is_released(),
-        is_hold: lock.grants.options_of(grant.fencing_token).is_hold,
     };
     let (mut grants, mut holders, mut permits) = (Vec::new(), 0, 0);
     for grant in lock.grants.iter().filter(|grant| end_ms(grant) >= now_ms) {
@@ -56,7 +55,6 @@ pub(super) fn view(
             held_ms: None,
             api_key: None,
             is_released: false,
-            is_hold: false,
         });
     }
     (!grants.is_empty()).then(|| LockView {
@@ -86,7 +84,7 @@ impl TableView {
     }
 
     /// Returns the locks of all tenants that a restore's hold-off does not cover, in unspecified
-    /// order: holds, and locks with more than 24 h left. Scans the whole table.
+    /// order: those with more than 24 h left. Scans the whole table.
     pub fn long_locks(&self) -> impl Iterator<Item = (&Resource, GrantView)> {
         self.locks.iter().filter_map(|(resource, lock)| {
             let end_ms = |grant: &Grant| self.end_ms(lock, grant);
@@ -94,7 +92,7 @@ impl TableView {
             let describe = |holder: &Holder| self.description(&lead, holder);
             let mut view = view(&resource.key, lock, self.meta.now_ms, 1, end_ms, describe)?;
             let grant = view.grants.pop()?;
-            (grant.is_hold || grant.expires_in_ms > LEASE_MS_MAX).then_some((resource, grant))
+            (grant.expires_in_ms > LEASE_MS_MAX).then_some((resource, grant))
         })
     }
 

@@ -54,6 +54,11 @@ impl LockTable {
         Some(first_ms.saturating_add(1))
     }
 
+    /// Returns `true` if a lease or a freeze is running, whose end depends on the cluster time.
+    pub fn needs_ticks(&self) -> bool {
+        self.live_leases() > 0 || self.state.freezes.first_end_ms().is_some()
+    }
+
     /// Returns the number of stored leases, including expired leases that are not yet removed.
     pub fn live_leases(&self) -> usize {
         self.state.locks.leases()
@@ -253,6 +258,7 @@ impl LockTable {
             mode: waiter.mode(),
             keys: waiter.options().keys.clone(),
             connected: !waiter.attached.is_empty(),
+            is_suspended: waiter.is_suspended,
         }
     }
 

@@ -9,7 +9,7 @@ use crate::limits::MEMBERS_MAX;
 use crate::lineage::{Ancestor, Lineage};
 use crate::member::{Member, Role};
 use crate::names::NodeName;
-use crate::record::{ClaimId, Record, RecordKey};
+use crate::record::{ClaimId, FreezeRecord, Record, RecordKey};
 use crate::state::accounts::revocations::Revocations;
 use crate::state::dedup::clients::LogGap;
 use crate::state::sessions::end_ms;
@@ -145,6 +145,7 @@ impl TableView {
     /// - The first fencing token is recorded, and is higher than the old cluster's.
     /// - Every lease and session restarts with its full duration, because its client may have
     ///   extended it after the backup.
+    /// - Freezes keep the remaining time that they had in the backup.
     /// - Waiters and the old nodes' unacknowledged operations are dropped.
     /// - Results stored under an idempotency key are kept.
     /// - The records of clients that use sequence numbers are dropped. Their retries are then
@@ -185,6 +186,10 @@ impl TableView {
                 }
                 Record::Lock(lock) => Record::Lock(lock.restored(now_ms, &sessions)?),
                 Record::Session(session) => Record::Session(session.restored(now_ms)?),
+                Record::Freeze(record) => Record::Freeze(FreezeRecord {
+                    freeze: Some(record.freeze.filter(|freeze| freeze.until_ms >= now_ms)?),
+                    sweep: None,
+                }),
                 Record::Idempotency(kept) if kept.request.is_open() => return None,
                 Record::Node(_)
                 | Record::Member(_)

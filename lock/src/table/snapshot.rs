@@ -28,6 +28,7 @@ use crate::state::dedup::Requests;
 use crate::state::dedup::clients::Clients;
 use crate::state::dedup::idempotency::IdempotencyRecords;
 use crate::state::dedup::node_records::NodeRecords;
+use crate::state::freezes::{FreezeRecords, Freezes};
 use crate::state::locks::Locks;
 use crate::state::locks::attachments::Attachments;
 use crate::state::locks::descriptions::Descriptions;
@@ -86,6 +87,7 @@ pub struct TableView {
     pub(super) sessions: CowMap<SessionId, Session>,
     pinned_limits: CowMap<Resource, PinnedLimit>,
     logouts: CowMap<LoginGroup, Logouts>,
+    pub(super) freezes: FreezeRecords,
     pub(super) roster: Arc<Roster>,
     pub(super) lineage: Lineage,
 }
@@ -106,6 +108,7 @@ impl TableView {
         let nodes = Arc::unwrap_or_clone(self.node_records);
         let forced = Arc::unwrap_or_clone(self.forced_releases);
         let rules = Arc::unwrap_or_clone(self.trust_rules);
+        let freezes = Arc::unwrap_or_clone(self.freezes);
         let node = |record| R::Node(Arc::unwrap_or_clone(record));
         let locks = self.locks.into_entries().map(|(resource, lock)| {
             let stored = SharedLock::unwrap_or_clone(lock).without_copies(&resource);
@@ -136,6 +139,7 @@ impl TableView {
             .chain(lineage)
             .chain(wrap(self.logouts.into_entries(), K::Logouts, R::Logouts))
             .chain(wrap(rules, K::TrustRule, R::TrustRule))
+            .chain(wrap(freezes, K::Freeze, R::Freeze))
     }
 
     /// Returns the record with this key, if there is one.
@@ -166,6 +170,7 @@ impl TableView {
             RecordKey::KeyTerms(id) => self.key_terms.get(id).cloned().map(Record::KeyTerms),
             RecordKey::TrustRule(id) => self.trust_rules.get(id).cloned().map(Record::TrustRule),
             RecordKey::Logouts(group) => self.logouts.get(group).cloned().map(Record::Logouts),
+            RecordKey::Freeze(id) => self.freezes.get(id).cloned().map(Record::Freeze),
             RecordKey::Audit(id) => self.audit.get(id).cloned().map(Record::Audit),
             RecordKey::Description(id) => {
                 let description = self.descriptions.get(id).cloned();
@@ -200,6 +205,7 @@ impl TableView {
             + self.sessions.len()
             + self.pinned_limits.len()
             + self.logouts.len()
+            + self.freezes.len()
             + usize::from(!self.roster.is_empty())
             + usize::from(!self.lineage.is_empty())
     }
@@ -255,6 +261,7 @@ impl LockTable {
             sessions: state.sessions.records().clone(),
             pinned_limits: state.pinned_limits.records().clone(),
             logouts: state.logouts.records().clone(),
+            freezes: Arc::clone(state.freezes.records()),
         }
     }
 
@@ -360,6 +367,12 @@ impl TableView {
                 let rules = Arc::make_mut(&mut self.trust_rules);
                 rules.insert(id, rule).is_some()
             }
+            (RecordKey::Freeze(id), Record::Freeze(record)) => {
+                crate::mutant!(FreezeLostOverSnapshot: return Ok(()));
+                Arc::make_mut(&mut self.freezes)
+                    .insert(id, record)
+                    .is_some()
+            }
             (RecordKey::Logouts(group), Record::Logouts(logouts)) => {
                 self.logouts.insert(group, logouts).is_some()
             }
@@ -452,6 +465,7 @@ impl TableView {
             forced_releases: ForcedReleases::restore(self.forced_releases),
             pinned_limits: PinnedLimits::restore(self.pinned_limits),
             logouts: LogoutLists::restore(self.logouts),
+            freezes: Freezes::restore(self.freezes),
             lock_events: Vec::new(),
         }
     }

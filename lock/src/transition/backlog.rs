@@ -8,8 +8,10 @@
 //! known entry of each action.
 
 use super::Transition;
+use crate::freeze::{FreezeId, FreezeTarget};
 use crate::ids::SessionId;
 use crate::limits::{HOLDERS_PER_COPY_UNIT, TURNS_PER_ROUND_MAX};
+use crate::lock_event::FreezeEnd;
 use crate::names::{Key, Resource, TenantId};
 use crate::state::State;
 use crate::state::locks::{Due, LockQueue};
@@ -21,21 +23,36 @@ fn resource(identity: &TenantId, key: &Key) -> Resource {
     }
 }
 
+fn freeze_id(identity: &TenantId, target: &FreezeTarget) -> FreezeId {
+    FreezeId {
+        identity: identity.clone(),
+        target: target.clone(),
+    }
+}
+
 /// One step of the backlog.
 enum Work {
     Lock(Due),
     /// Removes the next claim of a session that has ended, or else the session.
     Session(SessionId),
+    /// Ends a freeze whose time is up.
+    FreezeEnd(FreezeId),
+    /// Continues the sweep of a freeze that has begun or ended.
+    Sweep(FreezeId),
 }
 
 impl State {
     /// Returns the next overdue grant or expiry that a client is waiting for. Searches only
     /// `identity`, or all tenants if it is `None`.
     #[inline]
-    fn urgent(&self, identity: Option<&TenantId>) -> Option<Due> {
+    fn urgent(&self, identity: Option<&TenantId>) -> Option<Work> {
         let index = &self.locks.index;
         if let Some((identity, _, (_, key))) = index.grantable.first(identity) {
-            return Some(Due::Grant(resource(identity, key)));
+            return Some(Work::Lock(Due::Grant(resource(identity, key))));
+        }
+        // Before the expiries, so that no wait times out in a queue that is only parked.
+        if let Some((identity, _, target)) = self.freezes.sweeps.first(identity) {
+            return Some(Work::Sweep(freeze_id(identity, target)));
         }
         let first = |queue: &LockQueue, due: fn(Resource, u64) -> Due| {
             let (identity, deadline_ms, (number, key)) = queue.due(identity, self.now_ms)?;
@@ -49,7 +66,11 @@ impl State {
         // In the order of time, so that a lock which became free within a window is granted.
         let all = [wait, session, lease].into_iter().flatten();
         let next = all.min_by_key(|(deadline_ms, _)| *deadline_ms);
-        next.map(|(_, due)| due)
+        let before_ms = next.as_ref().map_or(self.now_ms, |(ms, _)| *ms);
+        match self.freezes.ends.due(identity, before_ms) {
+            Some((identity, _, target)) => Some(Work::FreezeEnd(freeze_id(identity, target))),
+            None => next.map(|(_, due)| Work::Lock(due)),
+        }
     }
 
     /// Returns the tenants with overdue work that a client is waiting for. May contain duplicates.
@@ -63,6 +84,8 @@ impl State {
             .chain(index.waits.due_groups(now_ms, max))
             .chain(index.contended.due_groups(now_ms, max))
             .chain(self.sessions.index.urgent.due_groups(now_ms, max))
+            .chain(self.freezes.sweeps.due_groups(u64::MAX, max))
+            .chain(self.freezes.ends.due_groups(now_ms, max))
             .cloned()
             .collect()
     }
@@ -215,10 +238,7 @@ impl Transition<'_> {
         round.next(
             self.log_index,
             || state.due_identities(),
-            |id| {
-                let urgent = state.urgent(Some(id)).map(Work::Lock);
-                urgent.or_else(|| state.routine(Some(id)))
-            },
+            |id| state.urgent(Some(id)).or_else(|| state.routine(Some(id))),
         )
     }
 
@@ -226,6 +246,8 @@ impl Transition<'_> {
     fn perform(&mut self, work: Work, copied: &mut Vec<Resource>) {
         match work {
             Work::Lock(due) => self.process(due, copied),
+            Work::FreezeEnd(id) => self.end_freeze(&id, FreezeEnd::Expired),
+            Work::Sweep(id) => self.sweep(&id),
             Work::Session(id) => {
                 if let Some(due) = self.state.sessions.next_claim(id) {
                     self.process(due, copied);

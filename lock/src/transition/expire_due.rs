@@ -25,14 +25,6 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Charges the command's cleanup budget for removing a grant or wait with `key_count` keys.
-    /// Returns `false` if the budget is used up; a later log entry must then do the removal.
-    pub(super) fn may_clean(&mut self, key_count: u32) -> bool {
-        self.is_cleanup_pending |= self.cleanup_budget == 0;
-        self.cleanup_budget = self.cleanup_budget.saturating_sub(key_count);
-        !self.is_cleanup_pending
-    }
-
     /// Refuses the command if cleanup has not yet removed all expired grants and waits that could
     /// affect the command's outcome.
     pub(crate) fn check_cleanup(&self) -> Result<(), Refusal> {
@@ -119,9 +111,10 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes a lock's expired leases. Also removes grants whose sessions have ended, oldest
+    /// Removes a lock's expired freezes and leases. Also removes grants whose sessions have ended, oldest
     /// first, stopping at the first live grant. Then grants the lock if it is free.
     pub(crate) fn expire_due_grants(&mut self, resource: &Resource) {
+        self.expire_due_freezes(resource);
         while let Some(token) = self.first_over(resource)
             && self.clean_grant(resource, token)
         {}

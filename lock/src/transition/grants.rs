@@ -124,6 +124,9 @@ impl Transition<'_> {
             && let Some(ticket) = self.state.locks.get(resource).and_then(Lock::grantable)
         {
             crate::mutant!(PoolWaitsForFirstMember: if self.state.locks.get(resource)?.is_later_member(resource, ticket) { break });
+            if self.park_if_frozen(resource) {
+                break;
+            }
             let lead = self.state.locks.lead_of_wait(resource, ticket);
             let resource = lead.as_ref().unwrap_or(resource);
             // 1. The wait may have expired since. Then remove its expired parts, and choose again.
@@ -131,7 +134,10 @@ impl Transition<'_> {
                 self.expire_due_wait(resource, ticket);
                 continue;
             }
-            // 2. Grant it, unless it waits for other keys too.
+            // 2. Grant it, unless it waits for other keys too. A sweep may not have found it yet.
+            if lead.is_some() && self.update_suspension(resource, ticket) {
+                continue;
+            }
             let member = lead.as_ref().and_then(|lead| self.member_for(lead, ticket));
             if member.is_none() && !self.state.locks.is_ready(resource, ticket) {
                 if !self.has_missed_its_window(resource, ticket) {
@@ -167,8 +173,8 @@ impl Transition<'_> {
 
     /// Returns the member that a waiter gets now, if it waits for a pool.
     fn member_for(&self, lead: &Resource, ticket: u64) -> Option<Resource> {
-        let locks = &self.state.locks;
-        locks.choose_member(lead, locks.waiter(lead, ticket)?.pool()?, ticket)
+        let pool = self.state.locks.waiter(lead, ticket)?.pool()?;
+        self.state.choose_member(lead, pool, ticket)
     }
 
     /// Grants a member of its pool to a waiter that has left the queues.

@@ -20,6 +20,13 @@ impl Transition<'_> {
         first.map_or(ticket, |waiter| waiter.ticket)
     }
 
+    /// Seeded bug: returns `true` if the next waiter requests only this lock.
+    pub(super) fn is_plain_wait_next(&self, resource: &Resource) -> bool {
+        let lock = self.state.locks.get(resource);
+        let next = lock.and_then(|lock| lock.queue.at(lock.grantable()?));
+        next.is_some_and(|waiter| waiter.keys().is_none())
+    }
+
     /// Seeded bug: selects the last connected waiter in the queue instead of the first.
     pub(super) fn last_ticket(&self, resource: &Resource, ticket: u64) -> u64 {
         let lock = self.state.locks.get(resource);

@@ -26,7 +26,8 @@ impl Transition<'_> {
         }
     }
 
-    pub(crate) fn join(&mut self, resource: &Resource, waiter: Waiter) {
+    pub(crate) fn join(&mut self, resource: &Resource, mut waiter: Waiter) {
+        waiter.is_suspended = self.state.must_suspend(resource, &waiter);
         let ticket = self.state.locks.next_ticket();
         for request in &waiter.attached {
             let wait = (resource.clone(), ticket);

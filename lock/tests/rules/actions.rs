@@ -59,7 +59,6 @@ fn claim(line: &Line<'_>) -> Result<Claim, String> {
     };
     let mut claim = new(keys(line)?, line.option("lease", 10_000)?);
     claim.options.mode = mode;
-    claim.options.is_hold = words.contains(&"as-hold");
     claim.options.session = line.given("session")?.map(session);
     claim.options.max_hold_ms = line.given("hold")?;
     claim.options.lock_delay_ms = line.option("delay", 0)?;
@@ -153,6 +152,8 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             fencing_token: line.number(2)?,
             reason: Reason::new(line.word(3)?).map_err(|e| e.to_string())?,
         }),
+        "freeze" => crate::freezes::add(line)?,
+        "unfreeze" => crate::freezes::remove(line)?,
         "evict" => Action::EvictWaiter(EvictWaiter {
             caller: line.given("by")?.map(KeyId),
             resource: line.resource(1)?,
@@ -301,7 +302,7 @@ pub(crate) fn key_terms(line: &Line<'_>) -> Result<KeyTerms, String> {
             None => Permissions::DEFAULT,
             Some(&"read") => Permissions::of([Permission::Read]),
             Some(&"force") => Permissions::of([Permission::Force]),
-            Some(&"hold") => Permissions::of([Permission::Hold]),
+            Some(&"freeze") => Permissions::of([Permission::Freeze]),
             Some(_) => Permissions::of([Permission::Acquire]),
         },
     })

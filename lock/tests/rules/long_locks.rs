@@ -3,9 +3,9 @@
 use crate::log::Log;
 
 #[test]
-fn each_key_of_a_hold_is_listed_with_its_owner() {
+fn each_key_of_a_long_lock_is_listed_with_its_owner() {
     let mut log = Log::new();
-    log.run("acquire a u keys=a,b as-hold owner=ann");
+    log.run("acquire a u keys=a,b lease=infinite owner=ann");
     let table = log.table.view();
     let owners = table
         .long_locks()

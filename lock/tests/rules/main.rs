@@ -8,6 +8,7 @@ mod bounds;
 mod deadlocks;
 mod fairness;
 mod formats;
+mod freezes;
 mod line;
 mod log;
 mod long_locks;

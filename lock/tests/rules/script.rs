@@ -226,6 +226,7 @@ impl Script {
                 Some(licence) => licence_text(&licence),
                 None => "no such licence".to_owned(),
             },
+            "freezes" => crate::freezes::listing_text(&self.table, line)?,
             "rules" => crate::trust_rules::rules_text(&self.table),
             "keys-of" => format!("{:?}", self.table.api_keys_of(LicenceId(line.number(1)?))),
             "changes" => {
@@ -289,6 +290,10 @@ fn stored_text(table: &LockTable) -> String {
 }
 
 fn event_text(event: &LockEvent) -> String {
+    if let Some(freeze) = event.freeze() {
+        let freeze = crate::freezes::text(freeze);
+        return format!("@{} {:?} {freeze}", event.at_ms, event.change);
+    }
     let mode = match event.mode() {
         LockMode::Exclusive => String::new(),
         mode => format!(" {mode:?}"),
@@ -325,7 +330,6 @@ fn lock_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
         ", description: Description { owner: None, metadata: None }",
         ", mode: Exclusive",
         ", keys: One",
-        ", is_hold: false",
         ", held_ms: None, api_key: None",
         ", is_released: false",
         ", fence_from: None",
@@ -368,10 +372,10 @@ fn sessions_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
 
 fn waiters_text(page: &WaitersPage) -> String {
     let text = |waiter: &WaiterView| {
-        let connected = if waiter.connected {
-            ""
-        } else {
-            " disconnected"
+        let connected = match (waiter.connected, waiter.is_suspended) {
+            (true, false) => "",
+            (true, true) => " suspended",
+            (false, _) => " disconnected",
         };
         let (ticket, waited_ms) = (waiter.ticket, waiter.waited_ms);
         let Description { owner, metadata } = &waiter.description;

@@ -38,7 +38,6 @@ pub(super) struct Event {
     pub(super) change: Change,
     pub(super) description: Description,
     pub(super) mode: LockMode,
-    pub(super) is_hold: bool,
     /// The age of the wait or the grant that the event ends, in case its start has no record.
     pub(super) age_ms: Option<u64>,
     pub(super) is_success: Option<bool>,
@@ -114,6 +113,8 @@ impl Note {
             LockChange::Extended(_)
             | LockChange::SessionEnded(_)
             | LockChange::LimitChanged(_)
+            | LockChange::Frozen
+            | LockChange::Unfrozen(_)
             | LockChange::Used(_) => return None,
         };
         let age_ms = match event.change {
@@ -132,7 +133,6 @@ impl Note {
             change,
             description,
             mode: event.mode(),
-            is_hold: event.asked.is_hold,
             age_ms,
             is_success: outcome.map(|outcome| outcome.is_success),
             message: outcome.and_then(|outcome| outcome.message.clone()),

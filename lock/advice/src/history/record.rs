@@ -19,7 +19,6 @@ pub(super) const NAME_BYTES: usize = 32;
 pub(super) struct Record {
     pub(super) description: Description,
     pub(super) mode: LockMode,
-    pub(super) is_hold: bool,
     pub(super) ticket: u64,
     pub(super) token: Option<NonZeroU64>,
     pub(super) queued: Option<Stamp>,
@@ -48,8 +47,6 @@ pub struct Entry {
     pub description: Description,
     /// The mode in which the lock was requested.
     pub mode: LockMode,
-    /// True if the request was for a hold.
-    pub is_hold: bool,
     /// The queue ticket, and the time at which the request joined the queue.
     pub queued: Option<(u64, u64)>,
     /// The fencing token of the grant.
@@ -81,7 +78,6 @@ impl Record {
         let mut record = Self {
             description: event.description.clone(),
             mode: event.mode,
-            is_hold: event.is_hold,
             started_wall_ms: start.map_or(now, |start| now.moved_to(start.ms())).wall_ms,
             ..Self::default()
         };
@@ -168,7 +164,6 @@ impl Record {
                 metadata: self.description.metadata.clone().filter(|_| is_granted),
             },
             mode: self.mode,
-            is_hold: self.is_hold,
             queued: ms(self.queued).map(|ms| (self.ticket, ms)),
             fencing_token: self.token.filter(|_| is_granted).map(NonZeroU64::get),
             granted_ms: ms(self.granted),

@@ -64,7 +64,10 @@ impl Node {
             event.at_ms = self.last.at.cluster_ms;
             event.details = self.owner.clone().map(|owner| {
                 let (owner, metadata) = (Some(owner), None);
-                Box::new((Description { owner, metadata }, LockMode::Exclusive))
+                Box::new(evermind_lock::lock_event::EventDetails::Client(
+                    Description { owner, metadata },
+                    LockMode::Exclusive,
+                ))
             });
             Note::event(self.last, &event)
         };

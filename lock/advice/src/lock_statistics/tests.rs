@@ -29,7 +29,7 @@ fn happens(statistics: &mut LockStatistics, at_ms: u64, since_ms: u64, change: L
             is_shared: false,
             is_several: false,
             is_pool: false,
-            is_hold: false,
+            is_frozen: false,
             caller: u32::try_from(since_ms).unwrap(),
         },
         outcome: None,
@@ -114,7 +114,7 @@ fn a_waiter_that_got_another_member_did_not_give_up() {
 }
 
 #[test]
-fn refusals_during_a_hold_give_no_advice() {
+fn refusals_during_a_long_lock_give_no_advice() {
     let known = &mut LockStatistics::new(0);
     known.note(&LockEvent {
         resource: resource("a", "k"),
@@ -123,7 +123,7 @@ fn refusals_during_a_hold_give_no_advice() {
         held_ms: None,
         details: None,
         asked: AcquireParams {
-            is_hold: true,
+            lease_ms: u32::MAX,
             ..AcquireParams::default()
         },
         outcome: None,
@@ -139,6 +139,31 @@ fn refusals_during_a_hold_give_no_advice() {
     happens(known, 9 * PERIOD_MS, 0, LockChange::ForceReleased(1));
     assert!(!is_advised(known, 10 * PERIOD_MS));
     assert!(is_advised(known, 11 * PERIOD_MS));
+}
+
+#[test]
+fn refusals_during_a_freeze_give_no_advice() {
+    for is_frozen in [false, true] {
+        let known = &mut LockStatistics::new(0);
+        happens(known, 0, 0, LockChange::Granted(1, None));
+        let refused = LockChange::WaitEnded(1, WaitEnd::Refused(HeldReason::WindowPassed));
+        for _ in 0..200 {
+            happens(known, 5_000, 0, refused);
+        }
+        known.note(&LockEvent {
+            resource: resource("a", "k"),
+            change: LockChange::Queued(2),
+            at_ms: 5_000,
+            held_ms: None,
+            details: None,
+            asked: AcquireParams {
+                is_frozen,
+                ..AcquireParams::default()
+            },
+            outcome: None,
+        });
+        assert_eq!(super::advise(&summary(known, 5_000)).is_empty(), is_frozen);
+    }
 }
 
 #[test]

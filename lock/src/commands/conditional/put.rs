@@ -32,7 +32,7 @@ impl PutRequest<'_> {
     /// Changes all keys or none, and returns their number.
     pub(super) fn apply(&self, t: &mut Transition<'_>) -> Result<u32, Refusal> {
         let change = LeaseChange::Set(self.put.lease_ms);
-        let lease_ms = new_left_ms(0, change, true, self.caller.may_hold)?;
+        let lease_ms = new_left_ms(0, change, true, self.caller.allows_long_leases)?;
         let found = self.found;
         let key_count = self.action.keys.count();
         let applies = match self.put.when {

@@ -2,7 +2,7 @@
 
 use crate::claim::LockMode;
 use crate::conditional::{Compared, Expected};
-use crate::limits::NO_EXPIRY;
+use crate::limits::{FROZEN_LEFT_MS, NO_EXPIRY};
 use crate::names::{LockValue, Resource};
 use crate::state::State;
 
@@ -29,18 +29,20 @@ impl Target {
             lock.is_free_for(state.locks.next_ticket())
                 && lock.check_kind(LockMode::Exclusive).is_ok()
         });
+        let is_frozen = state.freezes.is_frozen(&resource);
         let case = match shown.zip(value) {
             Some(((token, _), value)) if expected.matches(value) => Case::Equal {
                 token,
                 value: value.clone(),
             },
-            _ if is_free => Case::Absent,
+            _ if is_free && !is_frozen => Case::Absent,
             _ => Case::Different,
         };
+        let unheld_ms = if is_frozen { FROZEN_LEFT_MS } else { 0 };
         Self {
             resource,
             case,
-            left_ms: shown.map_or(0, |(_, left_ms)| left_ms),
+            left_ms: shown.map_or(unheld_ms, |(_, left_ms)| left_ms),
         }
     }
 }

@@ -15,7 +15,6 @@ impl Options for ClaimOptions {
             lock_delay_ms,
             session,
             keys,
-            is_hold,
             value,
         } = self;
         if *mode != LockMode::Exclusive {
@@ -36,9 +35,6 @@ impl Options for ClaimOptions {
         if let KeySelection::AnyOf(pool) = keys {
             visit(TaggedOption::Pool(pool.clone()));
         }
-        if *is_hold {
-            visit(TaggedOption::Hold);
-        }
         if let Some(value) = value {
             visit(TaggedOption::Value(value.clone()));
         }
@@ -52,7 +48,6 @@ impl Options for ClaimOptions {
             TaggedOption::Session(id) => self.session = Some(*id),
             TaggedOption::Keys(keys) => self.keys = KeySelection::All(keys.clone()),
             TaggedOption::Pool(pool) => self.keys = KeySelection::AnyOf(pool.clone()),
-            TaggedOption::Hold => self.is_hold = true,
             TaggedOption::Value(value) => self.value = Some(value.clone()),
             TaggedOption::ReleaseAfterMs(_)
             | TaggedOption::SetsLease

@@ -43,25 +43,25 @@ fn every_combination_of_options_has_one_list() {
 }
 
 #[test]
-fn a_pool_and_a_hold_keep_their_tags() {
+fn a_pool_keeps_its_tag() {
     let pool: &[u8] = &[6, 2, 1, b'a', 1, b'b'];
-    let bytes = list(&[pool, &[7]]);
+    let bytes = list(&[pool]);
     let options = decode(&bytes).unwrap();
-    assert!(options.keys.pool().is_some() && options.is_hold);
+    assert!(options.keys.pool().is_some());
     assert_eq!(encode_to_vec(&options, standard()).unwrap(), bytes);
     assert!(decode(&list(&[STORED[4], pool])).is_err());
 }
 
 #[test]
 fn a_value_keeps_its_tag_and_is_bounded() {
-    let bytes = list(&[&[10, 2, 0xff, 0]]);
+    let bytes = list(&[&[9, 2, 0xff, 0]]);
     let options = decode(&bytes).unwrap();
     assert_eq!(options.value.as_ref().unwrap().as_bytes(), [0xff, 0]);
     assert_eq!(options.cluster_version(), CLUSTER_VERSION_5);
     assert_eq!(encode_to_vec(&options, standard()).unwrap(), bytes);
     let of_length = |length| {
         let value = encode_to_vec(vec![7_u8; length], standard()).unwrap();
-        decode(&list(&[&[&[10], value.as_slice()].concat()]))
+        decode(&list(&[&[&[9], value.as_slice()].concat()]))
     };
     assert!(of_length(0).is_ok() && of_length(VALUE_BYTES_MAX).is_ok());
     assert!(of_length(VALUE_BYTES_MAX + 1).is_err());
@@ -70,8 +70,8 @@ fn a_value_keeps_its_tag_and_is_bounded() {
 #[test]
 fn an_acquire_with_a_value_is_refused() {
     let mut claim = Claim::exclusive(Key::new("k").unwrap(), 1);
-    claim.options.is_hold = true;
-    let hold = Action::Acquire(Acquire {
+    claim.options.lock_delay_ms = 7;
+    let acquire = Action::Acquire(Acquire {
         caller: KeyId(1),
         claim,
         holder: Holder::new("h").unwrap(),
@@ -80,10 +80,10 @@ fn an_acquire_with_a_value_is_refused() {
         fifo: false,
         idempotency: None,
     });
-    let mut bytes = encode_to_vec(hold, standard()).unwrap();
-    // The only option, a hold, becomes a value.
-    let at = bytes.windows(2).position(|part| part == [1, 7]).unwrap();
-    bytes.splice(at + 1..at + 2, [10, 1, b'v']);
+    let mut bytes = encode_to_vec(acquire, standard()).unwrap();
+    // The only option, a lock delay, becomes a value.
+    let at = bytes.windows(3).position(|part| part == [1, 2, 7]).unwrap();
+    bytes.splice(at + 1..at + 3, [9, 1, b'v']);
     let error = decode_from_slice::<Action, _>(&bytes, standard()).unwrap_err();
     assert!(error.to_string().contains("cannot have a value"), "{error}");
 }

@@ -39,10 +39,10 @@ impl HoldOff {
         self.until_ms = self.until_ms.min(now_ms);
     }
 
-    /// Notes a grant or an extension. Holds and long locks do not count: waiting for them would make
+    /// Notes a grant or an extension. Long locks do not count: waiting for them would make
     /// a restored cluster useless.
     pub(crate) fn note_grant(&mut self, now_ms: u64, left_ms: u64, options: &ClaimOptions) {
-        if left_ms <= LEASE_MS_MAX && !options.is_hold {
+        if left_ms <= LEASE_MS_MAX {
             self.note_lease(now_ms, left_ms.saturating_add(options.lock_delay_ms));
         }
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::lock::{Lock, SharedLock};
 use super::pool_grants::{PoolGrant, PoolGrants};
 use super::usage::{Usage, Usages};
+use super::waiter::Waiter;
 use crate::collections::{CowMap, FairDeadlines, FairQueue};
 use crate::names::{Key, Resource, TenantId};
 
@@ -31,6 +32,10 @@ pub(crate) struct Index {
     ready: BTreeMap<u64, BTreeSet<Key>>,
     /// The number of multi-key grants, and of waiters that are in several queues.
     pub(super) multi_key: usize,
+    /// The first key of each waiter that needs several keys at once, by its tenant and ticket.
+    pub(crate) multi_key_waits: BTreeMap<(TenantId, u64), Key>,
+    /// The locks whose queues are parked.
+    pub(crate) parked: BTreeSet<Resource>,
     pub(crate) pool_grants: PoolGrants,
     pub(super) usages: Usages,
 }
@@ -93,8 +98,11 @@ impl Index {
                 .change(&resource.identity, Usage::default(), usage);
             let leading = lock.queue.iter().filter(|waiter| waiter.leads(resource));
             for waiter in leading {
-                index.multi_key += usize::from(waiter.keys().is_some());
+                index.add_multi_key_wait(resource, waiter);
                 index.add_waiter(resource, waiter.ticket, waiter.deadlines());
+            }
+            if lock.queue.is_parked() {
+                index.parked.insert(resource.clone());
             }
             let keys = lock.grants.keys();
             index.multi_key += usize::from(keys.is_some_and(|keys| keys.is_led_by(resource)));
@@ -148,6 +156,23 @@ impl Index {
                     self.ready.insert(ticket, ready);
                 }
             }
+        }
+    }
+
+    /// Indexes a waiter if it is in several queues. `lead` is its first lock.
+    pub(super) fn add_multi_key_wait(&mut self, lead: &Resource, waiter: &Waiter) {
+        self.multi_key += usize::from(waiter.keys().is_some());
+        if waiter.granted_keys().is_some() {
+            let id = (lead.identity.clone(), waiter.ticket);
+            self.multi_key_waits.insert(id, lead.key.clone());
+        }
+    }
+
+    pub(super) fn remove_multi_key_wait(&mut self, lead: &Resource, waiter: &Waiter) {
+        self.multi_key -= usize::from(waiter.keys().is_some());
+        if waiter.granted_keys().is_some() {
+            let id = (lead.identity.clone(), waiter.ticket);
+            self.multi_key_waits.remove(&id);
         }
     }
 

@@ -35,6 +35,10 @@ impl Locks {
         for (resource, lock) in self.records.iter() {
             let name = &resource.key;
             ensure!(!lock.is_empty(), "lock {name} has no holder or waiter");
+            ensure!(
+                lock.queue.is_empty() || lock.queue.iter().next().is_some(),
+                "lock {name} is parked without a waiter"
+            );
             lock.grants.check()?;
             ensure!(
                 self.check_copies(resource),

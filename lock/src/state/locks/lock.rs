@@ -54,7 +54,7 @@ impl Lock {
     }
 
     /// Returns the queue sequence number (ticket) of the waiter that can be granted now, if any.
-    /// Disconnected waiters are skipped, but keep their queue positions.
+    /// Disconnected and suspended waiters are skipped, but keep their queue positions.
     pub(crate) fn grantable(&self) -> Option<u64> {
         self.grantable_of(self.queue.first_attached()?)
     }
@@ -64,7 +64,9 @@ impl Lock {
     /// was already queued when the lock was granted.
     #[inline]
     pub(super) fn grantable_of(&self, first: u64) -> Option<u64> {
-        if self.grants.is_empty() {
+        if self.queue.is_parked() {
+            None
+        } else if self.grants.is_empty() {
             Some(first)
         } else if self.grants.may_be_shared() {
             self.grantable_with_holders(first)

@@ -28,6 +28,7 @@ impl Lock {
             for waiter in self.queue.shared().filter(|waiter| waiter.leads(resource)) {
                 own.put(Arc::clone(waiter));
             }
+            own.set_parked(self.queue.is_parked());
             self.queue = own;
         }
         self
@@ -116,10 +117,15 @@ impl Locks {
     }
 
     /// Returns the lock that a waiter could get now, provided that its client is connected: `lead`,
-    /// or a member of its pool.
-    pub(crate) fn open_for(&self, lead: &Resource, waiter: &Waiter) -> Option<Resource> {
+    /// or a member of its pool. Only the choice of a member depends on `is_frozen`.
+    pub(crate) fn open_for(
+        &self,
+        lead: &Resource,
+        waiter: &Waiter,
+        is_frozen: impl Fn(&Resource) -> bool,
+    ) -> Option<Resource> {
         match waiter.pool() {
-            Some(pool) => self.choose_member(lead, pool, waiter.ticket),
+            Some(pool) => self.choose_member(lead, pool, waiter.ticket, is_frozen),
             None => self.is_open_for(lead, waiter).then(|| lead.clone()),
         }
     }

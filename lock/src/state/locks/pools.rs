@@ -22,10 +22,13 @@ impl Locks {
         lead: &Resource,
         pool: &KeySet,
         ticket: u64,
+        is_frozen: impl Fn(&Resource) -> bool,
     ) -> Option<Resource> {
         crate::mutant!(PoolTakesReservedMember: let ticket = 0);
-        let is_free =
-            |member: &Resource| self.get(member).is_none_or(|lock| lock.is_free_for(ticket));
+        let is_free = |member: &Resource| {
+            self.get(member).is_none_or(|lock| lock.is_free_for(ticket))
+                && (!is_frozen(member) || crate::mutant!(PoolTakesFrozenMember))
+        };
         let members = pool.iter().map(|key| lead.with_key(key));
         let free: Vec<_> = members.filter(is_free).collect();
         let fraction = u128::from(self.next_token().wrapping_mul(GOLDEN));

@@ -18,8 +18,14 @@ struct Waiters {
     by_ticket: AdaptiveMap<u64, Arc<Waiter>>,
     /// An index from holder id to queue sequence number (ticket).
     tickets: AdaptiveMap<Holder, u64>,
-    /// The queue sequence numbers of waiters with a connected client. Only these can be granted.
+    /// The queue sequence numbers of the waiters that can be granted: those with a connected client
+    /// that are not suspended.
     attached: AdaptiveMap<u64, ()>,
+    /// The queue sequence numbers of the suspended waiters with a connected client.
+    suspended: AdaptiveMap<u64, ()>,
+    /// True if the lock was found frozen when a waiter could have had it. No waiter is granted
+    /// through this queue until it is unparked.
+    is_parked: bool,
     /// The queue sequence numbers of connected waiters for a shared lock.
     shared: AdaptiveMap<u64, ()>,
     /// The number of connected waiters that require strict FIFO order.
@@ -38,6 +44,7 @@ struct Kind {
     is_shared: bool,
     is_strict: bool,
     is_multi_key: bool,
+    is_suspended: bool,
 }
 
 impl From<&Waiter> for Kind {
@@ -46,6 +53,7 @@ impl From<&Waiter> for Kind {
             is_shared: waiter.mode() == LockMode::Shared,
             is_strict: waiter.fifo,
             is_multi_key: waiter.granted_keys().is_some(),
+            is_suspended: waiter.is_suspended,
         }
     }
 }
@@ -66,7 +74,13 @@ impl Waiters {
         self.by_ticket.insert(waiter.ticket, waiter);
     }
 
-    fn attach(&mut self, ticket: u64, is_attached: bool, kind: Kind) {
+    fn attach(&mut self, ticket: u64, is_connected: bool, kind: Kind) {
+        if is_connected && kind.is_suspended {
+            self.suspended.insert(ticket, ());
+        } else if kind.is_multi_key {
+            self.suspended.remove(&ticket);
+        }
+        let is_attached = is_connected && !kind.is_suspended;
         if is_attached && self.attached.get(&ticket).is_none() {
             self.attached.insert(ticket, ());
             self.strict += usize::from(kind.is_strict);
@@ -110,7 +124,29 @@ impl Queue {
 
     /// Returns the number of waiters whose client is still connected.
     pub(crate) fn waiting(&self) -> usize {
-        self.0.as_ref().map_or(0, |queue| queue.attached.len())
+        self.0
+            .as_ref()
+            .map_or(0, |queue| queue.attached.len() + queue.suspended.len())
+    }
+
+    #[inline]
+    pub(crate) fn is_parked(&self) -> bool {
+        self.0.as_ref().is_some_and(|queue| queue.is_parked)
+    }
+
+    /// Parks or unparks the queue. Only a stored queue may be parked while it has no waiter: it lacks
+    /// the multi-key waiters that other keys lead.
+    pub(crate) fn set_parked(&mut self, is_parked: bool) {
+        if is_parked != self.is_parked() {
+            Arc::make_mut(self.0.get_or_insert_default()).is_parked = is_parked;
+        }
+    }
+
+    /// Returns `true` if a suspended waiter has a connected client.
+    pub(crate) fn has_suspended(&self) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|queue| queue.suspended.len() > 0)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Waiter> {
@@ -135,7 +171,8 @@ impl Queue {
         self.shared_at(ticket).map(AsRef::as_ref)
     }
 
-    /// Returns the queue sequence number (ticket) of the first waiter with a connected client.
+    /// Returns the queue sequence number (ticket) of the first waiter that has a connected client
+    /// and is not suspended.
     pub(crate) fn first_attached(&self) -> Option<u64> {
         Some(*self.0.as_ref()?.attached.first()?.0)
     }

@@ -21,6 +21,7 @@ pub(super) struct Usage {
     pub(super) waiters: usize,
     /// The number of shared, semaphore and multi-key waiters. Granting such a waiter can raise the
     /// lease count, whereas granting any other waiter only replaces the previous holder's lease.
+    /// A parked lock counts too, because it may have no holder.
     sharing: usize,
     bytes: usize,
 }
@@ -33,7 +34,7 @@ impl Usage {
         Self {
             leases: lock.grants.count(),
             waiters,
-            sharing: lock.queue.adding_leases(),
+            sharing: lock.queue.adding_leases() + usize::from(lock.queue.is_parked()),
             bytes: lock.grants.bytes(key_bytes) + waiters * (WAITER_BYTES + key_bytes),
         }
     }

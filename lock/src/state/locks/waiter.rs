@@ -50,6 +50,8 @@ pub(crate) struct Waiter {
     /// The lease that the newest request asked for, in ms.
     pub(crate) lease_ms: u64,
     pub(crate) fifo: bool,
+    /// True for a multi-key waiter that all its queues skip, because one of its keys is frozen.
+    pub(crate) is_suspended: bool,
     /// The connected requests, oldest first.
     pub(crate) attached: CowVec<WaitingRequest>,
     /// Requests whose node was considered dead. They can return with
@@ -129,7 +131,7 @@ impl Waiter {
             is_shared: self.mode() != LockMode::Exclusive,
             is_several: self.keys().is_some(),
             is_pool: self.pool().is_some(),
-            is_hold: self.options().is_hold,
+            is_frozen: false,
             caller: owner.map_or_else(|| self.holder.digest(), |owner| text_digest(owner.as_str())),
         }
     }

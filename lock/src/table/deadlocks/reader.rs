@@ -145,7 +145,7 @@ impl<'a> Reader<'a> {
         self.live(waits).next()
     }
 
-    /// Keeps the waits that are connected and have not ended.
+    /// Keeps the waits that are connected, are not suspended, and have not ended.
     fn live(&self, waits: impl Iterator<Item = Wait<'a>>) -> impl Iterator<Item = Wait<'a>> {
         let state = self.state;
         let cost = |wait: &Wait<'_>| WAIT_STEPS * wait.waiter.key_count() as usize;
@@ -153,6 +153,7 @@ impl<'a> Reader<'a> {
         paid.filter(move |Wait { waiter, .. }| {
             let is_open = |id| state.sessions.over_ms(id) > state.now_ms;
             waiter.ends_ms() >= state.now_ms
+                && !waiter.is_suspended
                 && waiter.session().is_none_or(is_open)
                 && waiter
                     .attached

@@ -12,6 +12,7 @@ use evermind_lock::command::{
     Action, Command, InitialMember, Initialize, KeyHash, MemberReport, NodeId,
 };
 use evermind_lock::names::TenantId;
+use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::BootstrapPlan;
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use tokio::sync::{oneshot, watch};
@@ -119,7 +120,7 @@ impl LeaderTasks {
             //    continues from the newest time in it.
             let is_due = stamp.cluster_ms >= deadline_ms;
             let is_tick = stamp.cluster_ms >= self.replica.clock.applied_ms() + TICK_MS
-                && self.replica.read(|table| table.live_leases() > 0);
+                && self.replica.read(LockTable::needs_ticks);
             if (is_due || is_tick) && expiring.is_none() && now >= expire_at {
                 expire_at = now + EXPIRE_EVERY;
                 expiring = self.expire(term).await;

@@ -30,6 +30,8 @@ impl Counters {
                 | LockChange::Downgraded(_)
                 | LockChange::LimitChanged(_)
                 | LockChange::SessionEnded(_)
+                | LockChange::Frozen
+                | LockChange::Unfrozen(_)
                 | LockChange::ReleaseDeferred(_)
                 | LockChange::Used(_) => continue,
             };

@@ -1,0 +1,190 @@
+//! The store of freezes, and of the sweeps that their starts and ends leave.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::changed::Changed;
+use super::locks::waiter::Waiter;
+use super::tenant_usage::TenantUsage;
+use crate::collections::FairQueue;
+use crate::ensure::ensure;
+use crate::freeze::{FreezeId, FreezeRecord, FreezeTarget, Sweep};
+use crate::limits::{
+    FREEZES_MAX, FREEZES_PER_IDENTITY_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_IDENTITY_MAX,
+};
+use crate::names::{Resource, TenantId};
+
+pub(crate) type FreezeRecords = Arc<BTreeMap<FreezeId, FreezeRecord>>;
+
+type Entry<'a> = (&'a FreezeId, &'a FreezeRecord);
+
+/// The freezes of all tenants. A freeze whose time is up counts until a log entry ends it.
+#[derive(Debug, Default)]
+pub(crate) struct Freezes {
+    records: FreezeRecords,
+    /// The end of each freeze that has one.
+    pub(crate) ends: FairQueue<TenantId, FreezeTarget>,
+    /// The targets that have a sweep. They are due at once, so their deadlines are 0.
+    pub(crate) sweeps: FairQueue<TenantId, FreezeTarget>,
+    usage: TenantUsage,
+    pub(crate) changed: Changed<FreezeId>,
+}
+
+fn end_ms(record: &FreezeRecord) -> Option<u64> {
+    Some(record.freeze.as_ref()?.until_ms).filter(|ms| *ms != NO_EXPIRY)
+}
+
+impl Freezes {
+    pub(crate) fn restore(records: FreezeRecords) -> Self {
+        let mut freezes = Self::default();
+        for (id, record) in records.iter() {
+            freezes.index(id, record);
+        }
+        Self { records, ..freezes }
+    }
+
+    pub(crate) fn records(&self) -> &FreezeRecords {
+        &self.records
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    /// Returns `true` if the tenant has a freeze or a sweep.
+    #[inline]
+    pub(crate) fn has_any(&self, identity: &TenantId) -> bool {
+        !self.is_empty() && self.usage.own(identity) > 0
+    }
+
+    #[inline]
+    pub(crate) fn first_end_ms(&self) -> Option<u64> {
+        Some(self.ends.first(None)?.1)
+    }
+
+    pub(crate) fn of_tenant(&self, identity: &TenantId) -> impl Iterator<Item = Entry<'_>> {
+        let first = FreezeId {
+            identity: identity.clone(),
+            target: FreezeTarget::All,
+        };
+        let records = self.records.range(first..);
+        records.take_while(move |(id, _)| id.identity == *identity)
+    }
+
+    fn prefixes(&self, identity: &TenantId) -> impl Iterator<Item = Entry<'_>> {
+        self.of_tenant(identity)
+            .take_while(|(id, _)| id.target.is_prefix())
+    }
+
+    /// Returns the records whose targets include a lock, in the order of their ids.
+    pub(crate) fn covering(&self, resource: &Resource) -> impl Iterator<Item = Entry<'_>> {
+        let own = self.records.get_key_value(&FreezeId {
+            identity: resource.identity.clone(),
+            target: FreezeTarget::Key(resource.key.clone()),
+        });
+        self.prefixes(&resource.identity)
+            .filter(|(id, _)| id.target.covers(resource.key.as_str()))
+            .chain(own)
+    }
+
+    #[inline]
+    pub(crate) fn is_frozen(&self, resource: &Resource) -> bool {
+        self.has_any(&resource.identity) && self.has_freeze_over(resource)
+    }
+
+    #[inline(never)]
+    fn has_freeze_over(&self, resource: &Resource) -> bool {
+        self.covering(resource)
+            .any(|(_, record)| record.freeze.is_some())
+    }
+
+    /// Returns `true` if the limits allow a record for this target.
+    pub(crate) fn has_room_for(&self, id: &FreezeId) -> bool {
+        let identity = &id.identity;
+        let has_room_for_prefix =
+            || self.prefixes(identity).count() < PREFIX_FREEZES_PER_IDENTITY_MAX;
+        self.records.contains_key(id)
+            || self.usage.own(identity) < FREEZES_PER_IDENTITY_MAX
+                && self.usage.has_room(identity, 1, FREEZES_MAX)
+                && (!id.target.is_prefix() || has_room_for_prefix())
+    }
+
+    /// Modifies the record of a target. Creates it if it is absent, and removes it if it has neither
+    /// a freeze nor a sweep afterwards.
+    pub(crate) fn change<T>(
+        &mut self,
+        id: &FreezeId,
+        change: impl FnOnce(&mut FreezeRecord) -> T,
+    ) -> T {
+        let before = Arc::make_mut(&mut self.records).remove(id);
+        if let Some(record) = &before {
+            self.unindex(id, record);
+        }
+        let mut record = before.unwrap_or_default();
+        let changed = change(&mut record);
+        if record != FreezeRecord::default() {
+            self.index(id, &record);
+            Arc::make_mut(&mut self.records).insert(id.clone(), record);
+        }
+        self.changed.insert(id.clone());
+        changed
+    }
+
+    fn index(&mut self, FreezeId { identity, target }: &FreezeId, record: &FreezeRecord) {
+        self.usage.change(identity, 0, 1);
+        if let Some(end_ms) = end_ms(record) {
+            self.ends.insert(identity, end_ms, target.clone());
+        }
+        if record.sweep.is_some() {
+            self.sweeps.insert(identity, 0, target.clone());
+        }
+    }
+
+    fn unindex(&mut self, FreezeId { identity, target }: &FreezeId, record: &FreezeRecord) {
+        self.usage.change(identity, 1, 0);
+        if let Some(end_ms) = end_ms(record) {
+            self.ends.remove(identity, end_ms, target.clone());
+        }
+        self.sweeps.remove(identity, 0, target.clone());
+    }
+
+    /// Returns `true` if a freeze covers a lock, or a sweep has yet to reach it.
+    pub(crate) fn will_unpark(&self, resource: &Resource) -> bool {
+        self.covering(resource)
+            .any(|(_, record)| match &record.sweep {
+                Some(Sweep::Locks(Some(after))) => *after < resource.key,
+                _ => true,
+            })
+    }
+
+    /// Returns `true` if a sweep has yet to reach a waiter of this tenant.
+    pub(crate) fn will_sweep(&self, identity: &TenantId, waiter: &Waiter) -> bool {
+        let is_ahead =
+            |sweep: &Sweep| matches!(sweep, Sweep::Waiters(after) if *after < waiter.ticket);
+        waiter.granted_keys().is_some()
+            && self
+                .of_tenant(identity)
+                .any(|(_, record)| record.sweep.as_ref().is_some_and(is_ahead))
+    }
+
+    pub(crate) fn is_index_consistent(&self) -> bool {
+        let restored = Self::restore(Arc::clone(&self.records));
+        restored.ends == self.ends && restored.sweeps == self.sweeps && restored.usage == self.usage
+    }
+
+    pub(crate) fn check(&self) -> Result<(), String> {
+        ensure!(
+            self.records.len() <= FREEZES_MAX && self.usage.largest() <= FREEZES_PER_IDENTITY_MAX,
+            "there are too many freezes"
+        );
+        for record in self.records.values() {
+            let unparks = matches!(record.sweep, Some(Sweep::Locks(_)));
+            ensure!(
+                *record != FreezeRecord::default() && !(unparks && record.freeze.is_some()),
+                "the record of a freeze is empty, or unparks its own locks"
+            );
+        }
+        Ok(())
+    }
+}

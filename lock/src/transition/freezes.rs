@@ -1,0 +1,192 @@
+//! The effects of freezes on the wait queues. ADR 22 has the reasons.
+//!
+//! A freeze changes no lock in its own log entry, because a prefix can cover any number of them.
+//! `grant_next` finds a frozen lock when it is about to grant it, and *parks* its queue. A *sweep*
+//! later visits the waiters and the parked queues, a few in each log entry.
+
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use super::Transition;
+use crate::freeze::{FreezeId, FreezeTarget, FreezeView, Sweep};
+use crate::key_set::KeySet;
+use crate::lock_event::{AcquireParams, EventDetails, FreezeEnd, LockChange, LockEvent};
+use crate::names::{Key, Resource, TenantId};
+use crate::state::State;
+use crate::state::locks::waiter::Waiter;
+
+impl State {
+    /// Returns `true` if `lead`, or any of the keys that are requested together with it, is frozen.
+    #[inline]
+    pub(crate) fn is_any_frozen(&self, lead: &Resource, keys: Option<&KeySet>) -> bool {
+        crate::mutant!(FreezeMissesLaterKeys: let keys = None::<&KeySet>);
+        self.freezes.has_any(&lead.identity)
+            && lead.each(keys).any(|lock| self.freezes.is_frozen(&lock))
+    }
+
+    /// Returns `true` for a multi-key waiter that has a frozen key.
+    #[inline]
+    pub(crate) fn must_suspend(&self, lead: &Resource, waiter: &Waiter) -> bool {
+        let keys = waiter.granted_keys();
+        keys.is_some() && self.is_any_frozen(lead, keys)
+    }
+
+    /// Returns the member of a pool that a request with this ticket would get now.
+    pub(crate) fn choose_member(
+        &self,
+        lead: &Resource,
+        pool: &KeySet,
+        ticket: u64,
+    ) -> Option<Resource> {
+        let is_frozen = |member: &Resource| self.freezes.is_frozen(member);
+        self.locks.choose_member(lead, pool, ticket, is_frozen)
+    }
+
+    /// Returns the lock that a connected waiter would get now: a member of its pool that is not
+    /// frozen, or else `lead`, even if that is frozen.
+    pub(crate) fn open_for(&self, lead: &Resource, waiter: &Waiter) -> Option<Resource> {
+        let is_frozen = |member: &Resource| self.freezes.is_frozen(member);
+        self.locks.open_for(lead, waiter, is_frozen)
+    }
+
+    pub(crate) fn note_freeze(
+        &mut self,
+        identity: &TenantId,
+        change: LockChange,
+        freeze: FreezeView,
+    ) {
+        self.lock_events.push(LockEvent {
+            resource: Resource::of_identity(identity.clone()),
+            change,
+            at_ms: self.now_ms,
+            held_ms: None,
+            details: Some(Box::new(EventDetails::Freeze(freeze))),
+            asked: AcquireParams::default(),
+            outcome: None,
+        });
+    }
+
+    /// Returns the first lock and the ticket of a tenant's next multi-key waiter.
+    fn next_multi_key_wait(&self, identity: &TenantId, after: u64) -> Option<(Resource, u64)> {
+        let from = Excluded((identity.clone(), after));
+        let mut waits = self.locks.index.multi_key_waits.range((from, Unbounded));
+        let ((tenant, ticket), key) = waits.next()?;
+        let lead = Resource {
+            identity: tenant.clone(),
+            key: key.clone(),
+        };
+        (tenant == identity).then_some((lead, *ticket))
+    }
+
+    /// Returns the next parked lock of a target.
+    fn next_parked(&self, id: &FreezeId, after: Option<&Key>) -> Option<Resource> {
+        let lowest = Resource::of_identity(id.identity.clone());
+        let from = match (after, &id.target) {
+            (Some(key), _) => Excluded(lowest.with_key(key)),
+            (None, FreezeTarget::Prefix(key) | FreezeTarget::Key(key)) => {
+                Included(lowest.with_key(key))
+            }
+            (None, FreezeTarget::All) => Included(lowest),
+        };
+        let next = self.locks.index.parked.range((from, Unbounded)).next()?;
+        (next.identity == id.identity && id.target.covers(next.key.as_str())).then(|| next.clone())
+    }
+}
+
+impl Transition<'_> {
+    /// Parks the queue of a lock that a waiter could have now, if the lock is frozen. Returns `true`
+    /// if it did.
+    #[inline]
+    pub(super) fn park_if_frozen(&mut self, resource: &Resource) -> bool {
+        crate::mutant!(FreezeLetsQueuePass: if self.is_plain_wait_next(resource) { return false });
+        let is_frozen = self.state.freezes.is_frozen(resource);
+        if is_frozen {
+            self.spend();
+            self.state.locks.set_parked(resource, true);
+        }
+        is_frozen
+    }
+
+    /// Suspends or resumes a multi-key waiter, as the freezes require. Returns `true` if it changed.
+    pub(super) fn update_suspension(&mut self, lead: &Resource, ticket: u64) -> bool {
+        let Some(waiter) = self.state.locks.waiter(lead, ticket) else {
+            return false;
+        };
+        let is_suspended = self.state.must_suspend(lead, waiter);
+        let is_change = is_suspended != waiter.is_suspended;
+        if is_change {
+            self.spend_keys(waiter.key_count());
+            let change = |waiter: &mut Waiter| waiter.is_suspended = is_suspended;
+            self.state.locks.change_waiter(lead, ticket, change);
+        }
+        is_change
+    }
+
+    /// Ends a freeze, and starts the sweep that lets its queues continue.
+    pub(crate) fn end_freeze(&mut self, id: &FreezeId, why: FreezeEnd) {
+        self.spend();
+        let ended = self.state.freezes.change(id, |record| {
+            record.sweep = Some(Sweep::Waiters(0));
+            record.freeze.take()
+        });
+        let freeze = ended.expect("only a stored freeze is ended");
+        let view = freeze.view(&id.target, self.now_ms());
+        self.state
+            .note_freeze(&id.identity, LockChange::Unfrozen(why), view);
+    }
+
+    /// Performs one step of a target's sweep. The multi-key waiters come first, in the order of their
+    /// tickets, so that the parked queues have them back in place before they continue.
+    pub(super) fn sweep(&mut self, id: &FreezeId) {
+        let record = &self.state.freezes.records()[id];
+        let has_ended = record.freeze.is_none();
+        let next = match record.sweep.clone().expect("the target has a sweep") {
+            Sweep::Waiters(after) => match self.state.next_multi_key_wait(&id.identity, after) {
+                Some((lead, ticket)) => {
+                    if !self.update_suspension(&lead, ticket) {
+                        self.spend_keys(self.state.locks.key_count_of_wait(&lead, ticket));
+                    }
+                    Some(Sweep::Waiters(ticket))
+                }
+                None => {
+                    self.spend();
+                    has_ended.then_some(Sweep::Locks(None))
+                }
+            },
+            Sweep::Locks(after) => {
+                self.spend();
+                self.state.next_parked(id, after.as_ref()).map(|lock| {
+                    if !self.state.freezes.is_frozen(&lock) {
+                        self.state.locks.set_parked(&lock, false);
+                    }
+                    Sweep::Locks(Some(lock.key))
+                })
+            }
+        };
+        self.state.freezes.change(id, |record| record.sweep = next);
+    }
+
+    /// Ends the overdue freezes of a lock, and unparks it ahead of the sweep, so that a command sees
+    /// its current state. A queue with a suspended waiter is left to the sweep, to keep its order.
+    pub(super) fn expire_due_freezes(&mut self, resource: &Resource) {
+        if !self.state.freezes.has_any(&resource.identity) {
+            return;
+        }
+        let now_ms = self.now_ms();
+        let overdue = self.state.freezes.covering(resource).filter(|(_, record)| {
+            let freeze = record.freeze.as_ref();
+            freeze.is_some_and(|freeze| freeze.until_ms < now_ms)
+        });
+        let overdue: Vec<_> = overdue.map(|(id, _)| id.clone()).collect();
+        for id in overdue {
+            if self.may_clean(1) {
+                self.end_freeze(&id, FreezeEnd::Expired);
+            }
+        }
+        let queue = self.state.locks.get(resource).map(|lock| &lock.queue);
+        if queue.is_some_and(|queue| queue.is_parked() && !queue.has_suspended())
+            && !self.state.freezes.is_frozen(resource)
+        {
+            self.state.locks.set_parked(resource, false);
+        }
+    }
+}

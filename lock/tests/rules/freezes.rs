@@ -1,0 +1,126 @@
+//! Freezes in scripts, and with more queues and targets than a script can have.
+
+use evermind_lock::command::{Action, AddFreeze, KeyId, RemoveFreeze};
+use evermind_lock::freeze::{FreezeId, FreezeTarget, FreezeView};
+use evermind_lock::limits::{
+    ANSWER_COST, EXPIRE_BUDGET, FREEZES_PER_IDENTITY_MAX, NO_EXPIRY,
+    PREFIX_FREEZES_PER_IDENTITY_MAX,
+};
+use evermind_lock::names::{Key, Reason};
+use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
+use evermind_lock::table::LockTable;
+
+use crate::actions::description;
+use crate::line::Line;
+use crate::log::Log;
+
+/// The target is a key, a prefix followed by `*`, or `*` alone.
+fn id(line: &Line<'_>) -> Result<FreezeId, String> {
+    let key = |text| Key::new(text).unwrap();
+    let text = line.word(1)?;
+    Ok(FreezeId {
+        identity: line.resource(1)?.identity,
+        target: match text.strip_suffix('*') {
+            Some("") => FreezeTarget::All,
+            Some(prefix) => FreezeTarget::Prefix(key(prefix)),
+            None => FreezeTarget::Key(key(text)),
+        },
+    })
+}
+
+/// `freeze TARGET REASON [replace] [for=MS] [owner=OWNER] [by=KEY]`
+pub(crate) fn add(line: &Line<'_>) -> Result<Action, String> {
+    Ok(Action::AddFreeze(AddFreeze {
+        caller: line.given("by")?.map(KeyId),
+        id: id(line)?,
+        owner: description(line).owner,
+        reason: Reason::new(line.word(2)?).unwrap(),
+        duration_ms: line.option("for", NO_EXPIRY)?,
+        replaces: line.words.contains(&"replace"),
+    }))
+}
+
+/// `unfreeze TARGET [by=KEY]`
+pub(crate) fn remove(line: &Line<'_>) -> Result<Action, String> {
+    Ok(Action::RemoveFreeze(RemoveFreeze {
+        caller: line.given("by")?.map(KeyId),
+        id: id(line)?,
+    }))
+}
+
+pub(crate) fn text(freeze: &FreezeView) -> String {
+    let star = if freeze.target.is_prefix() { "*" } else { "" };
+    let owner = freeze.owner.as_ref().map_or("nobody", |it| it.as_str());
+    let end = match freeze.expires_in_ms {
+        NO_EXPIRY => "no end".to_owned(),
+        ms => format!("{ms} ms left"),
+    };
+    let target = freeze.target.text();
+    let FreezeView { reason, age_ms, .. } = freeze;
+    format!("{target}{star}: {reason}, of {owner}, {age_ms} ms old, {end}")
+}
+
+pub(crate) fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
+    let identity = line.resource(0)?.identity;
+    let lines: Vec<_> = table.freezes(&identity).map(|it| text(&it)).collect();
+    Ok(format!("[{}]", lines.join("; ")))
+}
+
+#[test]
+fn the_end_of_a_freeze_over_10000_queues_takes_bounded_entries() {
+    const QUEUES: usize = 10_000;
+    let mut log = Log::new();
+    log.own("freeze deploy/* sale for=1000");
+    for number in 0..QUEUES {
+        let outcome = log.acquire(&format!("deploy/{number}"), "first", 1, 2_000);
+        assert_eq!(outcome, Outcome::Queued);
+    }
+    assert!(!log.has_backlog());
+
+    // Every window has passed too, but only after the end of the freeze.
+    log.now_ms = 5_000;
+    let (_, mut events) = log.own("expire");
+    // A request does not overtake a waiter that the sweep has not reached.
+    let (outcome, more) = log.run_on(1, "acquire deploy/9999 late window=0");
+    assert!(matches!(
+        outcome,
+        Outcome::Refused(Refusal::LockHeld { .. })
+    ));
+    events.extend(more);
+    while log.has_backlog() {
+        let (_, more) = log.own("expire");
+        assert!(more.len() <= (EXPIRE_BUDGET / ANSWER_COST) as usize);
+        events.extend(more);
+    }
+    let is_grant = |event: &&Event| matches!(event, Event::WaitEnded { outcome, .. } if outcome.granted().is_some());
+    assert_eq!(events.iter().filter(is_grant).count(), QUEUES);
+    log.table.check_invariants();
+}
+
+#[test]
+fn a_tenant_has_a_bounded_number_of_freezes() {
+    let mut log = Log::new();
+    let full = Outcome::Refused(Refusal::LimitReached(Limit::Freezes));
+    for number in 0..PREFIX_FREEZES_PER_IDENTITY_MAX {
+        assert_eq!(log.own(&format!("freeze {number}/* x")).0, Outcome::Done);
+    }
+    assert_eq!(log.own("freeze * x").0, full);
+    for number in PREFIX_FREEZES_PER_IDENTITY_MAX..FREEZES_PER_IDENTITY_MAX {
+        assert_eq!(log.own(&format!("freeze {number} x")).0, Outcome::Done);
+    }
+    assert_eq!(log.own("freeze more x").0, full);
+    assert_eq!(log.own("freeze 0/* y replace").0, Outcome::Done);
+    assert_eq!(log.own("freeze * x identity=other").0, Outcome::Done);
+    assert_eq!(log.own("unfreeze 0/*").0, Outcome::Done);
+    assert_eq!(log.own("freeze more x").0, Outcome::Done);
+}
+
+#[test]
+fn only_a_freeze_with_an_end_needs_ticks() {
+    let mut log = Log::new();
+    log.own("freeze a x");
+    assert!(!log.table.needs_ticks());
+    log.own("freeze a x replace for=500");
+    assert!(log.table.needs_ticks());
+    assert_eq!(log.table.next_deadline_ms(), Some(501));
+}
