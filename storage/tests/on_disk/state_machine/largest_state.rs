@@ -79,18 +79,19 @@ fn locks() -> usize {
     let mut shapes = Vec::new();
     for key in [1, KEY_BYTES_MAX] {
         for (holder, counted) in [(uuid, 0), (&long, text_bytes(HOLDER_BYTES_MAX))] {
-            let lease = record(lock(key), (1_u8, 1_u8, grant(holder), 0_u8));
+            let lease = record(lock(key), (1_u8, 1_u8, grant(holder), 0_u8, false));
             shapes.push((lease, LEASE_BYTES + text_bytes(key) + counted));
         }
         let holders = vec![(grant(&long), options(), N)];
-        let holding = record(lock(key), (1_u8, 2_u8, holders, N, N, Some((N, N)), 0_u8));
+        let grants = (2_u8, holders, N, N, Some((N, N)));
+        let holding = record(lock(key), (1_u8, grants, 0_u8, false));
         shapes.push((holding, HOLDING_BYTES + text_bytes(key)));
     }
     let requests = vec![(N, N, N, N, N, N, Some(names()[0])); ATTACHMENTS_PER_WAITER_MAX];
-    let terms = (N, N, N, N, [u32::MAX; 3], N, true);
+    let terms = (N, N, N, N, [u32::MAX; 3], N, true, true);
     let waiter = (&long, terms, &requests, &requests, Some(N), names());
     let queue = vec![(waiter, Some(options()))];
-    let waiter = record(lock(KEY_BYTES_MAX), (1_u8, 0_u8, queue));
+    let waiter = record(lock(KEY_BYTES_MAX), (1_u8, 0_u8, queue, true));
     // The waiters leave that much less to the grants.
     WAITERS_MAX * waiter + pool(CLAIM_BYTES_MAX - WAITERS_MAX * WAITER_BYTES, shapes)
 }
@@ -201,6 +202,12 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
         },
         RecordKey::PinnedLimit(_) => {
             PINNED_LIMITS_MAX * record((13_u8, long()), (13_u8, PERMITS_MAX, N))
+        },
+        RecordKey::Freeze(_) => {
+            let key = (18_u8, text(IDENTITY_BYTES_MAX), 1_u8, text(KEY_BYTES_MAX));
+            let freeze = (Some(text(OWNER_BYTES_MAX)), text(REASON_BYTES_MAX), N, N);
+            let sweep = (1_u8, Some(text(KEY_BYTES_MAX)));
+            FREEZES_MAX * record(key, (18_u8, Some(freeze), Some(sweep)))
         },
         RecordKey::Logouts(_) => {
             let logins = vec![(N, [0_u8; 12]); LOGOUTS_PER_GROUP_MAX];
