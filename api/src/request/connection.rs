@@ -45,7 +45,7 @@ impl ClientConnection {
                 "this node has no room for more clients, and keeps its last connections for those that hold locks: retry later, or raise the node's --max-connections"
             }
             Some(Shortage::Cpu) => {
-                "this node has no room for more clients, and keeps its CPU time for those that hold locks: retry later, use longer leases, or give the node more CPU"
+                "this node has no room for more clients, because the cluster needs its CPU time for those that hold locks: retry later, use longer leases, or give the nodes more CPU"
             }
         };
         Err(Problem::new(Code::LimitReached, detail).retry_after(Duration::from_secs(1)))

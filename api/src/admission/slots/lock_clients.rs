@@ -7,7 +7,7 @@ use evermind_lock::command::LicenceId;
 
 /// With fewer lock clients than this, a shortage of CPU time has another cause than their number,
 /// and turning new ones away would not help the others.
-const STARVING_CLIENTS_MIN: usize = 1_000;
+const STARVING_CLIENTS_MIN: usize = 500;
 
 /// The reason that a node has no room for a new client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

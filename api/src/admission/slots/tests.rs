@@ -223,11 +223,11 @@ fn a_starved_node_turns_away_only_the_new_clients_of_a_large_fleet() {
         taken.push(slot);
         shortage
     };
-    assert!((0..1_000).all(|_| join(1, true).is_none()));
+    assert!((0..500).all(|_| join(1, true).is_none()));
     assert_eq!(join(1, true), Some(Shortage::Cpu));
     assert_eq!(join(2, true), None);
     assert_eq!(join(1, false), None);
-    assert_eq!(slots.usage(), (1_503, 10_000));
+    assert_eq!(slots.usage(), (753, 10_000));
     begin_with_key(&taken[0]);
     taken[0].use_for_locks(LicenceId(1), || true);
     assert_eq!(taken[0].shortage(), None);

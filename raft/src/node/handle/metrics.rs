@@ -13,7 +13,6 @@ use evermind_storage::disk;
 use evermind_storage::histogram::Distribution;
 
 use super::Node;
-use crate::api::SCHEDULING_DELAY_MAX;
 
 /// A node's counters and gauges. Lock grants, releases and expiries are counted only while the node
 /// is the leader.
@@ -53,10 +52,12 @@ pub struct NodeMetrics {
 }
 
 impl Node {
-    /// Returns `true` if this node's scheduling delay exceeds [`SCHEDULING_DELAY_MAX`].
+    /// Returns `true` if the scheduling delay of this node, or of the leader that executes its
+    /// writes, exceeds [`crate::api::SCHEDULING_DELAY_MAX`].
     pub fn is_cpu_starved(&self) -> bool {
         let health = &self.inner.state.leadership.health;
-        health.scheduling_delays.lock().percentile(50) > SCHEDULING_DELAY_MAX
+        let is_starved = |leader| health.has_reported_starvation(leader);
+        health.is_cpu_starved() || self.leader().is_some_and(is_starved)
     }
 
     /// Returns this node's metrics. Makes no network request.
