@@ -2,7 +2,8 @@
 //!
 //! A record describes one request for one lock: its wait and its grant. When memory is short,
 //! records are evicted from the largest tenant, and there from the largest group of similar
-//! locks. Every eviction raises the time from which reads report the history as complete.
+//! locks. The latest success and the latest failure of a lock go last. Every eviction raises the
+//! time from which reads report the history as complete.
 //!
 //! The history is a deterministic function of the log and of its [`Coverage`]. Nothing in it may
 //! depend on batch boundaries, slot numbers, hashes or the allocator.
@@ -10,6 +11,7 @@
 mod coverage;
 mod gaps;
 mod groups;
+mod jobs;
 mod lock;
 mod note;
 mod query;
@@ -18,10 +20,13 @@ mod record;
 mod store;
 mod time;
 
+use std::time::Duration;
+
 use parking_lot::RwLock;
 use serde::{Serialize, Serializer};
 
 pub use self::coverage::Coverage;
+pub use self::jobs::{JOB_PREFIXES_MAX, JOBS_MAX, Job, JobPrefix, JobReport};
 pub use self::lock::ENDED_PER_LOCK_MAX;
 pub use self::note::{End, LogPoint, Note};
 pub use self::query::{Filter, Position, Query};
@@ -30,6 +35,9 @@ pub use self::record::Entry;
 use self::store::Store;
 pub use self::store::{AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_IDENTITY_MAX, Image};
 pub use self::time::Moment;
+
+/// The time for which new prefixes wait for the readers. Writing an image takes far longer.
+const INDEX_WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// A node's history of locks, for one writer and many readers. It serializes as an [`Image`].
 #[derive(Debug, Default)]
@@ -88,6 +96,19 @@ impl SharedHistory {
     /// Continues a reading, and returns its result once it is finished. Each call is short.
     pub fn step(&self, reading: &mut Reading) -> Option<Page> {
         reading.step(&self.store.read())
+    }
+
+    /// Summarises the jobs under `prefixes`, and reads no other lock. The first call with new
+    /// prefixes indexes all locks, and returns `None` if a long read is in progress.
+    pub fn jobs(&self, prefixes: &[JobPrefix]) -> Option<JobReport> {
+        let store = self.store.read();
+        if store.jobs.prefixes == prefixes {
+            return Some(store.job_report());
+        }
+        drop(store);
+        let mut store = self.store.try_write_for(INDEX_WAIT_MAX)?;
+        store.index_jobs(prefixes);
+        Some(store.job_report())
     }
 }
 

@@ -21,6 +21,14 @@ const _: () = assert!(size_of::<Record>() <= RECORD_BYTES);
 const QUIET_RECORDS_MAX: usize = 64;
 /// A lock counts as periodic if its records are at least this far apart on average.
 const PERIOD_MS_MIN: u64 = 3_600_000;
+/// The steps of [`Lock::longevity`]. The second run of a job reaches the first step if the job runs
+/// each minute, and both if it runs each night.
+const LONGEVITY_STEPS_MS: [u64; 2] = [30_000, 12 * 3_600_000];
+/// The first tier of the locks that have reported an outcome, and have no ended records except their
+/// latest success and their latest failure.
+pub(super) const RESULTS_TIER: u8 = 5;
+/// The number of values of [`Lock::tier`].
+pub(super) const TIERS: u8 = RESULTS_TIER + 3;
 
 #[derive(Debug)]
 pub(super) struct Lock {
@@ -40,7 +48,13 @@ pub(super) struct Lock {
     /// A wrapping counter of the acquires that were refused without a wait.
     pub(super) refusals: u32,
     /// The number of ended records that report a success.
-    pub(super) successes: u32,
+    pub(super) successes: u16,
+    /// The number of ended records of a failed run.
+    pub(super) failures: u16,
+    /// True if a release has reported an outcome, even if its record was evicted.
+    pub(super) has_outcome: bool,
+    /// The date at which the lock was added to the history, in ms since 1970.
+    pub(super) first_seen_wall_ms: u64,
 }
 
 impl Lock {
@@ -53,10 +67,12 @@ impl Lock {
     }
 
     /// Returns the tier of the lock: in its first use, used once, used repeatedly, periodic, or busy.
+    /// From [`RESULTS_TIER`] on, there is one tier for each longevity.
     pub(super) fn tier(&self) -> u8 {
         let date_ms = |at: usize| self.ended[at].ended_wall_ms;
         match self.ended.len() {
             len if self.open + len > QUIET_RECORDS_MAX => 4,
+            len if self.has_outcome && len == self.results() => RESULTS_TIER + self.longevity(),
             0 => 0,
             1 => 1,
             len if date_ms(len - 1).saturating_sub(date_ms(0)) < len as u64 * PERIOD_MS_MIN => 2,
@@ -64,9 +80,34 @@ impl Lock {
         }
     }
 
+    /// Rates the time between the first and the latest use, from 0 to 2. A key that is used for one
+    /// task has 0.
+    pub(super) fn longevity(&self) -> u8 {
+        let latest_ms = self.ended.back().map_or(0, |last| last.started_wall_ms);
+        let span_ms = latest_ms.saturating_sub(self.first_seen_wall_ms);
+        let steps = LONGEVITY_STEPS_MS.iter();
+        steps.map(|step_ms| u8::from(span_ms >= *step_ms)).sum()
+    }
+
+    pub(super) fn latest_success(&self) -> Option<&Record> {
+        let mut ended = (self.successes > 0).then(|| self.ended.iter())?;
+        ended.rfind(|record| record.has_succeeded())
+    }
+
+    pub(super) fn latest_failure(&self) -> Option<&Record> {
+        let mut ended = (self.failures > 0).then(|| self.ended.iter())?;
+        ended.rfind(|record| record.has_failed())
+    }
+
+    /// Counts the ended records that go last: the latest success and the latest failure.
+    fn results(&self) -> usize {
+        usize::from(self.successes > 0) + usize::from(self.failures > 0)
+    }
+
     pub(super) fn push_ended(&mut self, record: Record) {
         self.text_bytes += record.text_bytes();
-        self.successes += u32::from(record.has_succeeded());
+        self.successes += u16::from(record.has_succeeded());
+        self.failures += u16::from(record.has_failed());
         let len = self.ended.len();
         if len == ENDED_PER_LOCK_MAX {
             self.evict_oldest();
@@ -78,12 +119,16 @@ impl Lock {
         self.ended.push_back(record);
     }
 
-    /// Evicts the older half of the ended records, rounded up, and frees their memory.
-    pub(super) fn halve(&mut self) {
-        for _ in 0..self.ended.len().div_ceil(2) {
+    /// Evicts the older half of the ended records, rounded up, and frees their memory. Spares the
+    /// latest success and the latest failure, and returns `false` if there is no other record.
+    pub(super) fn halve(&mut self) -> bool {
+        let len = self.ended.len();
+        let count = len.div_ceil(2).min(len - self.results());
+        for _ in 0..count {
             self.evict_oldest();
         }
         self.ended.shrink_to_fit();
+        count > 0
     }
 
     /// Evicts the records that ended before the cluster time `ms`. Returns `false` if there are none.
@@ -100,17 +145,22 @@ impl Lock {
         count > 0
     }
 
-    /// Evicts the oldest record. The latest success goes last, so that failures cannot hide it.
+    /// Evicts the oldest record that is neither the latest success nor the latest failure.
     fn evict_oldest(&mut self) {
-        let is_spared =
-            self.successes == 1 && self.ended.len() > 1 && self.ended[0].has_succeeded();
-        self.evict(usize::from(is_spared));
+        let is_spared = |record: &Record| {
+            (self.successes == 1 && record.has_succeeded())
+                || (self.failures == 1 && record.has_failed())
+        };
+        if let Some(at) = self.ended.iter().position(|record| !is_spared(record)) {
+            self.evict(at);
+        }
     }
 
     fn evict(&mut self, at: usize) {
         if let Some(record) = self.ended.remove(at) {
             self.text_bytes -= record.text_bytes();
-            self.successes -= u32::from(record.has_succeeded());
+            self.successes -= u16::from(record.has_succeeded());
+            self.failures -= u16::from(record.has_failed());
             self.note_evicted(&record);
         }
     }

@@ -105,6 +105,18 @@ impl Record {
         self.is_success == Some(true)
     }
 
+    /// Returns `true` if the release reported a failure, or the holder lost the lock before it.
+    pub(super) fn has_failed(&self) -> bool {
+        let is_lost = matches!(self.end, Some(End::Expired | End::ForceReleased));
+        self.is_success == Some(false) || (is_lost && self.released.is_none())
+    }
+
+    /// Returns the time of the release, or else of the end.
+    pub(super) fn finished(&self) -> Option<Moment> {
+        let released = self.released.map(|at| at.dated(self.released_wall_ms));
+        released.or(self.ended.map(|at| at.dated(self.ended_wall_ms)))
+    }
+
     /// Returns the memory of the record's texts, as if no other record shared them.
     pub(super) fn text_bytes(&self) -> usize {
         let texts = texts(&self.description, self.message.as_ref());

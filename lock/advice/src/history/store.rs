@@ -15,6 +15,7 @@ pub use self::image::Image;
 use super::coverage::Coverage;
 use super::gaps::Gaps;
 use super::groups::{Groups, Member};
+use super::jobs::JobIndex;
 use super::lock::Lock;
 use super::note::{LogPoint, Open};
 use super::record::Record;
@@ -36,7 +37,7 @@ pub(super) struct Head {
 
 #[derive(Debug)]
 pub(super) struct Tenant {
-    identity: TenantId,
+    pub(super) identity: TenantId,
     pub(super) groups: Groups,
     pub(super) gaps: Gaps,
 }
@@ -58,6 +59,7 @@ pub(super) struct Store {
     by_size: BTreeSet<(u32, usize)>,
     pub(super) bytes: usize,
     pub(super) head: Head,
+    pub(super) jobs: JobIndex,
 }
 
 impl Default for Store {
@@ -80,6 +82,7 @@ impl Default for Store {
                 stamp: Stamp::inferred(0),
                 swept_day: 0,
             },
+            jobs: JobIndex::default(),
         }
     }
 }
@@ -131,8 +134,8 @@ impl Store {
         Some(record)
     }
 
-    /// Returns the slot of a lock, and adds the lock if it is new.
-    fn slot(&mut self, resource: &Resource) -> u32 {
+    /// Returns the slot of a lock, and adds the lock with the date `wall_ms` if it is new.
+    fn slot(&mut self, resource: &Resource, wall_ms: u64) -> u32 {
         let hash = self.hasher.hash_one(resource);
         if let Some(slot) = self.slots.get(&hash) {
             return *slot;
@@ -149,17 +152,27 @@ impl Store {
             text_bytes: 0,
             refusals: 0,
             successes: 0,
+            failures: 0,
+            has_outcome: false,
+            first_seen_wall_ms: wall_ms,
         });
         let slot = if let Some(slot) = self.free_slots.pop() {
             self.locks[slot as usize] = lock;
             self.members[slot as usize] = Member::new(key);
             slot
         } else {
+            // Doubling would take the index beyond its share of the memory.
+            if self.locks.len() == self.locks.capacity() {
+                self.locks.reserve_exact(self.locks.len() / 4 + 1);
+            }
             self.locks.push(lock);
             self.members.push(Member::new(key));
             u32::try_from(self.locks.len() - 1).expect("the memory limit allows far fewer locks")
         };
         self.slots.insert(hash, slot);
+        if let Some(lock) = &self.locks[slot as usize] {
+            self.jobs.add(slot, &resource.identity, lock);
+        }
         slot
     }
 

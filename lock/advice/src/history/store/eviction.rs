@@ -28,10 +28,9 @@ impl Store {
 
     fn evict(&mut self, tenant: usize) {
         let slot = self.tenants[tenant].groups.victim();
-        if self.lock(slot).ended.is_empty() {
-            self.evict_open(slot);
-        } else {
-            self.lock(slot).halve();
+        if !self.lock(slot).halve() && !self.evict_open(slot) {
+            // Only the latest success and the latest failure are left.
+            self.lock(slot).evict_before(u64::MAX);
         }
         self.recount(slot);
     }
@@ -80,6 +79,7 @@ impl Store {
             self.slots.remove(&lock.hash);
             self.free_slots.push(slot);
         }
+        self.jobs.update(slot, self.locks[slot as usize].as_ref());
         let after = tenant.groups.bytes();
         self.bytes = self.bytes + after - before;
         let [old, new] = [before, after].map(|bytes| (bytes | 1).ilog2());

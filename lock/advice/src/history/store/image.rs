@@ -36,6 +36,8 @@ struct LockImage<'a> {
     key: Key,
     complete: Moment,
     refusals: u32,
+    has_outcome: bool,
+    first_seen_wall_ms: u64,
     open: Vec<(Open, Record)>,
     ended: Cow<'a, VecDeque<Record>>,
 }
@@ -60,6 +62,8 @@ impl Store {
                 key: lock.key.clone(),
                 complete: lock.complete,
                 refusals: lock.refusals,
+                has_outcome: lock.has_outcome,
+                first_seen_wall_ms: lock.first_seen_wall_ms,
                 open: self
                     .open_of(slot)
                     .map(|(id, record)| (id, record.clone()))
@@ -83,13 +87,15 @@ impl Store {
     }
 
     fn restore_lock(&mut self, identity: TenantId, image: LockImage<'_>) {
-        let slot = self.slot(&Resource {
+        let resource = Resource {
             identity,
             key: image.key,
-        });
+        };
+        let slot = self.slot(&resource, image.first_seen_wall_ms);
         let lock = self.lock(slot);
         lock.complete = image.complete;
         lock.refusals = image.refusals;
+        lock.has_outcome = image.has_outcome;
         for record in image.ended.into_owned() {
             lock.push_ended(record);
         }

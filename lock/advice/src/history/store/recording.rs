@@ -46,11 +46,14 @@ impl Store {
             Change::Downgraded { .. } | Change::DelayEnded { .. } | Change::Refused => {
                 self.find(&event.resource)
             }
-            _ => Some(self.slot(&event.resource)),
+            _ => Some(self.slot(&event.resource, now.wall_ms)),
         };
         let Some(slot) = slot else {
             return;
         };
+        if event.is_success.is_some() {
+            self.lock(slot).has_outcome = true;
+        }
         let mut resume = |id| {
             self.take(slot, id)
                 .unwrap_or_else(|| Record::inferred(event, id, now))
