@@ -4,7 +4,9 @@ use std::path::Path;
 use evermind_advice::history::Moment;
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::Description;
-use evermind_lock::lock_event::{AcquireParams, JobOutcome, LockChange, LockUse, WaitEnd};
+use evermind_lock::lock_event::{
+    AcquireParams, EventDetails, JobOutcome, LockChange, LockUse, WaitEnd,
+};
 use evermind_lock::names::{Key, Metadata, OutcomeMessage, Owner, Resource, TenantId};
 use evermind_storage::disk::Disk;
 use evermind_storage::testing::{Fault, InlineExecutor, SimDisk};
@@ -65,7 +67,10 @@ fn apply(history: &LockHistory, entries: RangeInclusive<u64>) {
             change,
             at_ms: index,
             held_ms: Some(1),
-            details: Some(Box::new((description.clone(), LockMode::Exclusive))),
+            details: Some(Box::new(EventDetails::Client(
+                description.clone(),
+                LockMode::Exclusive,
+            ))),
             asked: AcquireParams::default(),
             outcome: Some(JobOutcome {
                 is_success: run % 3 == 0,
@@ -194,7 +199,10 @@ fn the_metadata_of_a_multi_key_request_fills_the_queue_only_once() {
         change: LockChange::Released(1),
         at_ms: 1,
         held_ms: None,
-        details: Some(Box::new((description.clone(), LockMode::Exclusive))),
+        details: Some(Box::new(EventDetails::Client(
+            description.clone(),
+            LockMode::Exclusive,
+        ))),
         asked: AcquireParams::default(),
         outcome: None,
     };
@@ -220,6 +228,6 @@ fn the_layout_is_frozen() {
     let mix = |hash: u32, byte: &u8| hash.wrapping_mul(31).wrapping_add(u32::from(*byte));
     assert_eq!(
         (bytes.len(), bytes.iter().fold(0, mix)),
-        (18_316, 1_284_774_838)
+        (18_313, 3_717_922_465)
     );
 }
