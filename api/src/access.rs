@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use crate::contract::admin_tokens::AdminTokens;
 use crate::metrics::gauges::Gauges;
 use crate::server::cors::Origin;
+use crate::tokens::SavedKeys;
 
 /// The options of the HTTP API that are fixed at its start. [`crate::App::reload`] sets the others.
 #[derive(Default)]
@@ -19,13 +20,16 @@ pub struct Access {
     pub audit_file: Option<Arc<dyn AuditFile>>,
     /// Host-level values for `/metrics`, such as free disk space.
     pub gauges: Arc<Gauges>,
+    /// The saved signing keys of token issuers. By default, no keys are saved.
+    pub issuer_keys: SavedKeys,
     /// The web origins that may make cross-origin (CORS) requests, except to the admin routes.
     pub origins: Vec<Origin>,
     /// True if responses to acquires recommend a lease in the `Evermind-Advice` header.
     pub advises: bool,
 }
 
-/// The access policy for `/metrics`. Metrics never identify a client, lock or licence.
+/// The access policy for `/metrics`. Metrics identify no client or licence, and no lock except
+/// those of [monitored jobs](crate::App::monitor_jobs).
 #[derive(Debug, Clone, Default)]
 pub enum MetricsAccess {
     /// Metrics are not served.

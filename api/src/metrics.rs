@@ -3,6 +3,7 @@
 pub(crate) mod deadlocks;
 pub(crate) mod gauges;
 pub(crate) mod http;
+mod jobs;
 pub(crate) mod node;
 pub(crate) mod page;
 mod process;

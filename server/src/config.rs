@@ -13,7 +13,8 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 
 use evermind_api::{
-    AdminTokens, BOOTSTRAP_IDENTITY, MetricsAccess, Origin, chosen_key_fault, hash,
+    AdminTokens, BOOTSTRAP_IDENTITY, JOB_PREFIXES_MAX, JobPrefix, MetricsAccess, Origin,
+    chosen_key_fault, hash,
 };
 use evermind_lock::command::KeyHash;
 use evermind_lock::names::TenantId;
@@ -61,6 +62,7 @@ pub(crate) struct ServeConfig {
     pub(crate) bootstrap_key: Option<(KeyHash, TenantId)>,
     pub(crate) admin_token: Option<AdminTokens>,
     pub(crate) metrics: MetricsAccess,
+    pub(crate) job_prefixes: Vec<JobPrefix>,
     pub(crate) audit_log: Option<PathBuf>,
     pub(crate) rate_limit: Option<RateLimit>,
     pub(crate) advises: bool,
@@ -137,6 +139,7 @@ impl ServeConfig {
             bootstrap_key: bootstrap_key.as_deref().map(hashed_key).transpose()?,
             admin_token: admin_tokens(admin_token.as_deref(), settings.admin_token_hash)?,
             metrics,
+            job_prefixes: job_prefixes(settings.monitor_jobs)?,
             audit_log: settings.audit_log,
             rate_limit: settings.rate_limit,
             advises: settings.advise.unwrap_or_default(),
@@ -304,6 +307,18 @@ fn metrics_access(token: Option<&str>, listen: &ListenAddress) -> Result<Metrics
         Some(token) => MetricsAccess::Tokens(parse_tokens("metrics-token", token)?),
         None => listen.metrics_without_token(),
     })
+}
+
+/// Sorts the prefixes, so that nodes export the same jobs whatever the order of their lists.
+fn job_prefixes(prefixes: Option<Vec<JobPrefix>>) -> Result<Vec<JobPrefix>, Failure> {
+    let mut prefixes = prefixes.unwrap_or_default();
+    prefixes.sort();
+    prefixes.dedup();
+    if prefixes.len() <= JOB_PREFIXES_MAX {
+        return Ok(prefixes);
+    }
+    let message = format!("--monitor-jobs has more than {JOB_PREFIXES_MAX} prefixes");
+    Err(Failure::usage(message).hint("name a prefix that the jobs share, such as default:cron/"))
 }
 
 /// Returns the number of worker threads, 1 to 1024. The default is half the CPU cores, which leaves

@@ -14,7 +14,7 @@ use std::process::{Command, ExitCode};
 use std::sync::Arc;
 
 use clap::ArgMatches;
-use evermind_api::{Access, App, Gauges, Limits};
+use evermind_api::{Access, App, Gauges, Limits, SavedKeys};
 use evermind_process::exit::{Failure, NODE_UNFIT};
 use evermind_process::runtime::{disable_core_dumps, raise_open_file_limit, run_with_workers};
 use evermind_process::say;
@@ -41,7 +41,8 @@ use crate::{disk_space, logging, older_copy, open_files, shutdown};
     Flags override variables, and variables override the file. An unknown variable that starts\n\
     with EVERMIND_ is an error. A node with a loopback address as its name listens only on loopback\n\
     by default.\n\n\
-    SIGHUP reloads the log level, the rate limit, the admin and metrics tokens, and the TLS files.\n\n\
+    SIGHUP reloads the log level, the rate limit, the monitored jobs, the admin and metrics tokens,\n\
+    and the TLS files.\n\n\
     To start a cluster on three machines:\n  \
     evermind init a.example b.example c.example  # writes node.toml; copy it to each machine\n  \
     evermind serve --config node.toml            # on each machine\n  \
@@ -224,6 +225,7 @@ async fn serve(
         cluster_secret: config.cluster_secret,
         audit_file: audit_file.map(|file| Arc::new(file) as _),
         gauges,
+        issuer_keys: SavedKeys::load(config.data_dir.join("issuers")),
         origins: config.cors_origins,
         advises: config.advises,
     };

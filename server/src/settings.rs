@@ -9,7 +9,7 @@ pub(crate) mod unknown_variables;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, FromArgMatches as _};
-use evermind_api::Origin;
+use evermind_api::{JobPrefix, Origin};
 use evermind_process::exit::{Failure, OTHER};
 use evermind_process::secret;
 use evermind_raft::node::Timing;
@@ -128,6 +128,11 @@ pub(crate) struct Settings {
     /// File that contains the metrics token
     #[arg(long, value_name = "FILE")]
     pub(crate) metrics_token_file: Option<PathBuf>,
+    /// Report the locks under these prefixes as jobs in /metrics, for example default:cron/; up to
+    /// 100 prefixes, identical on every node [default: no metric names a lock]
+    #[arg(long, value_name = "TENANT:PREFIX,…", value_delimiter = ',')]
+    #[arg(verbatim_doc_comment)]
+    pub(crate) monitor_jobs: Option<Vec<JobPrefix>>,
     /// Append a JSON line to this file before and after each administrative change, in addition to
     /// the cluster's audit log (see `evermind audit`)
     #[arg(long, value_name = "FILE", verbatim_doc_comment)]

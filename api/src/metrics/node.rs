@@ -4,13 +4,13 @@ use evermind_raft::api::{ClusterStatus, Role};
 use evermind_raft::node::NodeMetrics;
 
 use super::page::Page;
-use super::process;
 use super::table::{
     ACCEPTED_RELEASES, APPLIED_INDEX, BUILD_INFO, DISK_STALLED, DISK_SYNC, FAILING_RULES,
     FAILURE_TOLERANCE, GRANTS, HAS_LEADER, HEARTBEAT_INTERVAL, IS_LEADER, LAST_CONTACT,
     LEADER_CHANGES, LEASES, LEASES_ENDED, LIMIT_USAGE, REPLICATION_LAG, REPLICATION_LAG_TIME,
     ROUND_TRIP, SCHEDULING_DELAY, TERM, VOTERS, WAITERS, WRITES_STALLED,
 };
+use super::{jobs, process};
 use crate::backend::{Backend, Condition};
 use crate::request::state::AppState;
 
@@ -20,6 +20,7 @@ pub(crate) async fn page<B: Backend>(state: &AppState<B>) -> Page {
         .deadlocks
         .write(&state.backend, &state.time_budget, &mut page)
         .await;
+    jobs::write(state, &mut page).await;
     let status = state.backend.status();
     write_cluster(
         &mut page,
@@ -30,7 +31,11 @@ pub(crate) async fn page<B: Backend>(state: &AppState<B>) -> Page {
     let (reserved, connections_max) = state.slots.usage();
     write_usage(&mut page, "connections", reserved, connections_max);
     state.http_metrics.write(&mut page);
-    page.count(FAILING_RULES, &[], state.tokens.failing_rules() as u64);
+    page.count(
+        FAILING_RULES,
+        &[],
+        state.tokens.failing_rules().len() as u64,
+    );
     state.gauges.write(&mut page);
     process::write(&mut page);
     let labels = [

@@ -1,7 +1,9 @@
-//! The tokens and the rate limit, which can change while a node serves.
+//! The tokens, the rate limit and the monitored jobs, which can change while a node serves.
 
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
+use evermind_advice::history::JobPrefix;
 use evermind_lock::command::LicenceId;
 use parking_lot::RwLock;
 
@@ -16,6 +18,7 @@ pub(crate) struct Policy {
     admin_tokens: RwLock<Option<AdminTokens>>,
     metrics: RwLock<MetricsAccess>,
     licence_rate: RwLock<Option<LicenceRate>>,
+    job_prefixes: RwLock<Arc<[JobPrefix]>>,
 }
 
 impl Policy {
@@ -41,6 +44,14 @@ impl Policy {
 
     pub(crate) fn metrics(&self) -> MetricsAccess {
         self.metrics.read().clone()
+    }
+
+    pub(crate) fn set_job_prefixes(&self, prefixes: Vec<JobPrefix>) {
+        *self.job_prefixes.write() = prefixes.into();
+    }
+
+    pub(crate) fn job_prefixes(&self) -> Arc<[JobPrefix]> {
+        Arc::clone(&self.job_prefixes.read())
     }
 
     /// Counts a request towards the rate limit of its licence, or refuses it with 429.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse as _;
+use evermind_advice::history::JobPrefix;
 use evermind_protocol::headers::{EVERMIND_PREFER, THIS_NODE};
 use http::header::{ALLOW, CACHE_CONTROL, CONNECTION, HOST, SERVER, TE, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Version};
@@ -128,6 +129,12 @@ impl App {
         licence_requests_per_second: Option<NonZeroU32>,
     ) {
         self.policy.set(admin, metrics, licence_requests_per_second);
+    }
+
+    /// Makes `/metrics` report the locks under `prefixes`, which must be distinct, as jobs. Until
+    /// the first call, no metric names a lock.
+    pub fn monitor_jobs(&self, prefixes: Vec<JobPrefix>) {
+        self.policy.set_job_prefixes(prefixes);
     }
 
     /// Returns the path templates of all routes, such as `/v1/locks/{key}`.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use evermind_api::{Access, AdminTokens, Gauges, Limits, MetricsAccess};
+use evermind_lock::lock_event::LockChange;
 
+use crate::statistics::happens;
 use crate::support::fake::Answer;
 use crate::support::script::API_KEY;
 use crate::support::server::{ADMIN_TOKEN, Reply, Server};
@@ -108,4 +110,33 @@ async fn requests_are_counted_by_operation_and_outcome() {
             page.body
         );
     }
+}
+
+#[tokio::test]
+async fn only_monitored_locks_are_named_and_only_by_a_ready_node() {
+    let server = serve(MetricsAccess::Open, Arc::default()).await;
+    let key = r#"cron/"é"\"#;
+    happens(&server.fake, 1_000, key, LockChange::Granted(1, None));
+    happens(&server.fake, 2_000, key, LockChange::Queued(1));
+    happens(&server.fake, 2_500, key, LockChange::Expired(1));
+    happens(&server.fake, 3_000, "secret", LockChange::Granted(2, None));
+    let page = async || scrape_with(&server, "host: localhost").await.body;
+    assert!(!page().await.contains("evermind_job"));
+
+    server.monitor_jobs("acme:cron/");
+    let text = page().await;
+    let samples = text.lines().filter(|line| line.starts_with("evermind_job"));
+    let labels = r#"{tenant="acme",key="cron/\"é\"\\"}"#;
+    let expected = [
+        format!("evermind_job_last_success_timestamp_seconds{labels} 0.0"),
+        format!("evermind_job_last_failure_timestamp_seconds{labels} 86402.5"),
+        format!("evermind_job_first_seen_timestamp_seconds{labels} 86401.0"),
+        format!("evermind_job_held_seconds{labels} 0.0"),
+        format!("evermind_job_waiters{labels} 1"),
+        r#"evermind_jobs_omitted{tenant="acme",prefix="cron/"} 0"#.to_owned(),
+    ];
+    assert_eq!(samples.collect::<Vec<_>>(), expected);
+
+    server.fake.answer(Answer::Lag);
+    assert!(!page().await.contains("evermind_job"));
 }

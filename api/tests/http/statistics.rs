@@ -146,7 +146,7 @@ async fn a_grant_names_a_better_lease_if_the_operator_wants_that() {
 }
 
 /// Applies a log entry with one change of a lock of `acme`, at the cluster time `at_ms`.
-fn happens(fake: &Fake, at_ms: u64, key: &str, change: LockChange) {
+pub(crate) fn happens(fake: &Fake, at_ms: u64, key: &str, change: LockChange) {
     let event = LockEvent {
         resource: Resource {
             identity: TenantId::new("acme").unwrap(),
@@ -214,6 +214,7 @@ async fn a_scoped_key_reads_the_history_of_its_prefix_only() {
         ("to=1970-01-02T00:00:00.019Z", json!([1])),
         ("last=60000", json!([2])),
         ("outcome=success", json!([])),
+        ("failing=true", json!([])),
     ] {
         let page = get(&format!("prefix=jobs/&{query}")).await.json();
         let records = page["records"].as_array().unwrap().iter();

@@ -23,6 +23,17 @@ fn rejected(change: impl FnOnce(&mut Settings)) -> String {
 }
 
 #[test]
+fn monitored_prefixes_are_bounded_and_count_once() {
+    let prefixes = |count: usize| {
+        let numbers = (0..count).chain(0..count);
+        Some(numbers.map(|n| format!("a:{n}").parse().unwrap()).collect())
+    };
+    assert_eq!(job_prefixes(prefixes(100)).unwrap().len(), 100);
+    let message = rejected(|settings| settings.monitor_jobs = prefixes(101));
+    assert!(message.contains("more than 100"), "{message}");
+}
+
+#[test]
 fn the_defaults_listen_on_loopback() {
     let config = ServeConfig::new(settings()).unwrap();
     assert_eq!(

@@ -1,9 +1,9 @@
-//! Reloads the log level, the rate limit, and the admin and metrics tokens on SIGHUP.
+//! Reloads the log level, the rate limit, the monitored jobs and the tokens on SIGHUP.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use evermind_api::{AdminTokens, App, MetricsAccess};
+use evermind_api::{AdminTokens, App, JobPrefix, MetricsAccess};
 use evermind_process::exit::Failure;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
@@ -18,6 +18,7 @@ pub(super) struct Reloaded {
     pub(super) admin: Option<AdminTokens>,
     metrics: MetricsAccess,
     rate_limit: Option<NonZeroU32>,
+    job_prefixes: Vec<JobPrefix>,
 }
 
 impl Reloaded {
@@ -30,6 +31,7 @@ impl Reloaded {
                 MetricsAccess::Open | MetricsAccess::Off => listen.metrics_without_token(),
             },
             rate_limit: config.rate_limit.map(|limit| limit.0),
+            job_prefixes: config.job_prefixes.clone(),
         }
     }
 }
@@ -76,7 +78,7 @@ impl Reloader {
         self.log_level.set(&config.log_level)?;
         if needs_restart {
             tracing::warn!(
-                "some changed settings need a restart: a reload applies only the log level, the rate limit, and the admin and metrics tokens"
+                "some changed settings need a restart: a reload applies only the log level, the rate limit, the monitored jobs, and the admin and metrics tokens"
             );
         }
         Ok(config)
@@ -85,7 +87,10 @@ impl Reloader {
 
 /// Applies the current settings to `app`, and again after each reload.
 pub(super) fn apply(mut reloads: watch::Receiver<Reloaded>, app: App) {
-    let set = move |new: Reloaded| app.reload(new.admin, new.metrics, new.rate_limit);
+    let set = move |new: Reloaded| {
+        app.reload(new.admin, new.metrics, new.rate_limit);
+        app.monitor_jobs(new.job_prefixes);
+    };
     set(reloads.borrow_and_update().clone());
     tokio::spawn(async move {
         while reloads.changed().await.is_ok() {
@@ -104,6 +109,7 @@ fn fixed(settings: &Settings) -> Settings {
         admin_token_hash: None,
         metrics_token: None,
         metrics_token_file: None,
+        monitor_jobs: None,
         ..settings.clone()
     }
 }

@@ -184,6 +184,13 @@ fn a_reload_applies_a_valid_file_and_ends_the_access_of_the_old_token() {
     let mut events = String::new();
     stream.read_to_string(&mut events).unwrap();
     assert!(events.contains(r#""error","status":401"#), "{events}");
+
+    machine.reload(NEW, "monitor-jobs = ['a:cron/']", "reloaded the settings");
+    until("the prefix is monitored", SOON, || {
+        let page = machine.answers(&Request::get("/metrics"), 200).body;
+        let line = r#"evermind_jobs_omitted{tenant="a",prefix="cron/"} 0"#;
+        String::from_utf8_lossy(&page).contains(line).then_some(())
+    });
 }
 
 #[test]

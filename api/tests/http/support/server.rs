@@ -44,22 +44,17 @@ impl Server {
         Self::with(answer, Limits::default()).await
     }
 
-    /// Creates an API key of the tenant `acme` with every permission but `hold`. Returns its secret.
+    /// Creates an API key of the tenant `acme` that may also force. Returns its secret.
     pub(crate) async fn acme_key(&self, prefix: Option<&str>) -> String {
         let permissions = ["acquire", "read", "force"];
-        let body =
-            json!({ "licenceKey": LICENCE_KEY, "prefix": prefix, "permissions": permissions });
-        let reply = self.post("/api-key", body.to_string()).await;
-        reply.json()["apiKey"]
-            .as_str()
-            .expect(&reply.body)
-            .to_owned()
+        self.key_with(json!({ "prefix": prefix, "permissions": permissions }))
+            .await
     }
 
-    /// Creates an API key of the tenant `acme` with `hold`, but not `force`. Returns its secret.
-    pub(crate) async fn holding_key(&self) -> String {
-        let body = json!({ "licenceKey": LICENCE_KEY, "permissions": ["acquire", "read", "hold"] });
-        let reply = self.post("/api-key", body.to_string()).await;
+    /// Creates an API key of the tenant `acme` with these terms. Returns its secret.
+    pub(crate) async fn key_with(&self, mut terms: Value) -> String {
+        terms["licenceKey"] = json!(LICENCE_KEY);
+        let reply = self.post("/api-key", terms.to_string()).await;
         reply.json()["apiKey"]
             .as_str()
             .expect(&reply.body)
@@ -131,6 +126,10 @@ impl Server {
     pub(crate) fn with_metrics(self, metrics: MetricsAccess) -> Self {
         self.app.reload(admin_tokens(), metrics, None);
         self
+    }
+
+    pub(crate) fn monitor_jobs(&self, prefix: &str) {
+        self.app.monitor_jobs(vec![prefix.parse().unwrap()]);
     }
 
     /// Limits each licence to `per_second` requests. 0 means no limit.
