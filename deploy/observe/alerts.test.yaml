@@ -206,6 +206,24 @@ tests:
           - exp_labels: {severity: warning, instance: n1}
             exp_annotations: {summary: The disk of n1 will be full within 4 hours}
 
+  # An issuer is down for n1 from 10 min to 30 min, and for n2 only briefly.
+  - interval: 1m
+    input_series:
+      - series: evermind_trust_rules_failing{instance="n1"}
+        values: 0x9 2x19 0x10
+      - series: evermind_trust_rules_failing{instance="n2"}
+        values: 0x12 2x3 0x23
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: EvermindIssuerDown
+      - eval_time: 15m
+        alertname: EvermindIssuerDown
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: n1}
+            exp_annotations: {summary: n1 cannot fetch the signing keys of a token issuer}
+      - eval_time: 30m
+        alertname: EvermindIssuerDown
+
   # A backup of n1 fails after 10 min, and the next one succeeds after 30 min.
   - interval: 1m
     input_series:
@@ -293,3 +311,189 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: b, instance: b1}
             exp_annotations: {summary: "The disk of b1 has only 3MiB free"}
+
+  # Without thresholds, a job may go 25 h without a success, and hold its lock for 6 h.
+  - interval: 4m
+    input_series:
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="nightly"}
+        values: 3600x420
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="nightly"}
+        values: 1x420
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="nightly"}
+        values: 0+240x420
+    alert_rule_test:
+      - eval_time: 6h
+        alertname: EvermindJobHeldTooLong
+      - eval_time: 6h8m
+        alertname: EvermindJobHeldTooLong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: nightly}
+            exp_annotations: {summary: The job nightly of t has held its lock for 6h 8m 0s}
+      - eval_time: 26h
+        alertname: EvermindJobOverdue
+      - eval_time: 26h8m
+        alertname: EvermindJobOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: nightly}
+            exp_annotations: {summary: The job nightly of t has not succeeded for 1d 1h 8m 0s}
+
+  # The cluster's threshold is 10 min. `weekly` has its own, `retired` gets Inf at 20 min, `new` has
+  # never succeeded, and `future` has a success from a wrong clock. `recovers` succeeds at 20 min.
+  - interval: 1m
+    input_series:
+      - series: evermind:job_max_age_seconds{job="evermind"}
+        values: 600x30
+      - series: evermind:job_max_age_seconds{job="evermind",tenant="t",key="weekly"}
+        values: 691200x30
+      - series: evermind:job_max_age_seconds{job="evermind",tenant="t",key="retired"}
+        values: _x20 Inf Inf Inf Inf Inf Inf
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="weekly"}
+        values: 60x30
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="weekly"}
+        values: 1x30
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="weekly"}
+        values: 0x30
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="retired"}
+        values: 60x30
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="retired"}
+        values: 1x30
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="retired"}
+        values: 0x30
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="new"}
+        values: 0x30
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="new"}
+        values: 300x30
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="new"}
+        values: 0x30
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="future"}
+        values: 4680x30
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="future"}
+        values: 1x30
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="future"}
+        values: 0x30
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="recovers"}
+        values: 60x19 1200x10
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="recovers"}
+        values: 1x30
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="recovers"}
+        values: 0x30
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind-2",instance="n1",tenant="t",key="elsewhere"}
+        values: 60x30
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind-2",instance="n1",tenant="t",key="elsewhere"}
+        values: 1x30
+      - series: evermind_job_held_seconds{job="evermind-2",instance="n1",tenant="t",key="elsewhere"}
+        values: 0x30
+    alert_rule_test:
+      - eval_time: 17m
+        alertname: EvermindJobOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: retired}
+            exp_annotations: {summary: The job retired of t has not succeeded for 16m 0s}
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: recovers}
+            exp_annotations: {summary: The job recovers of t has not succeeded for 16m 0s}
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: future}
+            exp_annotations: {summary: The job future of t has not succeeded for 1h 1m 0s}
+      - eval_time: 22m
+        alertname: EvermindJobOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: new}
+            exp_annotations: {summary: The job new of t has not succeeded for 17m 0s}
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: future}
+            exp_annotations: {summary: The job future of t has not succeeded for 56m 0s}
+
+  # The only node exports nothing from 10 to 14 min. No alert ends, and no alert begins.
+  - interval: 1m
+    input_series:
+      - series: evermind:job_max_age_seconds{job="evermind",tenant="t",key="stuck"}
+        values: 120x30
+      - series: evermind:job_max_held_seconds{job="evermind",tenant="t",key="stuck"}
+        values: 60x30
+      - series: evermind:job_max_age_seconds{job="evermind",tenant="t",key="healthy"}
+        values: 3600x30
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="stuck"}
+        values: 60x9 stale _x3 60x10
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="stuck"}
+        values: 1x9 stale _x3 1x10
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="stuck"}
+        values: 0+60x9 stale _x3 840+60x10
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="healthy"}
+        values: 60x9 stale _x3 60x10
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="healthy"}
+        values: 1x9 stale _x3 1x10
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="healthy"}
+        values: 0x9 stale _x3 0x10
+    alert_rule_test:
+      - eval_time: 13m30s
+        alertname: EvermindJobOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: stuck}
+            exp_annotations: {summary: The job stuck of t has not succeeded for 12m 30s}
+      - eval_time: 13m30s
+        alertname: EvermindJobHeldTooLong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: stuck}
+            exp_annotations: {summary: The job stuck of t has held its lock for 9m 0s}
+      - eval_time: 13m30s
+        alertname: EvermindJobMissing
+      - eval_time: 15m
+        alertname: EvermindJobOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: stuck}
+            exp_annotations: {summary: The job stuck of t has not succeeded for 14m 0s}
+      - eval_time: 15m
+        alertname: EvermindJobHeldTooLong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: stuck}
+            exp_annotations: {summary: The job stuck of t has held its lock for 15m 0s}
+
+  # One node lacks the success, because its history is incomplete.
+  - interval: 1m
+    input_series:
+      - series: evermind:job_max_age_seconds{job="evermind",tenant="t",key="nightly"}
+        values: 600x20
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="nightly"}
+        values: 0+60x20
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="nightly"}
+        values: 1x20
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="nightly"}
+        values: 0x20
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n2",tenant="t",key="nightly"}
+        values: 0x20
+      - series: evermind_job_first_seen_timestamp_seconds{job="evermind",instance="n2",tenant="t",key="nightly"}
+        values: 1x20
+      - series: evermind_job_held_seconds{job="evermind",instance="n2",tenant="t",key="nightly"}
+        values: 0x20
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: EvermindJobOverdue
+
+  # A job with a threshold has never run. The cluster is down from 10 min on.
+  - interval: 1m
+    input_series:
+      - series: evermind:job_max_age_seconds{job="evermind"}
+        values: 600x20
+      - series: evermind:job_max_age_seconds{job="evermind",tenant="t",key="typo"}
+        values: 600x20
+      - series: evermind:job_max_age_seconds{job="evermind",tenant="t",key="retired"}
+        values: Inf Inf Inf Inf Inf Inf
+      - series: evermind_has_leader{job="evermind",instance="n1"}
+        values: 1x9 stale
+      - series: up{job="evermind",instance="n1"}
+        values: 1x9 0x10
+      - series: evermind_jobs_omitted{job="evermind",instance="n1",tenant="t",prefix="cron/"}
+        values: 7x9
+      - series: evermind_jobs_omitted{job="evermind",instance="n1",tenant="t",prefix="ci/"}
+        values: 0x9
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: EvermindJobMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: typo}
+            exp_annotations: {summary: "The job typo of t has a threshold, but no metrics"}
+      - eval_time: 18m
+        alertname: EvermindJobMissing
+      - eval_time: 5m
+        alertname: EvermindJobsOmitted
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, prefix: cron/}
+            exp_annotations: {summary: 7 locks under cron/ of t are not monitored}

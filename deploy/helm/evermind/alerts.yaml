@@ -128,6 +128,14 @@ groups:
         annotations:
           summary: The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
 
+      - alert: EvermindIssuerDown
+        expr: evermind_trust_rules_failing > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} cannot fetch the signing keys of a token issuer'
+
       - alert: EvermindBackupFailed
         expr: evermind_backup_failing == 1
         for: 5m
@@ -160,3 +168,62 @@ groups:
           severity: warning
         annotations:
           summary: The disk of {{ $labels.instance }} will be full within 4 hours
+
+  # These rules need `--monitor-jobs`. In them, `job` is the cluster, and `key` is the monitored job.
+  # A job's threshold is the first of these that exists: the recorded series with its labels, the
+  # recorded series without a `key`, and the number in the rule. docs/operate/monitoring.md has
+  # examples. A node exports no job while it restarts, so each rule looks back for 5 minutes.
+  - name: evermind-jobs
+    rules:
+      - alert: EvermindJobOverdue
+        # A job that has never succeeded counts from its first use. Without `abs`, a date from a wrong
+        # clock would silence the alert until that date.
+        expr: >-
+          abs(time() - (
+            max by (job, tenant, key) (last_over_time(evermind_job_last_success_timestamp_seconds[5m])) > 0
+            or min by (job, tenant, key) (last_over_time(evermind_job_first_seen_timestamp_seconds[5m]))
+          )) > (
+            max by (job, tenant, key) (evermind:job_max_age_seconds)
+            or 0 * max by (job, tenant, key) (last_over_time(evermind_job_held_seconds[5m]))
+              + on (job) group_left () max by (job) (evermind:job_max_age_seconds{key=""})
+            or 0 * max by (job, tenant, key) (last_over_time(evermind_job_held_seconds[5m])) + 25 * 3600
+          )
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: The job {{ $labels.key }} of {{ $labels.tenant }} has not succeeded for {{ $value | humanizeDuration }}
+
+      - alert: EvermindJobHeldTooLong
+        expr: >-
+          max by (job, tenant, key) (last_over_time(evermind_job_held_seconds[5m])) > (
+            max by (job, tenant, key) (evermind:job_max_held_seconds)
+            or 0 * max by (job, tenant, key) (last_over_time(evermind_job_held_seconds[5m]))
+              + on (job) group_left () max by (job) (evermind:job_max_held_seconds{key=""})
+            or 0 * max by (job, tenant, key) (last_over_time(evermind_job_held_seconds[5m])) + 6 * 3600
+          )
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: The job {{ $labels.key }} of {{ $labels.tenant }} has held its lock for {{ $value | humanizeDuration }}
+
+      - alert: EvermindJobMissing
+        # A job without a series cannot be overdue. An outage has its own alert.
+        expr: >-
+          max by (job, tenant, key) (evermind:job_max_age_seconds{key!=""}) < Inf
+          unless max by (job, tenant, key) (last_over_time(evermind_job_held_seconds[5m]))
+          unless on (job) max by (job) (evermind_has_leader or 0 * up{job=~"evermind.*"}) == 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: The job {{ $labels.key }} of {{ $labels.tenant }} has a threshold, but no metrics
+
+      - alert: EvermindJobsOmitted
+        expr: max by (job, tenant, prefix) (last_over_time(evermind_jobs_omitted[5m])) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} locks under {{ $labels.prefix }} of {{ $labels.tenant }} are not monitored"

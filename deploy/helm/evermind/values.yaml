@@ -86,6 +86,12 @@ metrics:
   prometheusRule: false
   # Labels by which your Prometheus selects these objects.
   labels: {}
+  # The jobs to monitor, as TENANT:PREFIX. Example: [default:cron/]
+  jobPrefixes: []
+  # For the PrometheusRule: the longest time between two successes of a job, and the longest time
+  # for which it may hold its lock. An entry without a key replaces the defaults of 25 h and 6 h.
+  # Inf turns an alert off. Example: [{tenant: default, key: cron/weekly, maxAgeSeconds: 691200}]
+  jobThresholds: []
 
 resources:
   # A node needs about 400 MB for 1,000,000 locks. A CPU limit would delay heartbeats.

@@ -1,4 +1,5 @@
 {{- $labels := merge (include "evermind.labels" . | fromYaml) .Values.metrics.labels }}
+{{- $job := printf "evermind/%s/%s" .Release.Namespace .Release.Name }}
 {{- if .Values.metrics.serviceMonitor }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -22,7 +23,7 @@ spec:
         ca: { secret: { name: {{ include "evermind.caSecret" . | quote }}, key: ca.crt } }
       relabelings:
         # The alerts expect one job for each cluster, whose name begins with `evermind`.
-        - { action: replace, targetLabel: job, replacement: evermind/{{ .Release.Namespace }}/{{ .Release.Name }} }
+        - { action: replace, targetLabel: job, replacement: {{ $job }} }
         - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
 {{- end }}
 {{- if .Values.metrics.prometheusRule }}
@@ -34,4 +35,16 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- toYaml $labels | nindent 4 }}
 spec: {{- .Files.Get "alerts.yaml" | nindent 2 }}
+    {{- with .Values.metrics.jobThresholds }}
+    - name: evermind-job-thresholds
+      rules:
+        {{- range $entry := . }}
+        {{- $series := merge (dict "job" $job) (pick $entry "tenant" "key") }}
+        {{- range $field, $name := dict "maxAgeSeconds" "age" "maxHeldSeconds" "held" }}
+        {{- with get $entry $field }}
+        - { record: "evermind:job_max_{{ $name }}_seconds", expr: "vector({{ . }})", labels: {{ toJson $series }} }
+        {{- end }}
+        {{- end }}
+        {{- end }}
+    {{- end }}
 {{- end }}

@@ -76,6 +76,9 @@ spec:
             {{- if .Values.metrics.serviceMonitor }}
             - { name: EVERMIND_METRICS_TOKEN_FILE, value: /etc/evermind/metrics-token }
             {{- end }}
+            {{- with .Values.metrics.jobPrefixes }}
+            - { name: EVERMIND_MONITOR_JOBS, value: {{ join "," . | quote }} }
+            {{- end }}
             {{- range $flag, $value := .Values.config }}
             - { name: EVERMIND_{{ $flag | replace "-" "_" | upper }}, value: {{ quote $value }} }
             {{- end }}
