@@ -30,8 +30,9 @@ pub(super) struct Args {
     /// Omit the grants and waits that ended longer ago than this, for example 10m
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     since: Option<Duration>,
-    /// Exit with 0 only if a run succeeded within this time, for example 25h, and otherwise with 1
-    #[arg(long, value_parser = parse_duration, value_name = "TIME", requires = "key")]
+    /// Exit with 0 only if a run succeeded within this time, for example 25h, and otherwise with 1;
+    /// at most 90d
+    #[arg(long, value_parser = check::parse_time, value_name = "TIME", requires = "key")]
     #[arg(conflicts_with_all = ["prefix", "since", "limit", "cursor"])]
     check: Option<Duration>,
     /// Maximum number of records to list, up to 1000 [default: 100]

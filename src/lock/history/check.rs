@@ -3,9 +3,12 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{Client, Error, HistoryPage, HistoryQuery, HistoryRecord, JobOutcome};
+use evermind_advice::history::AGE_DAYS_MAX;
+use evermind_client::{
+    Client, EndReason, Error, HistoryPage, HistoryQuery, HistoryRecord, JobOutcome,
+};
 use evermind_process::exit::Failure;
-use humantime::parse_rfc3339;
+use humantime::{parse_duration, parse_rfc3339};
 
 use super::listing::{age, whole_seconds};
 use crate::admin::identity::Found;
@@ -13,6 +16,19 @@ use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::{duration, shell};
 use crate::lock::admin::Scope;
+
+const NO_OUTCOMES: &str = "the lock was released without an outcome, and a Redis client cannot report one; run the job with `evermind lock run`, or send the outcome with the release";
+
+/// Parses the time of `--check`. A longer time would fail for a success that is merely forgotten.
+pub(super) fn parse_time(text: &str) -> Result<Duration, String> {
+    let time = parse_duration(text).map_err(|error| error.to_string())?;
+    if time.is_zero() || time > Duration::from_hours(24 * AGE_DAYS_MAX) {
+        return Err(format!(
+            "must be between 1ms and {AGE_DAYS_MAX}d, because the history keeps a run for {AGE_DAYS_MAX} days"
+        ));
+    }
+    Ok(time)
+}
 
 pub(super) fn run(
     scope: &Scope,
@@ -26,13 +42,23 @@ pub(super) fn run(
         outcome: Some(&JobOutcome::Success),
         ..HistoryQuery::default()
     };
-    let mut missed = None;
+    let (mut missed, mut runs) = (None, Vec::new());
     let read = async |client: &Client| {
         let response = progress::wait_for(client, NO_RESPONSE_YET, client.history(&query)).await?;
         let verdict = judge(&response.value, key, within);
         missed = verdict.clone().err();
+        if missed.is_some() {
+            let all = HistoryQuery {
+                outcome: None,
+                ..query
+            };
+            // The verdict stands without its explanation.
+            let page = client.history(&all).await;
+            runs = page.map(|page| page.value.records).unwrap_or_default();
+        }
+        let is_unknown = response.value.records.is_empty() && runs.is_empty();
         Ok(Found {
-            nothing: response.value.records.is_empty().then_some("no success"),
+            nothing: is_unknown.then_some("no success"),
             output: Output {
                 text: verdict.unwrap_or_default(),
                 json: response.body,
@@ -40,11 +66,23 @@ pub(super) fn run(
         })
     };
     let code = scope.run(read, failure)?;
-    let hint = format!(
-        "`evermind lock history {}` lists the runs",
-        shell::quote(key)
-    );
+    let hint = if lacks_outcome(&runs) {
+        NO_OUTCOMES.to_owned()
+    } else {
+        let key = shell::quote(key);
+        format!("`evermind lock history {key}` lists the runs")
+    };
     missed.map_or(Ok(code), |message| Err(Failure::new(message).hint(hint)))
+}
+
+/// Returns `true` if the latest release reported no outcome.
+fn lacks_outcome(records: &[HistoryRecord]) -> bool {
+    let is_released = |record: &&HistoryRecord| {
+        let has_ended = record.fencing_token.is_some() && record.end == Some(EndReason::Released);
+        has_ended || record.released_ms.is_some()
+    };
+    let latest = records.iter().find(is_released);
+    latest.is_some_and(|record| record.outcome.is_none())
 }
 
 /// Describes the latest of a page of successes. Fails unless it is at most `within` old.
@@ -96,6 +134,14 @@ mod tests {
         };
         assert!(passes("2027-01-01T00:00:05Z"));
         assert!(!passes("2028-01-01T00:00:00Z"));
+    }
+
+    #[test]
+    fn a_check_cannot_reach_beyond_the_history() {
+        assert_eq!(parse_time("90d"), Ok(Duration::from_hours(90 * 24)));
+        for text in ["0", "90d 1ms", "400d"] {
+            assert!(parse_time(text).is_err_and(|why| why.contains("for 90 days")));
+        }
     }
 
     #[test]

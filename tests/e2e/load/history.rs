@@ -163,8 +163,12 @@ fn a_check_passes_only_after_a_recent_success() {
         let arguments = [&["lock", "history", "nightly", "--url", &url], more].concat();
         run(cluster.command(&arguments), WITHIN)
     };
+    client.take("nightly", "silent", HOUR_MS);
+    client.release("nightly", "silent");
+    history(&["--check", "25h"]).failed(1, "a Redis client cannot report one");
     run_job(&client, 0, "failure", None);
     history(&["--check", "25h"]).failed(1, "no success is recorded");
+    history(&["--check", "25h"]).failed(1, "lists the runs");
     run_job(&client, 1, "success", None);
     for night in 2..110 {
         run_job(&client, night, "failure", None);
