@@ -23,7 +23,7 @@ pub struct LockEventLog(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// Events that change a lock's holders or queue.
+    /// Events that change a lock's holders or queue, and the events of freezes.
     changes: Ring,
     /// Lease extension and session end events, kept apart so that they cannot evict the others.
     optional: Ring,
@@ -72,7 +72,7 @@ impl LockEventLog {
                 event.change,
                 LockChange::Extended(_) | LockChange::SessionEnded(_)
             );
-            state.subscribers.wake(&event.resource, is_optional, before);
+            state.subscribers.wake(&event, is_optional, before);
             let ring = if is_optional {
                 &mut state.optional
             } else {

@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::collections::vec_deque::Iter;
 
 use evermind_lock::command::Description;
+use evermind_lock::freeze::FreezeView;
 use evermind_lock::lock_event::LockEvent;
+use evermind_lock::names::Owner;
 
 pub(super) const LOCK_EVENTS_MAX: usize = 65_536;
 const BYTES_MAX: usize = 32 << 20;
@@ -69,5 +71,11 @@ impl Ring {
 pub(super) fn bytes(event: &LockEvent) -> usize {
     let description = event.description();
     let texts = description.map_or(0, Description::text_bytes);
-    EVENT_BYTES + event.resource.key.as_str().len() + texts
+    let freeze = event.freeze().map_or(0, freeze_bytes);
+    EVENT_BYTES + event.resource.key.as_str().len() + texts + freeze
+}
+
+fn freeze_bytes(freeze: &FreezeView) -> usize {
+    let owner = freeze.owner.as_ref().map_or("", Owner::as_str);
+    freeze.target.text().len() + freeze.reason.as_str().len() + owner.len()
 }

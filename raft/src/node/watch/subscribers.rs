@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use evermind_lock::names::{Resource, TenantId};
+use evermind_lock::freeze::FreezeTarget;
+use evermind_lock::lock_event::LockEvent;
+use evermind_lock::names::TenantId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -63,6 +65,16 @@ impl ByPrefix {
     fn signals(&self) -> impl Iterator<Item = &Signals> {
         self.0.values().flat_map(BTreeMap::values)
     }
+
+    /// Wakes the subscribers that watch any key of `target`. Freezes are rare, so this compares
+    /// every prefix of the tenant, of which there are at most 256.
+    fn wake_overlapping(&self, target: &FreezeTarget, position: EventPosition) {
+        let prefixes = self.0.values().flatten();
+        let overlapping = prefixes.filter(|(prefix, _)| target.overlaps(prefix));
+        for signal in overlapping.flat_map(|(_, signals)| signals.values()) {
+            signal.set(position);
+        }
+    }
 }
 
 impl Subscribers {
@@ -116,8 +128,9 @@ impl Subscribers {
         }
     }
 
-    /// Wakes the subscribers that watch `resource`. `position` is just before the new event.
-    pub(super) fn wake(&self, resource: &Resource, is_optional: bool, position: EventPosition) {
+    /// Wakes the subscribers that may want `event`. `position` is just before it.
+    pub(super) fn wake(&self, event: &LockEvent, is_optional: bool, position: EventPosition) {
+        let resource = &event.resource;
         let wants = |signal: &&Arc<Signal>| signal.has_optional || !is_optional;
         for signal in self.all.values().filter(wants) {
             signal.set(position);
@@ -125,6 +138,10 @@ impl Subscribers {
         let Some(by_prefix) = self.of_identity.get(&resource.identity) else {
             return;
         };
+        if let Some(freeze) = event.freeze() {
+            by_prefix.wake_overlapping(&freeze.target, position);
+            return;
+        }
         let key = resource.key.as_str();
         for (length, prefixes) in &by_prefix.0 {
             // Not a prefix if it is longer, or ends within a character.

@@ -22,7 +22,7 @@ const SEARCH_MAX: usize = 4_096;
 pub struct EventFilter {
     /// Only locks of this tenant; `None` for all tenants.
     pub identity: Option<TenantId>,
-    /// Only locks whose keys start with this prefix.
+    /// Only locks whose keys start with this prefix, and the freezes that cover any such key.
     pub prefix: String,
     /// True to match only the lock whose key equals `prefix` exactly.
     pub is_exact: bool,
@@ -35,9 +35,13 @@ impl EventFilter {
     fn has(&self, event: &LockEvent) -> bool {
         let identity = &event.resource.identity;
         let key = event.resource.key.as_str();
-        self.identity.as_ref().is_none_or(|own| own == identity)
-            && key.starts_with(&self.prefix)
-            && (!self.is_exact || key.len() == self.prefix.len())
+        let is_watched = || match (event.freeze(), self.is_exact) {
+            (Some(freeze), true) => freeze.target.covers(&self.prefix),
+            (Some(freeze), false) => freeze.target.overlaps(&self.prefix),
+            (None, true) => key == self.prefix,
+            (None, false) => key.starts_with(&self.prefix),
+        };
+        self.identity.as_ref().is_none_or(|own| own == identity) && is_watched()
     }
 }
 

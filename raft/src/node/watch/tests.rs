@@ -1,10 +1,11 @@
 use std::sync::Arc;
 
-use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, LockUse};
-use evermind_lock::names::{Key, Resource, TenantId};
+use evermind_lock::freeze::{FreezeTarget, FreezeView};
+use evermind_lock::lock_event::{AcquireParams, EventDetails, LockChange, LockEvent, LockUse};
+use evermind_lock::names::{Key, Owner, Reason, Resource, TenantId};
 use futures_util::FutureExt as _;
 
-use super::ring::LOCK_EVENTS_MAX;
+use super::ring::{LOCK_EVENTS_MAX, bytes};
 use super::{EventFilter, EventPosition, EventsLost, LockEventLog, Subscription};
 
 fn event(identity: &str, key: &str, token: u64) -> LockEvent {
@@ -65,6 +66,58 @@ fn a_client_gets_what_it_watches_and_is_woken_by_nothing_else() {
     drop(jobs);
     drop(operator);
     assert!(log.0.lock().subscribers.of_identity.is_empty());
+}
+
+fn frozen(identity: &str, target: FreezeTarget) -> LockEvent {
+    let freeze = FreezeView {
+        target,
+        owner: Owner::new("ann").ok(),
+        reason: Reason::new("sale").unwrap(),
+        age_ms: 0,
+        expires_in_ms: 1,
+    };
+    LockEvent {
+        resource: Resource::of_identity(TenantId::new(identity).unwrap()),
+        change: LockChange::Frozen,
+        details: Some(Box::new(EventDetails::Freeze(freeze))),
+        ..event(identity, "k", 0)
+    }
+}
+
+#[test]
+fn a_freeze_reaches_the_watchers_of_any_key_that_it_covers() {
+    let key = |text: &str| FreezeTarget::Key(Key::new(text).unwrap());
+    let prefix = |text: &str| FreezeTarget::Prefix(Key::new(text).unwrap());
+    for (identity, target, reaches_prefix, reaches_key) in [
+        ("a", FreezeTarget::All, true, true),
+        ("b", FreezeTarget::All, false, false),
+        ("a", prefix("j"), true, true),
+        ("a", prefix("job"), true, true),
+        ("a", prefix("job/"), true, false),
+        ("a", prefix("other"), false, false),
+        ("a", key("j"), false, false),
+        ("a", key("job"), true, true),
+        ("a", key("job/1"), true, false),
+    ] {
+        for (is_exact, is_reached) in [(false, reaches_prefix), (true, reaches_key)] {
+            let log = Arc::new(LockEventLog::new(0));
+            let filter = EventFilter {
+                is_exact,
+                ..of("a", "job")
+            };
+            let mut live = Subscription::new(&log, filter.clone(), None).unwrap();
+            assert_eq!(tokens(&mut live), [0; 0]);
+            log.append(&mut vec![(1, frozen(identity, target.clone()))], 1);
+            let start = Some(EventPosition::after_entry(0));
+            let resumed = Subscription::new(&log, filter, start).unwrap();
+            for mut subscription in [live, resumed] {
+                let count = subscription.read(|_| true).unwrap().events.len();
+                assert_eq!(count, usize::from(is_reached), "{target:?} {is_exact}");
+            }
+        }
+    }
+    let same_size = event("a", "job/annsale", 0);
+    assert_eq!(bytes(&frozen("a", prefix("job/"))), bytes(&same_size));
 }
 
 #[test]

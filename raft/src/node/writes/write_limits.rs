@@ -99,6 +99,8 @@ pub(crate) fn forcing_tenant(action: &Action) -> Option<&TenantId> {
         Action::ForceRelease(force) => force.caller.map(|_| &force.resource.identity),
         Action::EvictWaiter(evict) => evict.caller.map(|_| &evict.resource.identity),
         Action::SetLimit(set) => set.caller.map(|_| &set.resource.identity),
+        Action::AddFreeze(add) => add.caller.map(|_| &add.id.identity),
+        Action::RemoveFreeze(remove) => remove.caller.map(|_| &remove.id.identity),
         Action::CloseSession(close) => close.caller.map(|_| &close.identity),
         _ => None,
     }

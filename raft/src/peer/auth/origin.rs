@@ -60,6 +60,8 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::ForceRelease(_)
         | Action::EvictWaiter(_)
         | Action::SetLimit(_)
+        | Action::AddFreeze(_)
+        | Action::RemoveFreeze(_)
         | Action::CloseSession(_)
         | Action::EndHoldOff
         | Action::LogOut(..)
