@@ -9,6 +9,7 @@ pub(crate) mod dates;
 pub(crate) mod decode;
 pub(crate) mod encode;
 pub(crate) mod events;
+pub(crate) mod freezes;
 pub(crate) mod idempotency;
 pub(crate) mod ids;
 mod lease;

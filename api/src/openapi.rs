@@ -33,7 +33,7 @@ const TAGS: [(&str, &str); 7] = [
     ("locks", "Acquire, extend and release locks."),
     ("sessions", "Open, keep alive, list and close sessions, which keep their locks alive."),
     ("reads", "Read the state of locks and of the cluster."),
-    ("lock-admin", "Lock administration: list or evict waiters, force a release, change a limit."),
+    ("lock-admin", "Lock administration: waiters, freezes, forced releases and limits."),
     ("keys", "Create and delete the API keys of a licence, using its licence key."),
     ("admin", "Manage licences and the cluster. Disabled on nodes without an admin token."),
     ("health", "Health checks for process managers."),
@@ -112,6 +112,6 @@ fn for_operator(path: &str, mut operation: Operation) -> (String, Operation) {
         .insert(0, RefOr::T(identity));
     let path = path.replace("/v1/locks", "/admin/locks/{identity}");
     let path = path.replace("/v1/waiters", "/admin/waiters/{identity}");
-    let path = path.replace("/v1/holds", "/admin/holds/{identity}");
+    let path = path.replace("/v1/freezes", "/admin/freezes/{identity}");
     (path, operation)
 }

@@ -8,8 +8,8 @@ pub(crate) mod console;
 pub(crate) mod delivery;
 pub(crate) mod events;
 pub(crate) mod fallback;
+pub(crate) mod freezes;
 pub(crate) mod history;
-pub(crate) mod holds;
 pub(crate) mod keys;
 pub(crate) mod licences;
 pub(crate) mod lock_admin;
@@ -81,7 +81,7 @@ documented_routes! {
     "/v1/batch" => post(batch::decide);
     "/v1/locks" => get(read::locks), patch(lock_admin::set_limit), delete(lock_admin::release);
     "/v1/locks/{key}" => get(read::lock);
-    "/v1/holds" => post(holds::create);
+    "/v1/freezes" => get(freezes::list), post(freezes::add), delete(freezes::remove);
     "/v1/waiters" => get(lock_admin::waiters);
     "/v1/waiters/{ticket}" => delete(lock_admin::evict);
     "/v1/blockers" => get(deadlocks::blockers);
@@ -106,7 +106,7 @@ documented_routes! {
     "/admin/licences/{id}/usage" => get(licences::usage);
     "/admin/locks/{identity}" =>
         get(lock_admin::locks), patch(lock_admin::set_limit), delete(lock_admin::release);
-    "/admin/holds/{identity}" => post(holds::create);
+    "/admin/freezes/{identity}" => get(freezes::list), post(freezes::add), delete(freezes::remove);
     "/admin/waiters/{identity}" => get(lock_admin::waiters);
     "/admin/waiters/{identity}/{ticket}" => delete(lock_admin::evict);
     "/admin/blockers/{identity}" => get(deadlocks::blockers_of_any);

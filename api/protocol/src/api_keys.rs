@@ -29,8 +29,8 @@ pub struct ApiKeyRequest {
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512))]
     pub prefix: Option<String>,
     /// The permissions: `acquire` (includes extend and release), `read`, `force` (force-release
-    /// locks, evict waiters, change semaphore limits), and `hold` (acquire and force-release holds
-    /// and locks with a lease above 24 h). The default is `acquire` and `read`.
+    /// locks, evict waiters, change semaphore limits), `long_lease` (leases above 24 h), and
+    /// `freeze` (add and remove freezes). The default is `acquire` and `read`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 1))]
     pub permissions: Option<Vec<String>>,
@@ -60,8 +60,8 @@ pub struct IssueApiKeyRequest {
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512))]
     pub prefix: Option<String>,
     /// The permissions: `acquire` (includes extend and release), `read`, `force` (force-release
-    /// locks, evict waiters, change semaphore limits), and `hold` (acquire and force-release holds
-    /// and locks with a lease above 24 h). The default is `acquire` and `read`.
+    /// locks, evict waiters, change semaphore limits), `long_lease` (leases above 24 h), and
+    /// `freeze` (add and remove freezes). The default is `acquire` and `read`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 1))]
     pub permissions: Option<Vec<String>>,
@@ -80,7 +80,7 @@ pub struct DeleteApiKeyRequest {
     /// The key of the licence that owns the API key (`evl_…`).
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 256, pattern = "^[!-~]+$"))]
     pub licence_key: String,
-    /// The API key to delete (`evk_…`).
+    /// The API key to delete (`evk_…`), or its id, such as `key_7`.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 256, pattern = "^[!-~]+$"))]
     pub api_key: String,
     /// If true, most errors are returned with HTTP status 200.
@@ -89,13 +89,13 @@ pub struct DeleteApiKeyRequest {
     pub soft_fail: bool,
 }
 
-/// The locks that outlast a deleted API key.
+/// The locks that outlast a deleted API key or a revoked licence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
 #[serde(rename_all = "camelCase")]
 pub struct DeletedApiKey<S = String, M = Metadata> {
-    /// Up to 100 locks that the API key acquired, and whose remaining lease is above 24 h, sorted
-    /// by key. They stay held until they are released, force-released or expire.
+    /// Up to 100 locks that the API key or the licence acquired, and whose remaining lease is above
+    /// 24 h, sorted by key. They stay held until they are released, force-released or expire.
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<LockInfo>))]
     pub long_locks: Vec<LockInfo<S, M>>,
     /// False if there may be more such locks: list the tenant's locks to find them.
@@ -136,7 +136,7 @@ pub struct ApiKeyInfo {
     /// The prefix of the lock keys that the API key is restricted to. Null if it is unrestricted.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub prefix: Option<String>,
-    /// The permissions: any of `acquire`, `read`, `force` and `hold`.
+    /// The permissions: any of `acquire`, `read`, `force`, `long_lease` and `freeze`.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub permissions: Vec<String>,

@@ -65,6 +65,8 @@ codes! {
     SessionLock = "session_lock" 409 true "The lock is tied to a session and has no lease",
     MaxHold = "max_hold" 409 true "The lease cannot be extended any further",
     GrantEnded = "grant_ended" 409 true "The grant of the retried request has expired or was released",
+    AlreadyFrozen = "already_frozen" 409 true "The key or prefix already has a freeze",
+    FreezeNotFound = "freeze_not_found" 404 true "The key or prefix has no freeze of its own",
     InvalidRequest = "invalid_request" 400 true "The request is invalid",
     IdempotencyMismatch = "idempotency_mismatch" 422 true "The Idempotency-Key was used for another request",
     ClientExpired = "client_expired" 409 true "The client id is unknown or has expired; this request was not applied",

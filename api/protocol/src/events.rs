@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::freezes::Freeze;
 use crate::job_outcome::JobOutcome;
 use crate::lock_mode::LockMode;
 use crate::metadata::Metadata;
@@ -30,6 +31,10 @@ string_enum! {
         Downgraded = "downgraded",
         /// The limit of a semaphore was changed to `limit`.
         LimitChanged = "limit_changed",
+        /// A freeze that covers a watched key was added or replaced.
+        Frozen = "frozen",
+        /// A freeze that covered a watched key was removed, or has expired.
+        Unfrozen = "unfrozen",
         /// A lease was extended. Sent only if requested in the `types` parameter.
         Extended = "extended",
         /// A session expired or was closed. Sent only if requested in the `types` parameter.
@@ -44,7 +49,8 @@ string_enum! {
 }
 
 string_enum! {
-    /// The reason for a `wait_ended` or `session_ended` event, or for the end of a history record.
+    /// The reason for a `wait_ended`, `session_ended` or `unfrozen` event, or for the end of a
+    /// history record.
     EndReason {
         /// The wait timed out.
         WindowPassed = "window_passed",
@@ -62,12 +68,14 @@ string_enum! {
         LimitLowered = "limit_lowered",
         /// The waiter was granted another member of its pool.
         OtherMember = "other_member",
-        /// The session or the lease expired.
+        /// The session, the lease or the freeze expired.
         Expired = "expired",
         /// The session was closed.
         Closed = "closed",
         /// The session was closed by an operator, or by an API key with the `force` permission.
         ForceClosed = "force_closed",
+        /// The freeze was removed.
+        Removed = "removed",
         /// The lock was force-released. Only in history records.
         ForceReleased = "force_released",
     }
@@ -91,7 +99,7 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub identity: Option<S>,
-    /// The lock key. Absent from `session_ended` events and control messages.
+    /// The lock key. Absent from control messages, and from the events of sessions and freezes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub key: Option<S>,
@@ -104,7 +112,7 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub ticket: Option<u64>,
-    /// The reason for a `wait_ended` or `session_ended` event.
+    /// The reason for a `wait_ended`, `session_ended` or `unfrozen` event.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = EndReason::schema))]
     pub reason: Option<EndReason>,
@@ -115,9 +123,10 @@ pub struct LockEvent<S = String, M = Metadata> {
     /// True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_expiry: bool,
-    /// True on the `held` and `granted` events of a hold, such as a deploy freeze.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub hold: bool,
+    /// Set on `frozen` and `unfrozen` events: the freeze, as of the event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Freeze))]
+    pub freeze: Option<Freeze>,
     /// Set on a `released` event if the release had an outcome.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = JobOutcome::schema))]
@@ -165,7 +174,7 @@ impl<S, M> LockEvent<S, M> {
             reason: None,
             expires_in_ms: None,
             no_expiry: false,
-            hold: false,
+            freeze: None,
             outcome: None,
             outcome_message: None,
             held_ms: None,

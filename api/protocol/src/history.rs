@@ -31,9 +31,6 @@ pub struct HistoryRecord {
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
     pub mode: LockMode,
-    /// True if the request was for a hold.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub hold: bool,
     /// The wall-clock time of the record's earliest cluster time, in RFC 3339 format.
     pub started_at: String,
     /// The time at which the request joined the queue. Set together with `ticket`.

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::freezes::Freeze;
 use crate::lock_mode::LockMode;
 use crate::metadata::Metadata;
 
@@ -20,6 +21,10 @@ pub struct WaiterInfo<S = String, M = Metadata> {
     /// True if the client is connected. A disconnected waiter is skipped, and is soon removed from
     /// the queue.
     pub connected: bool,
+    /// True for a multi-key request while any of its keys is frozen. It keeps its ticket, but later
+    /// requests can get its other keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub suspended: bool,
     /// The waiter's owner label, if it sent one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
@@ -134,6 +139,10 @@ pub struct Blockers {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Deadlock))]
     pub deadlock: Option<Deadlock>,
+    /// Set if the key is frozen: the freeze that ends last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Freeze))]
+    pub freeze: Option<Freeze>,
     /// False if the search reached its bound, and may have missed a deadlock.
     pub complete: bool,
 }

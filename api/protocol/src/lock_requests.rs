@@ -23,7 +23,6 @@ pub const LONG_LEASE_MS_MAX: u64 = 366 * 86_400_000;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "lease": 30000 })), bound = ""))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[allow(clippy::struct_excessive_bools, reason = "the fields of the JSON")]
 pub struct AcquireRequest<S = String, M = Metadata> {
     /// The lock key: 1 to 512 bytes of UTF-8 without control characters. Each tenant has
     /// its own key space.
@@ -45,7 +44,7 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64))]
     pub any_of: Option<Vec<S>>,
     /// The lease duration in ms, counted from the grant: 1 ms to 366 days, 10 s by default. A lease
-    /// above 24 h requires an exclusive lock and the `hold` permission.
+    /// above 24 h requires an exclusive lock and the `long_lease` permission.
     #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "number::<1, LONG_LEASE_MS_MAX, _, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64, default = 10000))]
@@ -56,13 +55,6 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     #[serde(deserialize_with = "flag")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
     pub no_expiry: bool,
-    /// If true, marks the lock as a hold, such as a deploy freeze, which any API key with the
-    /// `hold` permission can force-release. Put its reason into `metadata.reason`. Requires an
-    /// exclusive lock without a session and the `hold` permission.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[serde(deserialize_with = "flag")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
-    pub hold: bool,
     /// The number of retries, up to 1000. The request waits in the queue for up to `retryAttempts`
     /// x `retryDelay` ms, plus jitter. With 0 it fails immediately if the lock is held.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,7 +140,7 @@ pub struct AcquireRequest<S = String, M = Metadata> {
 
 impl AcquireRequest {
     /// Creates a request for an exclusive lock that waits up to 5 s. `lease` must be 1 ms to 24 h,
-    /// or up to 366 days with the `hold` permission.
+    /// or up to 366 days with the `long_lease` permission.
     pub fn new(key: impl Into<String>, lease: Duration) -> Self {
         let request = Self {
             key: Some(key.into()),
@@ -213,7 +205,7 @@ fn outcome() -> utoipa::openapi::Object {
 
 /// A request to change a lease. It requires `uuid`, either `key` or `keys`, and one of `extendBy`,
 /// `lease` and `noExpiry`. The new remaining lease must not exceed 24 h, or 366 days for an
-/// exclusive lock and an API key with the `hold` permission.
+/// exclusive lock and an API key with the `long_lease` permission.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "uuid": "01920000-0000-7000-8000-000000000000", "extendBy": 30000 })), bound = ""))]

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::freezes::Freeze;
 use crate::lock_mode::LockMode;
 use crate::metadata::Metadata;
 
@@ -29,9 +30,6 @@ pub struct GrantConfig<K = String, Keys = Vec<String>, U = String, O = String> {
     /// True if the request had `noExpiry`. `lease` is then 31622400000 (366 days), a lower bound.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_expiry: bool,
-    /// True if the request was for a hold.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub hold: bool,
     /// The number of retries. The maximum wait is `retryAttempts` x `retryDelay` ms, plus jitter.
     #[cfg_attr(feature = "openapi", schema(value_type = u64, maximum = 1000))]
     pub retry_attempts: u32,
@@ -159,7 +157,6 @@ pub struct Released<Keys = Vec<String>> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = LockView, bound = ""))]
 #[serde(rename_all = "camelCase")]
-#[allow(clippy::struct_excessive_bools, reason = "the fields of the JSON")]
 pub struct LockInfo<S = String, M = Metadata> {
     /// The lock key.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
@@ -174,9 +171,6 @@ pub struct LockInfo<S = String, M = Metadata> {
     /// True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_expiry: bool,
-    /// True if the lock was acquired as a hold, such as a deploy freeze.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub hold: bool,
     /// The time since the grant, in ms. Absent during a lock delay.
     #[serde(rename = "heldFor", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
@@ -230,6 +224,11 @@ pub struct LockInfo<S = String, M = Metadata> {
     #[serde(rename = "delay", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub delay_ms: Option<u64>,
+    /// Set in the read of one lock if its key is frozen: the freeze that ends last. Absent from a
+    /// list of locks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Freeze))]
+    pub freeze: Option<Freeze>,
 }
 
 /// One holder of a shared lock or a semaphore.

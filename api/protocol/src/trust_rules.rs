@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 /// The tokens that act as an API key.
 ///
-/// A pattern must match a whole value. A `*` stands for one or more characters. It must follow an
-/// owner or a namespace and a `:` or `/`, as in `repo:acme/*`. At the end of a pattern it matches
-/// the rest of the value. Elsewhere it must precede a `:` or `/`, and matches neither that
-/// character nor a `:`.
+/// A pattern must match a whole value. A `*` stands for one or more characters. The whole name of an
+/// owner or a namespace must come before it, as in `repo:acme/*` or `repo:acme/svc-*`. At the end
+/// of a pattern it matches the rest of the value. Elsewhere it must precede a `:` or `/`, and
+/// matches neither that character nor a `:`. If several rules match a token, the oldest applies.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -57,13 +57,13 @@ pub struct TrustRuleRequest {
     /// Restricts the API key to locks whose keys start with this prefix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// The permissions: any of `acquire`, `read`, `force` and `hold`. The default is `acquire` and
-    /// `read`.
+    /// The permissions: any of `acquire`, `read`, `force`, `long_lease` and `freeze`. The default
+    /// is `acquire` and `read`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub permissions: Option<Vec<String>>,
-    /// The id of a trust rule of this licence, which is replaced atomically. If `expires`, `prefix`
-    /// and `permissions` stay the same, the key keeps its id and its waiting acquires. Otherwise it
-    /// is deleted.
+    /// The id of a trust rule of this licence, which is replaced atomically. If only `name`, `ca` or
+    /// `jwks` change, the key keeps its id. Otherwise it is deleted, and its waiting acquires get
+    /// 503. They keep their positions if they are repeated with a token that is still accepted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
 }

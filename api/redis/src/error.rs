@@ -69,7 +69,7 @@ impl From<&Problem> for Error {
     fn from(problem: &Problem) -> Self {
         // The lock table finds only leases invalid, and the HTTP API names its own fields.
         if problem.code() == Code::InvalidRequest {
-            let message = "the expiry is too long: a lock lasts at most 24 h, or 366 days if the API key has the `hold` permission";
+            let message = "the expiry is too long: a lock lasts at most 24 h, or 366 days if the API key has the `long_lease` permission";
             return Self::Limit(message.to_owned());
         }
         let code = match problem.code().row().status {

@@ -136,9 +136,9 @@ impl LicenceRate {
 }
 
 /// The rate limits for a licence's audited requests: one for managing API keys, and one for uses of
-/// the `force` permission. The two are separate, so that a stolen API key cannot use up the limit
-/// that is needed to delete it. They apply per licence, not per address, because tenants behind the
-/// same proxy share an address.
+/// the permissions `force` and `freeze`. The two are separate, so that a stolen API key cannot use
+/// up the limit that is needed to delete it. They apply per licence, not per address, because
+/// tenants behind the same proxy share an address.
 pub(crate) struct AuditedRate {
     keys: Rate<LicenceId>,
     forced: Rate<LicenceId>,
@@ -157,7 +157,7 @@ impl AuditedRate {
         self.keys.check_licence(licence)
     }
 
-    /// Counts a use of the `force` permission, or refuses it with 429.
+    /// Counts a use of the permission `force` or `freeze`, or refuses it with 429.
     pub(crate) fn check_forced(&self, licence: LicenceId) -> Result<(), Problem> {
         self.forced.check_licence(licence)
     }

@@ -18,11 +18,12 @@ use super::problem::Problem;
 use super::secrets::{is_secret, new_identity};
 use super::trust_rules::trust_rule_info;
 
-const PERMISSION_WORDS: [(&str, Permission); 4] = [
+const PERMISSION_WORDS: [(&str, Permission); 5] = [
     ("acquire", Permission::Acquire),
     ("read", Permission::Read),
     ("force", Permission::Force),
-    ("hold", Permission::Hold),
+    ("long_lease", Permission::LongLease),
+    ("freeze", Permission::Freeze),
 ];
 
 /// The minimum elapsed time that a usage forecast assumes, so that early noise is not extrapolated.
@@ -118,8 +119,7 @@ pub(super) fn optional_name<T>(
 }
 
 fn permissions(words: &[String]) -> Result<Permissions, Problem> {
-    const INVALID: &str =
-        r#"permissions must be an array with any of "acquire", "read", "force" and "hold""#;
+    const INVALID: &str = r#"permissions must be an array with any of "acquire", "read", "force", "long_lease" and "freeze""#;
     let parse = |word: &String| {
         let mut all = PERMISSION_WORDS.into_iter();
         all.find_map(|(known, permission)| (known == word).then_some(permission))

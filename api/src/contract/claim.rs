@@ -29,7 +29,6 @@ pub(super) fn read(request: &Request<'_>) -> Result<Claim, Problem> {
         Claim::exclusive(keys, lease_ms)
     };
     claim.options.mode = mode;
-    claim.options.is_hold = request.hold;
     claim.options.session = session;
     claim.options.max_hold_ms = request.max_hold_ms;
     claim.options.lock_delay_ms = request.lock_delay_ms.unwrap_or(0);
@@ -94,8 +93,6 @@ fn check_combination(request: &Request<'_>, mode: LockMode, lease_ms: u64) -> Re
         "`permits` must be at most `limit`"
     } else if has_delay && !is_exclusive {
         "lockDelay applies only to exclusive locks"
-    } else if request.hold && (!is_exclusive || has_session) {
-        "`hold` supports only exclusive locks without a session: omit `mode`, `limit` and `session`"
     } else if lease_ms > LEASE_MS_MAX && !is_exclusive {
         "`noExpiry` and a `lease` above 24 h support only exclusive locks: omit `mode` and `limit`"
     } else if lease_ms == NO_EXPIRY && request.max_hold_ms.is_some() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use data_encoding::HEXLOWER;
 use evermind_lock::limits::NO_EXPIRY;
-use evermind_lock::lock_event::{LockChange, LockEvent, SessionEnd, WaitEnd};
+use evermind_lock::lock_event::{FreezeEnd, LockChange, LockEvent, SessionEnd, WaitEnd};
 use evermind_lock::names::{Key, OutcomeMessage};
 use evermind_lock::outcome::HeldReason;
 use evermind_lock::view::GrantView;
@@ -14,6 +14,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::decode::echo;
+use super::freezes::freeze_info;
 use super::lock_replies::{metadata, mode_fields, owner, shown_ms};
 use super::problem::Problem;
 
@@ -32,12 +33,12 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
     let mut reply = EventReply {
         cursor: Some(cursor),
         identity: is_for_operator.then(|| resource.identity.as_str()),
-        key: Some(resource.key.as_str()),
+        key: event.freeze().is_none().then(|| resource.key.as_str()),
         owner: description.and_then(owner),
         metadata: description.and_then(metadata),
         cluster_ms: Some(event.at_ms),
         held_ms: event.held_ms,
-        hold: event.asked.is_hold && matches!(event.change, LockChange::Granted(..)),
+        freeze: event.freeze().map(freeze_info),
         mode: mode_fields(event.mode()),
         ..EventReply::new(kind(event.change))
     };
@@ -75,7 +76,14 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
             });
             (None, None)
         }
-        LockChange::Used(_) | LockChange::ReleaseDeferred(_) => (None, None),
+        LockChange::Unfrozen(why) => {
+            reply.reason = Some(match why {
+                FreezeEnd::Removed => EndReason::Removed,
+                FreezeEnd::Expired => EndReason::Expired,
+            });
+            (None, None)
+        }
+        LockChange::Frozen | LockChange::Used(_) | LockChange::ReleaseDeferred(_) => (None, None),
     };
     reply
 }
@@ -86,7 +94,6 @@ pub(crate) fn held<'a>(key: &'a Key, grant: &'a GrantView) -> EventReply<'a> {
         fencing_token: Some(grant.fencing_token),
         expires_in_ms: Some(shown_ms(grant.expires_in_ms)),
         no_expiry: grant.expires_in_ms == NO_EXPIRY,
-        hold: grant.is_hold,
         owner: owner(&grant.description),
         metadata: metadata(&grant.description),
         mode: mode_fields(grant.mode),
@@ -121,6 +128,8 @@ pub(crate) fn kind(change: LockChange) -> EventType {
         LockChange::Downgraded(_) => EventType::Downgraded,
         LockChange::LimitChanged(_) => EventType::LimitChanged,
         LockChange::SessionEnded(_) => EventType::SessionEnded,
+        LockChange::Frozen => EventType::Frozen,
+        LockChange::Unfrozen(_) => EventType::Unfrozen,
         // The event log does not store usage events, and no query matches the default type.
         LockChange::Used(_) | LockChange::ReleaseDeferred(_) => EventType::default(),
     }

@@ -58,7 +58,6 @@ pub(crate) fn lock_info<'a>(view: &'a LockView, prefix: &str) -> LockInfo<&'a st
         fencing_token: grant.fencing_token,
         expires_in_ms: shown_ms(grant.expires_in_ms),
         no_expiry: grant.expires_in_ms == NO_EXPIRY,
-        hold: grant.is_hold,
         held_for_ms: grant.held_ms,
         api_key: grant.api_key.map(key_id),
         released: grant.is_released,
@@ -73,6 +72,7 @@ pub(crate) fn lock_info<'a>(view: &'a LockView, prefix: &str) -> LockInfo<&'a st
         holder_count: is_shared.then_some(view.holders),
         fence_from: view.fence_from,
         delay_ms: (view.holders == 0).then_some(grant.expires_in_ms),
+        freeze: None,
     }
 }
 
@@ -123,6 +123,7 @@ fn waiter_info<'a>(waiter: &'a WaiterView, prefix: &str) -> WaiterInfo<&'a str, 
         waited_ms: waiter.waited_ms,
         fifo: waiter.fifo,
         connected: waiter.connected,
+        suspended: waiter.is_suspended,
         owner: owner(&waiter.description),
         metadata: metadata(&waiter.description),
         mode: mode_fields(waiter.mode),

@@ -10,7 +10,7 @@ use evermind_lock::command::Description;
 use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::names::{Key, NameError, Owner};
 use evermind_lock::outcome::CurrentGrant;
-use evermind_protocol::{BatchResult, BlockingWaiter, Code, LockHolder, ProblemBody};
+use evermind_protocol::{BatchResult, BlockingWaiter, Code, Freeze, LockHolder, ProblemBody};
 use http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use serde::Serialize;
@@ -38,6 +38,8 @@ pub(crate) struct Facts {
     pub(crate) max_hold_left: Option<u64>,
     pub(crate) writer: Option<BlockingWaiter<Owner>>,
     pub(crate) reserved: Option<BlockingWaiter<Owner>>,
+    pub(crate) freeze: Option<Freeze>,
+    pub(crate) remaining: Option<Vec<Freeze>>,
     pub(crate) limit: Option<u32>,
     pub(crate) delay: Option<u64>,
     pub(crate) oldest: Option<String>,
@@ -127,6 +129,12 @@ impl Problem {
 
     pub(crate) fn facts(mut self, facts: Facts) -> Self {
         self.facts = Some(Box::new(facts));
+        self
+    }
+
+    /// Adds a freeze to the facts.
+    pub(crate) fn freeze(mut self, freeze: Freeze) -> Self {
+        self.facts.get_or_insert_default().freeze = Some(freeze);
         self
     }
 
@@ -298,6 +306,8 @@ impl Problem {
             reserved: facts
                 .and_then(|facts| facts.reserved.as_ref())
                 .map(borrowed),
+            freeze: facts.and_then(|facts| facts.freeze.clone()),
+            remaining: facts.and_then(|facts| facts.remaining.clone()),
             limit: facts.and_then(|facts| facts.limit),
             delay: facts.and_then(|facts| facts.delay),
             oldest: facts.and_then(|facts| facts.oldest.as_deref()),

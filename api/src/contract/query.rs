@@ -106,6 +106,16 @@ pub(crate) struct BlockersQuery {
     pub(crate) consistency: Consistency,
 }
 
+/// The query of `GET /v1/freezes`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FreezesQuery {
+    pub(crate) key: Option<Key>,
+    pub(crate) prefix: Option<String>,
+    #[serde(default = "linearizable", deserialize_with = "consistency")]
+    pub(crate) consistency: Consistency,
+}
+
 /// The query of `GET /admin/deadlocks`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use evermind_lock::command::Description;
 use evermind_lock::command::{KeyId, LicenceId};
-use evermind_lock::details::Blocker;
+use evermind_lock::details::{AcquireDetails, Blocker};
 use evermind_lock::limits;
 use evermind_lock::mutant;
 use evermind_lock::names::{Key, Owner};
 use evermind_lock::outcome::{
-    CurrentGrant, HeldReason, Limit, MemberRefusal, Missing, Outcome, Refusal, RevokeReason,
+    CurrentGrant, HeldReason, Limit, MemberRefusal, Missing, Refusal, RevokeReason,
 };
 use evermind_lock::view::WaiterView;
 use evermind_protocol::{BlockingWaiter, Code};
 use evermind_raft::api::NodeError;
 
 use super::dates;
+use super::freezes::{also_frozen, freeze_info, freeze_text};
 use super::ids::{key_id, licence_id};
 use super::lock_replies::Config;
 use super::metadata::reason;
@@ -83,10 +84,10 @@ impl From<Refusal> for Problem {
                 "the lock is not held: it was released, its lease expired, or it was never acquired",
             ),
             Refusal::ExtendPastLimit { left_ms } if left_ms > limits::LEASE_MS_MAX => Problem::invalid(format!(
-                "extendBy would extend the lease beyond 366 days, or the API key lacks the `hold` permission: {left_ms} ms are left now"
+                "extendBy would extend the lease beyond 366 days, or the API key lacks the `long_lease` permission: {left_ms} ms are left now"
             )),
             Refusal::ExtendPastLimit { left_ms } => Problem::invalid(format!(
-                "lease, noExpiry or extendBy would extend the lease beyond {} ms (24 h): {left_ms} ms are left now, so at most {} can be added. Only an exclusive lock and an API key with the `hold` permission allow up to 366 days",
+                "lease, noExpiry or extendBy would extend the lease beyond {} ms (24 h): {left_ms} ms are left now, so at most {} can be added. Only an exclusive lock and an API key with the `long_lease` permission allow up to 366 days",
                 limits::LEASE_MS_MAX,
                 limits::LEASE_MS_MAX.saturating_sub(left_ms),
             )),
@@ -151,6 +152,12 @@ impl From<Refusal> for Problem {
                 Code::WaiterNotFound,
                 "no waiter for this lock has this ticket: it has left the queue, or was granted the lock",
             ),
+            Refusal::AlreadyFrozen => {
+                Problem::new(Code::AlreadyFrozen, "this key or prefix already has a freeze")
+            }
+            Refusal::FreezeNotFound => {
+                Problem::new(Code::FreezeNotFound, "this target has no freeze of its own")
+            }
             Refusal::KindMismatch => Problem::new(Code::KindMismatch, KIND_MISMATCH),
             Refusal::LimitMismatch { limit, attempts } => {
                 other_limit(limit).attempts(attempts)
@@ -183,7 +190,7 @@ const KIND_MISMATCH: &str = "a key with holders or waiters cannot switch between
 const SESSION_NOT_FOUND: &str =
     "the session has expired, was closed, or never existed, and holds no locks: open a new session";
 
-const UUID_IN_USE: &str = "this uuid already holds or waits for the lock with different `keys`, `anyOf`, `hold`, `session`, `mode`, `limit`, `permits`, `maxHold` or `lockDelay`: repeat the options of its first request, or use a new uuid";
+const UUID_IN_USE: &str = "this uuid already holds or waits for the lock with different `keys`, `anyOf`, `session`, `mode`, `limit`, `permits`, `maxHold` or `lockDelay`: repeat the options of its first request, or use a new uuid";
 
 const CLEANUP: &str = "the outcome depends on expired locks or waits that the cluster is still removing; nothing was done: retry in a moment";
 
@@ -230,11 +237,36 @@ pub(crate) fn max_hold(
     })
 }
 
-/// Returns the message for an acquire that found a pool or a semaphore fully in use.
-pub(crate) fn exhausted(outcome: &Outcome, config: &Config) -> Option<String> {
-    let Outcome::Refused(Refusal::LockHeld { reason, .. }) = outcome else {
-        return None;
+/// Explains in the error of an acquire why its lock was not available. `wall_ms` is this node's
+/// wall clock.
+pub(crate) fn unavailable(
+    mut problem: Problem,
+    reason: HeldReason,
+    details: AcquireDetails,
+    config: &Config,
+    wall_ms: impl FnOnce() -> u64,
+) -> Problem {
+    if let Some(detail) = exhausted(reason, config) {
+        problem = problem.explain(detail);
+    }
+    if let Some(blocker) = details.blocker {
+        let has_several_keys = config.keys.is_some() || config.any_of.is_some();
+        problem = blocked(problem, blocker, has_several_keys);
+    }
+    let Some(view) = details.freeze else {
+        return problem;
     };
+    let freeze = freeze_info(&view);
+    // A pool has other members, and the other reasons would have ended the wait in any case.
+    if config.any_of.is_some() || !matches!(reason, HeldReason::NoWait | HeldReason::WindowPassed) {
+        return also_frozen(problem, freeze, wall_ms());
+    }
+    let detail = freeze_text(&freeze, wall_ms());
+    problem.explain(detail).freeze(freeze)
+}
+
+/// Returns the message for an acquire that found a pool or a semaphore fully in use.
+fn exhausted(reason: HeldReason, config: &Config) -> Option<String> {
     let wanted = match (&config.any_of, config.mode.limit) {
         (Some(_), _) => "the pool has no free member".to_owned(),
         (None, Some(limit)) => {
@@ -262,7 +294,7 @@ fn with_reason(problem: Problem, holder: Option<&Description>) -> Problem {
 }
 
 /// Adds the holder or the waiter that blocks an acquire to its "lock held" error.
-pub(crate) fn blocked(problem: Problem, blocker: Blocker, has_several_keys: bool) -> Problem {
+fn blocked(problem: Problem, blocker: Blocker, has_several_keys: bool) -> Problem {
     match blocker {
         Blocker::Holder {
             key,
@@ -317,8 +349,11 @@ fn forbidden(missing: Missing) -> Problem {
     let detail = match missing {
         Missing::Acquire => "the API key lacks the `acquire` permission",
         Missing::Read => "the API key lacks the `read` permission",
-        Missing::Hold => {
-            "the API key lacks the `hold` permission, which is required for a hold, a lease above 24 h, and a lock without an expiry"
+        Missing::LongLease => {
+            "the API key lacks the `long_lease` permission, which is required for a lease above 24 h, and for a lock without an expiry"
+        }
+        Missing::Freeze => {
+            "the API key lacks the `freeze` permission, which is required to add or remove a freeze"
         }
         Missing::Force => {
             "the API key lacks the `force` permission, which is required to force-release a lock, evict a waiter, change a limit or close a session by its name"
@@ -348,8 +383,18 @@ fn revoked(reason: RevokeReason) -> Problem {
             Code::Unauthorized,
             "the API key expired while the request was waiting",
         ),
+        RevokeReason::RuleDeleted => return rule_changed(),
     };
     Problem::new(code, detail)
+}
+
+/// Makes a client send its token again, because only the token can show whether another trust rule
+/// accepts it.
+pub(crate) fn rule_changed() -> Problem {
+    Problem::new(
+        Code::NotReady,
+        "the token's trust rule was replaced or deleted: send the request again, and use the same uuid to keep your position in a queue",
+    )
 }
 
 fn member(refusal: MemberRefusal) -> Problem {
@@ -416,6 +461,7 @@ fn limit(which: Limit) -> String {
     let (what, max) = match which {
         Limit::Cleanup => return CLEANUP.to_owned(),
         Limit::SessionsPerApiKey => return SESSIONS_PER_API_KEY.to_owned(),
+        Limit::Freezes => return too_many_freezes(),
         Limit::Waiters => ("waiters in the cluster", limits::WAITERS_MAX as u64),
         Limit::ClaimBytes => (
             "bytes for the locks and waiters of the cluster",
@@ -485,6 +531,15 @@ fn limit(which: Limit) -> String {
         Limit::Members => ("members of the cluster", limits::MEMBERS_MAX as u64),
     };
     format!("limit reached: at most {max} {what}{}", limit_advice(which))
+}
+
+fn too_many_freezes() -> String {
+    format!(
+        "limit reached: at most {} freezes of one identity, {} of them for prefixes, and {} in the cluster: remove unused freezes, or freeze a common prefix",
+        limits::FREEZES_PER_IDENTITY_MAX,
+        limits::PREFIX_FREEZES_PER_IDENTITY_MAX,
+        limits::FREEZES_MAX,
+    )
 }
 
 fn rule_conflict(licence: LicenceId, key: KeyId) -> Problem {

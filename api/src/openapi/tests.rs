@@ -17,8 +17,8 @@ use super::document;
 use crate::contract::decode;
 use crate::contract::lock_statistics::{ArrivalsQuery, OptimizeQuery, StatisticsQuery};
 use crate::contract::query::{
-    AuditQuery, BlockersQuery, DeadlocksQuery, LicencesQuery, LockQuery, LocksQuery, SessionsQuery,
-    WaitersQuery,
+    AuditQuery, BlockersQuery, DeadlocksQuery, FreezesQuery, LicencesQuery, LockQuery, LocksQuery,
+    SessionsQuery, WaitersQuery,
 };
 use crate::routes::history::contract::HistoryQuery;
 
@@ -98,6 +98,7 @@ fn queries_have_the_parameters_that_are_read() {
         ("/v1/locks/{key}", parameters::<LockQuery>()),
         ("/v1/waiters", parameters::<WaitersQuery>()),
         ("/admin/locks/{identity}", parameters::<LocksQuery>()),
+        ("/v1/freezes", parameters::<FreezesQuery>()),
         ("/v1/blockers", parameters::<BlockersQuery>()),
         ("/admin/deadlocks", parameters::<DeadlocksQuery>()),
         ("/admin/licences", parameters::<LicencesQuery>()),

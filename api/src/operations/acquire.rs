@@ -23,7 +23,7 @@ use crate::backend::{Backend, PendingAcquire};
 use crate::contract::lock_replies::{Config, mode_fields, shown_ms};
 use crate::contract::lock_requests::AcquireBody;
 use crate::contract::problem::Problem;
-use crate::contract::refusals::{blocked, exhausted};
+use crate::contract::refusals::{rule_changed, unavailable};
 use crate::request::acceptance::{Acceptance, Accepted};
 use crate::request::auth::Authentication;
 use crate::request::respond::{self, refused};
@@ -68,6 +68,7 @@ pub(crate) async fn acquire<B: Backend>(
 ) -> Result<(Reply<Acquired>, B::Pending), Problem> {
     let mut config = config(wanted);
     let default_owner = caller.default_owner();
+    let has_token = caller.has_token();
     let failed = |problem: Problem, config| Err(problem.soften(wanted.soft_fail).config(config));
     let caller = match caller.key() {
         Ok(caller) => caller,
@@ -133,14 +134,19 @@ pub(crate) async fn acquire<B: Backend>(
                 // already counted.
                 note_wait(state, caller, &config, (window_ms, None), *attempts);
             }
-            let detail = exhausted(&other, &config);
-            let mut problem = refused(state, log_index, other);
-            if let Some(detail) = detail {
-                problem = problem.explain(detail);
-            }
-            if let Some(blocker) = details.blocker {
-                let has_several_keys = config.keys.is_some() || config.any_of.is_some();
-                problem = blocked(problem, blocker, has_several_keys);
+            let held = match &other {
+                Outcome::Refused(Refusal::LockHeld { reason, .. }) => Some(*reason),
+                _ => None,
+            };
+            let mut problem = match other {
+                // This node verified the token before it applied the change of the rule.
+                Outcome::Refused(Refusal::Unauthorized) if has_token => {
+                    rule_changed().decided_at(log_index)
+                }
+                other => refused(state, log_index, other),
+            };
+            if let Some(reason) = held {
+                problem = unavailable(problem, reason, details, &config, || state.wall_ms());
             }
             state.refusal_log.note(caller.licence, &problem);
             if !problem.is_unknown() {
@@ -164,7 +170,6 @@ fn config(wanted: &AcquireBody) -> Config {
         any_of: claim.options.keys.pool().cloned(),
         lease: has_lease.then_some(shown_ms(lease_ms)),
         no_expiry: lease_ms == NO_EXPIRY,
-        hold: claim.options.is_hold,
         retry_attempts: wanted.wait.retry_attempts,
         retry_delay: wanted.wait.retry_delay_ms,
         retry_jitter: wanted.wait.retry_jitter_ms,
@@ -179,7 +184,7 @@ fn config(wanted: &AcquireBody) -> Config {
 
 /// Generates a holder uuid: a `UUIDv7` with 74 random bits. `Uuid::now_v7` would be guessable: 42
 /// of its bits come from a counter, and clients can see that counter in their request ids.
-pub(crate) fn new_holder() -> Holder {
+fn new_holder() -> Holder {
     Holder::uuid(Uuid::new_v7(Timestamp::now(NoContext)).into_bytes())
 }
 

@@ -37,7 +37,14 @@ parameters! {
     KeyQuery = required(query("key", key()));
     KeyFilter = query("key", key());
     Prefix = query("prefix", text("Only include locks whose key starts with this prefix."));
-    Identity = path("identity", identity("The tenant that the lock or session belongs to."));
+    FreezeFilter =
+        query("key", name("Only include the freezes that cover this key.", KEY_BYTES_MAX, PRINTABLE)),
+        query("prefix", text("Only include the freezes that cover any key with this prefix."));
+    FreezeTarget = query("key", name("The key whose freeze ends.", KEY_BYTES_MAX, PRINTABLE)),
+        query("prefix", name("The prefix whose freeze ends.", KEY_BYTES_MAX, PRINTABLE)),
+        query("all", text("If true, the freeze of every key ends. Other freezes stay.")
+            .schema_type(Type::Boolean));
+    Identity = path("identity", identity("The tenant that the lock, freeze or session belongs to."));
     IdentityFilter = query("identity", identity("Only include the sessions of this tenant."));
     DeadlockFilter = query("identity", identity("Only include the deadlocks of this tenant.")),
         query("cursor", identity("The `cursor` of the previous page."));
@@ -51,7 +58,7 @@ parameters! {
             "The peer addresses (`host:port`) of 1 to 64 initial members, separated by commas."))),
         query("holdOff", count(
             "The time in ms for which the cluster grants no new locks, up to 24 h. The default is \
-            0. For a successor it is the longest recent lease in its backup, and at least 30 s.")),
+            0. For a successor it is the longest recent lease in its backup, and at least 90 s.")),
         query("ancestors", text(
             "Up to 7 lost clusters (`ID` or `ID/FIRST`, separated by commas) whose clients move to \
             the new cluster. The cluster of a backup is always an ancestor.")),
@@ -83,6 +90,10 @@ parameters! {
         query("finished", text("Only include the grants that have `endedMs` or `releasedMs`.")
             .schema_type(Type::Boolean)),
         query("latest", text("Only include the first matching grant of each lock.")
+            .schema_type(Type::Boolean)),
+        query("failing", text(
+            "Only include the grant of each lock that finished last, and only if it reported a \
+            failure. Unlike `outcome=failure`, this omits a lock that has run again since.")
             .schema_type(Type::Boolean));
     AuditAfter = query("after", count(
         "Only return events with a higher id. By default, the newest events are returned."));

@@ -13,8 +13,9 @@ use axum::body::Body;
 use axum::extract::{FromRequestParts, State};
 use data_encoding::HEXLOWER;
 use evermind_lock::command::{Action, AuditEntry, AuditId, KeyId, LicenceId};
+use evermind_lock::freeze::FreezeId;
 use evermind_lock::key_terms::KeyTerms;
-use evermind_lock::limits::AUDIT_TEXT_BYTES_MAX;
+use evermind_lock::limits::{AUDIT_TEXT_BYTES_MAX, NO_EXPIRY};
 use evermind_lock::names::AuditText;
 use evermind_lock::outcome::Outcome;
 use evermind_lock::trust_rule::{KeySource, TrustRule};
@@ -173,8 +174,24 @@ impl Record {
             Action::CloseSession(close) => record
                 .with("identity", &close.identity)
                 .with("session", &session_name(close.number)),
+            Action::AddFreeze(add) => record
+                .with_target(&add.id)
+                .with_any("owner", add.owner.as_ref().map(quoted))
+                .with_any(
+                    "expiresIn",
+                    Some(add.duration_ms).filter(|ms| *ms != NO_EXPIRY),
+                )
+                .with_any("replace", add.replaces.then_some(true))
+                .with("reason", &quoted(&add.reason)),
+            Action::RemoveFreeze(remove) => record.with_target(&remove.id),
             _ => record,
         }
+    }
+
+    fn with_target(self, FreezeId { identity, target }: &FreezeId) -> Self {
+        let name = if target.is_prefix() { "prefix" } else { "lock" };
+        self.with("identity", identity)
+            .with(name, &quoted(&target.text()))
     }
 
     fn with_terms(self, terms: &KeyTerms) -> Self {

@@ -12,7 +12,7 @@ use evermind_lock::names::{Owner, Resource};
 use evermind_lock::outcome::{Missing, Outcome, Refusal};
 use evermind_lock::table::LockTable;
 use evermind_lock::view::PageSize;
-use evermind_protocol::{ForceReleased, LimitRequest, SemaphoreLimit};
+use evermind_protocol::{ForceReleased, LimitRequest, LockInfo, SemaphoreLimit};
 use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 
@@ -47,9 +47,11 @@ impl Principal {
         }
     }
 
-    fn may_hold<B: Backend>(&self, state: &AppState<B>) -> bool {
+    pub(super) fn may_freeze<B: Backend>(&self, state: &AppState<B>) -> bool {
         match self {
-            Self::Key(admitted) => permissions_of(state, &admitted.caller).allow(Permission::Hold),
+            Self::Key(admitted) => {
+                permissions_of(state, &admitted.caller).allow(Permission::Freeze)
+            }
             Self::Operator(_) => true,
         }
     }
@@ -75,8 +77,8 @@ impl Principal {
         let Self::Key(admitted) = self else {
             return Ok(());
         };
-        if permission == Permission::Hold && !self.may_hold(state) {
-            return Err(Refusal::Forbidden(Missing::Hold).into());
+        if permission == Permission::Freeze && !self.may_freeze(state) {
+            return Err(Refusal::Forbidden(Missing::Freeze).into());
         }
         check_terms(&admitted.caller, permission, key)?;
         state.audited_rate.check_forced(admitted.caller.licence)
@@ -102,9 +104,11 @@ pub(crate) async fn locks<B: Backend>(
     let (prefix, after, limit, consistency) = match query {
         LocksQuery::One(key, consistency) => {
             let resource = Resource { identity, key };
-            let read = |table: &LockTable| held_lock(table, &resource);
-            let view = respond::read_table(&state, consistency, read).await??;
-            return Ok(json(&lock_info(&view, "")));
+            let wall_ms = state.wall_ms();
+            let read = |table: &LockTable| held_lock(table, &resource, wall_ms);
+            let (view, freeze) = respond::read_table(&state, consistency, read).await??;
+            let lock = lock_info(&view, "");
+            return Ok(json(&LockInfo { freeze, ..lock }));
         }
         LocksQuery::Page {
             prefix,
@@ -168,8 +172,7 @@ pub(crate) async fn waiters<B: Backend>(
 /// repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
 /// extend or release, which returns 409 `force_released` with the reason, or at its session's next
 /// keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-/// with the `force` permission, or the admin token. For a hold, or a lock with more than 24 h
-/// left, the `hold` permission is enough.
+/// with the `force` permission, or the admin token.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/locks", operation_id = "forceReleaseLock", tag = "lock-admin",
     params(param::KeyQuery, param::ForceRelease),
@@ -185,13 +188,7 @@ pub(crate) async fn release<B: Backend>(
     Query(query): Query<ForceQuery>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    // Only the state machine can tell whether the grant is one that `hold` may end.
-    let permission = if who.may_hold(&state) {
-        Permission::Hold
-    } else {
-        Permission::Force
-    };
-    who.may(&state, permission, resource.key.as_str())?;
+    who.may_force(&state, resource.key.as_str())?;
     let bytes = if request.body().is_end_stream() || !request.headers().contains_key(CONTENT_TYPE) {
         Bytes::new()
     } else {

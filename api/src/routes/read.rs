@@ -3,6 +3,7 @@
 pub(crate) mod deadlocks;
 pub(crate) mod statistics;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -14,13 +15,14 @@ use evermind_lock::names::{Key, Resource};
 use evermind_lock::outcome::{Missing, Refusal};
 use evermind_lock::table::LockTable;
 use evermind_lock::view::{LockView, PageSize};
-use evermind_protocol::{Code, Liveness, Readiness};
+use evermind_protocol::{Code, Freeze, Liveness, LockInfo, Readiness};
 use evermind_raft::api::Consistency;
 use http::Response;
 
 use crate::backend::{Backend, Condition};
 use crate::contract::cluster::{StatusQuery, add_probes, cluster_info};
 use crate::contract::encode::{json, json_bytes, ok};
+use crate::contract::freezes::{also_frozen, freeze_info};
 use crate::contract::lock_replies::{lock_info, locks_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{LockQuery, LocksQuery};
@@ -69,12 +71,16 @@ async fn one<B: Backend>(
         identity: caller.identity.clone(),
         key: key.clone(),
     };
+    let wall_ms = state.wall_ms();
     let read = |table: &LockTable| {
         table.check_key(caller.id)?;
-        held_lock(table, &resource)
+        held_lock(table, &resource, wall_ms)
     };
-    let view = respond::read_table(state, consistency, read).await??;
-    let encode = || json_bytes(&lock_info(&view, prefix_of(caller)));
+    let (view, freeze) = respond::read_table(state, consistency, read).await??;
+    let encode = || {
+        let lock = lock_info(&view, prefix_of(caller));
+        json_bytes(&LockInfo { freeze, ..lock })
+    };
     let mut bytes = if view.grants.len() <= FEW_HOLDERS {
         encode()
     } else {
@@ -86,15 +92,28 @@ async fn one<B: Backend>(
     Ok(ok(Body::from(bytes)))
 }
 
-/// Returns the lock `resource` if it is held. Otherwise fails with `lock_not_found`. If the lock is
-/// reserved for a waiting multi-key request, the error names that request.
-pub(super) fn held_lock(table: &LockTable, resource: &Resource) -> Result<LockView, Problem> {
-    table.lock(resource).ok_or_else(|| {
-        let free = Problem::new(Code::LockNotFound, "the lock is free");
-        match table.reservation(resource) {
-            Some(waiter) => reserved(free, &resource.key, waiter),
-            None => free,
-        }
+/// Returns the lock `resource` and its freeze, if the lock is held. Otherwise fails with
+/// `lock_not_found`, which names the freeze, and any multi-key request for which it is reserved.
+pub(super) fn held_lock(
+    table: &LockTable,
+    resource: &Resource,
+    wall_ms: u64,
+) -> Result<(LockView, Option<Freeze>), Problem> {
+    let freeze = table.freeze_of(resource).as_ref().map(freeze_info);
+    if let Some(view) = table.lock(resource) {
+        return Ok((view, freeze));
+    }
+    let detail = match freeze {
+        Some(_) => "the lock has no holder",
+        None => "the lock is free",
+    };
+    let mut problem = Problem::new(Code::LockNotFound, detail);
+    if let Some(waiter) = table.reservation(resource) {
+        problem = reserved(problem, &resource.key, waiter);
+    }
+    Err(match freeze {
+        Some(freeze) => also_frozen(problem, freeze, wall_ms),
+        None => problem,
     })
 }
 
@@ -169,13 +188,15 @@ pub(crate) async fn cluster<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<StatusQuery>,
 ) -> Response<Body> {
-    cluster_status(&state, query).await
+    cluster_status(&state, query, false).await
 }
 
 pub(super) async fn cluster_status<B: Backend>(
     state: &Arc<AppState<B>>,
     query: StatusQuery,
+    is_operator: bool,
 ) -> Response<Body> {
+    const ISSUERS_LISTED_MAX: usize = 16;
     let mut committed = None;
     if query.commit {
         // In a task, so that a client cannot avoid the pause between writes by disconnecting.
@@ -193,6 +214,13 @@ pub(super) async fn cluster_status<B: Backend>(
         gauges.disk_free(),
     );
     info.committed = committed;
+    let failing = state.tokens.failing_rules();
+    info.failing_trust_rules = failing.len() as u64;
+    // An issuer's URL can identify another tenant.
+    if is_operator {
+        let issuers: BTreeSet<_> = failing.iter().map(|rule| rule.issuer.to_string()).collect();
+        info.failing_issuers = issuers.into_iter().take(ISSUERS_LISTED_MAX).collect();
+    }
     if query.probe {
         add_probes(&mut info, &state.probes.members(&state.backend).await);
     }

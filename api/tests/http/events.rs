@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use evermind_api::{Access, App, Limits};
 use evermind_lock::claim::LockMode;
-use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, SessionEnd, WaitEnd};
+use evermind_lock::lock_event::{
+    AcquireParams, EventDetails, LockChange, LockEvent, SessionEnd, WaitEnd,
+};
 use evermind_lock::names::{Key, Metadata, Owner, Resource, TenantId};
 use evermind_lock::outcome::HeldReason;
 use evermind_raft::api::NodeError;
@@ -37,7 +39,7 @@ fn happens_to(fake: &Fake, log_index: u64, identity: &str, key: &str, change: Lo
         at_ms: 1_500,
         held_ms: matches!(change, LockChange::ForceReleased(_)).then_some(900),
         details: matches!(change, LockChange::Granted(..))
-            .then(|| Box::new((description, LockMode::Exclusive))),
+            .then(|| Box::new(EventDetails::Client(description, LockMode::Exclusive))),
         asked: AcquireParams::default(),
         outcome: None,
     };

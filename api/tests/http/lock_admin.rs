@@ -117,7 +117,6 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
 #[tokio::test]
 async fn an_api_key_needs_a_permission_to_force_a_release() {
     let server = Server::start(Answer::Apply).await;
-    // A configured API key would have the permission `hold`.
     let body = json!({ "licenceKey": LICENCE_KEY });
     let created = server.post("/api-key", body.to_string()).await.json();
     let key = created["apiKey"].as_str().unwrap();

@@ -1,17 +1,22 @@
-//! Leases above 24 h, and holds.
+//! Leases above 24 h.
 
 use serde_json::json;
 
 use crate::support::fake::Answer;
 use crate::support::script::{API_KEY, LICENCE_KEY};
-use crate::support::server::{ADMIN_TOKEN, Server};
+use crate::support::server::Server;
 
 const DAY_MS: u64 = 86_400_000;
+
+async fn long_lease_key(server: &Server) -> String {
+    let terms = json!({"permissions": ["acquire", "read", "long_lease"]});
+    server.key_with(terms).await
+}
 
 #[tokio::test]
 async fn a_lease_without_expiry_is_shown_as_366_days() {
     let server = Server::start(Answer::Apply).await;
-    let key = server.holding_key().await;
+    let key = long_lease_key(&server).await;
     let acquire = json!({"key": "a", "uuid": "u", "noExpiry": true});
     let grant = server.lock("acquire", &key, acquire).await.json();
     server.fake.advance(400 * DAY_MS);
@@ -43,12 +48,11 @@ async fn a_long_lease_needs_the_permission() {
         .await;
     for (operation, body) in [
         ("acquire", json!({"key": "b", "lease": DAY_MS + 1})),
-        ("acquire", json!({"key": "b", "hold": true})),
         ("extend", json!({"key": "a", "uuid": "u", "noExpiry": true})),
     ] {
         let reply = server.lock(operation, &key, body).await;
         assert!(
-            reply.status == 403 && reply.message().contains("`hold`"),
+            reply.status == 403 && reply.message().contains("`long_lease`"),
             "{reply:?}"
         );
     }
@@ -64,8 +68,6 @@ async fn conflicting_fields_are_both_named() {
         ("acquire", json!({"noExpiry": true, "session": session})),
         ("acquire", json!({"noExpiry": true, "limit": 2})),
         ("acquire", json!({"lease": DAY_MS + 1, "mode": "shared"})),
-        ("acquire", json!({"hold": true, "session": session})),
-        ("acquire", json!({"hold": true, "mode": "shared"})),
         ("extend", json!({"extendBy": 1, "lease": 1})),
         ("extend", json!({"extendBy": 1, "noExpiry": true})),
     ] {
@@ -95,54 +97,31 @@ async fn setting_a_lease_is_no_retry_of_adding_to_it() {
 }
 
 #[tokio::test]
-async fn a_hold_explains_itself_and_a_colleague_ends_it() {
+async fn a_long_lock_explains_itself_and_only_force_ends_it() {
     let server = Server::start(Answer::Apply).await;
-    let body = Some(r#"{"key":"deploy","reason":"freeze","owner":"ann"}"#);
-    let plain = server.acme_key(None).await;
-    assert_eq!(
-        server.call("POST", "/v1/holds", &plain, body).await.status,
-        403
-    );
-    let refused = server.admin("POST", "/admin/holds/acme", body).await;
+    let key = long_lease_key(&server).await;
+    let long =
+        json!({"key": "a", "noExpiry": true, "owner": "ann", "metadata": {"reason": "repair"}});
+    let token = server.lock("acquire", &key, long).await.json()["fencingToken"].clone();
+    let refused = server
+        .lock("acquire", &key, json!({"key": "a", "wait": 0}))
+        .await;
     assert!(
-        refused.status == 403 && refused.message().contains("keys create"),
+        refused.message().ends_with("(held by ann: repair)"),
         "{refused:?}"
     );
-
-    let (key, colleague) = (server.holding_key().await, server.holding_key().await);
-    let end = async |token: &serde_json::Value| {
-        let path = format!("/v1/locks?key=deploy&fencingToken={token}");
-        server.call("DELETE", &path, &colleague, None).await.status
-    };
-    let deploy = json!({"key": "deploy", "wait": 0});
-    for (path, bearer) in [("/admin/holds/acme", ADMIN_TOKEN), ("/v1/holds", &key)] {
-        let held = server.call("POST", path, bearer, body).await.json();
-        assert_eq!(held["noExpiry"], true, "{held}");
-        assert_eq!(
-            server.fake.audited().pop().unwrap().entry.action.as_str(),
-            "hold"
-        );
-        for refused in [
-            server.call("POST", path, bearer, body).await,
-            server.lock("acquire", &plain, deploy.clone()).await,
-        ] {
-            assert!(
-                refused.message().ends_with("(held by ann: freeze)"),
-                "{refused:?}"
-            );
-        }
-        assert_eq!(end(&held["fencingToken"]).await, 200);
+    let path = format!("/v1/locks?key=a&fencingToken={token}");
+    for (bearer, status) in [(key, 403), (server.acme_key(None).await, 200)] {
+        let reply = server.call("DELETE", &path, &bearer, None).await;
+        assert_eq!(reply.status, status);
     }
-    assert_eq!(server.fake.ends().abandoned, 0);
-    let ordinary = server.lock("acquire", &plain, deploy).await.json();
-    assert_eq!(end(&ordinary["fencingToken"]).await, 403);
 }
 
 #[tokio::test]
 async fn deleting_a_key_lists_its_own_long_locks() {
     let server = Server::start(Answer::Apply).await;
     for (name, count) in [("many", 101), ("one", 1), ("none", 0)] {
-        let key = server.holding_key().await;
+        let key = long_lease_key(&server).await;
         server
             .lock("acquire", &key, json!({"key": name, "lease": DAY_MS}))
             .await;
@@ -172,26 +151,17 @@ async fn deleting_a_key_lists_its_own_long_locks() {
 }
 
 #[tokio::test]
-async fn the_first_api_key_may_hold_but_an_issued_one_may_not() {
+async fn the_first_api_key_may_use_long_leases_but_an_issued_one_may_not() {
     let server = Server::start(Answer::Apply).await;
-    let body = Some(r#"{"key":"a","reason":"r","lease":5}"#);
-    let held = server
-        .admin("POST", "/admin/holds/tests", body)
-        .await
-        .json();
-    let path = format!("/v1/locks?key=a&fencingToken={}", held["fencingToken"]);
-    assert_eq!(
-        server.call("DELETE", &path, API_KEY, None).await.status,
-        200
-    );
+    let long = json!({"key": "a", "noExpiry": true});
+    let granted = server.lock("acquire", API_KEY, long.clone()).await;
+    assert_eq!(granted.status, 200);
     let issued = server
         .admin("POST", "/admin/licences/lic_1/keys", Some("{}"))
         .await
         .json();
     let issued = issued["apiKey"].as_str().unwrap();
-    let refused = server
-        .lock("acquire", issued, json!({"key": "a", "hold": true}))
-        .await;
+    let refused = server.lock("acquire", issued, long).await;
     assert_eq!(refused.status, 403);
     let licence = server
         .admin("GET", "/admin/licences/lic_1", None)
@@ -199,7 +169,7 @@ async fn the_first_api_key_may_hold_but_an_issued_one_may_not() {
         .json();
     assert_eq!(
         licence["keys"][0]["permissions"],
-        json!(["acquire", "read", "hold"])
+        json!(["acquire", "read", "long_lease", "freeze"])
     );
     assert_eq!(
         licence["keys"][1]["permissions"],

@@ -12,6 +12,7 @@ mod crowding;
 mod docs;
 mod documented;
 mod events;
+mod freezes;
 #[path = "../../../tests/fuzz/src/batches.rs"]
 mod fuzzed_batches;
 mod heartbeats;

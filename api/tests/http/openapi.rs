@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::documented::{VALUE, fits};
 use crate::support::fake::{Answer, Fake};
 use crate::support::script::API_KEY;
-use crate::support::server::{ADMIN_TOKEN, Server};
+use crate::support::server::{ADMIN_TOKEN, Server, within};
 
 /// The routes that the document omits: the static pages, the console login, and `/metrics` (see
 /// docs/reference/metrics.md).
@@ -107,6 +107,17 @@ fn bearer_for(path: &str) -> &'static str {
     }
 }
 
+/// Adds a trust rule whose issuer is down, and waits until the node has noticed that.
+async fn add_failing_issuer(server: &Server) {
+    let rule = json!({ "issuer": "https://127.0.0.1:1", "audience": "a", "subject": "s" });
+    let body = json!({ "trustRule": rule }).to_string();
+    let path = "/admin/licences/lic_1/trust-rules";
+    let created = server.admin("POST", path, Some(&body)).await;
+    assert!(created.status < 300, "{created:?}");
+    let is_unnoticed = async || server.get("/v1/cluster").await.json()["failingTrustRules"] == 0;
+    within(async { while is_unnoticed().await {} }).await;
+}
+
 /// Includes optional properties, which [`crate::documented::check`] allows to be absent.
 #[tokio::test]
 #[allow(clippy::too_many_lines, reason = "one request for each response type")]
@@ -127,6 +138,7 @@ async fn successful_responses_have_every_documented_property() {
         assert_eq!(server.post("/lock/acquire", acquire).await.status, 200);
     }
     server.fake.advance(2);
+    add_failing_issuer(&server).await;
     let mut seen: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for (request, body, name) in [
         (
@@ -173,7 +185,7 @@ async fn successful_responses_have_every_documented_property() {
         ),
         (
             "POST /lock/acquire",
-            r#"{"anyOf":["k","z"],"uuid":"z","hold":true,"noExpiry":true}"#,
+            r#"{"anyOf":["k","z"],"uuid":"z","noExpiry":true}"#,
             "AcquireResponse",
         ),
         (
@@ -181,6 +193,18 @@ async fn successful_responses_have_every_documented_property() {
             r#"{"key":"z","uuid":"z","noExpiry":true}"#,
             "ExtendResponse",
         ),
+        (
+            "POST /v1/freezes",
+            r#"{"key":"z","reason":"r","expiresIn":9}"#,
+            "Freeze",
+        ),
+        (
+            "POST /v1/freezes",
+            r#"{"prefix":"y","reason":"r"}"#,
+            "Freeze",
+        ),
+        ("GET /v1/freezes", "", "FreezeList"),
+        ("DELETE /v1/freezes?prefix=y", "", "RemoveFreezeResponse"),
         ("GET /v1/locks/z", "", "LockView"),
         ("GET /v1/locks/delayed", "", "LockView"),
         ("GET /v1/locks/several", "", "LockView"),

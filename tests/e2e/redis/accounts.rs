@@ -17,6 +17,7 @@ fn the_terms_of_an_api_key_apply_and_misuse_is_logged() {
     nothing_works_without_a_key(cluster);
     each_try_is_an_attempt(cluster);
     permissions_and_prefixes_apply(cluster);
+    a_frozen_key_looks_held_and_its_holder_finishes(cluster);
     a_deleted_key_stops_working_on_an_open_connection(cluster);
     an_unknown_script_is_logged_and_counted(cluster);
     a_redlock_client_with_several_nodes_is_logged(cluster);
@@ -89,16 +90,37 @@ fn permissions_and_prefixes_apply(cluster: &TestCluster) {
         "EXPIRE held 90000",
     ] {
         let reply = usual.call(command);
-        let names_hold = matches!(&reply, Reply::Error(message) if message.contains("`hold`"));
-        assert!(names_hold, "{command}: {reply:?}");
+        let is_named = matches!(&reply, Reply::Error(text) if text.contains("`long_lease`"));
+        assert!(is_named, "{command}: {reply:?}");
     }
     let mut holder = connect(
         cluster,
         &licence,
-        json!({ "permissions": ["acquire", "hold"] }),
+        json!({ "permissions": ["acquire", "long_lease"] }),
     );
     assert_eq!(holder.call("SET long v NX"), Reply::ok());
     assert_eq!(holder.call("PTTL long"), Reply::Integer(-1));
+}
+
+fn a_frozen_key_looks_held_and_its_holder_finishes(cluster: &TestCluster) {
+    let mut redis = cluster.redis(2);
+    assert_eq!(redis.call("SET sale/held a NX PX 600000"), Reply::ok());
+    let freeze = json!({ "prefix": "sale/", "reason": "the sale" });
+    let added = cluster.client(1).post("/v1/freezes", &freeze);
+    assert_eq!(added.status, 200);
+    for (command, expected) in [
+        ("SET sale/free b NX PX 600000", Reply::Null),
+        ("EXISTS sale/free", Reply::Integer(1)),
+        ("PTTL sale/free", Reply::Integer(1_000)),
+        ("DEL sale/free", Reply::Integer(0)),
+        ("SET sale/held a IFEQ a PX 600000", Reply::ok()),
+        ("PEXPIRE sale/held 600000", Reply::Integer(1)),
+        ("DELEX sale/held IFEQ a", Reply::Integer(1)),
+        ("PTTL sale/held", Reply::Integer(1_000)),
+        ("SET sale/held a NX PX 600000", Reply::Null),
+    ] {
+        assert_eq!(redis.call(command), expected, "{command}");
+    }
 }
 
 fn a_deleted_key_stops_working_on_an_open_connection(cluster: &TestCluster) {

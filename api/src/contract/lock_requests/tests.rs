@@ -109,7 +109,6 @@ fn every_field_changes_the_fingerprint() {
         r#"{"keys":["a","b"]}"#,
         r#"{"keys":["a","c"]}"#,
         r#"{"anyOf":["a","b"]}"#,
-        r#"{"key":"a","hold":true}"#,
         r#"{"key":"a","noExpiry":true}"#,
         r#"{"key":"a","session":"evs_00000000000000000000000000000000"}"#,
         r#"{"key":"a","session":"evs_00000000000000000000000000000001"}"#,

@@ -28,6 +28,8 @@ pub(crate) struct HistoryQuery {
     finished: bool,
     #[serde(default)]
     latest: bool,
+    #[serde(default)]
+    failing: bool,
     cursor: Option<String>,
     #[serde(default = "default_limit", deserialize_with = "limit")]
     limit: usize,
@@ -71,6 +73,7 @@ impl HistoryQuery {
             },
             is_finished_only: self.finished,
             is_latest_only: self.latest,
+            is_failing_only: self.failing,
         };
         let after = self.cursor.map(|text| parse_cursor(&text, cluster));
         Ok(Query {
@@ -144,7 +147,6 @@ fn record(entry: &Entry) -> HistoryRecord {
         fencing_token: entry.fencing_token,
         ticket,
         mode: mode_fields(entry.mode),
-        hold: entry.is_hold,
         started_at: date(entry.started_wall_ms),
         queued_ms,
         granted_ms: entry.granted_ms,

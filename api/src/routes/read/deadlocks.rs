@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::check_terms;
 use crate::backend::Backend;
 use crate::contract::encode::{json_bytes, ok};
+use crate::contract::freezes::freeze_info;
 use crate::contract::ids::session_name;
 use crate::contract::lock_replies::mode_fields;
 use crate::contract::problem::Problem;
@@ -33,8 +34,8 @@ const PAGE_TIME: Duration = Duration::from_millis(500);
 /// Find out why a lock's waiters wait
 ///
 /// Returns the lock's holders, the locks that their sessions wait for, those locks' holders, and so
-/// on. Also reports whether the lock's waiters are part of a deadlock, or wait behind one. An API
-/// key with a prefix sees only the locks under that prefix.
+/// on. Also reports whether the lock's waiters are part of a deadlock, or wait behind one, and
+/// whether its key is frozen. An API key with a prefix sees only the locks under that prefix.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/blockers", operation_id = "getBlockers", tag = "reads",
     params(param::KeyQuery, param::Consistency),
@@ -55,7 +56,13 @@ pub(crate) async fn blockers<B: Backend>(
     let payer = who.key().map(|_| &resource.identity);
     let permit = state.list_responses.take(payer)?;
     catch_up(&state, query.consistency).await?;
-    let found = search(&state, payer, |table| table.blockers(&resource, prefix)).await;
+    let read = |table: &LockTable| {
+        (
+            table.blockers(&resource, prefix),
+            table.freeze_of(&resource),
+        )
+    };
+    let (found, freeze) = search(&state, payer, read).await;
     who.key().map_or(Ok(()), |key| check_key(&state, key))?;
     let shown = payer.is_none().then_some(&resource.identity);
     let encode = || {
@@ -64,6 +71,7 @@ pub(crate) async fn blockers<B: Backend>(
             truncated: found.is_truncated,
             deadlocked: found.is_deadlocked,
             deadlock: found.deadlock.as_ref().map(|cycle| deadlock(cycle, shown)),
+            freeze: freeze.as_ref().map(freeze_info),
             complete: found.is_complete,
         })
     };

@@ -37,6 +37,15 @@ impl Fake {
         self.apply(Action::Expire);
     }
 
+    /// Sends the events of the latest action to the watchers, as those of the entry `log_index`.
+    pub(crate) fn publish_events(&self, log_index: u64) {
+        self.state.send_modify(|state| {
+            let events = state.table.take_lock_events();
+            let mut events: Vec<_> = events.map(|event| (log_index, event)).collect();
+            self.events.log.append(&mut events, log_index);
+        });
+    }
+
     /// Queues an exclusive request of the owner `bob` that waits for 60 s. Returns its ticket.
     pub(crate) fn queue(&self, caller: KeyId, identity: &str, keys: &[&str]) -> u64 {
         let keys: Vec<_> = keys.iter().map(|key| Key::new(key).unwrap()).collect();
