@@ -83,6 +83,9 @@ async fn exactly_the_required_parameters_are_marked_required() {
                 let mut query: Vec<_> = sent.map(|name| format!("{name}=1")).collect();
                 // Otherwise the response is an endless stream.
                 query.extend(path.ends_with("/events").then(|| "wait=0".to_owned()));
+                // One of three parameters is required, which the document cannot express.
+                let needs_target = method == "delete" && path.contains("/freezes");
+                query.extend(needs_target.then(|| "all=true".to_owned()));
                 let path = format!("{path}?{}", query.join("&"));
                 // The query is checked before the body, whose absence is 415.
                 let reply = server
