@@ -68,7 +68,7 @@ impl FailedAttempt {
         is_unsent || self.error.is_wrong_cluster()
     }
 
-    /// Returns the error that ends `call` if a retry could create a second key or licence.
+    /// Returns the error that ends `call` if a retry could apply it a second time.
     pub(crate) fn maybe_created(&self, call: &Call, endpoint: &Endpoint) -> Option<Error> {
         Some(Error::MaybeCreated {
             what: call.creates.filter(|_| self.is_uncertain)?,

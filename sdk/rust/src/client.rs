@@ -5,6 +5,7 @@ mod acquiring;
 mod backup;
 mod console;
 mod events;
+mod freezes;
 mod held;
 mod lifecycle;
 mod lock_admin;
@@ -127,7 +128,7 @@ impl Client {
     }
 
     /// Adds `extend_by_ms` (at least 1) to the remaining lease, which may not exceed 24 h, or 366
-    /// days with the permission `hold`. A lease without expiry stays as it is.
+    /// days with the permission `long_lease`. A lease without expiry stays as it is.
     ///
     /// # Errors
     ///
@@ -156,7 +157,7 @@ impl Client {
     /// # Errors
     ///
     /// The errors of [`Client::extend`], and [`Code::Forbidden`](crate::Code::Forbidden) for more
-    /// than 24 h without the permission `hold`.
+    /// than 24 h without the permission `long_lease`.
     pub async fn set_lease(
         &self,
         key: &str,

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use evermind_protocol::{BlockingWaiter, Code, LockHolder, ProblemBody};
+use evermind_protocol::{BlockingWaiter, Code, Freeze, LockHolder, ProblemBody};
 use serde::de::IgnoredAny;
 
 use crate::clock::format_ms;
@@ -101,11 +101,20 @@ pub enum Error {
         /// The target of the redirect. Empty if the response has none.
         location: String,
     },
-    /// Creating an API key, a licence or a hold has an unknown outcome, and is not safe to repeat.
+    /// Creating an API key, a licence or a freeze has an unknown outcome, and is not safe to repeat.
     #[error("{what} may or may not have been created: {endpoint}: {why}")]
     MaybeCreated {
-        /// The object being created: `an API key`, `a licence` or `a hold`.
+        /// The object being created: `an API key`, `a licence` or `a freeze`.
         what: &'static str,
+        /// The endpoint that got the request.
+        endpoint: String,
+        /// The failure that left the outcome unknown, such as a timeout.
+        why: String,
+    },
+    /// Removing a freeze has an unknown outcome. List the freezes before you repeat the call, which
+    /// could otherwise end a newer freeze of the same target.
+    #[error("the freeze may or may not have been removed: {endpoint}: {why}")]
+    MaybeRemoved {
         /// The endpoint that got the request.
         endpoint: String,
         /// The failure that left the outcome unknown, such as a timeout.
@@ -179,7 +188,9 @@ impl Error {
     /// response. A write may then have taken effect, or may take effect when the cluster recovers.
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
-            Error::Unavailable { .. } | Error::MaybeCreated { .. } => true,
+            Error::Unavailable { .. } | Error::MaybeCreated { .. } | Error::MaybeRemoved { .. } => {
+                true
+            }
             Error::NoMajority { answered, .. } => !answered.is_empty(),
             Error::Unreachable { why, .. } => why.ends_with(MAY_HAVE_EFFECT),
             _ => self.code() == Some(&Code::OutcomeUnknown),
@@ -347,6 +358,12 @@ pub struct Problem {
     /// Set for [`Code::LockHeld`] and [`Code::LockNotFound`] if the lock has no holder, but is
     /// reserved for a waiting request that acquires several keys at once. Describes that request.
     pub reserved: Option<BlockingWaiter>,
+    /// Set for [`Code::LockHeld`], [`Code::Evicted`] and [`Code::LockNotFound`] if a key of the
+    /// acquire or the read is frozen: the freeze that ends last. Set for [`Code::AlreadyFrozen`]:
+    /// the freeze of the target.
+    pub freeze: Option<Freeze>,
+    /// For [`Code::FreezeNotFound`]: the freezes of other targets that cover a key of the target.
+    pub remaining: Vec<Freeze>,
     /// True for [`Code::Forbidden`] if the request covers locks outside the API key's prefix.
     pub is_outside_prefix: bool,
     /// True for [`Code::LimitReached`] if the snapshot of an event stream exceeds 4 MiB, which no
@@ -427,6 +444,8 @@ impl Problem {
             delay_ms: None,
             writer: None,
             reserved: None,
+            freeze: None,
+            remaining: Vec::new(),
             is_outside_prefix: false,
             is_snapshot_too_large: false,
             body: String::from_utf8_lossy(body).into_owned(),
@@ -454,6 +473,8 @@ impl Problem {
             delay_ms: parsed.delay,
             writer: parsed.writer,
             reserved: parsed.reserved,
+            freeze: parsed.freeze,
+            remaining: parsed.remaining.unwrap_or_default(),
             is_outside_prefix: parsed.outside_prefix.unwrap_or_default(),
             is_snapshot_too_large: parsed.snapshot_too_large.unwrap_or_default(),
             ..problem

@@ -26,6 +26,7 @@
 //! | keep many locks alive with one request | [`Client::session`] |
 //! | elect a leader, and follow it | [`Client::campaign`], [`Client::observe_leader`] |
 //! | follow changes of locks | [`Client::watch`] |
+//! | stop new grants on a key or a prefix | [`Client::add_freeze`], [`Client::remove_freeze`] |
 //! | see who held a lock | [`Client::history`] |
 //! | log in with a short-lived JWT | [`Client::from_key_file`], [`Client::from_token_provider`] |
 //! | manage a lease yourself | [`Client::acquire`], [`Client::extend`], [`Client::release`] |
@@ -48,8 +49,8 @@
 //! It retries during the wait of an acquire, and then for [3 s](Client::with_timeout).
 //! A retried operation keeps its uuid and its operation number (the
 //! `Evermind-Client` and `Evermind-Operation` headers), so the cluster applies it only once.
-//! Requests that create an API key or a licence are not numbered: they are retried only if nothing
-//! was created.
+//! Requests that create an API key or a licence, or change a freeze, are not numbered: they are
+//! retried only if nothing was done.
 //!
 //! After a restore from a backup, the client moves on to the new cluster as soon as one of its nodes
 //! responds, and never returns to the old cluster: see [`Client::cluster_identity`].
@@ -62,8 +63,8 @@
 //! lower than the highest one it has seen.
 //!
 //! A lease can last up to 366 days, and a lease of `Duration::MAX` never expires. A lease above 24 h
-//! needs the permission `hold`. A guard confirms such a lease every minute, and no deadline is more
-//! than [24 h](TRUST_MAX) after the last confirmation.
+//! needs the permission `long_lease`. A guard confirms such a lease every minute, and no deadline
+//! is more than [24 h](TRUST_MAX) after the last confirmation.
 //!
 //! For TLS, use endpoints of the form `https://host:port`, and set the cluster's CA certificate
 //! with [`Client::with_ca_file`]. A gateway may need [`Client::with_client_certificate`], and an

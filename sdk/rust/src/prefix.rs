@@ -14,6 +14,10 @@ impl Prefix {
         Self(prefix.into())
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns the cluster's name for a key. An empty key stays empty, and so invalid.
     pub(crate) fn key(&self, key: &str) -> String {
         if key.is_empty() {
@@ -28,7 +32,7 @@ impl Prefix {
 
     /// Removes the prefix from every lock key in a JSON body. Any other body stays unchanged.
     pub(crate) fn strip(&self, body: Bytes) -> Bytes {
-        if self.0.is_empty() {
+        if self.is_empty() {
             return body;
         }
         let Ok(mut json) = serde_json::from_slice(&body) else {
@@ -52,6 +56,12 @@ impl Prefix {
                 }
             }
             Value::Object(fields) if name != "metadata" => {
+                // A freeze of a shorter prefix covers all keys of the client, like the empty one.
+                if fields.contains_key("frozenFor")
+                    && let Some(Value::String(prefix)) = fields.get_mut("prefix")
+                {
+                    *prefix = prefix.strip_prefix(&*self.0).unwrap_or("").to_owned();
+                }
                 for (name, field) in fields {
                     self.strip_field(name, field);
                 }
@@ -70,5 +80,15 @@ mod tests {
         let body = r#"[{"key":"p/p/a","keys":["p/b"],"metadata":{"key":"p/c"},"owner":"p/d"}]"#;
         let stripped = r#"[{"key":"p/a","keys":["b"],"metadata":{"key":"p/c"},"owner":"p/d"}]"#;
         assert_eq!(Prefix::new("p/").strip(body.into()), stripped);
+    }
+
+    #[test]
+    fn the_prefix_is_removed_from_a_freeze_but_not_from_an_api_key() {
+        let strip = |body: &'static str| Prefix::new("p/q/").strip(body.into());
+        let inside = strip(r#"{"frozenFor":0,"prefix":"p/q/a/"}"#);
+        assert_eq!(inside, r#"{"frozenFor":0,"prefix":"a/"}"#);
+        let wider = strip(r#"{"frozenFor":0,"prefix":"p/"}"#);
+        assert_eq!(wider, r#"{"frozenFor":0,"prefix":""}"#);
+        assert_eq!(strip(r#"{"prefix":"p/q/a/"}"#), r#"{"prefix":"p/q/a/"}"#);
     }
 }

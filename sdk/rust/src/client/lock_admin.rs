@@ -1,8 +1,7 @@
 //! Lock administration: inspecting and force-releasing the locks of other clients.
 
 use evermind_protocol::{
-    Blockers, DeadlocksPage, ForceReleased, Hold, HoldRequest, LimitRequest, LockInfo,
-    SemaphoreLimit, WaitersPage,
+    Blockers, DeadlocksPage, ForceReleased, LimitRequest, LockInfo, SemaphoreLimit, WaitersPage,
 };
 use http::Method;
 
@@ -91,32 +90,6 @@ impl Client {
             .await
     }
 
-    /// Holds a lock of the tenant `identity`, for example to freeze deployments, with an
-    /// [admin client](Client::admin). Does not wait. [`Client::force_release`] ends the hold. With
-    /// an API key, set [`AcquireRequest::hold`](crate::AcquireRequest::hold) instead.
-    ///
-    /// # Errors
-    ///
-    /// [`Code::LockHeld`](crate::Code::LockHeld) if the lock is held,
-    /// [`Code::Forbidden`](crate::Code::Forbidden) if no API key of the tenant has the permission
-    /// `hold`, and [`Error::MaybeCreated`] if the outcome is unknown.
-    pub async fn hold(
-        &self,
-        identity: &str,
-        request: &HoldRequest,
-    ) -> Result<Response<Hold>, Error> {
-        let path = format!("/admin/holds/{}", encode(identity));
-        let body = HoldRequest {
-            key: self.prefix.key(&request.key),
-            ..request.clone()
-        };
-        let call = Call {
-            creates: Some("a hold"),
-            ..Call::new(Method::POST, path).json(&body)
-        };
-        parse(self.send(call).await?).map_err(|error| error.about(&[&request.key]))
-    }
-
     /// Force-releases the lock if it is still held with this fencing token. The next waiter is
     /// granted the lock immediately.
     ///
@@ -127,8 +100,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the permission
-    /// `force` (`hold` is enough for a hold, or a lease above 24 h),
-    /// [`Code::TokenMismatch`](crate::Code::TokenMismatch) if the lock is held with
+    /// `force`, [`Code::TokenMismatch`](crate::Code::TokenMismatch) if the lock is held with
     /// another token, and [`Code::LockNotFound`](crate::Code::LockNotFound) if it is free.
     pub async fn force_release(
         &self,

@@ -7,6 +7,7 @@ mod bounds;
 mod connections;
 mod dns;
 mod events;
+mod freezes;
 mod gateways;
 mod held;
 mod hostile;

@@ -46,7 +46,7 @@ pub(crate) struct Call {
     pub(crate) needs_new_id: bool,
     /// False if a second request must not be sent while the first is open.
     pub(crate) may_hedge: bool,
-    /// The kind of object that the call creates. Set only if a retry would create a duplicate.
+    /// The kind of object that the call creates. Set only if the call must not be applied twice.
     pub(crate) creates: Option<&'static str>,
     pub(crate) authorization: Option<HeaderValue>,
     /// True if the request carries no credentials.

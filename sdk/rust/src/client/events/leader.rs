@@ -165,7 +165,9 @@ mod tests {
         let mut election = Election::default();
         for (step, (kind, token, report)) in [
             ("progress", 0, Some(false)),
+            ("frozen", 0, None),
             ("granted", 4, Some(true)),
+            ("unfrozen", 0, None),
             // The leader did not change during the gap.
             ("lagged", 0, None),
             ("held", 4, None),
