@@ -1,5 +1,6 @@
 //! Patterns for the claims of a token.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -10,9 +11,9 @@ const DELIMITERS: [char; 2] = [':', '/'];
 
 /// An anchored pattern of 1 to 512 bytes, in which `*` stands for one or more characters.
 ///
-/// A `*` fills the place between two delimiters (`:` or `/`), or between a delimiter and the end.
-/// The text before the first `*` must name an owner or a namespace. So `repo:acme/*` is valid,
-/// whereas `repo:acme*`, which would admit `acme-evil`, and `repo:*` are not.
+/// A `*` comes before a delimiter (`:` or `/`) or at the end. The text before the first `*` must
+/// have the whole name of an owner or a namespace. So `repo:acme/*` and `repo:acme/svc-*` are
+/// valid, whereas `repo:acme*`, which would admit `acme-evil`, and `repo:*` are not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Pattern(String);
@@ -23,9 +24,14 @@ pub enum PatternError {
     /// The text is empty, too long, or has a control character.
     #[error("must be 1 to {TRUST_TEXT_BYTES_MAX} bytes of UTF-8 without control characters")]
     Text,
-    /// A `*` is part of a name.
+    /// A `*` is followed by more of a name.
     #[error(
-        "has a `*` inside a name, which would admit similar names: put `:` or `/` on both sides of it, or end with `:*` or `/*`, as in `repo:acme/*`"
+        "has a `*` that does not end a name: put `:` or `/` after it, or end the pattern with it, as in `repo:acme/svc-*`"
+    )]
+    NotAtEnd,
+    /// A `*` is part of the name of the owner or the namespace.
+    #[error(
+        "has a `*` inside a name that may be the owner, and would admit similar owners: first give a whole name and a `:` or `/`, as in `repo:acme/*` or `refs/tags/v*`"
     )]
     InsideName,
     /// A `*` stands for the owner or the namespace.
@@ -42,26 +48,52 @@ impl TryFrom<String> for Pattern {
         if !is_trust_text(&text) {
             return Err(PatternError::Text);
         }
-        let Some((head, _)) = text.split_once('*') else {
+        let Some((head, tail)) = text.split_once('*') else {
             return Ok(Self(text));
         };
-        let mut parts = text.split(DELIMITERS);
-        if parts.any(|part| part != "*" && part.contains('*')) {
-            return Err(PatternError::InsideName);
+        let mut literals = tail.split('*');
+        let last = literals.next_back().filter(|last| !last.is_empty());
+        if !literals.chain(last).all(|it| it.starts_with(DELIMITERS)) {
+            return Err(PatternError::NotAtEnd);
         }
-        // The kind of a subject, such as `repo:` or `spiffe://`, is the same for all owners.
-        // Bitbucket's subjects have none: they start with the `{uuid}` of a repository.
-        let names = head
-            .strip_prefix("system:serviceaccount:")
-            .or_else(|| Some(head.split_once("://")?.1))
-            .or_else(|| Some(head.split_once(':')?.1).filter(|_| !head.starts_with('{')))
-            .or_else(|| head.strip_prefix('/'))
-            .unwrap_or(head);
-        if names.is_empty() || names.starts_with(DELIMITERS) {
-            return Err(PatternError::NoOwner);
+        let whole_names = head.trim_end_matches(|c: char| !DELIMITERS.contains(&c));
+        if whole_names == head {
+            return if has_owner(head) {
+                Ok(Self(text))
+            } else {
+                Err(PatternError::NoOwner)
+            };
+        }
+        if !has_owner(whole_names) || is_before_owner(whole_names) {
+            return Err(PatternError::InsideName);
         }
         Ok(Self(text))
     }
+}
+
+/// Returns `true` if `head`, which ends in a delimiter, is shared by many owners although it has a
+/// name: a web host, the path of Istio's namespaces, or the start of an AWS ARN before its resource.
+fn is_before_owner(head: &str) -> bool {
+    let address = head.strip_prefix("https://");
+    let is_host = |rest: &str| rest.matches('/').count() == 1;
+    address.map_or(
+        head.contains('.') && !head.contains(':') && is_host(head),
+        is_host,
+    ) || head.ends_with("/ns/")
+        || head.starts_with("arn:") && head.matches(':').count() < 5
+}
+
+/// Returns `true` if `head`, which is empty or ends in a delimiter, names an owner or a namespace.
+fn has_owner(head: &str) -> bool {
+    // The kind of a subject, such as `repo:` or `spiffe://`, is the same for all owners.
+    // Bitbucket's subjects have none: they start with the `{uuid}` of a repository.
+    let names = head
+        .strip_prefix("system:serviceaccount:")
+        .or_else(|| Some(head.split_once("://")?.1))
+        .or_else(|| Some(head.split_once(':')?.1).filter(|_| !head.starts_with('{')))
+        .or_else(|| head.strip_prefix('/'))
+        .unwrap_or(head);
+    !names.is_empty() && !names.starts_with(DELIMITERS)
 }
 
 impl Pattern {
@@ -83,6 +115,39 @@ impl Pattern {
         }
         rest == Some("")
     }
+
+    /// Returns `true` if some value matches both patterns. Takes at most quadratic time.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        // Searches the pairs of remainders that both patterns can have after the same text.
+        let (own, other) = (self.0.as_bytes(), other.0.as_bytes());
+        let mut open = vec![(own, other)];
+        let mut seen = BTreeSet::new();
+        while let Some((a, b)) = open.pop() {
+            if !seen.insert((a.len(), b.len())) {
+                continue;
+            }
+            match (a, b) {
+                ([], []) => return true,
+                ([b'*', after_a @ ..], [b'*', after_b @ ..]) => {
+                    open.extend([(a, after_b), (after_a, b), (after_a, after_b)]);
+                }
+                ([b'*', after_a @ ..], [byte, after_b @ ..]) if star_takes(*byte, after_a) => {
+                    open.extend([(a, after_b), (after_a, after_b)]);
+                }
+                ([byte, after_a @ ..], [b'*', after_b @ ..]) if star_takes(*byte, after_b) => {
+                    open.extend([(after_a, b), (after_a, after_b)]);
+                }
+                ([x, after_a @ ..], [y, after_b @ ..]) if x == y => open.push((after_a, after_b)),
+                _ => {}
+            }
+        }
+        false
+    }
+}
+
+/// Returns `true` if a `*` that is followed by `after` can stand for `byte`.
+fn star_takes(byte: u8, after: &[u8]) -> bool {
+    after.first().is_none_or(|end| byte != *end && byte != b':')
 }
 
 impl fmt::Display for Pattern {
@@ -103,7 +168,23 @@ mod tests {
     #[test]
     fn a_star_needs_an_owner_and_delimiters() {
         let error = |text: &str| Pattern::try_from(text.to_owned()).err();
-        for text in ["repo:acme*", "repo:acme/*x", "repo:acme/**", "*@acme.com"] {
+        for text in ["repo:acme/*x", "repo:acme/**", "a/b*c*", "*@acme.com"] {
+            assert_eq!(error(text), Some(PatternError::NotAtEnd), "{text}");
+        }
+        for text in [
+            "v*",
+            "/acme*",
+            "repo:acme*",
+            "repo:acme*/app",
+            "repo:/acme*",
+            "spiffe://acme.org*",
+            "https://github.com/acme*",
+            "gitlab.com/acme*",
+            "spiffe://cluster.local/ns/prod*",
+            "arn:aws:iam::1*",
+            "system:service*",
+            "system:serviceaccount:prod*",
+        ] {
             assert_eq!(error(text), Some(PatternError::InsideName), "{text}");
         }
         for text in [
@@ -152,9 +233,41 @@ mod tests {
             ("p:acme/*/app", "p:acme/x:ref:y/app", false),
             ("p:acme/*/*", "p:acme/x/y", true),
             ("p:acme/*/*", "p:acme/x", false),
+            ("refs/tags/v*", "refs/tags/v1.2", true),
+            ("refs/tags/v*", "refs/tags/v", false),
+            ("refs/tags/v*", "refs/tags/x/v1", false),
+            ("repo:acme/svc-*", "repo:acme/svc-a:pull_request", true),
+            ("repo:acme/svc-*", "repo:acme/app", false),
+            ("p:acme/svc-*:main", "p:acme/svc-a:main", true),
+            ("p:acme/svc-*:main", "p:acme/svc-a:x:main", false),
+            ("https://h/acme/s*", "https://h/acme/svc", true),
         ] {
             let parsed = Pattern::try_from(pattern.to_owned()).unwrap();
             assert_eq!(parsed.matches(value), is_match, "{pattern} {value}");
+            let exact = Pattern::try_from(value.to_owned()).unwrap();
+            assert_eq!(parsed.overlaps(&exact), is_match, "{pattern} {value}");
+            assert_eq!(exact.overlaps(&parsed), is_match, "{pattern} {value}");
+        }
+    }
+
+    #[test]
+    fn patterns_overlap_if_one_value_matches_both() {
+        let main = "repo:acme/*:ref:refs/heads/main";
+        for (a, b, is_overlap) in [
+            (main, main, true),
+            (main, "repo:acme/*", true),
+            (main, "repo:acme/app:*", true),
+            (main, "repo:acme/svc-*:ref:refs/heads/m*", true),
+            (main, "repo:acme/*:ref:refs/tags/v*", false),
+            (main, "repo:acme/*:environment:*", false),
+            (main, "repo:acme-evil/*", false),
+            ("p:acme/svc-*", "p:acme/s*", true),
+            ("p:acme/svc-*", "p:acme/web-*", false),
+            ("p:acme/*/app", "p:acme/*:app", false),
+            ("p:acme/*/app:x", "p:acme/*:x", true),
+        ] {
+            let [a, b] = [a, b].map(|text| Pattern::try_from(text.to_owned()).unwrap());
+            assert_eq!([a.overlaps(&b), b.overlaps(&a)], [is_overlap; 2], "{a} {b}");
         }
     }
 }
