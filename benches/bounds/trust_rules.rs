@@ -55,7 +55,5 @@ pub(crate) fn replace_trust_rule(w: &mut World) -> Action {
     w.crowded_keys(&tenant, &tenant, None);
     let mut create = largest_rule(w, &tenant);
     create.replaces = Some(tenant.key);
-    // With equal terms, the key would keep its waits.
-    create.terms.expires_ms = Some(u64::MAX);
     Action::CreateTrustRule(create)
 }

@@ -75,8 +75,8 @@ pub(super) fn create_trust_rule(t: &mut Transition<'_>, create: CreateTrustRule)
     Ok(key)
 }
 
-fn end_waits(t: &mut Transition<'_>, deleted: Option<KeyId>) {
-    if let Some(key) = deleted {
-        t.revoke(key, RevokeReason::KeyDeleted);
+fn end_waits(t: &mut Transition<'_>, deleted: Option<(KeyId, RevokeReason)>) {
+    if let Some((key, reason)) = deleted {
+        t.revoke(key, reason);
     }
 }

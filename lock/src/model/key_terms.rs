@@ -99,7 +99,7 @@ impl KeyTerms {
     }
 
     /// Returns `true` if the terms differ at most in their names.
-    pub(crate) fn allows_as(&self, other: &Self) -> bool {
+    pub fn allows_as(&self, other: &Self) -> bool {
         let Self {
             name: _,
             expires_ms,

@@ -282,6 +282,9 @@ pub enum RevokeReason {
     LicenceInactive,
     /// The API key has expired.
     KeyExpired,
+    /// The API key had a trust rule, and was deleted or replaced. Another rule may accept the same
+    /// token, so the waiter keeps its position like a disconnected waiter.
+    RuleDeleted,
 }
 
 /// The reason why an acquire finished without a grant.

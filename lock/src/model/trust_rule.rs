@@ -81,9 +81,9 @@ impl TrustRule {
 ///    A rule counts until it is deleted, even if it or its licence has expired.
 /// 5. Without `replaces`, the new key must fit [`crate::limits::TRUST_RULES_MAX`] and the limits on
 ///    API keys. A replacement needs no room, so that a tenant's keys cannot prevent it.
-/// 6. If `terms` differ from the terms of `replaces` at most in the name, that key gets the new rule
+/// 6. If only the name and the key source differ from those of `replaces`, that key gets the new rule
 ///    and name, and keeps its id and its waits. Otherwise a new key is created, and `replaces` is
-///    deleted like any other key.
+///    deleted ([`crate::outcome::RevokeReason::RuleDeleted`]).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateTrustRule {
     /// The licence of the key.

@@ -8,7 +8,7 @@ use crate::ids::{KeyId, OpId};
 use crate::limits::{ATTACHMENTS_PER_WAITER_MAX, DETACHED_MS};
 use crate::lock_event::WaitEnd;
 use crate::names::Resource;
-use crate::outcome::{Event, HeldReason, Outcome, Refusal};
+use crate::outcome::{Event, HeldReason, Outcome, Refusal, RevokeReason};
 use crate::state::State;
 use crate::state::accounts::revocations::Revocation;
 use crate::state::locks::lock::Lock;
@@ -231,7 +231,8 @@ impl Transition<'_> {
         self.end_wait(resource, operation, Outcome::Refused(refusal));
     }
 
-    /// Refuses a waiter's requests whose API keys are invalid. Removes the waiter if none remain.
+    /// Refuses a waiter's requests whose API keys are invalid. Removes the waiter if none remain,
+    /// unless its client may return under another trust rule.
     fn revoke_requests(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return;
@@ -288,7 +289,9 @@ impl Transition<'_> {
         }
         let refusal = Refusal::KeyRevoked { reason, attempts };
         self.end_wait(resource, operation, Outcome::Refused(refusal));
-        if is_last && let Some(waiter) = self.give_up(resource, ticket, WaitEnd::KeyRevoked(reason))
+        if is_last
+            && reason != RevokeReason::RuleDeleted
+            && let Some(waiter) = self.give_up(resource, ticket, WaitEnd::KeyRevoked(reason))
         {
             self.charge(waiter.bill(), attempts);
             self.forget_all(resource, &waiter);

@@ -8,18 +8,21 @@ use crate::key_terms::KeyTerms;
 use crate::licence::ApiKey;
 use crate::limits::{API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX};
 use crate::names::TenantId;
-use crate::outcome::{Limit, Refusal};
+use crate::outcome::{Limit, Refusal, RevokeReason};
 use crate::state::tenant_usage::has_room;
+
+/// The id of a deleted API key, and the reason that its waiting requests get.
+pub(crate) type DeletedKey = (KeyId, RevokeReason);
 
 impl Accounts {
     /// Adds an API key from the node configuration. If the licence has too many API keys, deletes
-    /// the oldest and returns its id.
+    /// the oldest and returns it.
     pub(crate) fn add_configured_key(
         &mut self,
         hash: KeyHash,
         identity: &TenantId,
         wall_ms: u64,
-    ) -> Result<Option<KeyId>, Refusal> {
+    ) -> Result<Option<DeletedKey>, Refusal> {
         if self.api_keys.get(&hash).is_some() {
             return Ok(None);
         }
@@ -32,9 +35,7 @@ impl Accounts {
             Err(Refusal::LimitReached(Limit::ApiKeysPerLicence)) => {
                 let keys = self.index.keys_of.get(&licence);
                 let oldest = keys.and_then(|keys| keys.first()).copied();
-                if let Some(oldest) = oldest {
-                    self.drop_key(oldest);
-                }
+                let oldest = oldest.map(|oldest| self.drop_key(oldest));
                 self.add_key(licence, hash, None, wall_ms).map(|_| oldest)
             }
             added => added.map(|_| None),
@@ -133,14 +134,14 @@ impl Accounts {
         id
     }
 
-    /// Deletes an API key. `licence` is the hash of the owning licence's secret. Returns the API
-    /// key's id, or `None` if it was already deleted.
+    /// Deletes an API key. `licence` is the hash of the owning licence's secret. Returns `None` if
+    /// it was already deleted.
     pub(crate) fn delete_key(
         &mut self,
         licence: &KeyHash,
         hash: KeyHash,
         wall_ms: u64,
-    ) -> Result<Option<KeyId>, Refusal> {
+    ) -> Result<Option<DeletedKey>, Refusal> {
         let id = self.active_by_key(licence, wall_ms)?;
         let licence = self.licences.get(&id).ok_or(Refusal::LicenceUnknown)?;
         match self.api_keys.get(&hash) {
@@ -155,7 +156,7 @@ impl Accounts {
         &mut self,
         licence: LicenceId,
         id: KeyId,
-    ) -> Result<Option<KeyId>, Refusal> {
+    ) -> Result<Option<DeletedKey>, Refusal> {
         let found = self.licences.get(&licence);
         let found = found.ok_or(Refusal::LicenceNotFound)?;
         match self.index.keys.get(&id) {
@@ -168,7 +169,7 @@ impl Accounts {
         }
     }
 
-    fn delete(&mut self, licence: LicenceId, id: KeyId, hash: KeyHash) -> KeyId {
+    fn delete(&mut self, licence: LicenceId, id: KeyId, hash: KeyHash) -> DeletedKey {
         if let Some(found) = self.licences.get_mut(&licence) {
             if let Some(forgotten) = found.remember_deleted(id, hash) {
                 self.index.deleted.remove(&forgotten);
@@ -176,17 +177,18 @@ impl Accounts {
             self.index.deleted.insert(hash);
         }
         self.changed_licences.insert(licence);
-        self.drop_key(id);
-        id
+        self.drop_key(id)
     }
 
-    fn drop_key(&mut self, id: KeyId) {
+    fn drop_key(&mut self, id: KeyId) -> DeletedKey {
+        let mut reason = RevokeReason::KeyDeleted;
         if let Some(known) = self.index.remove_key(id) {
             self.api_keys.remove(&known.hash);
             self.changed_api_keys.insert(known.hash);
             if self.trust_rules.contains_key(&id) {
                 Arc::make_mut(&mut self.trust_rules).remove(&id);
                 self.changed_trust_rules.insert(id);
+                reason = RevokeReason::RuleDeleted;
             }
             if let Some(terms) = self.key_terms.remove(&id) {
                 self.changed_key_terms.insert(id);
@@ -194,5 +196,6 @@ impl Accounts {
                 expires_ms.map(|ms| self.index.key_expiries.remove(&(ms, id.0)));
             }
         }
+        (id, reason)
     }
 }

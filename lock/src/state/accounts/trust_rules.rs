@@ -42,8 +42,13 @@ impl Accounts {
             return Err(too_many);
         }
         self.check_conflicts(licence, &rule, replaces)?;
+        // A wait does not record its token, so it can only stay if the same tokens are accepted.
+        let is_same = |old: KeyId| {
+            (self.key_terms.get(&old)).is_some_and(|old| old.allows_as(&terms))
+                && (self.trust_rules.get(&old)).is_some_and(|old| old.has_conditions_of(&rule))
+        };
         let id = match replaces {
-            Some(old) if (self.key_terms.get(&old)).is_some_and(|old| old.allows_as(&terms)) => {
+            Some(old) if is_same(old) => {
                 self.key_terms.insert(old, terms);
                 self.changed_key_terms.insert(old);
                 old

@@ -83,9 +83,11 @@ fn a_cluster_full_of_rules_takes_only_replacements() {
     rotation.rule = rule(1, 2).rule;
     rotation.rule.keys = KeySource::Inline("new".to_owned());
     assert_eq!(both.create(rotation), created(2));
-    assert_eq!(both.create(next.clone()), created(2));
+    assert_eq!(both.create(next.clone()), created(MAX + 1));
+    next.replaces = Some(KeyId(MAX + 1));
+    next.hash = hash(MAX + 2);
     next.terms.expires_ms = Some(u64::MAX);
-    assert_eq!(both.create(next), created(MAX + 1));
+    assert_eq!(both.create(next), created(MAX + 2));
     both.compare_records();
 }
 
@@ -103,6 +105,7 @@ fn a_rule_is_one_of_the_api_keys_of_its_licence() {
         refused(Limit::ApiKeysPerLicence)
     );
     replacement.replaces = Some(KeyId(2));
+    replacement.rule = rule(1, 2).rule;
     assert_eq!(both.create(replacement), created(2));
     assert_eq!(both.table.trust_rules().len(), 1);
     // Configured keys displace the oldest keys of the built-in licence.

@@ -194,7 +194,12 @@ impl Model {
     }
 
     fn drop_key(&mut self, key: KeyId) {
-        self.end_waits_of_key(key, RevokeReason::KeyDeleted);
+        let reason = if self.trust_rules.contains_key(&key) {
+            RevokeReason::RuleDeleted
+        } else {
+            RevokeReason::KeyDeleted
+        };
+        self.end_waits_of_key(key, reason);
         if let Some((hash, _)) = self.keys.remove(&key) {
             self.hashes.remove(&hash);
             self.terms.remove(&key);

@@ -52,7 +52,7 @@ impl Model {
         // Step 6.
         let mut renamed = self.terms[&old].clone();
         renamed.name.clone_from(&create.terms.name);
-        let key = if renamed == create.terms {
+        let key = if renamed == create.terms && has_same_tokens(&self.trust_rules[&old], &rule) {
             self.terms.insert(old, renamed);
             old
         } else {

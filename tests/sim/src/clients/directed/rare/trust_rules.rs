@@ -67,7 +67,7 @@ pub(super) async fn run(clients: &Clients) {
     }
     let rule = rotation(&admin, &rule, &key).await;
 
-    // A replacement with other permissions and a deletion both end the waits of the key.
+    // A replacement and a deletion both make the waiting clients send their tokens again.
     let wait = || acquire(LOCK, "last", &Value::Null);
     let c = admin.with_token(rule.token(LATE_S));
     c.expect_accepted_everywhere().await;
@@ -78,7 +78,7 @@ pub(super) async fn run(clients: &Clients) {
         let (path, body) = successor.request(terms);
         new_key = expect("", admin.post(&path, body).await)["id"].take();
     };
-    expect("unauthorized", c.interrupt(wait(), replace).await);
+    expect("not_ready", c.interrupt(wait(), replace).await);
     // A node that has not applied the change would propose the request, for the log to refuse.
     sleep_ms(QUEUED_MS).await;
     c.expect_refused_everywhere("a replaced rule").await;
@@ -88,7 +88,7 @@ pub(super) async fn run(clients: &Clients) {
     let new_key = new_key.as_str().expect("a rule has an id");
     let path = format!("/admin/licences/{licence}/keys/{new_key}");
     let delete = async { drop(expect("", admin.delete(&path).await)) };
-    expect("unauthorized", c.interrupt(wait(), delete).await);
+    expect("not_ready", c.interrupt(wait(), delete).await);
     sleep_ms(QUEUED_MS).await;
     c.expect_refused_everywhere("a deleted rule").await;
 }
