@@ -1,7 +1,7 @@
 //! Authenticates JSON Web Tokens by the trust rules of API keys.
 //!
-//! Nothing here is replicated. Each node fetches the issuers' keys for itself, and remembers the
-//! tokens that it has verified, so that a reused token costs one hash, like an API key.
+//! Nothing here is replicated. Each node fetches and saves the issuers' keys for itself, and
+//! remembers the tokens that it has verified, so that a reused token costs one hash, like an API key.
 //!
 //! Only an operator can make a node call a URL. A token names no source of keys, and can only hasten
 //! the next fetch from a trusted issuer.
@@ -11,6 +11,7 @@ mod issuer;
 pub(crate) mod jwt;
 pub(crate) mod key_set;
 mod rejection;
+mod saved_keys;
 mod verifier;
 
 use std::net::IpAddr;
@@ -18,17 +19,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::command::{KeyHash, KeyId};
+use evermind_lock::trust_rule::TrustRule;
 use evermind_protocol::{BATCH_OPERATIONS_MAX, Code};
 use evermind_raft::api::{Consistency, NodeError};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
 use self::rejection::Rejection;
+pub use self::saved_keys::SavedKeys;
 pub(crate) use self::verifier::Token;
 use self::verifier::Verifier;
 use crate::admission::batches::BatchLimits;
 use crate::backend::{Backend, Clock};
 use crate::contract::problem::Problem;
+use crate::contract::refusals::rule_changed;
 
 /// The work of checking one token, in batched operations: a whole turn. A P-384 signature, or a token
 /// of the greatest length, takes about as long as a full batch.
@@ -38,10 +42,19 @@ const CHECK_COST: usize = BATCH_OPERATIONS_MAX;
 pub(crate) const FOLLOW_RULES_EVERY: Duration = Duration::from_secs(5);
 
 /// The verifier for the newest trust rules that this node has applied.
-#[derive(Default)]
-pub(crate) struct Tokens(Mutex<Arc<Verifier>>);
+pub(crate) struct Tokens {
+    verifier: Mutex<Arc<Verifier>>,
+    saved: SavedKeys,
+}
 
 impl Tokens {
+    pub(crate) fn new(saved: SavedKeys) -> Self {
+        Self {
+            verifier: Mutex::default(),
+            saved,
+        }
+    }
+
     /// Returns the token with this hash if it was verified under the current rules and keys. It may
     /// have expired since.
     pub(crate) fn remembered(&self, backend: &impl Backend, hash: &KeyHash) -> Option<Arc<Token>> {
@@ -103,16 +116,16 @@ impl Tokens {
         let verify = || verifier.verify(text, hash, now_ms);
         match verifier.remembered(&hash).map_or_else(verify, Ok) {
             Ok(token) if token.key == key => Ok(()),
-            Ok(_) => Err(jwt::refused("it now matches another trust rule")),
+            Ok(_) => Err(rule_changed()),
             // The rule has just got another CA.
             Err(Rejection::Unsigned(tried)) if tried.is_incomplete() => Ok(()),
             Err(rejection) => Err(rejection.into()),
         }
     }
 
-    /// Returns the number of rules whose keys could not be fetched at the last attempt.
-    pub(crate) fn failing_rules(&self) -> usize {
-        self.0.lock().failing_rules()
+    /// Returns the rules whose keys could not be fetched at the last attempt.
+    pub(crate) fn failing_rules(&self) -> Vec<Arc<TrustRule>> {
+        self.verifier.lock().failing_rules()
     }
 
     /// Starts to fetch the keys of new issuers, so that they are known before an outage.
@@ -122,12 +135,12 @@ impl Tokens {
 
     fn verifier(&self, backend: &impl Backend) -> Arc<Verifier> {
         // The rules are read under the mutex, so that older rules never replace newer ones.
-        let mut verifier = self.0.lock();
-        let rules = backend.read(Consistency::Stale, |table| Arc::clone(table.trust_rules()));
-        if let Some(Ok(rules)) = rules.now_or_never()
-            && !verifier.is_for(&rules)
-        {
-            *verifier = Arc::new(verifier.with_rules(rules));
+        let mut verifier = self.verifier.lock();
+        let current: &Verifier = &verifier;
+        let read = backend.read(Consistency::Stale, |table| current.newer_rules(table));
+        let newer = read.now_or_never();
+        if let Some(Ok(Some((rules, tenants)))) = newer {
+            *verifier = Arc::new(verifier.with_rules(rules, tenants, &self.saved));
         }
         Arc::clone(&verifier)
     }

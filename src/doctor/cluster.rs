@@ -56,6 +56,7 @@ pub(super) async fn check(
     let known = views::known(&views);
     findings.extend(restoring(known.clone()));
     findings.extend(super::backups::check(known.clone()));
+    findings.extend(known.clone().filter_map(super::issuers::check));
     if let Some(finding) = mixture::timings(known.clone()) {
         findings.push(Finding::warning(
             "timing",

@@ -70,6 +70,7 @@ impl Enrolment {
 /// | `member` | the node's name, and the plan of the bootstrap |
 /// | `peers` | the disk history of the node's peers |
 /// | `history` | the history of locks |
+/// | `issuers/` | the signing keys of token issuers; the API owns it |
 /// | `lock` | empty; locked while the directory is in use |
 /// | `log/` | the Raft log |
 /// | `table/` | the checkpoint of the lock table |

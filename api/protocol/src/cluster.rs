@@ -195,6 +195,12 @@ pub struct ClusterInfo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = BackupStatus, required = false))]
     pub backups: Option<BackupStatus>,
+    /// The number of trust rules whose signing keys the node could not fetch at its last attempt.
+    #[serde(default)]
+    pub failing_trust_rules: u64,
+    /// Up to 16 issuers of those rules. Absent if there are none, or without the admin token.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing_issuers: Vec<String>,
 }
 
 impl ClusterInfo {

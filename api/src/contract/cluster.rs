@@ -228,6 +228,8 @@ pub(crate) fn cluster_info(
         scheduling_delay_ms: millis(metrics.scheduling_delay),
         committed: None,
         backups: Some(backups),
+        failing_trust_rules: 0,
+        failing_issuers: Vec::new(),
         date_ms: status.date_ms,
         hold_off_ms: millis(status.hold_off),
     }

@@ -104,6 +104,14 @@ impl<B: Backend> GatewayClient<B> {
     /// Fails if the connection's API key is no longer valid. The connection must then be closed.
     pub async fn wait_for_turn(&mut self, cost: usize) -> Result<(), Problem> {
         let is_first = std::mem::take(&mut self.is_new);
+        if let Some(login) = &self.login
+            && login.token.is_some()
+            && check_key(&self.state, login.key_id).is_err()
+        {
+            // Another trust rule may accept the token.
+            let token = login.api_key.clone();
+            Box::pin(self.log_in(&token)).await?;
+        }
         let Some(login) = &self.login else {
             // The first command is usually the login, which must not wait behind a flood.
             if !is_first {

@@ -28,6 +28,7 @@ use crate::backend::{Backend, Condition};
 use crate::contract::accounts::key_permissions;
 use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::Problem;
+use crate::contract::refusals::rule_changed;
 use crate::contract::secrets::{SecretKind, hash, is_secret};
 use crate::tokens::jwt::is_jwt;
 use crate::tokens::{Token, not_read};
@@ -69,6 +70,10 @@ impl Authentication {
             Authentication::Admitted(admitted) => admitted.default_owner(),
             Authentication::Deferred(_) => None,
         }
+    }
+
+    pub(crate) fn has_token(&self) -> bool {
+        matches!(self, Authentication::Admitted(admitted) if admitted.token.is_some())
     }
 
     pub(crate) fn admitted(self) -> Result<Admitted, Problem> {
@@ -160,7 +165,7 @@ async fn identify<B: Backend>(
             check_token(state, Some(&token))?;
         }
         let caller = state.find_local(|table| table.api_key_by_id(token.key));
-        return Ok((caller.ok_or(Refusal::Unauthorized)?, Some(token)));
+        return Ok((caller.ok_or_else(rule_changed)?, Some(token)));
     }
     let text = std::str::from_utf8(secret).unwrap_or_default();
     if let Some(fault) = SecretKind::ApiKey.fault(text) {

@@ -112,7 +112,7 @@ impl<B: Backend> AppState<B> {
             backend,
             unknown_api_keys: UnknownKeys::default(),
             unknown_licence_keys: UnknownKeys::default(),
-            tokens: Tokens::default(),
+            tokens: Tokens::new(access.issuer_keys),
             rule_changes: Mutex::default(),
             policy: Arc::default(),
             audit_file: access.audit_file,

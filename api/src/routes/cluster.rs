@@ -43,7 +43,7 @@ pub(crate) async fn show<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<StatusQuery>,
 ) -> Response<Body> {
-    cluster_status(&state, query).await
+    cluster_status(&state, query, true).await
 }
 
 /// Change the role of a member

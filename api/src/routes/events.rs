@@ -281,10 +281,10 @@ impl<B: Backend> Feed<B> {
                 } = &*self.state;
                 let key = admitted.caller.id;
                 check_token(&self.state, admitted.token.as_deref())?;
-                check_key(&self.state, key)?;
-                // A rule can be narrowed, and an issuer can withdraw a key.
+                let checked = check_key(&self.state, key);
+                // Another rule can succeed a deleted one, and an issuer can withdraw a key.
                 let recheck = |text| tokens.recheck(backend, text, self.credential, key);
-                self.token.as_deref().map_or(Ok(()), recheck)
+                self.token.as_deref().map_or(Ok(()), recheck).and(checked)
             }
             Principal::Operator(_) => check_operator(&self.state, &self.credential),
         }
@@ -394,7 +394,13 @@ impl<B: Backend> Feed<B> {
         };
         if let Err(problem) = self.check() {
             self.has_ended = true;
-            self.format.write(&events::error(&problem), &mut text);
+            let last = if problem.refuses_key() {
+                events::error(&problem)
+            } else {
+                // The client resumes here, under its token's new trust rule.
+                events::progress(self.cursor(self.known))
+            };
+            self.format.write(&last, &mut text);
             return text;
         }
         for (at, event) in &batch.events {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{Action, CreateTrustRule, KeyHash, KeyId};
+use evermind_lock::key_terms::KeyTerms;
+use evermind_lock::names::TrustText;
 use evermind_lock::outcome::{Outcome, Refusal};
-use evermind_lock::table::LockTable;
 use evermind_lock::trust_rule::{KeySource, Pattern, TrustRule};
 use evermind_protocol::{IssueApiKeyRequest, NewTrustRule, TrustRuleRequest};
 use http::{Request, Response, StatusCode};
@@ -69,7 +70,7 @@ pub(crate) async fn create<B: Backend>(
     let mut hash = KeyHash([0; 32]);
     getrandom::fill(&mut hash.0)?;
     let warning = probe(&rule).await;
-    let warning = warning.or_else(|| state.find_local(|table| overlap(table, &rule, replaces)));
+    let warning = warning.or_else(|| overlap(&state, &rule, &terms, replaces));
     let action = Action::CreateTrustRule(Box::new(CreateTrustRule {
         licence,
         hash,
@@ -101,24 +102,31 @@ async fn probe(rule: &TrustRule) -> Option<String> {
     Some(format!("the issuer's keys could not be fetched: {why}"))
 }
 
-/// Describes another rule that may match the same tokens. Finds only the plain cases, in which one
-/// pattern contains the other.
-fn overlap(table: &LockTable, new: &TrustRule, replaces: Option<KeyId>) -> Option<String> {
-    let overlaps =
-        |a: &Pattern, b: &Pattern| a.matches(&b.to_string()) || b.matches(&a.to_string());
-    let (key, _) = table.trust_rules().iter().find(|(key, old)| {
-        let agrees = |(name, own)| {
-            old.claims
-                .get(name)
-                .is_none_or(|other| overlaps(own, other))
+/// Describes an older rule that keeps some tokens of `new`, and treats them differently.
+fn overlap<B: Backend>(
+    state: &AppState<B>,
+    new: &TrustRule,
+    terms: &KeyTerms,
+    replaces: Option<KeyId>,
+) -> Option<String> {
+    let rules = state.find_local(|table| Some(Arc::clone(table.trust_rules())))?;
+    let (key, _) = rules.iter().find(|&(&key, old)| {
+        let agrees = |(name, own): (&TrustText, &Pattern)| {
+            let other = old.claims.get(name);
+            other.is_none_or(|other| own.overlaps(other))
         };
-        Some(**key) != replaces
+        let is_equivalent = || {
+            let found = state.find_local(|table| table.api_key_by_id(key)?.terms);
+            old.keys == new.keys && found.is_some_and(|old| old.allows_as(terms))
+        };
+        Some(key) != replaces
             && old.has_audience_of(new)
-            && overlaps(&old.subject, &new.subject)
+            && old.subject.overlaps(&new.subject)
             && new.claims.iter().all(agrees)
+            && !is_equivalent()
     })?;
     let key = key_id(*key);
     Some(format!(
-        "this rule overlaps {key}, and a token that matches both is refused"
+        "this rule overlaps {key}, which has other restrictions or keys; a token that matches both acts as the older of the two"
     ))
 }

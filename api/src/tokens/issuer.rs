@@ -10,9 +10,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::discovery;
 use super::key_set::KeySet;
+use super::saved_keys::{KeyFile, SavedKeys};
 
 /// The interval between fetches, and so the time for which a withdrawn key may still be accepted.
-const FETCH_EVERY: Duration = Duration::from_mins(5);
+pub(super) const FETCH_EVERY: Duration = Duration::from_mins(5);
 const RETRY_EVERY: Duration = Duration::from_secs(30);
 /// The shortest pause between two fetches. It bounds the requests that forged tokens can cause.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -30,7 +31,8 @@ pub(super) struct Issuer {
 
 #[derive(Default)]
 struct Fetched {
-    /// The keys of the last fetch that succeeded. Replaced only if they differ.
+    /// The keys of the last fetch that succeeded, perhaps before the node's start. Replaced only if
+    /// they differ.
     keys: Arc<KeySet>,
     /// The start of the last fetch that ended.
     began: Option<Instant>,
@@ -38,7 +40,7 @@ struct Fetched {
 }
 
 impl Issuer {
-    pub(super) fn new(url: &TrustText, source: &KeySource) -> Self {
+    pub(super) fn new(url: &TrustText, source: &KeySource, saved: &SavedKeys) -> Self {
         let (sender, fetched) = watch::channel(Fetched::default());
         let wanted = match source {
             KeySource::Inline(jwks) => {
@@ -47,8 +49,11 @@ impl Issuer {
                 None
             }
             KeySource::Discovery { ca } => {
+                let (keys, file) = saved.open(url, ca.as_deref());
+                sender.send_modify(|fetched| fetched.keys = Arc::new(keys));
                 let wanted = Arc::new(Notify::new());
-                let fetching = fetch(url.clone(), ca.clone(), sender.clone(), Arc::clone(&wanted));
+                let (url, ca) = (url.clone(), ca.clone());
+                let fetching = fetch(url, ca, file, sender.clone(), Arc::clone(&wanted));
                 tokio::spawn(async move {
                     tokio::select! {
                         () = sender.closed() => {}
@@ -93,6 +98,7 @@ impl Issuer {
 async fn fetch(
     url: TrustText,
     ca: Option<String>,
+    mut file: Option<KeyFile>,
     last: watch::Sender<Fetched>,
     wanted: Arc<Notify>,
 ) {
@@ -107,20 +113,21 @@ async fn fetch(
             Ok(_) if had_failed => tracing::info!(issuer = %url, "the token issuer responds again"),
             _ => {}
         }
-        let pause = if result.is_ok() {
-            FETCH_EVERY
-        } else {
-            RETRY_EVERY
-        };
+        let has_failed = result.is_err();
+        let pause = if has_failed { RETRY_EVERY } else { FETCH_EVERY };
         last.send_modify(|last| {
             last.began = began;
-            last.has_failed = result.is_err();
+            last.has_failed = has_failed;
             if let Ok(keys) = result
                 && keys != *last.keys
             {
                 last.keys = Arc::new(keys);
             }
         });
+        if !has_failed && let Some(file) = &mut file {
+            let keys = Arc::clone(&last.borrow().keys);
+            file.save(keys).await;
+        }
         sleep(PAUSE_MIN).await;
         let _ = timeout(pause, wanted.notified()).await;
     }

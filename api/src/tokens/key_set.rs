@@ -3,8 +3,8 @@
 use data_encoding::BASE64URL_NOPAD;
 use jsonwebtoken::jwk::{Jwk, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{DecodingKey, Header, Validation, decode};
-use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The most keys that are kept of one set.
@@ -16,7 +16,7 @@ const TRIES_MAX: usize = 4;
 const MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1_024;
 
 /// The keys of a set that can verify a signature.
-#[derive(Default, PartialEq)]
+#[derive(Default, PartialEq, Serialize)]
 pub(crate) struct KeySet(Vec<Jwk>);
 
 /// The result of checking a token's signature.

@@ -5,7 +5,8 @@ use std::sync::{Arc, Weak};
 
 use evermind_lock::command::{KeyHash, KeyId};
 use evermind_lock::limits::OWNER_BYTES_MAX;
-use evermind_lock::names::{Owner, TrustText};
+use evermind_lock::names::{Owner, TenantId, TrustText};
+use evermind_lock::table::LockTable;
 use evermind_lock::trust_rule::{TrustRule, TrustRules};
 use parking_lot::Mutex;
 
@@ -13,6 +14,7 @@ use super::issuer::Issuer;
 use super::jwt::{Jwt, Lifetime, refused};
 use super::key_set::{KeySet, Signature};
 use super::rejection::{Rejection, Tried};
+use super::saved_keys::SavedKeys;
 use crate::contract::ids::key_id;
 
 /// The most verified tokens that are remembered. Beyond it, the rule with the most loses them.
@@ -33,30 +35,52 @@ pub(crate) struct Token {
 #[derive(Default)]
 pub(super) struct Verifier {
     rules: TrustRules,
+    tenants: HashMap<KeyId, TenantId>,
     /// The keys of each rule. Rules with the same issuer and key source share them.
     issuers: HashMap<KeyId, Issuer>,
     remembered: Mutex<HashMap<KeyHash, Arc<Token>>>,
 }
 
 impl Verifier {
-    pub(super) fn is_for(&self, rules: &TrustRules) -> bool {
-        Arc::ptr_eq(&self.rules, rules)
+    /// Returns the table's rules with their tenants, unless this verifier has those rules.
+    pub(super) fn newer_rules(
+        &self,
+        table: &LockTable,
+    ) -> Option<(TrustRules, HashMap<KeyId, TenantId>)> {
+        let rules = table.trust_rules();
+        if Arc::ptr_eq(&self.rules, rules) {
+            return None;
+        }
+        let tenant = |id: &KeyId| Some((*id, table.api_key_by_id(*id)?.identity));
+        Some((Arc::clone(rules), rules.keys().filter_map(tenant).collect()))
     }
 
     /// Returns a verifier for other rules, which keeps the known keys and forgets all tokens.
-    pub(super) fn with_rules(&self, rules: TrustRules) -> Self {
+    pub(super) fn with_rules(
+        &self,
+        rules: TrustRules,
+        tenants: HashMap<KeyId, TenantId>,
+        saved: &SavedKeys,
+    ) -> Self {
         let known = self.rules.iter();
         let mut by_source: HashMap<_, _> = known
             .map(|(id, rule)| ((&rule.issuer, &rule.keys), self.issuers[id].clone()))
             .collect();
+        let mut unused = by_source.clone();
         let mut issuers = HashMap::new();
         for (id, rule) in rules.iter() {
-            let issuer = by_source.entry((&rule.issuer, &rule.keys));
-            let issuer = issuer.or_insert_with(|| Issuer::new(&rule.issuer, &rule.keys));
+            let source = (&rule.issuer, &rule.keys);
+            unused.remove(&source);
+            let issuer = by_source.entry(source);
+            let issuer = issuer.or_insert_with(|| Issuer::new(&rule.issuer, &rule.keys, saved));
             issuers.insert(*id, issuer.clone());
+        }
+        for (url, source) in unused.into_keys() {
+            saved.forget(url, source);
         }
         Self {
             rules,
+            tenants,
             issuers,
             remembered: Mutex::default(),
         }
@@ -82,7 +106,7 @@ impl Verifier {
         // The signature comes first, so that a stranger can neither probe the patterns nor make the
         // node match them.
         let mut keys = self.signers(rules.iter().map(|(id, _)| *id), text, &jwt)?;
-        let key = matching_rule(rules, &jwt).map_err(untrusted)?;
+        let key = self.matching_rule(rules, &jwt).map_err(untrusted)?;
         if !Arc::ptr_eq(&keys, &self.issuers[&key].keys()) {
             keys = self.signers([key], text, &jwt)?;
         }
@@ -97,13 +121,15 @@ impl Verifier {
         Ok(token)
     }
 
-    /// Returns the number of rules whose keys could not be fetched at the last attempt.
-    pub(super) fn failing_rules(&self) -> usize {
-        let issuers = self.issuers.values();
-        issuers.filter(|issuer| issuer.has_failed()).count()
+    /// Returns the rules whose keys could not be fetched at the last attempt.
+    pub(super) fn failing_rules(&self) -> Vec<Arc<TrustRule>> {
+        let rules = self.rules.iter();
+        let failing = rules.filter(|(id, _)| self.issuers[*id].has_failed());
+        failing.map(|(_, rule)| Arc::clone(rule)).collect()
     }
 
-    /// Returns the rules with the token's issuer and one of its audiences; at least one.
+    /// Returns the rules with the token's issuer and one of its audiences, oldest first; at least
+    /// one.
     fn rules_for(&self, jwt: &Jwt) -> Result<Vec<(KeyId, &TrustRule)>, String> {
         let rules = self.rules.iter().map(|(id, rule)| (*id, &**rule));
         let mut rules: Vec<_> = rules.collect();
@@ -116,6 +142,40 @@ impl Verifier {
             return Err(no_rule("audience (`aud`)", "aud", jwt));
         }
         Ok(rules)
+    }
+
+    /// Returns the oldest of `rules` whose patterns match the token, or the reason for a refusal.
+    /// A new rule therefore never changes the API key of a token that is in use.
+    fn matching_rule(
+        &self,
+        mut rules: Vec<(KeyId, &TrustRule)>,
+        jwt: &Jwt,
+    ) -> Result<KeyId, String> {
+        let unmatched_claim = |rule: &TrustRule| {
+            let mut claims = rule.claims.iter();
+            let found = claims.find(|(name, pattern)| !jwt.has_claim(name.as_str(), pattern));
+            found.map(|(name, _)| name.clone())
+        };
+        rules.retain(|(_, rule)| rule.subject.matches(jwt.subject.as_str()));
+        let mut matching = rules
+            .iter()
+            .filter(|(_, rule)| unmatched_claim(rule).is_none());
+        let Some(&(oldest, _)) = matching.next() else {
+            let claim = rules.first().and_then(|(_, rule)| unmatched_claim(rule));
+            return Err(match claim {
+                Some(name) => no_rule(&format!("claim `{name}`, which is"), name.as_str(), jwt),
+                None => no_rule("subject (`sub`)", "sub", jwt),
+            });
+        };
+        // Replacing the oldest rule would move the token to a tenant in which its locks are free.
+        match matching.find(|(id, _)| self.tenants.get(id) != self.tenants.get(&oldest)) {
+            Some(&(other, _)) => Err(format!(
+                "its audiences match trust rules of two tenants, {} and {}",
+                key_id(oldest),
+                key_id(other)
+            )),
+            None => Ok(oldest),
+        }
     }
 
     /// Returns the first key set of these rules that has signed the token.
@@ -155,32 +215,6 @@ impl Verifier {
             remembered.retain(|_, token| largest.is_none_or(|(key, _)| key != token.key));
         }
         remembered.insert(hash, token);
-    }
-}
-
-/// Returns the only one of `rules` whose patterns match the token, or the reason why there is none.
-fn matching_rule(mut rules: Vec<(KeyId, &TrustRule)>, jwt: &Jwt) -> Result<KeyId, String> {
-    let unmatched_claim = |rule: &TrustRule| {
-        let mut claims = rule.claims.iter();
-        let found = claims.find(|(name, pattern)| !jwt.has_claim(name.as_str(), pattern));
-        found.map(|(name, _)| name.clone())
-    };
-    rules.retain(|(_, rule)| rule.subject.matches(jwt.subject.as_str()));
-    let mut matching = rules
-        .iter()
-        .filter(|(_, rule)| unmatched_claim(rule).is_none());
-    match (matching.next(), matching.next()) {
-        (Some((only, _)), None) => Ok(*only),
-        (Some((first, _)), Some((second, _))) => {
-            let both = format!("{} and {}", key_id(*first), key_id(*second));
-            Err(format!("it matches two trust rules, {both}"))
-        }
-        (None, _) => Err(
-            match rules.first().and_then(|(_, rule)| unmatched_claim(rule)) {
-                Some(name) => no_rule(&format!("claim `{name}`, which is"), name.as_str(), jwt),
-                None => no_rule("subject (`sub`)", "sub", jwt),
-            },
-        ),
     }
 }
 

@@ -180,6 +180,7 @@ fn rows() -> Vec<Row> {
         (refuse(Refusal::QuotaExceeded { limit: 9, next_period_ms: Some(0) }), 402, "quota_exceeded", true, Some("1"), "it is renewed at 1970-01-01T00:00:00Z"),
         (refuse(Refusal::QuotaExceeded { limit: 9, next_period_ms: Some(WALL_MS + 90_000) }), 402, "quota_exceeded", true, Some("90"), "it is renewed at 2033-05-18T03:34:50Z"),
         (refuse(Refusal::KeyRevoked { reason: RevokeReason::KeyDeleted, attempts: 0 }), 401, "unauthorized", false, None, "was deleted while"),
+        (refuse(Refusal::KeyRevoked { reason: RevokeReason::RuleDeleted, attempts: 0 }), 503, "not_ready", true, Some("1"), "same uuid"),
         (refuse(Refusal::KeyRevoked { reason: RevokeReason::LicenceInactive, attempts: 0 }), 403, "licence_inactive", true, None, "revoked while"),
         (refuse(Refusal::LimitReached(Limit::WaitersPerResource)), 429, "limit_reached", false, Some("1"), "at most 10000 waiters for one lock"),
         (refuse(Refusal::LimitReached(Limit::IdempotencyKeys)), 429, "limit_reached", false, Some("1"), "at most 1048576 Idempotency-Keys"),
