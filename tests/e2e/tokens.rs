@@ -2,6 +2,7 @@
 //!
 //! Each test runs its cases at once on one cluster. Each case has its own issuer and licence.
 
+mod changes;
 mod commands;
 mod expiry;
 mod flood;

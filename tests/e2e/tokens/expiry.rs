@@ -1,19 +1,16 @@
 //! The end of a token or of its rule.
 
-use std::thread;
 use std::time::Instant;
 
 use serde_json::{Value, json};
 
 use super::SOON;
-use super::issuer::Issuer;
 use super::team::{LEEWAY_S, Team, assert_problem, now_s, try_lock};
 use crate::harness::client::Client;
 use crate::harness::cluster::NODES;
 use crate::harness::http::{Answer, Connection, Request};
-use crate::harness::jwt::{Key, with};
 use crate::harness::redis::Reply;
-use crate::harness::waiter::Waiter;
+use crate::harness::waiter::{Waiter, minute_long};
 use crate::harness::{TestCluster, until};
 
 /// Long enough for a few requests on a busy machine.
@@ -28,10 +25,10 @@ fn short_token(team: &Team<'_>) -> (String, u64) {
 }
 
 /// An open event stream.
-struct Stream(Connection, Answer);
+pub(super) struct Stream(Connection, Answer);
 
 impl Stream {
-    fn open(client: &Client) -> Self {
+    pub(super) fn open(client: &Client) -> Self {
         let mut connection = Connection::open(client.address).unwrap();
         let request = Request::get("/v1/events?key=quiet").bearer(&client.api_key);
         connection.send(&request.bytes()).unwrap();
@@ -41,7 +38,7 @@ impl Stream {
     }
 
     /// Waits for the end of the stream, and returns the type and status of its last line.
-    fn end(mut self) -> Value {
+    pub(super) fn end(mut self) -> Value {
         let whole = self.0.receive_rest(self.1, Instant::now() + SOON);
         let text = String::from_utf8(whole.expect("the stream ends").body).unwrap();
         let last: Value = text.lines().last().unwrap().parse().unwrap();
@@ -116,6 +113,14 @@ fn effects_of_deletion(team: &Team<'_>, secret: &str) -> Value {
 
     team.delete(&other.get("/v1/locks/held").text("apiKey"));
 
+    // The waiter of a rule must send its token again, and keeps its position for a while.
+    let mut waited = waiter.answer();
+    if waited.status == 503 {
+        waited = client.acquire(&minute_long("busy", "waiter"));
+    }
+    until("the waiter has left the queue", SOON, || {
+        (other.waiting("busy") == Some(0)).then_some(())
+    });
     let outcome = |answer: Answer| format!("{} {}", answer.status, answer.code());
     json!({
         "acquire": NODES.map(|node| outcome(try_lock(&cluster.client_with(node, secret)))),
@@ -123,8 +128,7 @@ fn effects_of_deletion(team: &Team<'_>, secret: &str) -> Value {
         "extend": outcome(client.extend("held", "u", 1_000)),
         "release": outcome(client.release("held", "u")),
         "keep-alive": outcome(client.post("/v1/sessions/keepalive", &session)),
-        "wait": outcome(waiter.answer()),
-        "queue": other.waiting("busy"),
+        "wait": outcome(waited),
         "stream": stream.end(),
         "redis": redis.call("DEL held").code(),
         "lock": other.get("/v1/locks/held").status,
@@ -142,43 +146,4 @@ pub(super) fn deleting_a_rule_equals_deleting_a_key(cluster: &TestCluster) {
     for effect in ["extend", "wait"] {
         assert_eq!(of_rule[effect], "401 unauthorized", "{of_rule}");
     }
-}
-
-pub(super) fn a_rule_is_replaced(cluster: &TestCluster) {
-    let team = Team::new(cluster, Issuer::start());
-    let inline = |key: &Key| json!({ "jwks": json!({ "keys": [key.jwk()] }).to_string() });
-    let id = team.trust(&inline(&team.key), &json!({}));
-    let old = cluster.client_with(2, &team.token());
-    old.take("k", "holder", 600_000);
-    let waiter = Waiter::join(&old, "k", "waiter", 1);
-
-    // New keys keep the API key and its waits. The new key has the old key's id.
-    let key = Key::new("k1", "ES256");
-    assert_eq!(team.trust(&inline(&key), &json!({ "replaces": id })), id);
-    let new = cluster.client_with(2, &key.sign(&team.claims(&json!({}))));
-    team.accepts(&new.api_key);
-    team.refuses(&old.api_key, "signature");
-    assert_eq!(new.release("k", "holder").status, 200);
-    assert_eq!(waiter.answer().status, 200);
-    assert_eq!(team.issuer.connections(), 0, "inline keys need no issuer");
-
-    // A new subject keeps it too, but ends the streams of tokens that no longer match.
-    let poll = Request::get("/v1/events?key=quiet&wait=20000").bearer(&new.api_key);
-    let next = json!({ "subject": "next" });
-    let waiter = thread::scope(|scope| {
-        let stream = scope.spawn(|| cluster.client(2).send(&poll));
-        let waiter = Waiter::join(&new, "k", "second", 1);
-        let renamed = json!({ "replaces": id, "name": "n" });
-        assert_eq!(team.trust(&with(inline(&key), &next), &renamed), id);
-        assert_problem(&stream.join().unwrap(), 401, "unauthorized", "`sub`");
-        waiter
-    });
-
-    // New restrictions delete the API key.
-    let permissions = ["acquire", "read", "force"];
-    let replaces = json!({ "replaces": id, "permissions": permissions });
-    assert_ne!(team.trust(&next, &replaces), id);
-    assert_problem(&waiter.answer(), 401, "unauthorized", "");
-    team.accepts(&team.token_with(&json!({ "sub": "next" })));
-    team.refuses(&team.token(), "`sub`");
 }

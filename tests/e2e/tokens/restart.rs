@@ -1,13 +1,16 @@
-//! Rules are replicated state.
+//! Rules are replicated state, and each node saves the keys that it has fetched.
 
+use std::fs;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::team::Team;
-use crate::harness::TestCluster;
+use super::SOON;
+use super::issuer::{Health, Issuer};
+use super::team::{Team, assert_problem, now_s, try_lock};
 use crate::harness::cluster::NODES;
-use crate::harness::jwt::Key;
+use crate::harness::jwt::{Key, with};
+use crate::harness::{TestCluster, until};
 
 #[test]
 fn slow_rules_survive_a_restart_and_a_restore() {
@@ -40,4 +43,53 @@ fn slow_rules_survive_a_restart_and_a_restore() {
     ));
     cluster.start_all();
     check();
+}
+
+#[test]
+fn saved_keys_bridge_a_restart_unless_they_are_old_damaged_or_from_another_ca() {
+    let cluster = &TestCluster::start_alone();
+    let team = Team::new(cluster, Issuer::start());
+    let id = team.trust(&json!({}), &json!({}));
+    team.accepts(&team.token());
+    let file = until("the keys are saved", SOON, || {
+        let entries = fs::read_dir(cluster.node(1).data_dir.join("issuers")).ok()?;
+        let mut paths = entries.flatten().map(|entry| entry.path());
+        paths.find(|path| path.extension().is_some_and(|it| it == "json"))
+    });
+    let saved = fs::read_to_string(&file).unwrap();
+    team.issuer.set_health(Health::Disconnects);
+    let restart_with = |text: &str| {
+        cluster.kill(1);
+        fs::write(&file, text).unwrap();
+        cluster.restart(1);
+    };
+    let has_no_keys = || {
+        let answer = try_lock(&cluster.client_with(1, &team.token()));
+        assert_problem(&answer, 503, "not_ready", "issuer");
+    };
+
+    let too_old = json!({ "fetched_s": now_s() - 25 * 3_600 });
+    let too_old = with(saved.parse::<Value>().unwrap(), &too_old).to_string();
+    for text in [&saved[..saved.len() / 2], too_old.as_str()] {
+        restart_with(text);
+        has_no_keys();
+    }
+    restart_with(&saved);
+    team.accepts(&team.token());
+    until("doctor names the issuer", SOON, || {
+        let doctor = cluster.operate("doctor");
+        (doctor.stdout.contains(&team.issuer.url) && !doctor.status.success()).then_some(())
+    });
+    let status = cluster.client(1).get("/v1/cluster").json();
+    assert_eq!(status["failingTrustRules"], 1);
+    assert_eq!(status["failingIssuers"], Value::Null);
+
+    let (_, ca) = Issuer::start_tls("127.0.0.1", "127.0.0.1");
+    team.try_trust(&json!({ "ca": ca }), &json!({ "replaces": id }));
+    has_no_keys();
+    until("the keys are deleted", SOON, || {
+        (!file.exists()).then_some(())
+    });
+    restart_with(&saved);
+    has_no_keys();
 }

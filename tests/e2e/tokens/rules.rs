@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::issuer::Issuer;
 use super::team::{SUBJECT, Team, assert_problem, try_lock};
-use super::{cases, expiry, run_cases};
+use super::{cases, changes, expiry, run_cases};
 use crate::harness::cluster::NODES;
 use crate::harness::http::Request;
 use crate::harness::redis::Reply;
@@ -15,7 +15,7 @@ fn a_token_acts_as_the_api_key_of_its_rule() {
     let cases = cases![
         the_licence_and_the_terms_apply,
         a_new_rule_works_on_every_node_immediately,
-        a_token_that_matches_two_rules_is_refused,
+        the_oldest_matching_rule_applies,
         only_an_operator_creates_a_rule,
         an_invalid_rule_is_refused,
         an_issuer_and_audience_belong_to_one_licence,
@@ -24,7 +24,9 @@ fn a_token_acts_as_the_api_key_of_its_rule() {
         expiry::streams_and_connections_end_with_their_token,
         expiry::a_wait_and_a_lock_outlive_their_token,
         expiry::deleting_a_rule_equals_deleting_a_key,
-        expiry::a_rule_is_replaced,
+        changes::new_signing_keys_keep_the_api_key,
+        changes::waiters_return_to_their_positions,
+        changes::streams_and_connections_follow_their_token,
     ];
     run_cases(&TestCluster::start_with_redis(&[]), cases);
 }
@@ -72,18 +74,24 @@ fn a_new_rule_works_on_every_node_immediately(cluster: &TestCluster) {
     }
 }
 
-fn a_token_that_matches_two_rules_is_refused(cluster: &TestCluster) {
-    let team = Team::trusted(cluster);
+fn the_oldest_matching_rule_applies(cluster: &TestCluster) {
+    let team = Team::new(cluster, Issuer::start());
+    let oldest = team.trust(
+        &json!({ "subject": "repo:acme/*:ref:refs/heads/m*" }),
+        &json!({}),
+    );
     let token = team.token();
-    team.accepts(&token);
-    let created = team.try_trust(&json!({ "subject": SUBJECT }), &json!({}));
-    assert!(created.text("warning").contains("overlaps"), "{created}");
-    let second = created.text("id");
-    await_refusal(&team, &token);
-    team.refuses(&token, "two trust rules");
-    team.accepts(&team.token_with(&json!({ "sub": "repo:acme/other" })));
-    team.delete(&second);
-    team.accepts(&token);
+    // Only an overlap that makes a difference gets a warning.
+    let equivalent = team.trust(&json!({ "subject": SUBJECT }), &json!({}));
+    let read_only = json!({ "permissions": ["read"] });
+    let created = team.try_trust(&json!({ "subject": "repo:acme/app:*" }), &read_only);
+    assert!(created.text("warning").contains(&oldest), "{created}");
+    let client = cluster.client_with(1, &token);
+    client.take("a", "u", 600_000);
+    assert_eq!(client.get("/v1/locks/a").text("apiKey"), oldest);
+    team.delete(&oldest);
+    client.take("b", "u", 600_000);
+    assert_eq!(client.get("/v1/locks/b").text("apiKey"), equivalent);
 
     let mut other = Team::new(cluster, Issuer::start());
     other.issuer = team.issuer;
@@ -91,7 +99,7 @@ fn a_token_that_matches_two_rules_is_refused(cluster: &TestCluster) {
     other.trust(&json!({ "audience": "other" }), &json!({}));
     let both = other.token_with(&json!({ "aud": ["evermind", "other"] }));
     await_refusal(&other, &both);
-    other.refuses(&both, "two trust rules");
+    other.refuses(&both, "two tenants");
 }
 
 /// A follower accepts a token by its old rules until it has applied the new rule.
@@ -106,7 +114,7 @@ fn await_refusal(team: &Team<'_>, token: &str) {
 
 fn only_an_operator_creates_a_rule(cluster: &TestCluster) {
     let (team, trap) = (Team::new(cluster, Issuer::start()), Issuer::start());
-    let all = json!({ "permissions": ["acquire", "read", "force", "hold"] });
+    let all = json!({ "permissions": ["acquire", "read", "force", "long_lease", "freeze"] });
     team.trust(&json!({}), &all);
     let rule = team.rule(&json!({ "issuer": trap.url }), &json!({}));
     let api_key = cluster.make_key(1, &team.licence);
@@ -149,7 +157,7 @@ fn an_issuer_and_audience_belong_to_one_licence(cluster: &TestCluster) {
 
 fn the_subject_is_the_default_owner_and_is_audited(cluster: &TestCluster) {
     let team = Team::new(cluster, Issuer::start());
-    let all = json!({ "permissions": ["acquire", "read", "force", "hold"] });
+    let all = json!({ "permissions": ["acquire", "read", "force", "long_lease", "freeze"] });
     team.trust(&json!({}), &all);
     let subject = "repo:acme/audited";
     let client = cluster.client_with(2, &team.token_with(&json!({ "sub": subject })));
@@ -164,12 +172,13 @@ fn the_subject_is_the_default_owner_and_is_audited(cluster: &TestCluster) {
         "{sessions}"
     );
     client.acquire(&json!({ "key": "in-session", "session": session.text("id") }));
-    client.post("/v1/holds", &json!({ "key": "hold", "reason": "freeze" }));
+    let freeze = client.post("/v1/freezes", &json!({ "key": "frozen", "reason": "sale" }));
+    assert_eq!(freeze.text("owner"), subject);
     let acquire = json!({ "op": "acquire", "body": { "key": "batch", "lease": 600_000 } });
     client.post("/v1/batch", &json!([acquire]));
     let mut redis = cluster.redis_with(3, &client.api_key);
     assert_eq!(redis.call("SET redis v NX PX 600000"), Reply::ok());
-    for key in ["lock", "in-session", "hold", "batch", "redis"] {
+    for key in ["lock", "in-session", "batch", "redis"] {
         assert_eq!(owner(key), subject, "{key}");
     }
 
