@@ -8,6 +8,7 @@ use evermind_api::{check_trust_rule, hash, parse_date};
 use evermind_client::{ApiKeyInfo, Period, TrustRule};
 use evermind_lock::limits::{ALLOWANCE_MAX, TRUST_RULES_MAX};
 use evermind_lock::names::{Key, KeyName, LicenceName, NameError, TenantId};
+use evermind_lock::trust_rule::Pattern;
 use evermind_process::exit::Failure;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -133,6 +134,24 @@ impl Rule {
         self.has_audience_of(other) && self.subject == other.subject && self.claims == other.claims
     }
 
+    /// Returns `true` if a token with one audience, and one value for each claim, can match both.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let overlap = |a: &str, b: &str| {
+            let patterns = [a, b].map(|text| Pattern::try_from(text.to_owned()));
+            matches!(patterns, [Ok(a), Ok(b)] if a.overlaps(&b))
+        };
+        let mut claims = self.claims.iter();
+        self.has_audience_of(other)
+            && overlap(&self.subject, &other.subject)
+            && claims.all(|(name, own)| other.claims.get(name).is_none_or(|it| overlap(own, it)))
+    }
+
+    /// Returns `true` if it makes no difference to a token which of the rules applies.
+    fn treats_tokens_as(&self, other: &Self) -> bool {
+        (&self.prefix, &self.allow, self.expires) == (&other.prefix, &other.allow, other.expires)
+            && (&self.ca, &self.jwks) == (&other.ca, &other.jwks)
+    }
+
     pub(super) fn has_name_of(&self, other: &Self) -> bool {
         self.name.is_some() && self.name == other.name
     }
@@ -154,6 +173,13 @@ impl Rule {
             }
             if owner == licence && (self.has_name_of(other) || self.has_conditions_of(other)) {
                 return Err("an earlier rule has the same name, or accepts the same tokens".into());
+            }
+            // The oldest rule would apply, and a file does not show which that is.
+            if !self.treats_tokens_as(other) && self.overlaps(other) {
+                return Err(format!(
+                    "some of its tokens also match the rule for {:?}; give both the same prefix, allow, expires, ca and jwks, or separate them by their subjects, claims or audiences",
+                    other.subject
+                ));
             }
         }
         Ok(())

@@ -8,16 +8,6 @@ use super::file::{Date, Licence, Rule};
 /// The name of the built-in licence in the file, even if it was renamed in the cluster.
 const BUILT_IN: &str = "built-in";
 
-/// The ways to pair a stored rule with its successor, best first. Conditions precede names: if two
-/// rules swap their names, their tokens must stay valid, and the server refuses an equal rule.
-const PAIRINGS: [fn(&Rule, &Rule) -> bool; 5] = [
-    |old, new| old.trust_rule() == new.trust_rule(),
-    Rule::has_conditions_of,
-    |old, new| old.has_name_of(new) && old.has_audience_of(new),
-    Rule::has_audience_of,
-    Rule::has_name_of,
-];
-
 /// A trust rule in the cluster, with the id of its API key.
 pub(super) type Stored<'a> = (&'a str, Rule);
 
@@ -34,16 +24,24 @@ pub(super) enum Change<'a> {
 }
 
 impl Change<'_> {
-    /// Orders a plan. A rule needs an active licence. Old rules go before new ones come, so that no
-    /// token matches two, and an issuer and audience are free for another licence. The only step
-    /// that cannot be undone is last.
-    fn phase(&self) -> u8 {
+    /// Orders a plan. A rule needs an active licence. Old rules go first, which frees their room
+    /// and their audiences, unless some of their tokens must stay valid under another rule. The only
+    /// step that cannot be undone is last.
+    fn phase(&self, file: &[Licence]) -> u8 {
         match self {
             Self::CreateLicence(_) | Self::UpdateLicence(..) => 0,
-            Self::DeleteRule(..) => 1,
+            Self::DeleteRule(licence, (_, old)) => {
+                let wanted = file.iter().filter(|it| is_named(licence, &it.name));
+                let mut rules = wanted.flat_map(|it| &it.rules);
+                if rules.any(|rule| rule.overlaps(old)) {
+                    4
+                } else {
+                    1
+                }
+            }
             Self::ReplaceRule(..) => 2,
             Self::CreateRule(..) => 3,
-            Self::RevokeLicence(_) => 4,
+            Self::RevokeLicence(_) => 5,
         }
     }
 }
@@ -89,7 +87,7 @@ pub(super) fn plan<'a>(
             changes.push(Change::RevokeLicence(current));
         }
     }
-    changes.sort_by_key(Change::phase);
+    changes.sort_by_cached_key(|change| change.phase(file));
     Ok(changes)
 }
 
@@ -217,7 +215,7 @@ fn rule_changes<'a>(
     });
     let mut new: Vec<_> = wanted.rules.iter().collect();
     let mut changes = Vec::new();
-    for is_pair in PAIRINGS {
+    let mut pair = |new: &mut Vec<&'a Rule>, is_pair: &dyn Fn(&Rule, &Rule) -> bool| {
         new.retain(|&rule| {
             let Some(at) = old.iter().position(|(_, old)| is_pair(old, rule)) else {
                 return true;
@@ -228,7 +226,22 @@ fn rule_changes<'a>(
             }
             false
         });
-    }
+    };
+    // Conditions precede names: if two rules swap their names, their tokens must stay valid, and
+    // the server refuses an equal rule.
+    pair(&mut new, &Rule::has_conditions_of);
+    // A rule whose tokens also go to a third rule must stay until that rule exists.
+    let unpaired = new.clone();
+    let is_only_heir = |old: &Rule, heir: &Rule| {
+        let mut others = unpaired.iter().filter(|other| **other != heir);
+        !others.any(|other| other.overlaps(old))
+    };
+    pair(&mut new, &|old: &Rule, new: &Rule| {
+        old.has_name_of(new) && is_only_heir(old, new)
+    });
+    pair(&mut new, &|old: &Rule, new: &Rule| {
+        old.overlaps(new) && is_only_heir(old, new)
+    });
     let deleted = moved.into_iter().chain(old);
     changes.extend(deleted.map(|old| Change::DeleteRule(current, old)));
     changes.extend((new.into_iter()).map(|rule| Change::CreateRule(Some(current), wanted, rule)));

@@ -70,13 +70,73 @@ fn a_changed_rule_is_replaced() {
             rule("x", "s", "name = 'm'"),
             "~ rule m of licence a (key_1)",
         ),
-        (rule("x", "t", ""), "~ rule of licence a (key_1)"),
+        (
+            rule("x", "s", "claims = { ref = 'main' }"),
+            "~ rule of licence a (key_1)",
+        ),
         (
             rule("y", "t", "name = 'n'"),
             "~ rule n of licence a (key_1)",
         ),
     ] {
         assert_plan(&[&a, &old], &[&a, &new], &[heading]);
+    }
+}
+
+#[test]
+fn an_unrelated_rule_is_no_replacement() {
+    let a = licence("a", "");
+    let [old, new] = ["repo:vendor/*", "repo:partner/*"].map(|subject| rule("x", subject, ""));
+    let expected = ["- rule of licence a (key_1)", "+ rule of licence a"];
+    assert_plan(&[&a, &old], &[&a, &new], &expected);
+}
+
+#[test]
+fn a_rule_stays_until_the_rules_that_take_its_tokens_exist() {
+    let a = licence("a", "");
+    let all = rule("x", "repo:acme/*", "name = 'n'");
+    let svc = rule("x", "repo:acme/svc-*", "name = 'n'");
+    let web = rule("x", "repo:acme/web-*", "name = 'm'");
+    let split = [
+        "+ rule n of licence a",
+        "+ rule m of licence a",
+        "- rule n of licence a (key_1)",
+    ];
+    assert_plan(&[&a, &all], &[&a, &svc, &web], &split);
+    let merge = [
+        "~ rule n of licence a (key_1)",
+        "- rule m of licence a (key_2)",
+    ];
+    assert_plan(&[&a, &svc, &web], &[&a, &all], &merge);
+}
+
+#[test]
+fn rules_may_overlap_only_if_they_treat_tokens_alike() {
+    let main = licence("a", "") + &rule("x", "repo:acme/*:main", "claims = { env = 'prod' }");
+    for (audience, subject, more, is_valid) in [
+        ("x", "repo:acme/app:*", "", true),
+        ("x", "repo:acme/app:*", "prefix = 'p'", false),
+        ("x", "repo:acme/app:*", "allow = ['read']", false),
+        ("x", "repo:acme/app:*", "expires = 2031-01-01", false),
+        ("y", "repo:acme/app:*", "prefix = 'p'", true),
+        ("x", "repo:acme/*:tag:v*", "prefix = 'p'", true),
+        (
+            "x",
+            "repo:acme/*",
+            "prefix = 'p'\nclaims.env = 'test'",
+            true,
+        ),
+        (
+            "x",
+            "repo:acme/*",
+            "prefix = 'p'\nclaims.ref = 'test'",
+            false,
+        ),
+    ] {
+        let text = main.clone() + &rule(audience, subject, more);
+        let outcome = outcome(&cluster(&main), &text).concat();
+        let expected = if is_valid { "+ rule" } else { "also match" };
+        assert!(outcome.contains(expected), "{text}{outcome}");
     }
 }
 
