@@ -1,4 +1,4 @@
-//! The output after the deletion of an API key.
+//! The output after the deletion of an API key, or the revocation of a licence.
 
 use evermind_client::DeletedApiKey;
 use evermind_process::say;
@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 use crate::cli::output::Output;
 use crate::lock::show;
 
-/// Adds the locks that outlast a deleted API key to the output of its deletion.
+/// Adds the locks that outlast a deleted API key or a revoked licence to the output.
 pub(super) fn output(mut json: Value, mut text: String, deleted: &DeletedApiKey) -> Output {
     if !deleted.long_locks.is_empty() {
         json["longLocks"] = json!(deleted.long_locks);
-        text += "\nIts long locks stay held; `evermind lock unhold` or `evermind lock break` ends one:\n";
+        text += "\nIts long locks stay held; `evermind lock break` ends one:\n";
         text += &show::table(&deleted.long_locks);
     }
     if !deleted.complete {
-        say!("warning: the API key may have long locks that are not listed");
+        say!("warning: it may have long locks that are not listed");
         say!("hint: `evermind lock list` shows the API key of each lock");
     }
     Output {

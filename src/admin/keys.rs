@@ -25,7 +25,7 @@ use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
 const STDIN_BYTES_MAX: u64 = 4096;
-const PERMISSIONS: [&str; 4] = ["acquire", "read", "force", "hold"];
+const PERMISSIONS: [&str; 5] = ["acquire", "read", "force", "long_lease", "freeze"];
 
 /// Create, list and delete API keys and trust rules
 #[derive(Debug, clap::Args)]
@@ -78,7 +78,8 @@ enum TeamCommand {
     /// than 24h left are listed. Deleting a key twice is not an error.
     #[command(verbatim_doc_comment)]
     Delete {
-        /// API key to delete, or - to read it from stdin and keep it out of the process list
+        /// Id from `evermind keys list`, such as `key_7`; or the API key itself; or - to read the
+        /// key from stdin and keep it out of the process list
         api_key: String,
         #[command(flatten)]
         common: TeamArgs,
@@ -98,7 +99,8 @@ struct Terms {
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
     /// Permission to grant (repeatable): acquire (includes extend and release), read, force (break
-    /// locks and evict waiters), or hold (place and end holds, and leases above 24h) [default: acquire and read]
+    /// locks and evict waiters), long_lease (leases above 24h), or freeze (add and remove freezes)
+    /// [default: acquire and read]
     #[arg(long, value_name = "PERMISSION", value_parser = PERMISSIONS)]
     allow: Vec<String>,
 }
@@ -195,8 +197,8 @@ fn run_for_team(command: &TeamCommand) -> Result<ExitCode, Failure> {
             let creation = client.create_api_key(&request);
             let created = runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, creation));
             created.map(|created| {
-                let hint = "`evermind keys delete -` reads a key from stdin and deletes it";
-                announce(created, hint)
+                let hint = format!("`evermind keys delete {}` deletes it", created.value.id);
+                announce(created, &hint)
             })
         }
         TeamCommand::Delete { api_key, .. } => {
@@ -260,6 +262,9 @@ fn failure(error: Error) -> Failure {
     let hint = match error.code() {
         Some(Code::LicenceInactive) => {
             "ask the cluster's operator for an active licence; `evermind licences list` shows the status of each licence"
+        }
+        Some(Code::ApiKeyNotFound) => {
+            "give the API key or its id, not its name; `evermind keys list` shows the ids of this licence"
         }
         // Only a deletion fails this way: a creation with an unknown outcome is not retried.
         Some(Code::OutcomeUnknown) => "run the command again: deleting a key twice is harmless",

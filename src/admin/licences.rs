@@ -1,5 +1,6 @@
 //! `evermind licences`: the operator issues, inspects, updates and revokes licences.
 
+mod revoke;
 mod same_name;
 mod update;
 mod view;
@@ -10,6 +11,7 @@ use clap::Subcommand;
 use evermind_client::{Client, Code, CreateLicenceRequest, Error, LicenceInfo};
 use serde_json::{Value, json};
 
+pub(super) use revoke::revoke;
 pub(crate) use view::key_table;
 
 use super::deleted_key;
@@ -86,7 +88,8 @@ enum Command {
     /// Revoke a licence permanently
     ///
     /// All nodes reject the licence's API keys immediately, and their waiting requests fail. Their
-    /// locks expire with their leases; a lock without expiry stays until it is force-released.
+    /// locks expire with their leases. The command lists the locks with more than 24h left, and the
+    /// freezes of the tenant that have no end.
     #[command(verbatim_doc_comment)]
     Revoke {
         #[arg(help = ID)]
@@ -155,6 +158,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     | Command::Update { common, .. }
     | Command::DeleteKey { common, .. }
     | Command::Revoke { common, .. }) = &args.command;
+    // A secret must not become part of a URL, and is not "unknown" to the cluster.
+    if matches!(&args.command, Command::DeleteKey { key, .. } if key.starts_with("evk_")) {
+        return Err(Failure::usage("this is an API key, but its id is needed").hint(
+            "`evermind licences show` lists the ids; with the licence key, `evermind keys delete` takes the API key itself",
+        ));
+    }
     let client = common.connection.client()?.fail_fast();
     let response = execute(&client, &args.command);
     let runtime = single_threaded()?;
@@ -209,16 +218,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             return Ok(deleted_key::output(body, text, &deleted));
         }
         Command::Revoke { id, .. } => {
-            // The name is printed too: ids are easily confused, and a revocation is permanent.
-            let licence = client.licence(id).await?.value;
-            client.revoke_licence(id).await?;
-            let name = licence.name;
-            let text = if licence.revoked.is_some() {
-                format!("{id} ({name}) was already revoked\n")
-            } else {
-                format!("revoked {id} ({name}): every node rejects its API keys now\n")
-            };
-            (json!({ "revoked": true, "id": id }).to_string(), text)
+            return revoke(client, &client.licence(id).await?.value).await;
         }
     };
     Ok(Output { json, text })

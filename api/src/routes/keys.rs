@@ -18,7 +18,7 @@ use crate::backend::Backend;
 use crate::contract::accounts::{check_secret, issued_terms, key_terms, licence_info};
 use crate::contract::decode;
 use crate::contract::encode::json;
-use crate::contract::ids::{key_id, licence_id};
+use crate::contract::ids::{key_id, licence_id, parse_key_id};
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{Secret, SecretKind, hash};
 use crate::request::connection::ClientConnection;
@@ -145,8 +145,9 @@ pub(crate) async fn list<B: Backend>(
 
 /// Delete an API key
 ///
-/// A licence can delete only its own API keys. Waiting acquires that use the key fail. Its locks
-/// stay held until their leases expire, and any other API key of the tenant can release them.
+/// A licence can delete only its own API keys, by their secrets or their ids. Waiting acquires that
+/// use the key fail. Its locks stay held until their leases expire, and any other API key of the
+/// tenant can release them.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/api-key", operation_id = "deleteApiKey", tag = "keys",
     request_body(content = ref("#/components/schemas/DeleteApiKeyRequest")),
@@ -171,17 +172,26 @@ pub(crate) async fn delete<B: Backend>(
             return Err(Problem::new(Code::ApiKeyNotFound, fault));
         }
         let (id, licence) = find_licence(&state, &connection, &wanted.licence_key).await?;
-        let hash = hash(wanted.api_key.as_bytes());
-        // After the deletion, the key's id can no longer be looked up.
-        let found = auth::find_key(&state, &state.unknown_api_keys, hash, LockTable::api_key);
-        let found = respond::read(state.limits.answer_margin, found).await?;
-        let key = found.map(|found| found.id);
-        let action = Action::DeleteApiKey { licence, hash };
+        let (action, key, found) = if let Some(key) = parse_key_id(&wanted.api_key) {
+            (
+                Action::DeleteApiKeyById { licence: id, key },
+                Some(key),
+                None,
+            )
+        } else {
+            let hash = hash(wanted.api_key.as_bytes());
+            // After the deletion, the key's id can no longer be looked up.
+            let found = auth::find_key(&state, &state.unknown_api_keys, hash, LockTable::api_key);
+            let found = respond::read(state.limits.answer_margin, found).await?;
+            let key = found.map(|found| found.id);
+            (Action::DeleteApiKey { licence, hash }, key, key)
+        };
         let record = Record::new(sender, Actor::Licence(id), &action);
-        let record = record.with_any("api_key", key.map(key_id));
+        // The record already has an id that is part of the action.
+        let record = record.with_any("api_key", found.map(key_id));
         let deleted = record.decide(&state, action, respond::done).await?;
         Ok(match key {
-            Some(key) => long_locks::report(&state, id, key, deleted).await,
+            Some(key) => long_locks::report(&state, id, Some(key), deleted).await,
             None => deleted,
         })
     };

@@ -212,10 +212,12 @@ fn before(view: &LicenceView) -> String {
 /// Revoke a licence
 ///
 /// Revocation is permanent. Every node rejects the licence's API keys immediately, and their
-/// waiting acquires fail. The usage history is kept.
+/// waiting acquires fail. The usage history is kept. The freezes of its tenant stay in effect.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/admin/licences/{id}", operation_id = "revokeLicence", params(param::LicenceId),
-    responses((status = 204, description = "The licence is revoked")),
+    responses((status = 204, description = "The licence is revoked"),
+        (status = 200, description = "The licence is revoked, and its long locks stay held",
+        body = ref("#/components/schemas/DeletedApiKey"))),
     extensions(("x-errors" = json!("LicenceNotFound OutcomeUnknown"))),
 ))]
 pub(crate) async fn revoke<B: Backend>(
@@ -224,7 +226,8 @@ pub(crate) async fn revoke<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     LicencePath(id): LicencePath,
 ) -> Result<Response<Body>, Problem> {
-    change(&state, (operator, sender), Action::RevokeLicence(id)).await
+    let revoked = change(&state, (operator, sender), Action::RevokeLicence(id)).await?;
+    Ok(long_locks::report(&state, id, None, revoked).await)
 }
 
 /// Delete an API key of a licence
@@ -249,5 +252,5 @@ pub(crate) async fn delete_key<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let action = Action::DeleteApiKeyById { licence, key };
     let deleted = change(&state, (operator, sender), action).await?;
-    Ok(long_locks::report(&state, licence, key, deleted).await)
+    Ok(long_locks::report(&state, licence, Some(key), deleted).await)
 }

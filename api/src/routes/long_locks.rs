@@ -1,4 +1,5 @@
-//! Lists the long locks of a deleted API key, which no client may be left to release.
+//! Lists the long locks of a deleted API key or a revoked licence, which no client may be left to
+//! release.
 
 use std::time::Duration;
 
@@ -22,20 +23,27 @@ const LISTED_MAX: usize = 100;
 /// Bounds the search in a large tenant, so that the client does not time out.
 const SEARCH_MAX: Duration = Duration::from_secs(2);
 
-/// Replaces the response `deleted` by a list of the key's long locks, unless it surely has none.
-/// Never fails, because the key is already deleted.
+/// Replaces the response `deleted` by a list of the long locks of `key`, or else of the whole
+/// licence, unless there surely are none. Never fails, because the change is already made.
 pub(super) async fn report<B: Backend>(
     state: &AppState<B>,
     licence: LicenceId,
-    key: KeyId,
+    key: Option<KeyId>,
     deleted: Response<Body>,
 ) -> Response<Body> {
     let licence = state.find_local(|table| table.licence(licence, 0));
     let Some(licence) = licence else {
         return deleted;
     };
+    let is_orphan = |acquirer: KeyId| match key {
+        Some(key) => acquirer == key,
+        // The licence of a deleted key is not known, and its locks have no client either.
+        None => state
+            .find_local(|table| table.api_key_by_id(acquirer))
+            .is_none_or(|found| found.licence == licence.id),
+    };
     let mut locks = Vec::new();
-    let searching = search(state, &licence.identity, key, &mut locks);
+    let searching = search(state, &licence.identity, &is_orphan, &mut locks);
     let complete = poll_or_timeout(SEARCH_MAX, searching).await == Some(true);
     if complete && locks.is_empty() {
         return deleted;
@@ -52,16 +60,17 @@ pub(super) async fn report<B: Backend>(
     response
 }
 
-/// Adds the long locks of `key` to `found`. Returns `false` if the list is incomplete or too long.
+/// Adds the long locks whose API keys satisfy `is_orphan` to `found`. Returns `false` if the list is
+/// incomplete or too long.
 async fn search<B: Backend>(
     state: &AppState<B>,
     identity: &TenantId,
-    key: KeyId,
+    is_orphan: &(dyn Fn(KeyId) -> bool + Sync),
     found: &mut Vec<LockView>,
 ) -> bool {
     let size = PageSize::listing(PAGE_MAX);
     let mut after = None;
-    // This node has applied the deletion, so its table has every grant of the key.
+    // This node has applied the change, so its table has every such grant.
     while let Ok((page, _)) = state
         .backend
         .list(Stale, identity, "", after.as_ref(), size)
@@ -69,7 +78,7 @@ async fn search<B: Backend>(
     {
         found.extend(page.locks.into_iter().filter(|lock| {
             let grant = lock.oldest();
-            grant.api_key == Some(key) && grant.expires_in_ms > LEASE_MS_MAX
+            grant.expires_in_ms > LEASE_MS_MAX && grant.api_key.is_some_and(is_orphan)
         }));
         after = page.next_after;
         if after.is_none() || found.len() > LISTED_MAX {

@@ -48,7 +48,8 @@ const FORMAT: &str = r#"The file:
 /// replaced atomically. API keys with a secret are neither created nor deleted. No secret is
 /// printed, not even the key of a new licence: use `evermind keys create --licence`.
 ///
-/// The whole file is checked before the first change. After a failure, run the command again.
+/// The whole file is checked before the first change. Rules that can match the same token may
+/// differ only in their name, subject and claims. After a failure, run the command again.
 /// Do not run it twice at once.
 #[derive(Debug, clap::Args)]
 #[command(after_help = FORMAT)]
@@ -170,7 +171,12 @@ async fn make(
             let id = current.map_or_else(|| &created[&licence.name], |current| &current.id);
             create_rule(client, id, new, None).await
         }
-        Change::RevokeLicence(old) => client.revoke_licence(&old.id).await,
+        Change::RevokeLicence(old) => {
+            for line in licences::revoke(client, old).await?.text.lines() {
+                say!("{line}");
+            }
+            Ok(())
+        }
     }
 }
 

@@ -211,6 +211,58 @@ fn a_licence_is_updated_and_its_keys_stay() {
 }
 
 #[test]
+fn a_team_deletes_only_its_own_keys_by_id() {
+    let cluster = TestCluster::start_alone();
+    let licence_key = output(&operator(&cluster, &["licences", "create", "--name", "a"]));
+    let keys = |arguments: &[&str]| team(&cluster, &licence_key, &[&["keys"], arguments].concat());
+    let api_key = output(&keys(&["create"]));
+    let listed = keys(&["list", "--json"]).json();
+    let id = listed["keys"][0]["id"].as_str().unwrap();
+    let by_secret = operator(&cluster, &["licences", "delete-key", "lic_2", &api_key]);
+    by_secret.failed(USAGE, "its id is needed");
+
+    for _ in 0..2 {
+        output(&keys(&["delete", id]));
+        assert_eq!(
+            cluster.client_with(1, &api_key).get("/v1/locks").status,
+            401
+        );
+    }
+    keys(&["delete", "key_1"]).failed(NO_SUCH, "no such API key");
+    assert_eq!(cluster.client(1).get("/v1/locks").status, 200);
+}
+
+#[test]
+fn a_revocation_lists_the_locks_and_freezes_that_stay() {
+    let cluster = TestCluster::start_alone();
+    cluster.succeeds("licences create --name a --identity default");
+    let create = "keys create --licence lic_2 --allow acquire --allow long_lease --allow freeze";
+    let own = cluster.client_with(1, cluster.succeeds(create).stdout.trim());
+    let long = |key: &str| json!({ "key": key, "noExpiry": true });
+    own.take("short", "u", 600_000);
+    let ending = json!({ "key": "ending", "reason": "r", "expiresIn": 600_000 });
+    for answer in [
+        own.acquire(&long("migration")),
+        cluster.client(1).acquire(&long("foreign")),
+        own.post(
+            "/v1/freezes",
+            &json!({ "prefix": "deploy/", "reason": "r" }),
+        ),
+        own.post("/v1/freezes", &ending),
+    ] {
+        assert!(answer.status < 300, "{answer}");
+    }
+
+    let text = cluster.succeeds("licences revoke lic_2").stdout;
+    let names = ["migration", "deploy/", "short", "foreign", "ending"];
+    let are_listed = names.map(|name| text.contains(name));
+    assert_eq!(are_listed, [true, true, false, false, false], "{text}");
+    let again = cluster.succeeds("licences revoke lic_2 --json").json();
+    assert_eq!(again["longLocks"][0]["key"], "migration");
+    assert_eq!(again["freezes"][0]["prefix"], "deploy/");
+}
+
+#[test]
 fn keys_are_created_and_deleted_during_a_failover() {
     let cluster = TestCluster::start();
     let created = operator(&cluster, &["licences", "create", "--name", "a"]);

@@ -85,7 +85,7 @@ impl Client {
     }
 
     /// Deletes an API key of the licence, and returns its locks with a lease above 24 h, which stay
-    /// held. Deleting it again succeeds.
+    /// held. `api_key` is the secret, or an id such as `key_12`. Deleting it again succeeds.
     ///
     /// # Errors
     ///
@@ -178,9 +178,10 @@ impl Client {
         self.execute(call).await
     }
 
-    /// Revokes a licence permanently. Idempotent. Fails if `id` is unknown.
-    pub async fn revoke_licence(&self, id: &str) -> Result<(), Error> {
+    /// Revokes a licence permanently, and returns its locks with a lease above 24 h, which stay
+    /// held. Idempotent. Fails if `id` is unknown.
+    pub async fn revoke_licence(&self, id: &str) -> Result<DeletedApiKey, Error> {
         let path = format!("/admin/licences/{}", encode(id));
-        self.execute(Call::new(Method::DELETE, path)).await
+        self.delete_key(Call::new(Method::DELETE, path)).await
     }
 }

@@ -162,7 +162,8 @@ export function RevokeLicence({ licence, onChanged, onClose }) {
     <${FormDialog} title="Revoke licence" submit="Revoke licence" danger onSubmit=${submit} onClose=${onClose}>
       <${Alert} tone="danger" title="This cannot be undone">
         The licence <strong><bdi>${licence.name}</bdi></strong> has ${plural(licence.apiKeys, 'API key')}. Every node refuses its keys from
-        now on, and their waiting requests fail. Held locks stay held until they expire.
+        now on, and their waiting requests fail. Held locks stay held until they expire. Locks without expiry, and the
+        freezes of its tenant, stay until you end them.
       <//>
       <${Field} label=${`Type ${licence.id} to confirm`}><input name="id" required pattern=${licence.id} title=${licence.id} autocomplete="off" /><//>
     <//>
