@@ -29,7 +29,10 @@ use crate::state_machine::{
 use crate::types::Vote;
 
 /// Lower bound on the default duration of the pause in grants after a restore, in ms.
-const HOLD_OFF_MS_MIN: u64 = 30_000;
+///
+/// A backup cannot know of a long lock that began after it. Its holder confirms it every 60 s, and
+/// `evermind lock run` then needs up to 5 s to terminate the job. The rest allows for retries.
+const HOLD_OFF_MS_MIN: u64 = 90_000;
 /// Upper bound on the fencing tokens that a cluster can grant per second.
 pub const TOKENS_PER_SECOND: u64 = 1 << 20;
 /// Safety margin added to the first fencing token after a restore. That token is derived from the
@@ -37,7 +40,7 @@ pub const TOKENS_PER_SECOND: u64 = 1 << 20;
 const TOKENS_SKIPPED: u64 = 1 << 32;
 
 /// Returns the default duration of the pause in grants after restoring the table `old`, in ms. It
-/// equals the longest lease that `old` recently granted, but is at least 30 s.
+/// equals the longest lease that `old` recently granted, but is at least 90 s.
 pub fn default_hold_off_ms(old: &TableView) -> u64 {
     old.longest_lease_ms().clamp(HOLD_OFF_MS_MIN, LEASE_MS_MAX)
 }

@@ -31,8 +31,8 @@ use super::verdict::Outcome;
 use crate::chaos::is_whole;
 use crate::clients::KnownCluster;
 use crate::clients::directed::bootstrap::Bootstrap;
-use crate::clients::directed::late_read;
 use crate::clients::directed::survivors::{self, Plan};
+use crate::clients::directed::{freezer, late_read};
 use crate::node::NODES;
 use crate::rng::Rng;
 use crate::trace;
@@ -98,6 +98,11 @@ const SCRIPTS: [(Loss, Recovery); 10] = [
     ),
 ];
 
+/// The number and the key of the lock that is frozen before the backup.
+const FROZEN_EARLY: (u64, &str) = (20, "key-20");
+/// The number and the key of the lock that is frozen during the hold-off.
+const FROZEN_LATE: (u64, &str) = (21, "key-21");
+
 /// Runs a seed.
 pub fn seed(seed: u64, trace: &Trace) -> Report {
     let rng = Rng::new(seed).named("restore");
@@ -110,7 +115,8 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         world.clients.cluster = Arc::new(KnownCluster::new(is_partitioned));
     }
     world.start_initial_members();
-    for plan in plans(&rng, recovery) {
+    let has_freezes = super::has_freezes(seed);
+    for plan in plans(&rng, recovery, has_freezes) {
         world.add_client(move |clients| survivors::work(clients, plan));
     }
     let mut scene = Scene {
@@ -120,7 +126,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         reached: Vec::new(),
         may_exit: Vec::new(),
     };
-    let outcome = match run(&mut scene, loss, recovery) {
+    let outcome = match run(&mut scene, loss, recovery, has_freezes) {
         Ok(restore) => judge(&scene, &restore),
         Err(why) => Outcome {
             broken: Some(why),
@@ -146,9 +152,9 @@ fn judge(scene: &Scene, restore: &Restore) -> Outcome {
 }
 
 /// Up to four clients keep a lock for the whole run. The others compete in pairs, or for pools.
-fn plans(rng: &Rng, recovery: Recovery) -> Vec<Plan> {
-    // The longest lease determines the hold-off if it exceeds 30 s.
-    let longest_ms = rng.pick(&[12_000, 12_000, 40_000]);
+fn plans(rng: &Rng, recovery: Recovery, has_freezes: bool) -> Vec<Plan> {
+    // The longest lease determines the hold-off if it exceeds 90 s.
+    let longest_ms = rng.pick(&[12_000, 12_000, 100_000]);
     let plan = |number: u64| Plan {
         number,
         lock: if number < 2 { number } else { 1 + number / 2 },
@@ -181,15 +187,34 @@ fn plans(rng: &Rng, recovery: Recovery) -> Vec<Plan> {
             ..plans[0]
         });
     }
+    if has_freezes {
+        let busy = plans[2];
+        plans.extend([FROZEN_EARLY.0, FROZEN_LATE.0].map(|lock| Plan {
+            number: lock,
+            lock,
+            ..busy
+        }));
+    }
     plans
 }
 
-fn run(scene: &mut Scene, loss: Loss, recovery: Recovery) -> Result<Restore, String> {
+fn run(
+    scene: &mut Scene,
+    loss: Loss,
+    recovery: Recovery,
+    has_freezes: bool,
+) -> Result<Restore, String> {
+    let freeze = |world: &mut World, key: &'static str| {
+        if has_freezes {
+            world.add_client(move |clients| freezer::freeze_key(clients, key));
+        }
+    };
     let members = scene.world.seeds();
     scene.bootstrap(&Bootstrap {
         members,
         ..Bootstrap::default()
     })?;
+    freeze(&mut scene.world, FROZEN_EARLY.1);
     scene.pause(3 * SECOND_US, 6 * SECOND_US)?;
     let backup_began = scene.now();
     let mut backup = scene.world.add_client(survivors::back_up);
@@ -234,6 +259,7 @@ fn run(scene: &mut Scene, loss: Loss, recovery: Recovery) -> Result<Restore, Str
         }
     }
     scene.until("the other nodes join", is_whole)?;
+    freeze(&mut scene.world, FROZEN_LATE.1);
     let leader = scene.world.leader().unwrap_or(NODES[0]);
     scene.world.power_off(leader);
     scene.pause(0, 2 * SECOND_US)?;
