@@ -43,8 +43,9 @@ pub fn check(sent: &Sent<'_>, status: u16, body: &Value) -> Result<u16, String> 
         return Ok(status);
     }
     let meant = body["status"].as_u64().unwrap_or_default();
-    // A node that has not started does not parse the request.
-    let is_starting = matches!(body["code"].as_str(), Some("no_cluster" | "not_ready"));
+    // A node that has not started does not parse the request, and so cannot repeat it in `config`.
+    let is_starting = matches!(body["code"].as_str(), Some("no_cluster" | "not_ready"))
+        && body["config"].is_null();
     let is_soft = sent.soft_fail && !NEVER_SOFT.contains(&meant) && !is_starting;
     let expected = if is_soft { 200 } else { meant };
     if u64::from(status) != expected {
