@@ -1,11 +1,10 @@
 //! `evermind lock`: the lock API for shells, and commands that run under a lock.
 
-mod admin;
+pub(crate) mod admin;
 pub(crate) mod elect;
 mod explain;
 mod force;
 mod history;
-mod hold;
 mod list;
 pub(crate) mod owner;
 pub(crate) mod run;
@@ -91,9 +90,7 @@ enum Command {
         #[command(flatten)]
         common: ClientArgs,
     },
-    Hold(hold::Hold),
-    Unhold(hold::Unhold),
-    /// Show a lock's holders and queue, what the holders wait for, and any deadlock
+    /// Show a lock's holders, queue and freeze, what the holders wait for, and any deadlock
     Show {
         /// Allow a stale read from the node's local state; shows only the holders
         #[arg(long, conflicts_with = "identity")]
@@ -135,7 +132,7 @@ struct AcquireArgs {
     #[arg(long, conflicts_with_all = ["shared", "limit"])]
     any_of: bool,
     /// Time after which the lock expires unless it is extended: up to 366d, or `forever`. More than
-    /// 24h needs an exclusive lock and the permission `hold`
+    /// 24h needs an exclusive lock and the permission `long_lease`
     #[arg(long, value_parser = duration::parse_lease, value_name = "TIME", default_value = "10s")]
     lease: Duration,
     /// Maximum time to wait if the lock is held, or `forever`; 0 fails immediately [default: 5s]
@@ -216,8 +213,6 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     match &args.command {
         Command::Run(args) => single_threaded()?.block_on(run::run(args)),
         Command::Show { target, stale } => explain::run(target, *stale),
-        Command::Hold(args) => hold::hold(args),
-        Command::Unhold(args) => hold::unhold(args),
         Command::Break(args) => force::run(args),
         Command::Watch(args) => single_threaded()?.block_on(watch::run(args)),
         Command::Watchdog => run::watchdog::run(),

@@ -14,6 +14,7 @@ mod cli;
 mod console;
 mod dev;
 mod doctor;
+mod freeze;
 mod healthcheck;
 mod lock;
 mod optimize;
@@ -47,6 +48,7 @@ enum Command {
     Init(init::Args),
     Serve(Box<evermind_server::Args>),
     Lock(lock::Args),
+    Freeze(freeze::Args),
     Session(session::Args),
     Elect(lock::elect::Args),
     Keys(keys::Args),
@@ -84,6 +86,7 @@ fn main() -> ExitCode {
         Command::Init(args) => init::run(&args),
         Command::Serve(args) => serve::run(&args, Cli::command(), &matches),
         Command::Lock(args) => lock::run(&args),
+        Command::Freeze(args) => freeze::run(&args),
         Command::Session(args) => session::run(&args),
         Command::Elect(args) => lock::elect::run(args),
         Command::Keys(args) => keys::run(&args),
@@ -165,7 +168,10 @@ mod tests {
             ("ls", "evermind lock list"),
             ("run k -- true", "evermind lock run"),
             ("lock unlock k", "evermind lock release"),
-            ("lock freeze k", "evermind lock hold"),
+            ("lock hold k", "evermind freeze add"),
+            ("lock unhold k", "evermind freeze remove"),
+            ("freeze deploy/web", "evermind freeze add"),
+            ("freeze add k --for 3d", "--until TIME"),
         ] {
             let message = parse(line).expect_err(line);
             assert!(message.contains(tip), "{line}: {message}");

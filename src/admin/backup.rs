@@ -1,6 +1,7 @@
 //! Backups: `evermind backup`, `evermind restore` and `evermind cluster recover`.
 
 mod aside;
+mod freezes;
 mod hold_off;
 mod list;
 mod long_locks;
@@ -29,6 +30,7 @@ use evermind_process::say;
 use evermind_server::backup::{Bucket, Store, receive, scan, store_from_stdin};
 use tokio::runtime::Runtime;
 
+pub(crate) use freezes::Freezes;
 pub(crate) use hold_off::{Args as EndHoldOffArgs, run as end_hold_off};
 pub(crate) use long_locks::LongLocks;
 pub(crate) use recover::{Args as RecoverArgs, run as recover};

@@ -66,7 +66,8 @@ impl Search<'_> {
             Err(error) => error,
         };
         let is_missing = matches!(&error, Error::Refused(problem) if problem.reserved.is_none()
-            && matches!(problem.code, Code::LockNotFound | Code::WaiterNotFound));
+            && problem.freeze.is_none() && problem.remaining.is_empty()
+            && matches!(problem.code, Code::LockNotFound | Code::WaiterNotFound | Code::FreezeNotFound));
         let is_invalid = error.code() == Some(&Code::InvalidRequest);
         match output::print(json, Err(error), failure) {
             Err(failure) if is_missing => Err(self.explain(failure).await),
@@ -74,6 +75,11 @@ impl Search<'_> {
             Err(failure) if is_invalid => Err(self.place().await.err().unwrap_or(failure)),
             outcome => outcome,
         }
+    }
+
+    /// Fails if `--identity` names a tenant that no licence has.
+    pub(crate) async fn check(&self) -> Result<(), Failure> {
+        self.place().await.map(drop)
     }
 
     /// Adds the tenant to a failure that reports a missing lock, waiter or session.

@@ -23,6 +23,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
             "the command of --api-key-command or EVERMIND_API_KEY_COMMAND must print only an API key or a JWT, and exit with 0",
         ),
         Error::MaybeCreated { .. } => (UNAVAILABLE, MAYBE_CREATED),
+        Error::MaybeRemoved { .. } => (UNAVAILABLE, SEE_FREEZES),
         Error::NoMajority { answered, .. } if !answered.is_empty() => (UNAVAILABLE, NO_MAJORITY),
         Error::Authority(_) => (
             USAGE,
@@ -73,17 +74,24 @@ pub(crate) fn to_failure(error: Error) -> Failure {
             (REFUSED, TOKEN_REFUSED)
         }
         Error::Refused(problem) if problem.writer.is_some() => (NOT_HELD, WRITER_WAITS),
+        Error::Refused(problem) if problem.code == Code::LockHeld && problem.freeze.is_some() => {
+            (NOT_ACQUIRED, FROZEN)
+        }
         Error::Refused(problem) if problem.reserved.is_some() => {
             (of_code(problem.code).0, RESERVED)
         }
         Error::Refused(problem) if problem.is_outside_prefix => (REFUSED, OUTSIDE_PREFIX),
         Error::Refused(problem) => of_code(problem.code),
     };
-    let id = match &error {
+    Failure::new(message(&error)).hint(hint).code(code)
+}
+
+fn message(error: &Error) -> String {
+    let id = match error {
         Error::Refused(problem) => problem.request_id.as_ref(),
         _ => None,
     };
-    let mut message = match &error {
+    let mut message = match error {
         // A later loss is reported by the guard of the command.
         Error::Lost(loss) => format!(
             "the lock was lost before the command started: {}",
@@ -93,7 +101,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         Error::Refused(problem) if problem.code == Code::WrongCluster => problem.message.clone(),
         error => error.to_string(),
     };
-    if let Error::Refused(problem) = &error
+    if let Error::Refused(problem) = error
         && problem.code == Code::Restoring
         && let Some(after) = problem.retry_after
     {
@@ -103,7 +111,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
     if let Some(id) = id {
         message = format!("{message} (request {id})");
     }
-    Failure::new(message).hint(hint).code(code)
+    message
 }
 
 /// Converts the error of an acquire with `convert`, and explains a grant that may be left behind.
@@ -142,6 +150,10 @@ const OUTSIDE_PREFIX: &str = "name a lock under the API key's prefix, pass that 
 
 const WRITER_WAITS: &str =
     "finish and release the lock; or retry while the lease lasts, in case the writer stops waiting";
+
+const FROZEN: &str = "ask the owner of the freeze, or wait for its end with --wait; `evermind freeze list` shows the freezes";
+
+const SEE_FREEZES: &str = "`evermind freeze list` shows the current freezes";
 
 const RESERVED: &str = "`evermind lock waiters` shows the locks that this request waits for; a later request is served after it";
 
@@ -208,6 +220,8 @@ fn of_code(code: Code) -> (u8, &'static str) {
             NOT_HELD,
             "the lock was granted, but has since expired or been released: acquire it again",
         ),
+        Code::AlreadyFrozen => (NOT_ACQUIRED, SEE_FREEZES),
+        Code::FreezeNotFound => (NO_SUCH, SEE_FREEZES),
         Code::InvalidRequest | Code::BodyTooLarge => (USAGE, "see --help for the allowed values"),
         Code::Unauthorized => (
             REFUSED,
@@ -297,6 +311,8 @@ mod tests {
             ("max_hold", 3),
             ("lock_not_found", 3),
             ("grant_ended", 3),
+            ("already_frozen", 75),
+            ("freeze_not_found", 3),
             ("invalid_request", 2),
             ("body_too_large", 2),
             ("unauthorized", 77),

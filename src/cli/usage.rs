@@ -6,7 +6,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Command, Error};
 
 /// Unknown flags, a flag that the command must have for the tip to apply, and the tip.
-const TIPS: [(&[&str], &str, &str); 4] = [
+const TIPS: [(&[&str], &str, &str); 5] = [
     (
         &["--ttl", "--expire"],
         "lease",
@@ -27,7 +27,14 @@ const TIPS: [(&[&str], &str, &str); 4] = [
         "ttl",
         "use '--ttl TIME' for the time after which the session expires",
     ),
+    (
+        &["--for", "--ttl", "--lease"],
+        "until",
+        "use '--until TIME' for the end of the freeze",
+    ),
 ];
+
+const ADD_FREEZE: &str = "'evermind freeze add KEY --reason TEXT' stops new grants on a lock";
 
 /// Adds hidden aliases to `command` and its subcommands.
 pub(crate) fn with_aliases(command: Command) -> Command {
@@ -71,10 +78,10 @@ fn subcommand_tip(word: &str) -> Option<&'static str> {
         "run" => "'evermind lock run KEY -- COMMAND' runs a command under a lock",
         "acquire" => "'evermind lock acquire KEY' acquires a lock",
         "unlock" | "release" => {
-            "'evermind lock release' releases your own lock, 'evermind lock unhold' ends a hold, and 'evermind lock break' releases the lock of another client"
+            "'evermind lock release' releases your own lock, 'evermind freeze remove' ends a freeze, and 'evermind lock break' releases the lock of another client"
         }
-        "hold" | "freeze" => "'evermind lock hold KEY --reason TEXT' holds a lock",
-        "unhold" | "unfreeze" => "'evermind lock unhold KEY' ends a hold",
+        "hold" | "freeze" => ADD_FREEZE,
+        "unhold" | "unfreeze" => "'evermind freeze remove KEY' ends a freeze",
         "history" => "'evermind lock history KEY' lists the past holders of a lock",
         _ => return None,
     })
@@ -82,8 +89,12 @@ fn subcommand_tip(word: &str) -> Option<&'static str> {
 
 fn tip(command: &Command, error: &Error) -> Option<&'static str> {
     if let Some(word) = error.get(ContextKind::InvalidSubcommand) {
-        let is_about_locks = matches!(command.get_name(), "evermind" | "lock");
-        return subcommand_tip(&word.to_string()).filter(|_| is_about_locks);
+        return match command.get_name() {
+            "evermind" | "lock" => subcommand_tip(&word.to_string()),
+            // Unless the word is a mistyped subcommand, it is probably a key.
+            "freeze" if error.get(ContextKind::SuggestedSubcommand).is_none() => Some(ADD_FREEZE),
+            _ => None,
+        };
     }
     if error.kind() != ErrorKind::UnknownArgument {
         return None;

@@ -24,6 +24,8 @@ use crate::cli::client_error::to_failure;
 
 /// The lease of a lock, and the time to live of a session. It outlasts a failover.
 const LEASE: Duration = Duration::from_secs(15);
+/// The longest delay of the exit, if too few nodes are left to remove the freeze.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The locks that `evermind dev` recommends to look at, each with a description.
 pub(super) const SIGHTS: [(&str, &str); 6] = [
@@ -60,9 +62,11 @@ impl Demo {
         Ok(demo)
     }
 
-    /// Releases the locks and closes the sessions, so that a data directory does not keep them.
+    /// Ends the freeze, the locks and the sessions, so that a data directory does not keep them.
     pub(super) async fn stop(mut self) {
         self.tasks.shutdown().await;
+        let removal = self.client.remove_freeze(None, environments::FREEZE);
+        let _ = timeout(REMOVAL_TIMEOUT, removal).await;
         self.client.close().await;
     }
 

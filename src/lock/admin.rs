@@ -29,29 +29,29 @@ pub(super) struct Target {
 
 /// The tenant whose locks a command reads or changes, and the credentials to use.
 #[derive(Debug, clap::Args)]
-pub(super) struct Scope {
+pub(crate) struct Scope {
     /// Tenant (namespace) of the lock, as printed by `licences list`; authenticates with the
     /// admin token instead of an API key
     #[arg(long)]
-    pub(super) identity: Option<String>,
+    pub(crate) identity: Option<String>,
     #[command(flatten)]
-    pub(super) connection: Connection,
+    pub(crate) connection: Connection,
     #[command(flatten)]
     admin: AdminToken,
     /// Print the server's response as JSON
     #[arg(long)]
-    pub(super) json: bool,
+    pub(crate) json: bool,
 }
 
 impl Scope {
-    pub(super) fn client(&self) -> Result<Client, Failure> {
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
         match self.identity {
             Some(_) => self.admin.client(&self.connection.nodes),
             None => self.connection.client(),
         }
     }
 
-    pub(super) fn search(&self) -> Search<'_> {
+    pub(crate) fn search(&self) -> Search<'_> {
         Search {
             identity: self.identity.as_deref(),
             connection: &self.connection,
@@ -60,7 +60,7 @@ impl Scope {
     }
 
     /// Runs a command, and prints its result. `failure` converts its errors.
-    pub(super) fn run(
+    pub(crate) fn run(
         &self,
         command: impl AsyncFnOnce(&Client) -> Result<Found, Error>,
         failure: impl FnOnce(Error) -> Failure,
@@ -197,7 +197,12 @@ pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
         ];
         let keys = waiter.keys.as_ref().map(|keys| keys.join(", "));
         let keys = keys.or_else(|| Some(format!("any of {}", waiter.any_of.as_ref()?.join(", "))));
-        row.extend(has_keys.then(|| shown(keys.as_deref())));
+        let note = if waiter.suspended {
+            " (suspended by a freeze)"
+        } else {
+            ""
+        };
+        row.extend(has_keys.then(|| shown(keys.as_deref()) + note));
         row
     };
     let rows: Vec<_> = waiters.iter().map(row).collect();

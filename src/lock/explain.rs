@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use evermind_client::{
-    Blockers, Client, Code, Deadlock, Error, LockInfo, Mode, WaitEdge, WaitParty,
+    Blockers, Client, Code, Deadlock, Error, Freeze, LockInfo, Mode, WaitEdge, WaitParty,
 };
 use evermind_process::exit::{Failure, NOT_HELD};
 use evermind_process::say;
@@ -16,6 +16,7 @@ use crate::cli::duration;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::shell::quote;
+use crate::freeze::show::{remove_command, sentence as freeze_sentence};
 
 /// Maximum waiters that are shown.
 const QUEUE_MAX: u32 = 10;
@@ -29,13 +30,24 @@ pub(super) fn run(target: &Target, is_stale: bool) -> Result<ExitCode, Failure> 
         Error::Refused(problem)
             if problem.code == Code::LockNotFound && problem.reserved.is_none() =>
         {
-            let history = command(target, "history", &target.key);
-            Failure::new(format!("the lock {:?} is free", target.key))
-                .hint(format!("`{history}` shows its recent holders, and `evermind lock list` the locks that are held"))
-                .code(NOT_HELD)
+            without_holder(target, problem.freeze.as_ref()).code(NOT_HELD)
         }
         _ => to_failure(error),
     })
+}
+
+fn without_holder(target: &Target, freeze: Option<&Freeze>) -> Failure {
+    let key = &target.key;
+    if let Some(freeze) = freeze {
+        let remove = remove_command(target.scope.identity.as_deref(), freeze.target());
+        let freeze = freeze_sentence(freeze);
+        return Failure::new(format!("the lock {key:?} has no holder, and {freeze}"))
+            .hint(format!("`{remove}` ends the freeze"));
+    }
+    let history = command(target, "history", key);
+    Failure::new(format!("the lock {key:?} is free")).hint(format!(
+        "`{history}` shows its recent holders, and `evermind lock list` the locks that are held"
+    ))
 }
 
 async fn read(client: &Client, target: &Target, is_stale: bool) -> Result<Output, Error> {
@@ -49,14 +61,22 @@ async fn read(client: &Client, target: &Target, is_stale: bool) -> Result<Output
             let mut text =
                 show::one(&lock.value) + &kind(target, &lock.value) + &metadata(&lock.value);
             if is_explained {
-                text += &explain(client, target, lock.value.waiting).await;
+                text += &explain(client, target, lock.value.waiting > 0).await;
             }
             let json = lock.body;
             Ok(Output { json, text })
         }
         Err(error) => {
-            if is_explained && matches!(&error, Error::Refused(p) if p.reserved.is_some()) {
-                for line in explain(client, target, 0).await.trim_start().lines() {
+            if is_explained
+                && let Error::Refused(problem) = &error
+                && (problem.reserved.is_some() || problem.freeze.is_some())
+            {
+                let is_frozen = problem.freeze.is_some();
+                for line in explain(client, target, is_frozen)
+                    .await
+                    .trim_start()
+                    .lines()
+                {
                     say!("{line}");
                 }
             }
@@ -67,12 +87,15 @@ async fn read(client: &Client, target: &Target, is_stale: bool) -> Result<Output
 
 /// Returns the queue, the chain and the deadlock of a lock. The holder is worth showing without
 /// them, so a failure is only a warning.
-async fn explain(client: &Client, target: &Target, waiting: u64) -> String {
+async fn explain(client: &Client, target: &Target, may_have_queue: bool) -> String {
     let queue = async {
-        if waiting == 0 {
+        if !may_have_queue {
             return Ok(String::new());
         }
         let page = client.waiters(target.lock(), None, Some(QUEUE_MAX)).await?;
+        if page.value.waiters.is_empty() {
+            return Ok(String::new());
+        }
         let mut text = format!("\nQueue:\n{}", admin::waiters_table(&page.value.waiters));
         if page.value.cursor.is_some() {
             let waiters = command(target, "waiters", &target.key);
@@ -92,12 +115,13 @@ async fn explain(client: &Client, target: &Target, waiting: u64) -> String {
     queue.unwrap_or_else(warn) + &blockers.unwrap_or_else(warn)
 }
 
-/// Describes a hold, and the pool from which a lock was granted.
+/// Describes a lock's freeze, and the pool from which the lock was granted.
 fn kind(target: &Target, lock: &LockInfo) -> String {
     let mut text = String::new();
-    if lock.hold {
-        let unhold = command(target, "unhold", &lock.key);
-        let _ = writeln!(text, "\nThis is a hold. To end it: {unhold}");
+    if let Some(freeze) = &lock.freeze {
+        let remove = remove_command(target.scope.identity.as_deref(), freeze.target());
+        let _ = writeln!(text, "\nNo new grants: {}", freeze_sentence(freeze));
+        let _ = writeln!(text, "To end the freeze: {remove}");
     }
     if let Some(pool) = &lock.any_of {
         let _ = writeln!(text, "\nPool: {}", pool.join(", "));

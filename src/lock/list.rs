@@ -9,8 +9,9 @@ use crate::admin::identity::Found;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::shell;
+use crate::freeze;
 
-/// List held locks
+/// List held locks, and the freezes
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// List only locks whose names start with this prefix
@@ -22,7 +23,7 @@ pub(super) struct Args {
     /// Maximum number of locks to list
     #[arg(long)]
     limit: Option<u32>,
-    /// Allow a stale read from the node's local state
+    /// Allow a stale read from the node's local state; omits the freezes
     #[arg(long)]
     stale: bool,
     #[command(flatten)]
@@ -38,10 +39,15 @@ pub(super) async fn held(client: &Client, args: &Args) -> Result<Found, Error> {
         let cursor = shell::quote(cursor);
         say!("hint: there are more locks: repeat the command with --cursor {cursor}");
     }
-    let nothing = (page.locks.is_empty() && page.cursor.is_none()).then_some("no locks");
+    let mut freezes = Vec::new();
+    if cursor.is_none() && !args.stale && !args.scope.json {
+        freezes = freeze::covering(client, identity, freeze::under(&args.prefix)).await;
+    }
+    let nothing = (page.locks.is_empty() && page.cursor.is_none() && freezes.is_empty())
+        .then_some("no locks");
     let output = Output {
         json: response.body,
-        text: show::table(&page.locks),
+        text: show::table(&page.locks) + &freeze::show::section("Freezes", &freezes),
     };
     Ok(Found { output, nothing })
 }

@@ -9,6 +9,15 @@ pub(crate) fn unless_jwt(connection: &Connection, pid: u32) -> Option<String> {
 
 /// Returns the owner label for process `pid`, or `None` if the server would reject the label.
 pub(crate) fn of(pid: u32) -> Option<String> {
+    label(Some(pid))
+}
+
+/// Works like [`of`], for something that outlives its process: `user@host`.
+pub(crate) fn user() -> Option<String> {
+    label(None)
+}
+
+fn label(pid: Option<u32>) -> Option<String> {
     let host = rustix::system::uname();
     let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
     // Containers and some schedulers do not set the variable.
@@ -28,9 +37,10 @@ fn name_in(passwd: &str, uid: u32) -> Option<&str> {
     })
 }
 
-fn owner(user: Option<&str>, host: &str, pid: u32) -> Option<String> {
+fn owner(user: Option<&str>, host: &str, pid: Option<u32>) -> Option<String> {
     let user = user.map_or_else(String::new, |user| format!("{user}@"));
-    let text = format!("{user}{host}:{pid}");
+    let pid = pid.map_or_else(String::new, |pid| format!(":{pid}"));
+    let text = format!("{user}{host}{pid}");
     let fits = text.len() <= evermind_lock::limits::OWNER_BYTES_MAX;
     (fits && !text.chars().any(char::is_control)).then_some(text)
 }
@@ -41,9 +51,12 @@ mod tests {
 
     #[test]
     fn an_owner_is_never_refused_by_a_server() {
-        assert_eq!(owner(Some("ann"), "desk", 7), Some("ann@desk:7".to_owned()));
-        assert_eq!(owner(Some("ann"), &"x".repeat(200), 7), None);
-        assert_eq!(owner(Some("a\nb"), "desk", 7), None);
+        assert_eq!(
+            owner(Some("ann"), "desk", Some(7)),
+            Some("ann@desk:7".to_owned())
+        );
+        assert_eq!(owner(Some("ann"), &"x".repeat(200), None), None);
+        assert_eq!(owner(Some("a\nb"), "desk", Some(7)), None);
     }
 
     #[test]
@@ -51,6 +64,6 @@ mod tests {
         let passwd = "# users\nroot:x:0:0::/root:/bin/sh\nann:x:1000:7::/home/ann:/bin/sh\n";
         let names = [0, 1000, 7].map(|uid| name_in(passwd, uid));
         assert_eq!(names, [Some("root"), Some("ann"), None]);
-        assert_eq!(owner(None, "desk", 7), Some("desk:7".to_owned()));
+        assert_eq!(owner(None, "desk", Some(7)), Some("desk:7".to_owned()));
     }
 }

@@ -29,8 +29,11 @@ use evermind_process::exit::{self, Failure};
 use evermind_process::say;
 
 use self::held::{Begun, Held};
+pub(crate) use self::job::fatal_signal;
 use self::job::{Job, not_begun};
 pub(crate) use self::options::JobOptions;
+pub(crate) use self::signal_reader::Signals;
+pub(crate) use self::signals::die_of;
 use super::{AcquireArgs, owner, session_id, waiting};
 use crate::cli::client_error::to_failure_of_acquire;
 use crate::cli::connection::Connection;
@@ -96,10 +99,10 @@ pub(super) struct Args {
     /// Keep the API key and other Evermind credentials in the command's environment
     #[arg(long)]
     pass_api_key: bool,
-    /// Exit code if another client holds the lock, 0 to 255
+    /// Exit code if the lock is held or frozen, 0 to 255
     #[arg(long, short = 'E', value_name = "CODE", default_value_t = exit::NOT_ACQUIRED)]
     conflict_exit_code: u8,
-    /// Print nothing if the command is skipped because another client holds the lock
+    /// Print nothing if the command is skipped because the lock is held or frozen
     #[arg(long, short)]
     quiet: bool,
     #[command(flatten)]

@@ -33,7 +33,7 @@ fn holders(lock: &LockInfo) -> String {
     format!("{key}: {how}, holders {holders}, waiting {waiting}\n{rows}")
 }
 
-pub(super) fn shown(text: Option<&str>) -> String {
+pub(crate) fn shown(text: Option<&str>) -> String {
     text.unwrap_or("-").to_owned()
 }
 
@@ -49,7 +49,6 @@ fn owner(label: Option<&str>, is_released: bool) -> String {
 fn share(lock: &LockInfo) -> String {
     match (lock.mode.permits, lock.mode.limit) {
         (Some(permits), Some(limit)) => format!("{permits} of {limit} permits"),
-        _ if lock.hold => "hold".to_owned(),
         _ if lock.any_of.is_some() => "pool".to_owned(),
         _ => lock
             .mode
@@ -71,7 +70,7 @@ pub(crate) fn owners(lock: &LockInfo) -> String {
 }
 
 /// Names the oldest holder in a sentence, with its reason.
-pub(super) fn holder(lock: &LockInfo) -> String {
+pub(crate) fn holder(lock: &LockInfo) -> String {
     lock.owner
         .as_deref()
         .unwrap_or("an unnamed client")
@@ -96,8 +95,7 @@ pub(super) fn lease_line(expires_in_ms: u64, no_expiry: bool) -> String {
 
 pub(crate) fn table(locks: &[LockInfo]) -> String {
     // Show the mode column only if some lock is not a plain one.
-    let is_special =
-        |lock: &LockInfo| !lock.holders.is_empty() || lock.hold || lock.any_of.is_some();
+    let is_special = |lock: &LockInfo| !lock.holders.is_empty() || lock.any_of.is_some();
     let has_modes = locks.iter().any(is_special);
     let row = |lock: &LockInfo| {
         let mut row = vec![

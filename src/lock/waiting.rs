@@ -1,4 +1,4 @@
-//! Waits for a lock, and reports on stderr who holds it.
+//! Waits for a lock, and reports on stderr who holds it, or who has frozen it.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::show;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::freeze::show::who_and_why;
 
 /// The delay before the holder is read. The first progress message follows 1 s later.
 const READ_AFTER: Duration = Duration::from_secs(1);
@@ -49,8 +50,8 @@ fn retry_after(error: &Error, left: Duration) -> Option<Duration> {
     (left >= FOREVER && error.is_temporary()).then_some(RETRY_PAUSE)
 }
 
-/// Waits for `outcome`. After 2 s, prints the holder of the request's lock, or the reason why the
-/// client retries.
+/// Waits for `outcome`. After 2 s, prints the holder or the freeze of the request's lock, or the
+/// reason why the client retries.
 pub(crate) async fn explain<T>(
     client: &Client,
     request: &AcquireRequest,
@@ -62,43 +63,73 @@ pub(crate) async fn explain<T>(
     } else {
         ""
     };
-    let reason = Mutex::new(NO_RESPONSE_YET.to_owned());
-    let message = || Some(format!("waiting for {any_of}{keys}: {}", reason.lock()));
+    let start = format!("waiting for {any_of}{keys}");
+    let reason = Mutex::new(Some(NO_RESPONSE_YET.to_owned()));
+    let message = || Some(format!("{start}: {}", reason.lock().as_ref()?));
     tokio::select! {
         biased;
         outcome = progress::explain(client, message, outcome) => outcome,
-        never = track(client, request, &reason) => match never {},
+        never = track(client, request, &start, &reason) => match never {},
     }
 }
 
-async fn track(client: &Client, request: &AcquireRequest, reason: &Mutex<String>) -> Infallible {
+enum Reason {
+    Frozen(String),
+    Other(String),
+}
+
+/// Keeps `reason` current. Prints a new freeze itself, after `start`, because the positions in a
+/// long queue may have used up the progress messages.
+async fn track(
+    client: &Client,
+    request: &AcquireRequest,
+    start: &str,
+    reason: &Mutex<Option<String>>,
+) -> Infallible {
+    let mut last_freeze = String::new();
     sleep(READ_AFTER).await;
     loop {
-        if let Some(current) = read_reason(client, request).await {
-            *reason.lock() = current;
+        match read_reason(client, request).await {
+            Some(Reason::Frozen(freeze)) => {
+                *reason.lock() = None;
+                if freeze != last_freeze {
+                    say!("evermind: {start}: {freeze}");
+                    last_freeze = freeze;
+                }
+            }
+            Some(Reason::Other(current)) => *reason.lock() = Some(current),
+            None => {}
         }
         sleep(READ_EVERY).await;
     }
 }
 
-/// Describes the first of the request's locks that is held, or else a hold-off. Returns `None` if
-/// a lock cannot be read.
-async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<String> {
+/// Describes the first of the request's locks that is frozen or held, or else a hold-off. Returns
+/// `None` if a lock cannot be read.
+async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<Reason> {
     let keys = request.all_keys();
     for key in keys {
-        let lock = match client.show(key, false).await {
-            Ok(lock) => lock.value,
-            Err(error) if error.code() == Some(&Code::LockNotFound) => continue,
+        let (freeze, lock) = match client.show(key, false).await {
+            Ok(lock) => (lock.value.freeze.clone(), Some(lock.value)),
+            Err(Error::Refused(problem)) if problem.code == Code::LockNotFound => {
+                (problem.freeze, None)
+            }
             Err(error) if error.code() == Some(&Code::Forbidden) => {
-                return Some("this API key may not read who holds it".to_owned());
+                let reason = "this API key may not read who holds it";
+                return Some(Reason::Other(reason.to_owned()));
             }
             Err(_) => return None,
         };
+        if let Some(freeze) = freeze {
+            return Some(Reason::Frozen(who_and_why(&freeze)));
+        }
+        let Some(lock) = lock else { continue };
         let subject = if keys.len() > 1 { key } else { "it" };
         let position = position(client, &lock, request.owner.as_deref()).await;
         let position =
             position.map_or_else(String::new, |at| format!("; position {at} in the queue"));
-        return Some(format!("{subject} is {}{position}", held_by(&lock)));
+        let held = held_by(&lock);
+        return Some(Reason::Other(format!("{subject} is {held}{position}")));
     }
     let statuses = client.endpoints().iter();
     let status = select_ok(statuses.map(|url| Box::pin(client.cluster(url)))).await;
@@ -106,9 +137,10 @@ async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<String
         && status.value.hold_off_ms > 0
     {
         let hold_off = "the cluster is in its hold-off, and grants no new locks; an operator can end it with `evermind cluster end-hold-off`";
-        return Some(hold_off.to_owned());
+        return Some(Reason::Other(hold_off.to_owned()));
     }
-    Some("no client holds it; `evermind lock waiters` shows who is ahead".to_owned())
+    let queued = "no client holds it; `evermind lock waiters` shows who is ahead";
+    Some(Reason::Other(queued.to_owned()))
 }
 
 fn held_by(lock: &LockInfo) -> String {

@@ -5,7 +5,7 @@ mod past;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use evermind_client::{Client, EventType, LockEvent, Watch};
+use evermind_client::{Client, EventType, FreezeTarget, LockEvent, Watch};
 use evermind_process::exit::Failure;
 use evermind_process::say;
 use humantime::{format_rfc3339_seconds, parse_duration};
@@ -14,7 +14,8 @@ use super::show::shown;
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::{output, progress};
+use crate::cli::{duration, output, progress};
+use crate::freeze;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -27,7 +28,7 @@ pub(super) struct Args {
     /// Event types to show. By default, lists the current holders, then shows all events except
     /// `extended` and `session_ended`
     #[arg(long, value_delimiter = ',', value_name = "TYPE,...")]
-    #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "delay_ended", "downgraded", "limit_changed", "extended", "session_ended"])]
+    #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "delay_ended", "downgraded", "limit_changed", "frozen", "unfrozen", "extended", "session_ended"])]
     types: Vec<String>,
     /// List the current holders first, even with --types, and end the list with a `progress` line
     #[arg(long, conflicts_with = "all_identities")]
@@ -37,7 +38,8 @@ pub(super) struct Args {
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
     /// Start with the events of this period, for example 10m, instead of the current holders. Past
-    /// events come from the history, which has no metadata, cursors, extends, limits or sessions
+    /// events come from the history, which has no metadata, cursors, extends, limits, freezes or
+    /// sessions
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     #[arg(conflicts_with_all = ["snapshot", "after", "all_identities"])]
     since: Option<Duration>,
@@ -95,10 +97,19 @@ async fn print(args: &Args, client: &Client) -> Result<(), Failure> {
             }
         }
     }
+    let mut lists_freezes = watch.snapshot && watch.after.is_none() && !args.json;
     let mut events = client.watch(watch);
     loop {
         let event = progress::next_item(client, events.next()).await;
         let event = event.map_err(to_failure)?;
+        // Only now that the stream has begun, so that the end of these freezes is not missed.
+        if std::mem::take(&mut lists_freezes) {
+            let key = args.key.as_deref().map(FreezeTarget::Key);
+            let target = key.unwrap_or(freeze::under(&args.prefix));
+            for current in freeze::covering(client, None, target).await {
+                say!("evermind: {}", freeze::show::sentence(&current));
+            }
+        }
         if event.value.kind == EventType::Progress && !args.snapshot {
             continue;
         }
@@ -127,6 +138,17 @@ fn text(event: &LockEvent, time: SystemTime) -> String {
     let time = format_rfc3339_seconds(time);
     if matches!(kind, EventType::Progress | EventType::Lagged) {
         return format!("{time}  {kind}");
+    }
+    if let Some(freeze) = &event.freeze {
+        let tenant = identity.as_ref().map(|identity| format!("{identity}: "));
+        let target = tenant.unwrap_or_default() + &freeze::show::label(freeze.target());
+        let end = match (reason, freeze.expires_in_ms) {
+            (Some(reason), _) => reason.to_string(),
+            (None, Some(ms)) => format!("for {}", duration::show(ms)),
+            (None, None) => "no expiry".to_owned(),
+        };
+        let (owner, why) = (shown(freeze.owner.as_deref()), &freeze.reason);
+        return format!("{time}  {kind:<14}  {target}  {owner} ({why})  {end}");
     }
     let key = key.clone().unwrap_or_default();
     let lock = match identity {

@@ -84,7 +84,7 @@ fn asked(lock: &KeyStatistics) -> AcquireParams {
         is_shared: lock.shared,
         is_several: false,
         is_pool: false,
-        is_hold: false,
+        is_frozen: false,
         caller: 0,
     }
 }
@@ -194,7 +194,7 @@ mod tests {
             is_shared: false,
             is_several: false,
             is_pool: false,
-            is_hold: false,
+            is_frozen: false,
             caller: 0,
         };
         let then = |text: &str| text.parse::<Changes>().unwrap().apply(now);

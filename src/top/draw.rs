@@ -19,6 +19,7 @@ use super::keys;
 use super::picture::Picture;
 use crate::admin::cluster::quorum::Quorum;
 use crate::admin::cluster::views::{self, View};
+use crate::freeze::show::{label, sentence};
 
 /// On a terminal with fewer lines, the details of a lock replace the chart and the nodes.
 const TALL: u16 = 36;
@@ -33,8 +34,9 @@ pub(super) fn draw(frame: &mut Frame<'_>, picture: &mut Picture) {
         (Some(_), true) => (6, nodes, height / 4),
         (Some(_), false) => (0, 0, height * 2 / 5),
     };
+    let summary = summary(picture, frame.area().width);
     let areas = Layout::vertical([
-        Constraint::Length(2 + u16::from(!picture.deadlocks.is_empty())),
+        Constraint::Length(summary.height().try_into().unwrap_or(u16::MAX)),
         Constraint::Length(grants),
         Constraint::Length(nodes),
         Constraint::Min(3),
@@ -42,7 +44,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, picture: &mut Picture) {
         Constraint::Length(1),
     ]);
     let [top, grants, members, locks, details, bottom] = areas.areas(frame.area());
-    frame.render_widget(summary(picture, top.width), top);
+    frame.render_widget(summary, top);
     draw_grants(frame, grants, picture);
     frame.render_widget(node_table(&picture.nodes, members.width), members);
     locks::draw(frame, locks, &mut picture.locks);
@@ -90,6 +92,21 @@ fn summary(picture: &Picture, width: u16) -> Text<'static> {
         let deadlocks = format!("DEADLOCK (see `evermind lock show KEY`): {keys}");
         text.push_line(line(&deadlocks).fg(Color::Red));
     }
+    let frozen = match picture.freezes.as_slice() {
+        [] => return text,
+        [only] => format!("FREEZE: {}", sentence(only)),
+        several => {
+            let targets: Vec<_> = several
+                .iter()
+                .map(|freeze| label(freeze.target()))
+                .collect();
+            format!(
+                "FREEZES (see `evermind freeze list`): {}",
+                targets.join(", ")
+            )
+        }
+    };
+    text.push_line(line(&frozen).fg(Color::Cyan));
     text
 }
 

@@ -13,6 +13,7 @@ use tokio::time::{interval, sleep, timeout};
 
 use super::picture::Picture;
 use crate::admin::cluster::views::query_all;
+use crate::freeze::under;
 
 const EVERY: Duration = Duration::from_secs(1);
 /// The number of locks in one request: the maximum of the API.
@@ -25,6 +26,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The minimum time between two reads of a queue, for example while an arrow key is held down.
 const QUEUE_PAUSE: Duration = Duration::from_millis(100);
 const DEADLOCKS_PAUSE: Duration = Duration::from_secs(2);
+const FREEZES_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) struct Clients {
     pub(super) status: Client,
@@ -65,6 +67,7 @@ pub(super) async fn run(clients: &Clients, prefix: &str, shared: &Shared) -> Inf
         tokio::select! {
             never = locks(client, prefix, shared) => never,
             never = deadlocks(client, prefix, shared) => never,
+            never = freezes(client, prefix, shared) => never,
             never = queue(client, shared) => never,
             never = grants(clients.watcher.as_ref().unwrap_or(client), prefix, shared) => never,
         }
@@ -131,6 +134,16 @@ async fn deadlocks(client: &Client, prefix: &str, shared: &Shared) -> Infallible
         });
         shared.update(|picture| picture.deadlocks = keys.collect());
         sleep(DEADLOCKS_PAUSE).await;
+    }
+}
+
+/// Reads the freezes that cover a lock with this prefix. After a failure, the last ones stay.
+async fn freezes(client: &Client, prefix: &str, shared: &Shared) -> Infallible {
+    loop {
+        if let Ok(list) = client.freezes(None, under(prefix)).await {
+            shared.update(|picture| picture.freezes = list.value.freezes);
+        }
+        sleep(FREEZES_PAUSE).await;
     }
 }
 

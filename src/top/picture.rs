@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use evermind_client::{EventType, LockEvent, LockInfo, WaiterInfo};
+use evermind_client::{EventType, Freeze, LockEvent, LockInfo, WaiterInfo};
 
 use super::list::{Keys, LockList, LockRow};
 use crate::admin::cluster::views::View;
@@ -28,6 +28,7 @@ pub(super) struct Picture {
     pub(super) trouble: Option<String>,
     /// One key of each current deadlock.
     pub(super) deadlocks: Vec<String>,
+    pub(super) freezes: Vec<Freeze>,
     grants_by_key: BTreeMap<String, u64>,
     read_times: VecDeque<Duration>,
 }

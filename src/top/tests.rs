@@ -106,6 +106,22 @@ fn deadlocks_are_named_while_they_last() {
 }
 
 #[test]
+fn freezes_are_named_while_they_last() {
+    let mut top = Top::new(100, 24, &three());
+    let freeze = |field: &str, target: &str| {
+        let freeze = json!({ field: target, "owner": "ann", "reason": "sale", "frozenFor": 1,
+            "noExpiry": true });
+        from_value(freeze).unwrap()
+    };
+    top.picture.freezes.push(freeze("prefix", "c/"));
+    top.see(r#"FREEZE: the prefix "c/" is frozen by ann (sale) with no expiry"#);
+    top.picture.freezes.push(freeze("key", "d"));
+    top.see("FREEZES (see `evermind freeze list`): prefix c/, key d");
+    top.picture.freezes.clear();
+    assert!(!top.screen().contains("FREEZE"));
+}
+
+#[test]
 fn a_small_and_a_large_terminal_show_everything() {
     for (width, height) in [(80, 24), (200, 50)] {
         let mut top = Top::new(width, height, &[]);

@@ -23,6 +23,8 @@ pub const REFUSED: u8 = 77;
 /// `EX_CONFIG`: restarting the node will not help. Its data directory is damaged or an outdated
 /// copy, or the node was removed from the cluster.
 pub const NODE_UNFIT: u8 = 78;
+/// A change took effect, but the wait that follows it timed out; timeout(1) uses the same code.
+pub const TIMED_OUT: u8 = 124;
 /// The child command cannot be executed; shells use the same code.
 pub const NOT_STARTED: u8 = 126;
 /// The child command does not exist; shells use the same code.

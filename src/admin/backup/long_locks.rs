@@ -1,5 +1,5 @@
-//! The holds and the leases above 24 h of a restored cluster. The hold-off does not cover them, so
-//! the operator has to compare them with the locks that should be held.
+//! The leases above 24 h of a restored cluster. The hold-off does not cover them, so the operator
+//! has to compare them with the locks that should be held.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::admin::licences::all_pages;
 use crate::cli::{duration, table};
 use crate::lock::show::reason;
 
-const LISTED_MAX: usize = 100;
+pub(super) const LISTED_MAX: usize = 100;
 const PAGE_SIZE: u32 = 1_000;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -55,10 +55,8 @@ impl LongLocks {
 
     /// Reads a running cluster, because loading its backup would need as much memory as a node.
     pub(crate) async fn of_cluster(operator: &Client) -> Result<Self, Error> {
-        let (_, licences) = all_pages(operator).await?;
-        let identities: BTreeSet<_> = licences.into_iter().map(|it| it.identity).collect();
         let mut all = Self::default();
-        for identity in &identities {
+        for identity in &identities(operator).await? {
             all.add_tenant(operator, identity).await?;
         }
         Ok(all)
@@ -76,7 +74,7 @@ impl LongLocks {
             );
             let page = page.await?.value;
             let locks = page.locks.into_iter();
-            for lock in locks.filter(|lock| lock.hold || lock.expires_in_ms > LEASE_MS_MAX) {
+            for lock in locks.filter(|lock| lock.expires_in_ms > LEASE_MS_MAX) {
                 self.add(LongLock {
                     identity: identity.to_owned(),
                     key: lock.key,
@@ -103,23 +101,33 @@ impl LongLocks {
 
     /// Lists the locks on stderr, and warns of the locks that were acquired after `made`.
     pub(crate) fn warn(&self, made: &str) {
-        if self.count > 0 {
-            say!("these holds and long locks are restored, even if they have ended since:");
-            let header = ["IDENTITY", "KEY", "LEFT", "OWNER", "REASON"];
-            let rows: Vec<_> = self.locks.iter().map(LongLock::row).collect();
-            for line in table::render(&header, &rows).lines() {
-                say!("  {line}");
-            }
-            if self.count > rows.len() {
-                say!("  and {} more", self.count - rows.len());
-            }
-        }
+        let header = ["IDENTITY", "KEY", "LEFT", "OWNER", "REASON"];
+        let rows: Vec<_> = self.locks.iter().map(LongLock::row).collect();
+        say_table("long locks", &header, &rows, self.count);
         say!(
-            "warning: holds and leases above 24h that began after {made} are lost, and the hold-off does not cover them"
+            "warning: leases above 24h that began after {made} are lost, and the hold-off does not cover them"
         );
-        say!(
-            "hint: pause the jobs that they kept out, and repeat `evermind lock hold` after the hold-off"
-        );
+        say!("hint: freeze their keys with `evermind freeze add` until their holders have stopped");
+    }
+}
+
+/// Returns the tenants of all licences.
+pub(super) async fn identities(operator: &Client) -> Result<BTreeSet<String>, Error> {
+    let (_, licences) = all_pages(operator).await?;
+    Ok(licences.into_iter().map(|it| it.identity).collect())
+}
+
+/// Lists the first of `count` restored things on stderr, if there are any.
+pub(super) fn say_table(things: &str, header: &[&str], rows: &[Vec<String>], count: usize) {
+    if count == 0 {
+        return;
+    }
+    say!("these {things} are restored, even if they have ended since:");
+    for line in table::render(header, rows).lines() {
+        say!("  {line}");
+    }
+    if count > rows.len() {
+        say!("  and {} more", count - rows.len());
     }
 }
 

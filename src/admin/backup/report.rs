@@ -14,6 +14,7 @@ use evermind_process::say;
 use evermind_storage::restore::{NewCluster, OldState};
 use serde_json::json;
 
+use super::freezes::Freezes;
 use super::long_locks::LongLocks;
 use super::summary::date;
 use super::terms::Terms;
@@ -28,6 +29,7 @@ pub(super) struct Report {
     log_index: u64,
     locks: usize,
     long_locks: LongLocks,
+    freezes: Freezes,
     is_drill: bool,
     token_floor: u64,
     hold_off_ms: u64,
@@ -46,6 +48,7 @@ impl Report {
             log_index: old.last.index,
             locks: old.table.held_locks(),
             long_locks: LongLocks::of_table(&old.table),
+            freezes: Freezes::of_table(&old.table),
             is_drill: old.table.lineage().is_drill,
             token_floor: new.restoration.token_floor,
             hold_off_ms: new.restoration.hold_off_ms,
@@ -87,6 +90,7 @@ impl Report {
                 "logIndex": self.log_index,
                 "locks": self.locks,
                 "longLocks": self.long_locks,
+                "freezes": self.freezes,
                 "firstFencingToken": self.token_floor,
                 "holdOff": self.hold_off_ms,
                 "dataDir": dir.to_string(),
@@ -118,6 +122,7 @@ impl Report {
             say!("warning: {warning}");
         }
         self.long_locks.warn(&made);
+        self.freezes.warn(&made);
         say!("warning: API keys deleted and licences revoked after {made} are valid again");
         say!(
             "hint: before clients connect, delete those keys and revoke those licences again; to find them, compare `evermind licences list` and `evermind licences show` with the old cluster's --audit-log file"

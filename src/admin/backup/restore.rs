@@ -60,7 +60,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         last,
         table: table.view(),
     };
-    // Free the table's memory: the frozen copy does not need it.
+    // Free the table's memory: the view does not need it.
     drop(table);
     let old = if args.drill {
         OldState {

@@ -31,7 +31,7 @@ use self::record::Record;
 use super::select;
 use super::views::QUERY_TIMEOUT;
 use super::wait::{Goal, wait};
-use crate::admin::backup::LongLocks;
+use crate::admin::backup::{Freezes, LongLocks};
 use crate::cli::admin_connection::AdminConnection;
 use crate::cli::duration::{as_ms, show};
 use crate::cli::output;
@@ -112,6 +112,10 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         let long_locks =
             long_locks.inspect_err(|error| say!("warning: cannot list the long locks: {error}"));
         long_locks.unwrap_or_default().warn("the backup");
+        let freezes = runtime.block_on(Freezes::of_cluster(&client));
+        let freezes =
+            freezes.inspect_err(|error| say!("warning: cannot list the freezes: {error}"));
+        freezes.unwrap_or_default().warn("the backup");
     }
     if recorded.is_none() && args.from.is_none() && !args.supersede.is_empty() {
         say!(

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use evermind_client::{AcquireRequest, Wait};
+use evermind_client::{AcquireRequest, FreezeRequest, FreezeTarget, Wait};
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::{Demo, hold, request};
 
 pub(super) const POOL: [&str; 3] = ["staging/a", "staging/b", "staging/c"];
 pub(super) const FROZEN: &str = "deploy/payments";
+pub(super) const FREEZE: FreezeTarget<'static> = FreezeTarget::Key(FROZEN);
 
 pub(super) fn start(demo: &mut Demo) {
     pool(demo);
@@ -29,16 +31,19 @@ fn pool(demo: &mut Demo) {
     }
 }
 
-/// A hold, which returns some time after a user has ended it, and a pipeline that it refuses.
+/// A freeze, which returns some time after a user has ended it, and a pipeline that it refuses.
 fn freeze(demo: &mut Demo) {
     demo.repeat(30.0..=30.0, |client| async move {
-        let metadata = json!({ "reason": "frozen until the audit is complete" });
-        let request = AcquireRequest {
-            hold: true,
-            no_expiry: true,
-            ..request(FROZEN, "maria", &metadata)
+        let request = FreezeRequest {
+            owner: Some("maria".to_owned()),
+            ..FreezeRequest::new(FREEZE, "the audit is not complete")
         };
-        Err(client.lock(&request).await?.lost().await.into())
+        // The request is refused if an earlier round or run has left its freeze.
+        let _ = client.add_freeze(None, &request).await;
+        while !client.freezes(None, FREEZE).await?.value.freezes.is_empty() {
+            sleep(Duration::from_secs(5)).await;
+        }
+        Ok(())
     });
     demo.repeat(10.0..=20.0, |client| async move {
         let request = request(FROZEN, "ci-payments", &Value::Null);

@@ -67,7 +67,6 @@ pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
 fn mode(record: &HistoryRecord) -> Option<String> {
     match (record.mode.permits, record.mode.limit) {
         (Some(permits), Some(limit)) => Some(format!("{permits} of {limit} permits")),
-        _ if record.hold => Some("hold".to_owned()),
         _ if record.downgraded_ms.is_some() => Some("downgraded".to_owned()),
         _ => record.mode.mode.as_ref().map(ToString::to_string),
     }

@@ -131,7 +131,7 @@ impl Job<'_> {
 }
 
 /// Waits for a signal whose default action is to terminate. Ctrl-Z still stops this process.
-async fn fatal_signal(signals: &mut Signals) -> Signal {
+pub(crate) async fn fatal_signal(signals: &mut Signals) -> Signal {
     loop {
         let signal = signals.next().await;
         if signals::stops(signal) {

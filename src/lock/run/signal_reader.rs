@@ -26,7 +26,7 @@ pub(super) enum Scope {
 
 /// A handle to the thread.
 #[derive(Clone)]
-pub(super) struct Signals {
+pub(crate) struct Signals {
     unread: Arc<Unread>,
     stops: mpsc::SyncSender<Stop>,
     /// Signals that were blocked at startup. The command inherits this mask.
@@ -36,7 +36,7 @@ pub(super) struct Signals {
 impl Signals {
     /// Blocks all signals in this thread, and starts a thread that reads them. Call this before
     /// starting any other thread, because a new thread inherits the signal mask of its creator.
-    pub(super) fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         let before = SigSet::thread_get_mask()?;
         // Without a handler, macOS discards these signals even if they are blocked. The handler
         // also replaces an ignored SIGCHLD, with which the kernel discards exit statuses.

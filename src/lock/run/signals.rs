@@ -68,7 +68,7 @@ fn ignored() -> u64 {
 /// signal. For example, a shell ends a loop on Ctrl-C only if its child died of SIGINT.
 ///
 /// Returns an exit code only if this process survives the signal, as PID 1 of a container does.
-pub(super) fn die_of(signal: Signal) -> ExitCode {
+pub(crate) fn die_of(signal: Signal) -> ExitCode {
     // The command may have dumped core. A second dump, of this process, is of no use.
     let _ = setrlimit(Resource::RLIMIT_CORE, 0, 0);
     #[cfg(target_os = "linux")]

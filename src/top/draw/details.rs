@@ -85,7 +85,6 @@ fn holders(lock: &LockInfo) -> Vec<Cells<5>> {
         let state = match (lock.delay_ms, holder.released) {
             (Some(_), _) => "expired",
             (None, true) => "released",
-            (None, false) if lock.hold => "on hold",
             (None, false) => "holds",
         };
         let cells = [
@@ -113,6 +112,7 @@ fn waiter((position, waiter): (u64, &WaiterInfo)) -> Cells<5> {
         format!("ticket {}", waiter.ticket),
         joined([
             (!waiter.connected).then(|| "disconnected".to_owned()),
+            waiter.suspended.then(|| "suspended by a freeze".to_owned()),
             waiter.mode.mode.as_ref().map(ToString::to_string),
             waiter.mode.permits.map(|permits| count(permits, "permit")),
             waiter.keys.as_deref().map(all_keys),
