@@ -5,6 +5,7 @@ mod contexts;
 mod dev;
 mod doctor;
 mod events;
+mod freezes;
 mod frozen_nodes;
 mod hostile_text;
 mod key_command;
@@ -14,7 +15,7 @@ mod lock_run;
 mod manual;
 pub(crate) mod one_address;
 mod optimize;
-mod pools_and_holds;
+mod pools_and_long_locks;
 mod session_run;
 mod streams;
 #[cfg(target_os = "linux")]

@@ -41,7 +41,7 @@ fn slow_the_demo_has_a_queue_and_a_deadlock_and_outlasts_a_killed_node() {
             (read(key)["waiting"].as_u64() > Some(0)).then_some(())
         });
     }
-    for (key, field) in [("staging/a", "anyOf"), ("deploy/payments", "hold")] {
+    for (key, field) in [("staging/a", "anyOf"), ("deploy/payments", "freeze")] {
         until(&format!("{key} has {field}"), READY_WITHIN, || {
             read(key).get(field).map(drop)
         });

@@ -55,9 +55,12 @@ fn every_listing_escapes_names() {
             .contains("202e")
             .then_some(())
     });
+    let freeze = format!("freeze add {HOSTILE} --reason {HOSTILE} --owner {HOSTILE}");
 
     for format in ["", " --json"] {
         for words in [
+            freeze.as_str(),
+            "freeze list",
             "lock list",
             &format!("lock show {HOSTILE}"),
             &waiters,

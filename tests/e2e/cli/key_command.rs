@@ -151,6 +151,7 @@ fn a_session_passes_on_the_source_of_a_jwt_and_sends_no_owner() {
         let node = Node::new(|path, body| match path {
             "/v1/sessions" | "/v1/sessions/keepalive" => Some(alive(600_000)),
             "/v1/sessions/close" => Some((204, json!({}))),
+            "/v1/freezes" => Some((200, json!({ "key": "k", "reason": "r", "frozenFor": 0 }))),
             _ => obliging(path, body),
         });
         let mut command = in_directory(directory.path(), &node.url, "session run");
@@ -158,7 +159,7 @@ fn a_session_passes_on_the_source_of_a_jwt_and_sends_no_owner() {
             .args(source)
             .env("EVERMIND_API_KEY", "evk_overridden");
         let script = r#"[ -z "$EVERMIND_API_KEY" ]; unset EVERMIND_SESSION
-            "$0" lock acquire k; "$0" lock run k -- true; "$0" lock hold k --reason r --until 1h
+            "$0" lock acquire k; "$0" lock run k -- true; "$0" freeze add k --reason r --json
             "$0" lock acquire k --owner ann"#;
         command.args(["--", "sh", "-ec", script]).arg(&*EVERMIND);
         let ended = run(command, SOON);

@@ -70,6 +70,22 @@ fn a_waiting_command_names_the_holder_and_its_position() {
 }
 
 #[test]
+fn a_waiting_command_names_the_freeze() {
+    let node = Node::new(|path, _| {
+        let freeze = json!({ "prefix": "", "owner": "ann", "reason": "sale", "frozenFor": 1 });
+        let free = json!({ "code": "lock_not_found", "message": "free", "freeze": freeze });
+        match path {
+            "/v1/locks?key=k" => Some((404, free)),
+            "/readyz" => Some((200, json!({}))),
+            _ => None,
+        }
+    });
+    let commands = ["lock run k --wait 1h -- true", "elect k --value cy -- true"];
+    let expected = "waiting for k: every key is frozen by ann (sale)";
+    all_say(&node.url, &commands, expected);
+}
+
+#[test]
 fn a_lasting_command_outlives_a_failed_call() {
     // A node's internal error fails a call at once, as an outage does after 30 s.
     let node = Node::new(|path, _| match path {

@@ -160,7 +160,7 @@ fn slow_lost_disks_need_a_decision_and_lower_no_token() {
     let id = || succeeds(&cluster, "cluster bootstrap --json").json()["clusterId"].clone();
     let (first, first_token) = (id().as_str().unwrap().to_owned(), acquire(&cluster, "k"));
     let backup = cluster.dir().join("backup").display().to_string();
-    succeeds(&cluster, "lock hold frozen --reason stocktaking");
+    succeeds(&cluster, "freeze add frozen --reason stocktaking");
     succeeds(&cluster, &format!("backup save {backup}"));
 
     lose_all_disks(&cluster);

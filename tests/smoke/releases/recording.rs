@@ -20,6 +20,7 @@ const UNSTABLE: &[&str] = &[
     "eventCursor",
     "expiresIn",
     "forecast",
+    "frozenFor",
     "heldFor",
     "maxHoldLeft",
     "message",
@@ -48,7 +49,8 @@ const COMMANDS: &[&str] = &[
     "lock acquire leased/long --lease 300d --owner ann",
     "lock acquire leased/endless --lease 1h --uuid endless --owner ann",
     "lock extend leased/endless --uuid endless --lease forever",
-    "lock hold leased/hold --reason freeze --owner ann",
+    "freeze add leased/long --reason repair --owner ann",
+    "freeze add --prefix frozen/ --reason sale --owner bob --until 300d",
 ];
 
 pub(super) fn record(archive: &Path) {
@@ -116,7 +118,7 @@ fn populate(node: &Node) -> Vec<Value> {
     let set = json!({ "redis": "SET redis value NX PX 86400000" });
     assert_eq!(node.respond(&set), "OK");
 
-    let locks = "plain bounded shared semaphore a b member long endless hold".split(' ');
+    let locks = "plain bounded shared semaphore a b member long endless".split(' ');
     let reads = locks.map(|key| get(API_KEY, &format!("/v1/locks?key=leased/{key}")));
     let usage = format!("/admin/licences/{}/usage", licence["id"].as_str().unwrap());
     let release = |key: &str, uuid: &str| {
@@ -127,6 +129,7 @@ fn populate(node: &Node) -> Vec<Value> {
     let others = [
         get(API_KEY, "/v1/locks"),
         get(API_KEY, "/v1/sessions"),
+        get(API_KEY, "/v1/freezes"),
         get(scoped, "/v1/locks?prefix=ci/"),
         get(&token, "/v1/locks?key=by-token"),
         get(API_KEY, "/v1/history?key=released"),
@@ -137,6 +140,7 @@ fn populate(node: &Node) -> Vec<Value> {
         post(API_KEY, "/v1/sessions/keepalive", keep_alive),
         acquire(scoped, "outside"),
         acquire(API_KEY, "closed"),
+        acquire(API_KEY, "frozen/web"),
         acquire(API_KEY, "released"),
         release("broken", "broken"),
         release("leased/plain", "plain"),

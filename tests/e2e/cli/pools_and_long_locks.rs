@@ -1,4 +1,4 @@
-//! Pools, holds and long locks on the command line, against one node of `evermind dev`.
+//! Pools and long locks on the command line, against one node of `evermind dev`.
 
 use std::time::Duration;
 
@@ -9,7 +9,6 @@ use crate::harness::command::{Ended, run};
 use crate::harness::dev::Dev;
 use crate::harness::process::evermind;
 
-const NOT_HELD: i32 = 3;
 const NOT_ACQUIRED: i32 = 75;
 const REFUSED: i32 = 77;
 
@@ -57,55 +56,16 @@ fn a_command_gets_the_free_member_of_a_pool() {
 }
 
 #[test]
-fn a_hold_says_who_and_why_until_a_colleague_ends_it() {
-    let shell = Shell::start();
-    let colleague = shell.prints("keys create --allow read --allow hold", "evk_");
-    let pipeline = shell.prints("keys create", "evk_");
-    shell.prints("lock hold k --reason audit --owner ann", "no expiry");
-    let refused = shell.run("lock run k --wait 0 -- true");
-    for part in ["ann", "audit", "no expiry"] {
-        refused.failed(NOT_ACQUIRED, part);
-        shell.prints("lock list", part);
-    }
-    for words in [
-        "unhold k",
-        "hold other --reason r",
-        "acquire other --lease 3d",
-    ] {
-        shell
-            .run(&format!("lock {words} --api-key {pipeline}"))
-            .failed(REFUSED, "hold");
-    }
-    shell.prints(
-        &format!("lock unhold k --reason finished --api-key {colleague}"),
-        "ann (audit)",
-    );
-    shell.prints("audit", "finished");
-
-    shell.prints(
-        "lock hold k --reason r --until 60h --identity default",
-        "until 2",
-    );
-    shell.prints("lock show k", " 2d1");
-    shell.prints("lock unhold k --identity default", "ended");
-    shell.prints("lock acquire k --lease 1h", "acquired");
-    shell.run("lock unhold k").failed(NOT_HELD, "has no hold");
-    for (until, why) in [
-        ("2020-01-01", "future"),
-        ("2years", "366 days"),
-        ("monday", "3d"),
-    ] {
-        let ended = shell.run(&format!("lock hold k --reason r --until {until}"));
-        assert!(ended.stderr.contains(why), "{ended:?}");
-    }
-    shell.dev.stop();
-}
-
-#[test]
 fn a_long_lock_is_listed_by_a_restore_and_by_the_deletion_of_its_api_key() {
     let shell = Shell::start();
+    let pipeline = shell.prints("keys create", "evk_");
+    shell
+        .run(&format!(
+            "lock acquire other --lease 3d --api-key {pipeline}"
+        ))
+        .failed(REFUSED, "long_lease");
     let created = shell
-        .run("keys create --licence lic_1 --allow acquire --allow hold --json")
+        .run("keys create --licence lic_1 --allow acquire --allow long_lease --json")
         .json();
     let [id, key] = ["id", "apiKey"].map(|field| created[field].as_str().unwrap());
     shell.prints(
@@ -121,13 +81,20 @@ fn a_long_lock_is_listed_by_a_restore_and_by_the_deletion_of_its_api_key() {
     shell.prints("lock run job --lease forever -- echo ran", "ran");
     shell.prints(&format!("licences delete-key lic_1 {id}"), "\nphone ");
 
+    shell.prints("freeze add --prefix deploy/ --reason sale", "froze");
     let path = shell.dir.path().display();
     shell.prints(&format!("backup save {path}/backup"), "");
     shell.dev.stop();
     let restore = format!("restore --from {path}/backup --data-dir {path}/new --preview --json");
     let restored = run_beside(shell.dir.path(), &restore);
     assert_eq!(restored.json()["longLocks"]["count"], 1);
-    for part in ["default   phone  no expiry", "are lost"] {
+    assert_eq!(restored.json()["freezes"]["freezes"][0]["reason"], "sale");
+    for part in [
+        "default   phone  no expiry",
+        "are lost, and the hold-off",
+        "default   prefix deploy/",
+        "freezes that were added or changed after",
+    ] {
         assert!(restored.stderr.contains(part), "{restored:?}");
     }
 }

@@ -1,0 +1,242 @@
+//! `evermind freeze`, and freezes in the output of the other commands.
+
+use std::fs;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use crate::harness::command::{Running, run};
+use crate::harness::lock_command::{lines_of, lock_run};
+use crate::harness::process::evermind;
+use crate::harness::scripted_node::{Node, obliging};
+use crate::harness::{TestCluster, until};
+
+const SOON: Duration = Duration::from_secs(30);
+const HOUR_MS: u64 = 3_600_000;
+const USAGE: i32 = 2;
+const NO_SUCH: i32 = 3;
+const UNAVAILABLE: i32 = 69;
+const NOT_ACQUIRED: i32 = 75;
+const LOST: i32 = 76;
+const REFUSED: i32 = 77;
+const TIMED_OUT: i32 = 124;
+
+fn start(cluster: &TestCluster, line: &str) -> Running {
+    Running::start(cluster.operator(&line.split(' ').collect::<Vec<_>>()))
+}
+
+/// Asserts that the command succeeds, and that its stdout has each of `parts`.
+#[track_caller]
+fn prints(cluster: &TestCluster, line: &str, parts: &[&str]) {
+    let ended = cluster.succeeds(line);
+    for part in parts {
+        assert!(ended.stdout.contains(part), "no {part:?}: {ended:?}");
+    }
+}
+
+fn freezes(cluster: &TestCluster) -> Value {
+    cluster.succeeds("freeze list --json").json()["freezes"].take()
+}
+
+fn await_waiters(cluster: &TestCluster, key: &str, count: usize) {
+    until(&format!("{count} clients wait for {key}"), SOON, || {
+        let node = cluster.client(cluster.running()[0]);
+        let page = node.get(&format!("/v1/waiters?key={key}")).json();
+        let waiters = page["waiters"].as_array()?.iter();
+        (waiters.filter(|it| it["connected"] == true).count() == count).then_some(())
+    });
+}
+
+#[test]
+fn a_freeze_stops_queued_deployments_through_a_failover_and_a_change_of_its_end() {
+    let cluster = TestCluster::start();
+    let [log, finish] = ["log", "finish"].map(|name| cluster.dir().join(name));
+    let deploy = |number: usize| {
+        let (log, finish) = (log.display(), finish.display());
+        let script = format!("echo {number} >> {log}; until [ -e {finish} ]; do sleep 0.05; done");
+        let owner = format!("job-{number}");
+        let flags = ["--fifo", "--wait", "5m", "--lease", "1m", "--owner", &owner];
+        Running::start(lock_run(&cluster, "deploy/web", &flags, &script))
+    };
+    let first = deploy(0);
+    lines_of(&log, 1);
+    let enqueue = |number| {
+        let job = deploy(number);
+        await_waiters(&cluster, "deploy/web", number);
+        job
+    };
+    let queued: Vec<_> = (1..=5).map(enqueue).collect();
+
+    let add = "freeze add --prefix deploy/ --until 1h --reason incident --owner ann";
+    prints(&cluster, add, &["Still running", "job-0", "job-1", "job-5"]);
+    let drained = start(&cluster, "freeze add --prefix deploy/ --replace --wait 1m");
+    fs::write(&finish, "").unwrap();
+    for command in [first, drained] {
+        let ended = command.end(SOON);
+        assert!(ended.status.success(), "{ended:?}");
+    }
+
+    cluster.kill(cluster.leader());
+    await_waiters(&cluster, "deploy/web", 5);
+    cluster.succeeds("freeze add --prefix deploy/ --replace --until 3h");
+    assert!(freezes(&cluster)[0]["expiresIn"].as_u64() > Some(2 * HOUR_MS));
+    await_waiters(&cluster, "deploy/web", 5);
+    let shown = cluster.operate("lock show deploy/web");
+    for part in ["has no holder", "frozen by ann (incident)", "job-5"] {
+        shown.failed(NO_SUCH, part);
+    }
+    assert_eq!(lines_of(&log, 1), ["0"]);
+
+    cluster.succeeds("freeze remove --prefix deploy/");
+    for job in queued {
+        let ended = job.end(SOON);
+        assert!(ended.status.success(), "{ended:?}");
+    }
+    assert_eq!(lines_of(&log, 6), ["0", "1", "2", "3", "4", "5"]);
+}
+
+#[test]
+fn a_freeze_says_who_and_why_until_a_colleague_ends_it() {
+    let cluster = TestCluster::start_alone();
+    let create = |flags: &str| {
+        let key = cluster.succeeds(&format!("keys create --name {flags}"));
+        key.stdout.trim().to_owned()
+    };
+    let [colleague, pipeline] = ["colleague --allow freeze", "pipeline"].map(create);
+    let watch = start(&cluster, "lock watch a/k --snapshot");
+    assert!(watch.line(SOON).unwrap().contains("progress"));
+    let next_event = || std::iter::from_fn(|| watch.line(SOON)).find(|it| it.contains("frozen"));
+
+    let add = "freeze add a/k --reason audit --owner ann";
+    prints(&cluster, add, &["Nobody is running", "freeze remove a/k"]);
+    assert!(next_event().unwrap().contains("key a/k  ann (audit)"));
+    let refused = cluster.operate("lock run a/k --wait 0 -- true");
+    let second = cluster.operate("freeze add a/k --reason other");
+    second.failed(NOT_ACQUIRED, "--replace");
+    for part in ["ann", "audit"] {
+        refused.failed(NOT_ACQUIRED, part);
+        second.failed(NOT_ACQUIRED, part);
+    }
+    for line in ["lock list", "freeze list", "freeze list --prefix a/"] {
+        prints(&cluster, line, &["key a/k", "no expiry", "ann", "audit"]);
+    }
+    for words in ["remove a/k", "add other --reason r"] {
+        let ended = cluster.operate(&format!("freeze {words} --api-key {pipeline}"));
+        ended.failed(REFUSED, "--allow freeze");
+    }
+
+    cluster.succeeds("freeze add --all --reason outage --identity default");
+    let remove = format!("freeze remove a/k --api-key {colleague}");
+    prints(&cluster, &remove, &["still apply", "all keys", "outage"]);
+    (cluster.operate(&remove)).failed(NO_SUCH, "`evermind freeze remove --all`");
+    cluster.succeeds("freeze remove --all --identity default");
+    prints(&cluster, "audit", &["outage"]);
+    cluster.succeeds("lock run a/k --wait 0 -- true");
+}
+
+#[test]
+fn a_replacement_keeps_what_is_not_given() {
+    let cluster = TestCluster::start_alone();
+    cluster.succeeds("freeze add k --reason sale --owner ann --until 2h");
+    let replace = |flags: &str| {
+        let line = format!("freeze add k --replace --json {flags}");
+        cluster.succeeds(&line).json()
+    };
+    let freeze = replace("--reason incident");
+    assert_eq!([&freeze["owner"], &freeze["reason"]], ["ann", "incident"]);
+    let left_ms = freeze["expiresIn"].as_u64().unwrap();
+    assert!((HOUR_MS..=2 * HOUR_MS).contains(&left_ms), "{freeze}");
+    let freeze = replace("--until forever");
+    assert_eq!(freeze["reason"], "incident");
+    assert_eq!(freeze["noExpiry"], true);
+}
+
+#[test]
+fn a_mistake_freezes_nothing() {
+    let cluster = TestCluster::start_alone();
+    for (words, why) in [
+        ("deploy/ --reason r", "--prefix deploy/"),
+        ("--prefix= --reason r", "--all"),
+        ("--any-of a b/* --reason r", "--prefix b/"),
+        ("--reason r", "no lock given"),
+        ("k --all --reason r", "cannot be used with"),
+        ("k --replace", "no freeze to replace"),
+        ("k --reason r --identity nobody", "no licence has"),
+        ("k --reason r --until 2020-01-01", "future"),
+        ("k --reason r --until 2years", "366 days"),
+        ("k --reason r --until monday", "3d"),
+    ] {
+        let ended = cluster.operate(&format!("freeze add {words}"));
+        assert_eq!(ended.status.code(), Some(USAGE), "{words}: {ended:?}");
+        assert!(ended.stderr.contains(why), "{words}: {ended:?}");
+    }
+    assert_eq!(freezes(&cluster)[0], Value::Null);
+}
+
+#[test]
+fn a_wait_ends_with_the_last_holder_and_a_timeout_leaves_the_freeze() {
+    let cluster = TestCluster::start_alone();
+    cluster.succeeds("lock acquire a/k --lease 1h --uuid u --owner bob");
+    let timed_out = cluster.operate("freeze add a/k --reason r --wait 0");
+    timed_out.failed(TIMED_OUT, "stays in place, but bob still holds a/k");
+    prints(&cluster, "lock show a/k", &["No new grants", "remove a/k"]);
+
+    let waiting = start(&cluster, "freeze add --prefix a/ --reason r --wait 1m");
+    assert!(waiting.line(SOON).unwrap().starts_with("froze"));
+    cluster.succeeds("freeze remove --prefix a/");
+    waiting.end(SOON).failed(LOST, "ended during the wait");
+
+    // The job has finished, although its lock stays closed.
+    cluster.succeeds("lock release a/k --uuid u --after 1h");
+    cluster.succeeds("freeze add a/k --replace --wait 0");
+}
+
+#[test]
+fn a_reservation_gets_a_free_member_or_leaves_nothing_behind() {
+    let cluster = TestCluster::start_alone();
+    let reserve = "freeze add --any-of a b --reason demo";
+    let held = || cluster.succeeds("lock list --json").json()["locks"].take();
+    cluster.succeeds("lock acquire a --lease 1h --uuid u");
+    let key = cluster.succeeds("keys create").stdout;
+    let refused = cluster.operate(&format!("{reserve} --api-key {}", key.trim()));
+    refused.failed(REFUSED, "freeze");
+    assert_eq!(held()[1], Value::Null);
+
+    assert_eq!(cluster.succeeds(reserve).stdout, "b\n");
+    assert_eq!(held()[1], Value::Null);
+    (cluster.operate(&format!("{reserve} --wait 0"))).failed(NOT_ACQUIRED, "");
+
+    let interrupted = start(&cluster, &format!("{reserve} --wait 1m"));
+    await_waiters(&cluster, "a", 1);
+    interrupted.signal(Signal::SIGTERM);
+    assert_eq!(interrupted.end(SOON).status.code(), None);
+    cluster.succeeds("lock release a --uuid u");
+    assert_eq!(held()[0], Value::Null);
+    let freezes = freezes(&cluster);
+    assert_eq!(freezes[0]["key"], "b");
+    assert_eq!(freezes[1], Value::Null);
+}
+
+#[test]
+fn a_reservation_with_an_unknown_outcome_is_undone() {
+    let node = Node::new(|path, body| {
+        let freeze = json!({ "key": "k", "reason": "demo", "owner": "ann", "frozenFor": 1 });
+        match path {
+            "/v1/freezes" => Some((504, json!({ "code": "outcome_unknown", "message": "slow" }))),
+            // The read and the removal have the same path.
+            "/v1/freezes?key=k" => Some((200, json!({ "freezes": [freeze], "remaining": [] }))),
+            _ => obliging(path, body),
+        }
+    });
+    let mut command = evermind();
+    command.args("freeze add --any-of k l --reason demo --owner ann --api-key evk".split(' '));
+    command.args(["--url", &node.url]);
+    let ended = run(command, SOON);
+    ended.failed(UNAVAILABLE, "slow");
+    assert_eq!(ended.stdout, "");
+    let seen = node.seen.lock().unwrap();
+    let count = |path: &str| seen.iter().filter(|(seen, _)| seen == path).count();
+    let counts = ["/lock/release", "/v1/freezes?key=k"].map(count);
+    assert_eq!(counts, [1, 2], "{seen:?}");
+}
