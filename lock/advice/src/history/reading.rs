@@ -110,7 +110,14 @@ impl Reading {
         let open = (lock.open > 0).then(|| store.open_of(slot).rev());
         let open = open.into_iter().flatten().map(|(_, record)| record);
         let records = open.chain(lock.ended.iter().rev());
-        if !self.query.filter.is_latest_only {
+        if self.query.filter.is_failing_only {
+            let at = self.position.stamp;
+            let finished = records.filter(|record| record.is_finished(at));
+            let last = finished.max_by_key(|record| record.released.or(record.ended));
+            if let Some(record) = last.filter(|record| record.outcome(at) == Some(false)) {
+                self.offer(lock, record);
+            }
+        } else if !self.query.filter.is_latest_only {
             records.for_each(|record| self.offer(lock, record));
         } else if let Some(record) = records.max_by_key(|record| self.rank(lock, record)) {
             self.offer(lock, record);

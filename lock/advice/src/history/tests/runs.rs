@@ -50,6 +50,20 @@ fn failures_do_not_evict_the_latest_success() {
 }
 
 #[test]
+fn a_lock_is_failing_until_a_later_run_finishes() {
+    let mut node = Node::new();
+    let mut failing = query("a", "*");
+    failing.filter.is_failing_only = true;
+    node.cycle("a", "other");
+    report(&mut node, Released(1), false);
+    report(&mut node, Released(2), false);
+    node.change("k", &[Granted(3, None)]);
+    assert_eq!(lines(&node.read(failing.clone())), ["k token 2 Released@3"]);
+    report(&mut node, LockChange::ReleaseDeferred(3), true);
+    assert!(node.read(failing).entries.is_empty());
+}
+
+#[test]
 fn a_pool_has_a_record_only_for_the_granted_member() {
     let mut node = Node::new();
     node.apply(["x", "y"].map(|key| event("a", key, Queued(1))));
