@@ -89,7 +89,7 @@ type Error struct {
 	RequestID string
 	// RetryAfter is the delay that the server suggests before a retry, or 0.
 	RetryAfter time.Duration
-	// Holder describes the holder after "lock_held". It is nil if the lock is only reserved.
+	// Holder describes the holder after "lock_held". It is nil if the lock is only reserved or frozen.
 	Holder *Holder
 
 	cause error

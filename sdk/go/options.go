@@ -24,8 +24,8 @@ type Option func(*terms) error
 // WithLease sets the time after which the lock expires without a renewal: 1 ms to 366 days, or
 // [Forever]. The default is 10 s. A lock of a [Session] has no lease.
 //
-// A lease above 24 h needs an exclusive lock, and an API key with the permission "hold". Such a [Lock]
-// is confirmed every minute, and is lost after 24 h without a confirmation.
+// A lease above 24 h needs an exclusive lock, and an API key with the permission "long_lease".
+// Such a [Lock] is confirmed every minute, and is lost after 24 h without a confirmation.
 func WithLease(lease time.Duration) Option {
 	return func(t *terms) (err error) {
 		t.leaseFields, err = newLeaseFields(lease)

@@ -35,6 +35,8 @@ const (
 	EventForceReleased EventType = "force_released"
 	EventQueued        EventType = "queued"     // A request joined the queue.
 	EventWaitEnded     EventType = "wait_ended" // A request left the queue without the lock.
+	EventFrozen        EventType = "frozen"     // A freeze was added or replaced. It has no Key.
+	EventUnfrozen      EventType = "unfrozen"   // A freeze has ended. It has no Key.
 	EventHeld          EventType = "held"       // A holder in a snapshot.
 	EventProgress      EventType = "progress"   // The end of a snapshot.
 	EventLagged        EventType = "lagged"     // Events were missed. No later change is.
@@ -52,7 +54,7 @@ type Event struct {
 	Owner string `json:"owner"`
 	// Metadata is the JSON object of the holder or waiter.
 	Metadata json.RawMessage `json:"metadata"`
-	// Reason explains a forced release, or the end of a wait or a session.
+	// Reason explains a forced release, or the end of a wait, a session or a freeze.
 	Reason string `json:"reason"`
 	// Released is true if the holder in a snapshot has released the lock with a delay.
 	Released bool `json:"released"`

@@ -25,7 +25,7 @@ test('every call takes a pool, and names its member without the prefix', async (
 
 test('deleting an API key lists its long locks', async () => {
   const options = { licenceKey: shared().licenceKey, endpoint: shared().endpoints, timeout: TIMEOUT };
-  const { apiKey } = await createApiKey({ ...options, permissions: ['acquire', 'hold'] });
+  const { apiKey } = await createApiKey({ ...options, permissions: ['acquire', 'long_lease'] });
   await client({ apiKey }).acquire({ key: 'pool-broken', noExpiry: true });
   // A hedge would find the key deleted.
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });

@@ -38,7 +38,7 @@ var _ gocron.Locker = (*Locker)(nil)
 // well below the job's interval: a tick is skipped while the lock is held.
 //
 // The options apply to every lock, for example [evermind.WithOwner]. The lease is always minHold or
-// 10 s, whichever is longer. Above 24 h, the API key needs the permission "hold".
+// 10 s, whichever is longer. Above 24 h, the API key needs the permission "long_lease".
 func NewLocker(client *evermind.Client, minHold time.Duration, options ...evermind.Option) (*Locker, error) {
 	switch {
 	case client == nil:

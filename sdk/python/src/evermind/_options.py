@@ -49,7 +49,8 @@ class LockOptions(TypedDict, total=False):
     lease: Duration | None
     """The time for which others wait if this process dies: 1 ms to 366 days. Default: 10 s.
 
-    `math.inf` never expires. More than 24 h needs an exclusive lock and the permission `hold`.
+    `math.inf` never expires. More than 24 h needs an exclusive lock and the permission
+    `long_lease`.
     """
     wait: Duration | None
     """The longest wait for a held lock. 0 does not wait, `math.inf` has no limit. Default: 5 s."""

@@ -94,7 +94,10 @@ class Event:
     A snapshot consists of `held` events and one `progress`. `lagged` marks a gap in the stream.
     """
     key: str | None
-    """The lock's key, without the client's prefix."""
+    """The lock's key, without the client's prefix.
+
+    `None` for `frozen` and `unfrozen`, whose target is in `data["freeze"]`.
+    """
     fencing_token: int | None
     """The token of the grant that the event is about."""
     owner: str | None

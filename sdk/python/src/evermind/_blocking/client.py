@@ -213,7 +213,8 @@ class Client:
     ) -> float:
         """Change a lease. Return the seconds for which it is certain to last, at most 24 h.
 
-        Up to 366 days may remain. More than 24 h needs an exclusive lock and the permission `hold`.
+        Up to 366 days may remain. More than 24 h needs an exclusive lock and the permission
+        `long_lease`.
 
         Args:
             key: The lock's key. For a pool, the granted member.
@@ -308,7 +309,8 @@ def create_api_key(
         ca_file: As for `Client`.
         ssl_context: As for `Client`.
         name: A display name.
-        permissions: Some of `acquire`, `read`, `force` and `hold`. Default: the first two.
+        permissions: Some of `acquire`, `read`, `force`, `long_lease` and `freeze`. Default: the
+            first two.
         timeout: The time limit in seconds.
 
     Raises:

@@ -169,7 +169,8 @@ class Client:
     ) -> float:
         """Change a lease. Return the seconds for which it is certain to last, at most 24 h.
 
-        Up to 366 days may remain. More than 24 h needs an exclusive lock and the permission `hold`.
+        Up to 366 days may remain. More than 24 h needs an exclusive lock and the permission
+        `long_lease`.
 
         Args:
             key: The lock's key. For a pool, the granted member.

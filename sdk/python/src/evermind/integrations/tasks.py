@@ -66,7 +66,7 @@ def skip_if_locked(
         min_hold: Keep the lock for this many seconds after the start, even if the function
             returns or raises earlier. The call does not wait for that. It stops a machine whose
             clock is late from running a short job again. At most 366 days; more than 24 hours
-            needs the permission `hold`.
+            needs the permission `long_lease`.
         lease: The seconds for which the lock stays held if the process dies. The default is 10 or
             `min_hold`, whichever is longer. It does not limit the run time.
     """

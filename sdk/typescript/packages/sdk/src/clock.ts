@@ -12,7 +12,7 @@ const DRIFT = 0.01;
 
 /** The longest ordinary lease in ms, which is also the longest time for which a response is trusted. */
 export const LEASE_MAX = 86_400_000;
-/** The longest lease in ms with the permission `hold`: 366 days. */
+/** The longest lease in ms with the permission `long_lease`: 366 days. */
 export const LONG_LEASE_MAX = 366 * LEASE_MAX;
 
 /** Monotonic time in ms. */

@@ -79,7 +79,7 @@ export interface LockTerms
 }
 
 /** Options of {@link Session.lock} and {@link Session.withLock}. The session replaces the lease. */
-export type SessionLockTerms = Omit<LockTerms, 'lease' | 'noExpiry' | 'hold'>;
+export type SessionLockTerms = Omit<LockTerms, 'lease' | 'noExpiry'>;
 
 /** The result of the work under a lock, which a release records in the lock's history. */
 export interface JobOutcome {
@@ -244,7 +244,7 @@ export interface SessionOptions
   /** Time in ms after which the session expires without a keep-alive: 1,000 to 86,400,000. Default: 15,000. */
   readonly ttl?: number | undefined;
 }
-/** The holds and the leases above 24 h that outlast a deleted API key. */
+/** The leases above 24 h that outlast a deleted API key. */
 export type DeletedApiKey = Schemas['DeletedApiKey'];
 /** A new API key. */
 export type ApiKeyResponse = Schemas['ApiKeyResponse'];

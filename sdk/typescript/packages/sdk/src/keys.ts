@@ -23,9 +23,10 @@ export interface ApiKeyTerms {
   readonly prefix?: string | undefined;
   /**
    * The permissions: `acquire` (includes extend and release), `read`, `force` (act on the locks of
-   * other clients), and `hold` (holds, and leases above 24 h). Default: `acquire` and `read`.
+   * other clients), `long_lease` (leases above 24 h), and `freeze` (add and remove freezes). Default:
+   * `acquire` and `read`.
    */
-  readonly permissions?: readonly ('acquire' | 'read' | 'force' | 'hold')[] | undefined;
+  readonly permissions?: readonly ('acquire' | 'read' | 'force' | 'long_lease' | 'freeze')[] | undefined;
 }
 
 /**

@@ -69,7 +69,7 @@ export class Requests {
 
   /**
    * Adds `extendBy` ms to the remaining lease, sets it to `lease` ms, or removes the expiry with
-   * `noExpiry`. More than 24 h, up to 366 days, requires the permission `hold`.
+   * `noExpiry`. More than 24 h, up to 366 days, requires the permission `long_lease`.
    *
    * A shorter `lease` can take effect even if the call fails, so it overrides the `remaining()` of earlier
    * responses at once. A lock that this client renews continues with the shorter lease.

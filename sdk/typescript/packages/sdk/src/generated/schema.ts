@@ -148,8 +148,7 @@ export interface paths {
          *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
          *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
          *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-         *     with the `force` permission, or the admin token. For a hold, or a lock with more than 24 h
-         *     left, the `hold` permission is enough.
+         *     with the `force` permission, or the admin token.
          */
         delete: operations["forceReleaseLock"];
         options?: never;
@@ -185,8 +184,7 @@ export interface paths {
          *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
          *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
          *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-         *     with the `force` permission, or the admin token. For a hold, or a lock with more than 24 h
-         *     left, the `hold` permission is enough.
+         *     with the `force` permission, or the admin token.
          */
         delete: operations["forceReleaseLockAsOperator"];
         options?: never;
@@ -222,47 +220,73 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/v1/holds": {
+    "/v1/freezes": {
         parameters: {
             query?: never;
             header?: never;
             path?: never;
             cookie?: never;
         };
-        get?: never;
+        /**
+         * List the freezes
+         * @description Returns all freezes of the tenant, or those that cover `key` or any key with `prefix`. Requires
+         *     an API key with the `read` or the `freeze` permission, or the admin token. An API key with a
+         *     prefix sees only the freezes that cover a key under that prefix.
+         */
+        get: operations["listFreezes"];
         put?: never;
         /**
-         * Hold a lock
-         * @description Acquires a free lock as a hold, for example to freeze deploys, and records that in the audit
-         *     log. It does not wait. The hold has no client: it ends with its lease, or with a force-release.
-         *     Requires an API key with the permissions `acquire` and `hold`, or the admin token, which acts
-         *     through such an API key of the tenant.
+         * Freeze a key or a prefix
+         * @description While a freeze covers a key, that key gets no new grant. Holders keep their locks, and waiters
+         *     keep their positions. A target has one freeze, so a repeated request fails with 409
+         *     `already_frozen`, unless it sets `replace`. Requires an API key with the `freeze` permission, or
+         *     the admin token.
          */
-        post: operations["holdLock"];
-        delete?: never;
+        post: operations["addFreeze"];
+        /**
+         * Remove a freeze
+         * @description Ends the freeze of exactly this target, which is one of `key`, `prefix` and `all`. The queues of
+         *     its keys continue in order, unless another freeze covers them. A repeated request can end a
+         *     newer freeze of the same target. Requires an API key with the `freeze` permission, or the admin
+         *     token.
+         */
+        delete: operations["removeFreeze"];
         options?: never;
         head?: never;
         patch?: never;
         trace?: never;
     };
-    "/admin/holds/{identity}": {
+    "/admin/freezes/{identity}": {
         parameters: {
             query?: never;
             header?: never;
             path?: never;
             cookie?: never;
         };
-        get?: never;
+        /**
+         * List the freezes
+         * @description Returns all freezes of the tenant, or those that cover `key` or any key with `prefix`. Requires
+         *     an API key with the `read` or the `freeze` permission, or the admin token. An API key with a
+         *     prefix sees only the freezes that cover a key under that prefix.
+         */
+        get: operations["listFreezesAsOperator"];
         put?: never;
         /**
-         * Hold a lock
-         * @description Acquires a free lock as a hold, for example to freeze deploys, and records that in the audit
-         *     log. It does not wait. The hold has no client: it ends with its lease, or with a force-release.
-         *     Requires an API key with the permissions `acquire` and `hold`, or the admin token, which acts
-         *     through such an API key of the tenant.
+         * Freeze a key or a prefix
+         * @description While a freeze covers a key, that key gets no new grant. Holders keep their locks, and waiters
+         *     keep their positions. A target has one freeze, so a repeated request fails with 409
+         *     `already_frozen`, unless it sets `replace`. Requires an API key with the `freeze` permission, or
+         *     the admin token.
          */
-        post: operations["holdLockAsOperator"];
-        delete?: never;
+        post: operations["addFreezeAsOperator"];
+        /**
+         * Remove a freeze
+         * @description Ends the freeze of exactly this target, which is one of `key`, `prefix` and `all`. The queues of
+         *     its keys continue in order, unless another freeze covers them. A repeated request can end a
+         *     newer freeze of the same target. Requires an API key with the `freeze` permission, or the admin
+         *     token.
+         */
+        delete: operations["removeFreezeAsOperator"];
         options?: never;
         head?: never;
         patch?: never;
@@ -360,8 +384,8 @@ export interface paths {
         /**
          * Find out why a lock's waiters wait
          * @description Returns the lock's holders, the locks that their sessions wait for, those locks' holders, and so
-         *     on. Also reports whether the lock's waiters are part of a deadlock, or wait behind one. An API
-         *     key with a prefix sees only the locks under that prefix.
+         *     on. Also reports whether the lock's waiters are part of a deadlock, or wait behind one, and
+         *     whether its key is frozen. An API key with a prefix sees only the locks under that prefix.
          */
         get: operations["getBlockers"];
         put?: never;
@@ -637,8 +661,9 @@ export interface paths {
         post: operations["createApiKey"];
         /**
          * Delete an API key
-         * @description A licence can delete only its own API keys. Waiting acquires that use the key fail. Its locks
-         *     stay held until their leases expire, and any other API key of the tenant can release them.
+         * @description A licence can delete only its own API keys, by their secrets or their ids. Waiting acquires that
+         *     use the key fail. Its locks stay held until their leases expire, and any other API key of the
+         *     tenant can release them.
          */
         delete: operations["deleteApiKey"];
         options?: never;
@@ -687,7 +712,7 @@ export interface paths {
         /**
          * Revoke a licence
          * @description Revocation is permanent. Every node rejects the licence's API keys immediately, and their
-         *     waiting acquires fail. The usage history is kept.
+         *     waiting acquires fail. The usage history is kept. The freezes of its tenant stay in effect.
          */
         delete: operations["revokeLicence"];
         options?: never;
@@ -1234,8 +1259,6 @@ export interface components {
             lease?: number;
             /** @description True if the request had `noExpiry`. `lease` is then 31622400000 (366 days), a lower bound. */
             noExpiry?: boolean;
-            /** @description True if the request was for a hold. */
-            hold?: boolean;
             /**
              * Format: int64
              * @description The number of retries. The maximum wait is `retryAttempts` x `retryDelay` ms, plus jitter.
@@ -1302,7 +1325,7 @@ export interface components {
             /**
              * Format: int64
              * @description The lease duration in ms, counted from the grant: 1 ms to 366 days, 10 s by default. A lease
-             *     above 24 h requires an exclusive lock and the `hold` permission.
+             *     above 24 h requires an exclusive lock and the `long_lease` permission.
              * @default 10000
              */
             lease?: number | null;
@@ -1312,13 +1335,6 @@ export interface components {
              * @default false
              */
             noExpiry?: boolean | null;
-            /**
-             * @description If true, marks the lock as a hold, such as a deploy freeze, which any API key with the
-             *     `hold` permission can force-release. Put its reason into `metadata.reason`. Requires an
-             *     exclusive lock without a session and the `hold` permission.
-             * @default false
-             */
-            hold?: boolean | null;
             /**
              * Format: int64
              * @description The number of retries, up to 1000. The request waits in the queue for up to `retryAttempts`
@@ -1502,8 +1518,8 @@ export interface components {
             prefix?: string | null;
             /**
              * @description The permissions: `acquire` (includes extend and release), `read`, `force` (force-release
-             *     locks, evict waiters, change semaphore limits), and `hold` (acquire and force-release holds
-             *     and locks with a lease above 24 h). The default is `acquire` and `read`.
+             *     locks, evict waiters, change semaphore limits), `long_lease` (leases above 24 h), and
+             *     `freeze` (add and remove freezes). The default is `acquire` and `read`.
              */
             permissions?: string[] | null;
             /**
@@ -1696,6 +1712,8 @@ export interface components {
              *     Absent if there is none, or if its cycle has more than 500 edges.
              */
             deadlock?: components["schemas"]["Deadlock"];
+            /** @description Set if the key is frozen: the freeze that ends last. */
+            freeze?: components["schemas"]["Freeze"];
             /** @description False if the search reached its bound, and may have missed a deadlock. */
             complete: boolean;
         };
@@ -1828,6 +1846,13 @@ export interface components {
             failureTolerance: number | null;
             /** @description The scheduled backups, as the responding node knows them. */
             backups?: components["schemas"]["BackupStatus"];
+            /**
+             * Format: int64
+             * @description The number of trust rules whose signing keys the node could not fetch at its last attempt.
+             */
+            failingTrustRules?: number;
+            /** @description Up to 16 issuers of those rules. Absent if there are none, or without the admin token. */
+            failingIssuers?: string[];
         };
         /**
          * @description A request to create a licence. Any field except `name` can be null, which selects its default.
@@ -1915,7 +1940,7 @@ export interface components {
         DeleteApiKeyRequest: {
             /** @description The key of the licence that owns the API key (`evl_…`). */
             licenceKey: string;
-            /** @description The API key to delete (`evk_…`). */
+            /** @description The API key to delete (`evk_…`), or its id, such as `key_7`. */
             apiKey: string;
             /**
              * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
@@ -1923,11 +1948,11 @@ export interface components {
              */
             softFail?: boolean | null;
         };
-        /** @description The locks that outlast a deleted API key. */
+        /** @description The locks that outlast a deleted API key or a revoked licence. */
         DeletedApiKey: {
             /**
-             * @description Up to 100 locks that the API key acquired, and whose remaining lease is above 24 h, sorted
-             *     by key. They stay held until they are released, force-released or expire.
+             * @description Up to 100 locks that the API key or the licence acquired, and whose remaining lease is above
+             *     24 h, sorted by key. They stay held until they are released, force-released or expire.
              */
             longLocks: components["schemas"]["LockView"][];
             /** @description False if there may be more such locks: list the tenant's locks to find them. */
@@ -1936,7 +1961,7 @@ export interface components {
         /**
          * @description A request to change a lease. It requires `uuid`, either `key` or `keys`, and one of `extendBy`,
          *     `lease` and `noExpiry`. The new remaining lease must not exceed 24 h, or 366 days for an
-         *     exclusive lock and an API key with the `hold` permission.
+         *     exclusive lock and an API key with the `long_lease` permission.
          * @example {
          *       "extendBy": 30000,
          *       "key": "nightly-report",
@@ -2048,6 +2073,88 @@ export interface components {
             /** @description The reason that was given for the forced release. */
             reason: string;
         };
+        /** @description A freeze. While it covers a key, that key gets no new grant. Current holders are not affected. */
+        Freeze: {
+            /** @description Set if the freeze covers one key: that key. */
+            key?: string;
+            /** @description Set if the freeze covers every key with this prefix. Empty if it covers all keys. */
+            prefix?: string;
+            /** @description The reason that was given. */
+            reason: string;
+            /** @description The person or program to ask about the freeze. */
+            owner?: string;
+            /**
+             * Format: int64
+             * @description The time since the target became frozen, in ms. A replacement does not reset it.
+             */
+            frozenFor: number;
+            /**
+             * Format: int64
+             * @description The time until the freeze ends, in ms. Absent if `noExpiry` is true.
+             */
+            expiresIn?: number;
+            /** @description True if the freeze lasts until it is removed. */
+            noExpiry?: boolean;
+        };
+        /** @description The freezes of a tenant. */
+        FreezeList: {
+            /**
+             * @description The freezes, at most 1024: first those of prefixes and then those of keys, each in byte
+             *     order.
+             */
+            freezes: components["schemas"]["Freeze"][];
+        };
+        /**
+         * @description A request to freeze a target. It requires `reason`, and exactly one of `key`, `prefix` and
+         *     `all`.
+         * @example {
+         *       "expiresIn": 259200000,
+         *       "prefix": "deploy/",
+         *       "reason": "the sale"
+         *     }
+         */
+        FreezeRequest: {
+            /**
+             * @description The lock key to freeze: 1 to 512 bytes of UTF-8 without control characters. It cannot
+             *     contain `*` or end in `/`.
+             */
+            key?: string | null;
+            /**
+             * @description Instead of `key`: freezes every key that starts with this text, which has 1 to 512 bytes of
+             *     UTF-8 without control characters. It cannot contain `*`.
+             */
+            prefix?: string | null;
+            /**
+             * @description Instead of `key`: if true, freezes every key of the tenant.
+             * @default false
+             */
+            all?: boolean | null;
+            /** @description The reason that refused clients see: 1 to 256 bytes of UTF-8 without control characters. */
+            reason: string;
+            /**
+             * @description The person or program to ask about the freeze: 1 to 128 bytes of UTF-8 without control
+             *     characters. The default is the subject of the caller's token, or else the name of its API
+             *     key or admin token.
+             */
+            owner?: string | null;
+            /**
+             * Format: int64
+             * @description The time until the freeze ends, in ms: at most 366 days. By default the freeze lasts until
+             *     it is removed.
+             */
+            expiresIn?: number | null;
+            /**
+             * @description If true, and the target already has a freeze, sets the owner, the reason and the end of that
+             *     freeze. No grant can happen in between.
+             * @default false
+             */
+            replace?: boolean | null;
+            /**
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
+             * @default false
+             */
+            softFail?: boolean | null;
+        };
         /**
          * @description A page of the history of a lock or a prefix. All pages of one listing show the state at the
          *     first page's `eventCursor`.
@@ -2115,8 +2222,6 @@ export interface components {
              *     `completeSinceMs`.
              */
             ticket?: number;
-            /** @description True if the request was for a hold. */
-            hold?: boolean;
             /** @description The wall-clock time of the record's earliest cluster time, in RFC 3339 format. */
             startedAt: string;
             /**
@@ -2151,7 +2256,7 @@ export interface components {
             /** @description The wall-clock time of `endedMs`, in RFC 3339 format. */
             endedAt?: string;
             /**
-             * @description The reason for a `wait_ended` or `session_ended` event, or for the end of a history record.
+             * @description The reason for a `wait_ended`, `session_ended` or `unfrozen` event, or for the end of a history record.
              *
              *     - `window_passed`: The wait timed out.
              *     - `released`: The waiter cancelled its wait with a release, or the holder released the lock.
@@ -2161,13 +2266,14 @@ export interface components {
              *     - `session_ended`: The waiter's session expired or was closed.
              *     - `limit_lowered`: The semaphore's limit was lowered below the requested number of permits.
              *     - `other_member`: The waiter was granted another member of its pool.
-             *     - `expired`: The session or the lease expired.
+             *     - `expired`: The session, the lease or the freeze expired.
              *     - `closed`: The session was closed.
              *     - `force_closed`: The session was closed by an operator, or by an API key with the `force` permission.
+             *     - `removed`: The freeze was removed.
              *     - `force_released`: The lock was force-released. Only in history records.
              * @enum {string}
              */
-            end?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "other_member" | "expired" | "closed" | "force_closed" | "force_released";
+            end?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "other_member" | "expired" | "closed" | "force_closed" | "removed" | "force_released";
             /**
              * Format: int64
              * @description The time at which the `lockDelay` after an expired lease ended.
@@ -2194,51 +2300,6 @@ export interface components {
             refused?: number;
         };
         /**
-         * @description A request to hold a lock of a tenant, for example to freeze deploys.
-         * @example {
-         *       "key": "deploy/production",
-         *       "reason": "release freeze"
-         *     }
-         */
-        HoldRequest: {
-            /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-            key: string;
-            /** @description The reason that refused clients see: 1 to 256 bytes of UTF-8 without control characters. */
-            reason: string;
-            /**
-             * @description The owner label: 1 to 128 bytes of UTF-8 without control characters. The default is the name
-             *     of the admin token, or the id of the API key.
-             */
-            owner?: string | null;
-            /**
-             * Format: int64
-             * @description The duration of the hold in ms, up to 366 days. By default the hold does not expire.
-             */
-            lease?: number | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
-            softFail?: boolean | null;
-        };
-        /** @description A new hold. A force-release with its fencing token ends it. */
-        HoldResponse: {
-            /** @description The lock key. */
-            key: string;
-            /**
-             * Format: int64
-             * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
-             */
-            fencingToken: number;
-            /**
-             * Format: int64
-             * @description The remaining lease in ms.
-             */
-            expiresIn: number;
-            /** @description True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound. */
-            noExpiry?: boolean;
-        };
-        /**
          * @description An operator's request to create an API key. By default the key can acquire and read all locks of
          *     its tenant, and does not expire.
          * @example {
@@ -2257,8 +2318,8 @@ export interface components {
             prefix?: string | null;
             /**
              * @description The permissions: `acquire` (includes extend and release), `read`, `force` (force-release
-             *     locks, evict waiters, change semaphore limits), and `hold` (acquire and force-release holds
-             *     and locks with a lease above 24 h). The default is `acquire` and `read`.
+             *     locks, evict waiters, change semaphore limits), `long_lease` (leases above 24 h), and
+             *     `freeze` (add and remove freezes). The default is `acquire` and `read`.
              */
             permissions?: string[] | null;
             /**
@@ -2470,7 +2531,7 @@ export interface components {
             expires: string | null;
             /** @description The prefix of the lock keys that the API key is restricted to. Null if it is unrestricted. */
             prefix: string | null;
-            /** @description The permissions: any of `acquire`, `read`, `force` and `hold`. */
+            /** @description The permissions: any of `acquire`, `read`, `force`, `long_lease` and `freeze`. */
             permissions: string[];
             /** @description The tokens that act as this key. Absent if the key has a secret. */
             trustRule?: components["schemas"]["TrustRule"];
@@ -2573,6 +2634,8 @@ export interface components {
              *     - `delay_ended`: The `lockDelay` after an expired lease has ended, so the lock can be granted again.
              *     - `downgraded`: An exclusive grant became a shared one.
              *     - `limit_changed`: The limit of a semaphore was changed to `limit`.
+             *     - `frozen`: A freeze that covers a watched key was added or replaced.
+             *     - `unfrozen`: A freeze that covered a watched key was removed, or has expired.
              *     - `extended`: A lease was extended. Sent only if requested in the `types` parameter.
              *     - `session_ended`: A session expired or was closed. Sent only if requested in the `types` parameter.
              *     - `progress`: A heartbeat: all events up to its `cursor` have been sent.
@@ -2580,7 +2643,7 @@ export interface components {
              *     - `error`: The API key is no longer valid. The stream closes.
              * @enum {string}
              */
-            type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "delay_ended" | "downgraded" | "limit_changed" | "extended" | "session_ended" | "progress" | "lagged" | "error";
+            type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "delay_ended" | "downgraded" | "limit_changed" | "frozen" | "unfrozen" | "extended" | "session_ended" | "progress" | "lagged" | "error";
             /**
              * @description The position of this event. Pass it as `after` to resume the stream on any node. Absent from
              *     `held`, `lagged` and `error` events.
@@ -2588,7 +2651,7 @@ export interface components {
             cursor?: string;
             /** @description The tenant (lock namespace) that the lock belongs to. Set only on the admin stream. */
             identity?: string;
-            /** @description The lock key. Absent from `session_ended` events and control messages. */
+            /** @description The lock key. Absent from control messages, and from the events of sessions and freezes. */
             key?: string;
             /**
              * Format: int64
@@ -2602,7 +2665,7 @@ export interface components {
              */
             ticket?: number;
             /**
-             * @description The reason for a `wait_ended` or `session_ended` event, or for the end of a history record.
+             * @description The reason for a `wait_ended`, `session_ended` or `unfrozen` event, or for the end of a history record.
              *
              *     - `window_passed`: The wait timed out.
              *     - `released`: The waiter cancelled its wait with a release, or the holder released the lock.
@@ -2612,13 +2675,14 @@ export interface components {
              *     - `session_ended`: The waiter's session expired or was closed.
              *     - `limit_lowered`: The semaphore's limit was lowered below the requested number of permits.
              *     - `other_member`: The waiter was granted another member of its pool.
-             *     - `expired`: The session or the lease expired.
+             *     - `expired`: The session, the lease or the freeze expired.
              *     - `closed`: The session was closed.
              *     - `force_closed`: The session was closed by an operator, or by an API key with the `force` permission.
+             *     - `removed`: The freeze was removed.
              *     - `force_released`: The lock was force-released. Only in history records.
              * @enum {string}
              */
-            reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "other_member" | "expired" | "closed" | "force_closed" | "force_released";
+            reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "other_member" | "expired" | "closed" | "force_closed" | "removed" | "force_released";
             /**
              * Format: int64
              * @description The remaining lease in ms. Set on `held` events.
@@ -2626,8 +2690,8 @@ export interface components {
             expiresIn?: number;
             /** @description True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound. */
             noExpiry?: boolean;
-            /** @description True on the `held` and `granted` events of a hold, such as a deploy freeze. */
-            hold?: boolean;
+            /** @description Set on `frozen` and `unfrozen` events: the freeze, as of the event. */
+            freeze?: components["schemas"]["Freeze"];
             /**
              * @description The result of the work that a lock protected, as its holder reports it in the release.
              *
@@ -2746,8 +2810,6 @@ export interface components {
             expiresIn: number;
             /** @description True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound. */
             noExpiry?: boolean;
-            /** @description True if the lock was acquired as a hold, such as a deploy freeze. */
-            hold?: boolean;
             /**
              * Format: int64
              * @description The time since the grant, in ms. Absent during a lock delay.
@@ -2800,6 +2862,11 @@ export interface components {
              * @description Set if the lease has expired: the remaining `lockDelay` in ms.
              */
             delay?: number;
+            /**
+             * @description Set in the read of one lock if its key is frozen: the freeze that ends last. Absent from a
+             *     list of locks.
+             */
+            freeze?: components["schemas"]["Freeze"];
         };
         /** @description One page of held locks. */
         LocksPage: {
@@ -3045,6 +3112,13 @@ export interface components {
              */
             reserved?: components["schemas"]["BlockingWaiter"];
             /**
+             * @description Set for `lock_held`, `evicted` and `lock_not_found` if a key of the acquire or the read is
+             *     frozen: the freeze that ends last. Set for `already_frozen`: the freeze of the target.
+             */
+            freeze?: components["schemas"]["Freeze"];
+            /** @description Set for `freeze_not_found`: the freezes of other targets that cover a key of the target. */
+            remaining?: components["schemas"]["Freeze"][];
+            /**
              * Format: int32
              * @description Set for `limit_mismatch`: the current limit of the semaphore.
              */
@@ -3086,6 +3160,8 @@ export interface components {
          *     | `session_lock` | 409 | soft | The lock is tied to a session and has no lease |
          *     | `max_hold` | 409 | soft | The lease cannot be extended any further |
          *     | `grant_ended` | 409 | soft | The grant of the retried request has expired or was released |
+         *     | `already_frozen` | 409 | soft | The key or prefix already has a freeze |
+         *     | `freeze_not_found` | 404 | soft | The key or prefix has no freeze of its own |
          *     | `invalid_request` | 400 | soft | The request is invalid |
          *     | `idempotency_mismatch` | 422 | soft | The Idempotency-Key was used for another request |
          *     | `client_expired` | 409 | soft | The client id is unknown or has expired; this request was not applied |
@@ -3118,7 +3194,7 @@ export interface components {
          *     | `method_not_allowed` | 405 |  | The path does not support this method |
          * @enum {string}
          */
-        ProblemCode: "lock_held" | "not_owner" | "lock_not_found" | "force_released" | "token_mismatch" | "evicted" | "waiter_not_found" | "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock" | "session_not_found" | "session_lock" | "max_hold" | "grant_ended" | "invalid_request" | "idempotency_mismatch" | "client_expired" | "operation_stale" | "unsupported_media_type" | "body_too_large" | "request_timeout" | "unauthorized" | "licence_inactive" | "forbidden" | "quota_exceeded" | "licence_not_found" | "api_key_not_found" | "member_not_found" | "cluster_conflict" | "wrong_cluster" | "cursor_gone" | "audit_dropped" | "rate_limited" | "limit_reached" | "no_leader" | "no_cluster" | "not_ready" | "restoring" | "stopping" | "internal" | "outcome_unknown" | "not_found" | "method_not_allowed";
+        ProblemCode: "lock_held" | "not_owner" | "lock_not_found" | "force_released" | "token_mismatch" | "evicted" | "waiter_not_found" | "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock" | "session_not_found" | "session_lock" | "max_hold" | "grant_ended" | "already_frozen" | "freeze_not_found" | "invalid_request" | "idempotency_mismatch" | "client_expired" | "operation_stale" | "unsupported_media_type" | "body_too_large" | "request_timeout" | "unauthorized" | "licence_inactive" | "forbidden" | "quota_exceeded" | "licence_not_found" | "api_key_not_found" | "member_not_found" | "cluster_conflict" | "wrong_cluster" | "cursor_gone" | "audit_dropped" | "rate_limited" | "limit_reached" | "no_leader" | "no_cluster" | "not_ready" | "restoring" | "stopping" | "internal" | "outcome_unknown" | "not_found" | "method_not_allowed";
         /** @description The response to a successful readiness check. */
         Readiness: {
             /** @description Always true. */
@@ -3177,6 +3253,11 @@ export interface components {
             keys?: string[];
             /** @description Always null. */
             message: null;
+        };
+        /** @description The response to the removal of a freeze. */
+        RemoveFreezeResponse: {
+            /** @description The other freezes that still cover a key of the target. */
+            remaining: components["schemas"]["Freeze"][];
         };
         /** @description The quota used by waiting acquires on one node, and the locks that have tuning advice. */
         RetryCosts: {
@@ -3414,10 +3495,10 @@ export interface components {
         /**
          * @description The tokens that act as an API key.
          *
-         *     A pattern must match a whole value. A `*` stands for one or more characters. It must follow an
-         *     owner or a namespace and a `:` or `/`, as in `repo:acme/*`. At the end of a pattern it matches
-         *     the rest of the value. Elsewhere it must precede a `:` or `/`, and matches neither that
-         *     character nor a `:`.
+         *     A pattern must match a whole value. A `*` stands for one or more characters. The whole name of an
+         *     owner or a namespace must come before it, as in `repo:acme/*` or `repo:acme/svc-*`. At the end
+         *     of a pattern it matches the rest of the value. Elsewhere it must precede a `:` or `/`, and
+         *     matches neither that character nor a `:`. If several rules match a token, the oldest applies.
          */
         TrustRule: {
             /**
@@ -3474,14 +3555,14 @@ export interface components {
             /** @description Restricts the API key to locks whose keys start with this prefix. */
             prefix?: string | null;
             /**
-             * @description The permissions: any of `acquire`, `read`, `force` and `hold`. The default is `acquire` and
-             *     `read`.
+             * @description The permissions: any of `acquire`, `read`, `force`, `long_lease` and `freeze`. The default
+             *     is `acquire` and `read`.
              */
             permissions?: string[] | null;
             /**
-             * @description The id of a trust rule of this licence, which is replaced atomically. If `expires`, `prefix`
-             *     and `permissions` stay the same, the key keeps its id and its waiting acquires. Otherwise it
-             *     is deleted.
+             * @description The id of a trust rule of this licence, which is replaced atomically. If only `name`, `ca` or
+             *     `jwks` change, the key keeps its id. Otherwise it is deleted, and its waiting acquires get
+             *     503. They keep their positions if they are repeated with a token that is still accepted.
              */
             replaces?: string | null;
         };
@@ -3641,6 +3722,11 @@ export interface components {
              *     the queue.
              */
             connected: boolean;
+            /**
+             * @description True for a multi-key request while any of its keys is frozen. It keeps its ticket, but later
+             *     requests can get its other keys.
+             */
+            suspended?: boolean;
             /** @description The waiter's owner label, if it sent one. */
             owner?: string;
             /** @description The waiter's metadata, if it sent any. */
@@ -3661,6 +3747,21 @@ export interface components {
         };
     };
     responses: {
+        /** @description `already_frozen`: The key or prefix already has a freeze (200 with `softFail`) */
+        AlreadyFrozenSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
         /** @description `api_key_not_found`: The licence has no such API key (200 with `softFail`) */
         ApiKeyNotFoundSoftLogged: {
             headers: {
@@ -3791,8 +3892,23 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `forbidden`: The API key lacks the required permission (200 with `softFail`) */
-        ForbiddenSoftLogged: {
+        /** @description `freeze_not_found`: The key or prefix has no freeze of its own */
+        FreezeNotFoundLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `freeze_not_found`: The key or prefix has no freeze of its own; `not_found`: The path does not exist */
+        FreezeNotFoundOrNotFoundLogged: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
@@ -4103,22 +4219,6 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `lock_held`: Another client holds the lock (200 with `softFail`) */
-        LockHeldSoftLogged: {
-            headers: {
-                "Evermind-Ancestors": components["headers"]["Ancestors"];
-                "Evermind-Cluster": components["headers"]["Cluster"];
-                "Evermind-Log-Index": components["headers"]["LogIndex"];
-                "Evermind-Prefer": components["headers"]["Prefer"];
-                "Evermind-Region": components["headers"]["Region"];
-                "Retry-After": components["headers"]["RetryAfter"];
-                "X-Request-Id": components["headers"]["RequestId"];
-                [name: string]: unknown;
-            };
-            content: {
-                "application/problem+json": components["schemas"]["Problem"];
-            };
-        };
         /** @description `lock_not_found`: The lock is not held */
         LockNotFound: {
             headers: {
@@ -4200,22 +4300,6 @@ export interface components {
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
-                "X-Request-Id": components["headers"]["RequestId"];
-                [name: string]: unknown;
-            };
-            content: {
-                "application/problem+json": components["schemas"]["Problem"];
-            };
-        };
-        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`); `restoring`: The cluster replaces a lost cluster and grants no new locks yet; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-        NoLeaderOrNoClusterOrNotReadyOrRestoringOrStoppingSoftLogged: {
-            headers: {
-                "Evermind-Ancestors": components["headers"]["Ancestors"];
-                "Evermind-Cluster": components["headers"]["Cluster"];
-                "Evermind-Log-Index": components["headers"]["LogIndex"];
-                "Evermind-Prefer": components["headers"]["Prefer"];
-                "Evermind-Region": components["headers"]["Region"];
-                "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
             };
@@ -5318,7 +5402,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -5364,7 +5448,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -5409,7 +5493,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -5492,7 +5576,50 @@ export interface operations {
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
-    holdLock: {
+    listFreezes: {
+        parameters: {
+            query?: {
+                /** @description Only include the freezes that cover this key. */
+                key?: string;
+                /** @description Only include the freezes that cover any key with this prefix. */
+                prefix?: string;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The freezes */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FreezeList"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
+    addFreeze: {
         parameters: {
             query?: never;
             header?: {
@@ -5506,11 +5633,11 @@ export interface operations {
         };
         requestBody: {
             content: {
-                "application/json": components["schemas"]["HoldRequest"];
+                "application/json": components["schemas"]["FreezeRequest"];
             };
         };
         responses: {
-            /** @description The lock is held; or a failure, if `softFail` is set */
+            /** @description The target is frozen; or a failure, if `softFail` is set */
             200: {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
@@ -5523,25 +5650,115 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["HoldResponse"] | components["schemas"]["Problem"];
+                    "application/json": components["schemas"]["Freeze"] | components["schemas"]["Problem"];
                 };
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            402: components["responses"]["QuotaExceededSoftLogged"];
             403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
-            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
+            409: components["responses"]["AlreadyFrozenSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
-            423: components["responses"]["LockHeldSoftLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrRestoringOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
-    holdLockAsOperator: {
+    removeFreeze: {
+        parameters: {
+            query?: {
+                /** @description The key whose freeze ends. */
+                key?: string;
+                /** @description The prefix whose freeze ends. */
+                prefix?: string;
+                /** @description If true, the freeze of every key ends. Other freezes stay. */
+                all?: boolean;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The freeze is removed */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RemoveFreezeResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            404: components["responses"]["FreezeNotFoundLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    listFreezesAsOperator: {
+        parameters: {
+            query?: {
+                /** @description Only include the freezes that cover this key. */
+                key?: string;
+                /** @description Only include the freezes that cover any key with this prefix. */
+                prefix?: string;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The tenant that the lock, freeze or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The freezes */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FreezeList"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
+    addFreezeAsOperator: {
         parameters: {
             query?: never;
             header?: {
@@ -5551,18 +5768,18 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
             };
             cookie?: never;
         };
         requestBody: {
             content: {
-                "application/json": components["schemas"]["HoldRequest"];
+                "application/json": components["schemas"]["FreezeRequest"];
             };
         };
         responses: {
-            /** @description The lock is held; or a failure, if `softFail` is set */
+            /** @description The target is frozen; or a failure, if `softFail` is set */
             200: {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
@@ -5575,22 +5792,67 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["HoldResponse"] | components["schemas"]["Problem"];
+                    "application/json": components["schemas"]["Freeze"] | components["schemas"]["Problem"];
                 };
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            402: components["responses"]["QuotaExceededSoftLogged"];
-            403: components["responses"]["ForbiddenSoftLogged"];
             404: components["responses"]["NotFoundLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
-            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
+            409: components["responses"]["AlreadyFrozenSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
-            423: components["responses"]["LockHeldSoftLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrRestoringOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    removeFreezeAsOperator: {
+        parameters: {
+            query?: {
+                /** @description The key whose freeze ends. */
+                key?: string;
+                /** @description The prefix whose freeze ends. */
+                prefix?: string;
+                /** @description If true, the freeze of every key ends. Other freezes stay. */
+                all?: boolean;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The tenant that the lock, freeze or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The freeze is removed */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RemoveFreezeResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["FreezeNotFoundOrNotFoundLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5658,7 +5920,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -5744,7 +6006,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
                 /** @description The waiter's ticket (queue sequence number). */
                 ticket: number;
@@ -6096,7 +6358,7 @@ export interface operations {
                 key?: string;
                 /** @description Only include locks whose key starts with this prefix. */
                 prefix?: string;
-                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, delay_ended, downgraded, limit_changed, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
+                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, delay_ended, downgraded, limit_changed, frozen, unfrozen, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
                 types?: string;
                 /** @description Resume after this `cursor`, which may come from any node. By default, only new events are sent. */
                 after?: string;
@@ -6164,6 +6426,8 @@ export interface operations {
                 finished?: boolean;
                 /** @description Only include the first matching grant of each lock. */
                 latest?: boolean;
+                /** @description Only include the grant of each lock that finished last, and only if it reported a failure. Unlike `outcome=failure`, this omits a lock that has run again since. */
+                failing?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
                 /** @description The maximum number of entries to return. */
@@ -6652,6 +6916,21 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
+            /** @description The licence is revoked, and its long locks stay held */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeletedApiKey"];
+                };
+            };
             /** @description The licence is revoked */
             204: {
                 headers: {
@@ -6933,7 +7212,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -7060,7 +7339,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
                 /** @description The session's public name, for example `ses_7`. */
                 name: string;
@@ -7099,7 +7378,7 @@ export interface operations {
                 key?: string;
                 /** @description Only include locks whose key starts with this prefix. */
                 prefix?: string;
-                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, delay_ended, downgraded, limit_changed, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
+                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, delay_ended, downgraded, limit_changed, frozen, unfrozen, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
                 types?: string;
                 /** @description Resume after this `cursor`, which may come from any node. By default, only new events are sent. */
                 after?: string;
@@ -7167,6 +7446,8 @@ export interface operations {
                 finished?: boolean;
                 /** @description Only include the first matching grant of each lock. */
                 latest?: boolean;
+                /** @description Only include the grant of each lock that finished last, and only if it reported a failure. Unlike `outcome=failure`, this omits a lock that has run again since. */
+                failing?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
                 /** @description The maximum number of entries to return. */
@@ -7179,7 +7460,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -7226,7 +7507,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -7270,7 +7551,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The tenant that the lock or session belongs to. */
+                /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -7422,7 +7703,7 @@ export interface operations {
             query: {
                 /** @description The peer addresses (`host:port`) of 1 to 64 initial members, separated by commas. */
                 members: string;
-                /** @description The time in ms for which the cluster grants no new locks, up to 24 h. The default is 0. For a successor it is the longest recent lease in its backup, and at least 30 s. */
+                /** @description The time in ms for which the cluster grants no new locks, up to 24 h. The default is 0. For a successor it is the longest recent lease in its backup, and at least 90 s. */
                 holdOff?: number;
                 /** @description Up to 7 lost clusters (`ID` or `ID/FIRST`, separated by commas) whose clients move to the new cluster. The cluster of a backup is always an ancestor. */
                 ancestors?: string;

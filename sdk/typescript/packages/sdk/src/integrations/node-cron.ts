@@ -97,7 +97,7 @@ export function runCoordinator(
 function taskTerms(distributedLease: number, noOverlap = false): LockTerms {
   // A task that blocks the event loop cannot renew its lease.
   const lease = Math.min(Math.max(distributedLease, LEASE), LEASE_MAX);
-  // Without `maxHold`, a waiting hold would take a shared lock from a task that still runs.
+  // Without `maxHold`, a waiting writer would take a shared lock from a task that still runs.
   return noOverlap ? { lease } : { lease, mode: 'shared', maxHold: LEASE_MAX };
 }
 

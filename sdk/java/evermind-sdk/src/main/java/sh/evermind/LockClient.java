@@ -81,7 +81,7 @@ public interface LockClient extends LockSource, AutoCloseable {
    * not learn of a shorter lease.
    *
    * @param lease 1 ms to 366 days, or {@link LockRequest#NO_EXPIRY}. Above 24 h, the API key needs
-   *     the permission {@code hold}.
+   *     the permission {@code long_lease}.
    * @return the time for which the lease is now certain to last: less than 24 h
    */
   Duration setLease(String key, String uuid, Duration lease) throws InterruptedException;

@@ -89,9 +89,9 @@ public final class LockRequest {
    * Sets the time for which a crashed holder blocks others: 1 ms to 366 days, or {@link
    * #NO_EXPIRY}. The default is 10 s.
    *
-   * <p>A lease above 24 h needs an exclusive lock, and an API key with the permission {@code hold}.
-   * Such a {@link HeldLock} is confirmed every minute, and is lost after 24 h without a
-   * confirmation.
+   * <p>A lease above 24 h needs an exclusive lock, and an API key with the permission {@code
+   * long_lease}. Such a {@link HeldLock} is confirmed every minute, and is lost after 24 h without
+   * a confirmation.
    */
   public LockRequest withLease(Duration lease) {
     Map<String, Object> copy = new HashMap<>(fields);

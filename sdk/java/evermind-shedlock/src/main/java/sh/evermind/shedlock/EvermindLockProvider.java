@@ -22,7 +22,7 @@ import sh.evermind.errors.LockNotAcquiredException;
  * lease. Unless the provider is {@link #renewing}, a task that runs longer loses its lock. No task
  * is stopped, so send {@link #fencingToken} with its writes. {@code lockAtLeastFor} counts from the
  * grant or the last extension. Neither duration depends on a wall clock. A {@code lockAtMostFor}
- * above 24 hours needs an API key with the permission {@code hold}.
+ * above 24 hours needs an API key with the permission {@code long_lease}.
  *
  * <p>{@link SimpleLock#extend} sets the remaining lease to its {@code lockAtMostFor}, and returns
  * an empty result if the lock has expired or was force-released. {@link SimpleLock#unlock} logs a

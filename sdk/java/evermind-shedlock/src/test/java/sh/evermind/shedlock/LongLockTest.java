@@ -28,7 +28,7 @@ class LongLockTest extends ProviderFixture {
     try (Evermind ordinary = cluster.builder().apiKey(ordinaryKey).build()) {
       var refused = new EvermindLockProvider(ordinary);
       var error = assertThrows(LockException.class, () -> refused.lock(config(WEEK, ZERO)));
-      assertTrue(error.getMessage().contains("`hold`"), error.getMessage());
+      assertTrue(error.getMessage().contains("`long_lease`"), error.getMessage());
     }
   }
 }

@@ -45,7 +45,7 @@ public final class EvermindLockRegistry
    *
    * @param client the client for all requests, which the registry never closes
    * @param ttl the lease of a lock that is acquired without a time-to-live: 1 ms to 366 days. Above
-   *     24 h, the API key needs the permission {@code hold}.
+   *     24 h, the API key needs the permission {@code long_lease}.
    * @throws IllegalArgumentException if {@code ttl} is out of range
    */
   public EvermindLockRegistry(LockClient client, Duration ttl) {
