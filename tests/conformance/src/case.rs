@@ -31,9 +31,9 @@ pub(crate) struct Case {
     /// a lane is full.
     #[serde(default)]
     pub(crate) needs_batch: bool,
-    /// The API key also has the permission `hold`, for leases above 24 h.
+    /// The API key also has the permission `long_lease`, for leases above 24 h.
     #[serde(default)]
-    pub(crate) needs_hold: bool,
+    pub(crate) needs_long_lease: bool,
     /// Fields of the `connect` command. `"-"` removes a field.
     #[serde(default)]
     pub(crate) connect: Map<String, Value>,

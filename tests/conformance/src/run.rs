@@ -42,8 +42,8 @@ impl Suite {
     /// Runs a case under a licence of its own, so that its locks and limits are its own.
     pub(crate) fn run(&self, case: &Case) -> Result<()> {
         let licence = self.cluster.licence(&case.name, &json!({}));
-        let mut permissions = vec!["acquire", "read", "force"];
-        permissions.extend(case.needs_hold.then_some("hold"));
+        let mut permissions = vec!["acquire", "read", "force", "freeze"];
+        permissions.extend(case.needs_long_lease.then_some("long_lease"));
         let key = json!({"licenceKey": licence.key, "permissions": permissions});
         let key = self.cluster.client(1).post("/api-key", &key).text("apiKey");
         let starting = self.starting.lock();
