@@ -1,10 +1,11 @@
-// The live store: the locks of one tenant, their recent activity, deadlocks and the cluster.
+// The live store: the locks and freezes of one tenant, their recent activity, deadlocks and the cluster.
 
 import { useEffect, useState } from '../ui/html.js';
 import { ACTIVITY_MS, Activity } from './activity.js';
 import { get, pause, query } from './api.js';
 import { follow } from './follow.js';
-import { applyEvent, listLocks } from './locks.js';
+import { Freezes } from './freezes.js';
+import { addUnheldQueues, applyEvent, listLocks } from './locks.js';
 
 /** @import { Failure } from './api.js' */
 /** @import { LiveLock, Schemas, Visitor } from './types.js' */
@@ -27,6 +28,7 @@ class Live {
   isPartial = false;
   /** @type {Map<string, LiveLock>} */
   locks = new Map();
+  freezes = new Freezes();
   activity = new Activity();
   /** @type {Schemas['DeadlocksPage'] | undefined} */
   deadlocks;
@@ -47,7 +49,7 @@ class Live {
   start(visitor, identity) {
     this.stop();
     Object.assign(this, { visitor, identity, status: 'Connecting', isLoaded: false, error: undefined });
-    Object.assign(this, { locks: new Map(), activity: new Activity(), deadlocks: undefined });
+    Object.assign(this, { locks: new Map(), freezes: new Freezes(), activity: new Activity(), deadlocks: undefined });
     this.#end = new AbortController();
     const { signal } = this.#end;
     void this.#repeat(signal, 1000, () => this.#follow(signal));
@@ -117,8 +119,9 @@ class Live {
       // The cursor is taken before the listing, so that no change is missed.
       const first = await this.#history({ last: ACTIVITY_MS, limit: 1 }, signal);
       const table = await listLocks(this.path, prefix, signal);
+      const freezes = await this.#listFreezes(table.locks, signal);
       signal.throwIfAborted();
-      Object.assign(this, table, { activity: new Activity(), isLoaded: true });
+      Object.assign(this, table, { freezes, activity: new Activity(), isLoaded: true });
       // A busy node reads the history slowly. Without it, the charts only start later.
       this.#backfill(first, signal).catch(() => undefined);
       this.#setLive(true);
@@ -134,6 +137,20 @@ class Live {
       const failure = /** @type {Failure} */ (error);
       if (!signal.aborted) this.#setLive(false, failure.code === 'cursor_gone' ? undefined : failure);
     }
+  }
+
+  /** Returns the freezes, and adds the queues that they have stopped to `locks`. @param {Map<string, LiveLock>} locks @param {AbortSignal} signal */
+  async #listFreezes(locks, signal) {
+    /** @type {Schemas['FreezeList']} */
+    const listing = await get(this.path('freezes') + query({ prefix: this.visitor.prefix }), signal);
+    const freezes = new Freezes();
+    for (const freeze of listing.freezes) freezes.set(freeze, Date.now());
+    if (listing.freezes.length > 0) {
+      // No record has ended after this time, so only the open ones remain.
+      const { records } = await this.#history({ since: Number.MAX_SAFE_INTEGER, limit: 1000 }, signal);
+      addUnheldQueues(locks, records, this.wallTime);
+    }
+    return freezes;
   }
 
   /** Adds the time before the first event to the activity. @param {Schemas['History']} page @param {AbortSignal} signal */
@@ -157,6 +174,7 @@ class Live {
     for (const event of events) {
       const at = this.wallTime(event.clusterMs);
       this.activity.addEvent(event, at, this.locks.get(event.key ?? '')?.waiters.get(event.ticket ?? -1)?.since);
+      this.freezes.applyEvent(event, at);
       if (!applyEvent(this.locks, event, at)) this.isPartial = true;
     }
     for (const listener of this.#listeners) listener(events);

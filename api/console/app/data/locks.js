@@ -32,16 +32,16 @@ export const isContended = (lock) => waiting(lock) > 0 && !isElection(lock);
 
 /** @param {LiveLock} lock @returns {LockState} */
 export const stateOf = (lock) => ({
+  name: lock.key,
   holders: holding(lock),
   waiters: waiting(lock),
-  isHold: firstHolder(lock)?.hold,
   isReleased: holding(lock) === 1 && firstHolder(lock)?.released,
   isElection: isElection(lock),
 });
 
 /** Keeps the fields that the lists need. @param {Partial<Schemas['LockView']>} request @param {number} [since] */
-const party = ({ owner, permits, anyOf, hold, released, metadata }, since) =>
-  ({ owner, permits, anyOf, hold, released, since, isCandidate: isCandidate({ metadata }) });
+const party = ({ owner, permits, anyOf, released, metadata }, since) =>
+  ({ owner, permits, anyOf, released, since, isCandidate: isCandidate({ metadata }) });
 
 /** @param {(name: string) => string} path @param {string | undefined} prefix @param {AbortSignal} signal */
 export async function listLocks(path, prefix, signal) {
@@ -71,6 +71,20 @@ export async function listLocks(path, prefix, signal) {
     lock.moreWaiters = cursor ? Math.max(0, lock.moreWaiters - waiters.length) : 0;
   }
   return { locks, isPartial: Boolean(page.cursor) };
+}
+
+/**
+ * Adds the queues of locks without a holder, which a listing lacks. A freeze keeps them for days.
+ * @param {Map<string, LiveLock>} locks @param {Schemas['HistoryRecord'][]} open Newest first.
+ * @param {(clusterMs?: number) => number} wallTime
+ */
+export function addUnheldQueues(locks, open, wallTime) {
+  const waits = open.filter(({ key, fencingToken }) => fencingToken === undefined && !locks.has(key));
+  for (const { key, ticket = 0, owner, queuedMs } of waits.reverse()) {
+    const lock = locks.get(key) ?? freeLock(key);
+    lock.waiters.set(ticket, party({ owner }, wallTime(queuedMs)));
+    locks.set(key, lock);
+  }
 }
 
 /**

@@ -33,7 +33,6 @@ export interface Party {
   permits?: number;
   /** The members of the request's pool. */
   anyOf?: string[];
-  hold?: boolean;
   /** True after a release with a delay. */
   released?: boolean;
   /** True for a candidate of an election. */
@@ -42,9 +41,9 @@ export interface Party {
 
 /** The facts that decide the status of a lock. */
 export interface LockState {
+  name: string;
   holders: number;
   waiters: number;
-  isHold?: boolean;
   isReleased?: boolean;
   isElection?: boolean;
   isDeadlocked?: boolean;
@@ -62,6 +61,21 @@ export interface LiveLock {
   /** The numbers of holders and waiters that the listing counted but did not name. */
   moreHolders: number;
   moreWaiters: number;
+}
+
+/** The keys that a freeze covers: one `key`, or all keys with a `prefix`, which may be empty. */
+export interface Target {
+  key?: string;
+  prefix?: string;
+}
+
+/** A freeze in the live store. Times are on the browser's clock, in ms. */
+export interface LiveFreeze extends Target {
+  owner?: string;
+  reason: string;
+  since: number;
+  /** Absent if the freeze lasts until it is removed. */
+  until?: number;
 }
 
 /** A wait, a grant, or a wait and then a grant. Times are on the server's wall clock, in ms. */

@@ -17,7 +17,7 @@ export function FormDialog({ title, submit, danger, onSubmit, onClose, children 
     dialog.current?.showModal();
     // The browser would focus a link in the text.
     /** @type {HTMLElement | null | undefined} */
-    const control = dialog.current?.querySelector('input, textarea, button');
+    const control = dialog.current?.querySelector('[autofocus]') ?? dialog.current?.querySelector('input:not([type=radio]), textarea, button');
     control?.focus();
   }, []);
   const close = () => dialog.current?.close();

@@ -10,7 +10,7 @@ const PATHS = {
   notice: `${CIRCLE}M12 7.5v5M12 16v.1`,
   danger: 'M12 3l10 18H2zM12 10v4M12 17.5v.1',
   neutral: CIRCLE,
-  hold: `${CIRCLE}M9.5 9v6M14.5 9v6`,
+  frozen: 'M12 2v20M3.3 7l17.4 10M3.3 17L20.7 7M9 3.5l3 2.5 3-2.5M9 20.5l3-2.5 3 2.5',
   help: `${CIRCLE}M9.5 9.5a2.5 2.5 0 113.8 2.1c-.8.5-1.3 1-1.3 1.9M12 16.5v.1`,
   tick: 'M5 12.5l5 5 9-11',
   cross: 'M6 6l12 12M18 6L6 18',

@@ -1,5 +1,6 @@
 // Descriptions of a lock's state, for all views.
 
+import { live } from '../data/live.js';
 import { count } from './format.js';
 import { html } from './html.js';
 import { Alert, Badge, LockLink, Owner } from './parts.js';
@@ -7,9 +8,9 @@ import { Alert, Badge, LockLink, Owner } from './parts.js';
 /** @import { Child, LockState, Schemas } from '../data/types.js' */
 
 /** @param {LockState} props */
-export function Status({ holders, waiters, isHold, isReleased, isElection, isDeadlocked }) {
+export function Status({ name, holders, waiters, isReleased, isElection, isDeadlocked }) {
   if (isDeadlocked && waiters > 0) return html`<${Badge} tone="danger">Deadlocked<//>`;
-  if (isHold) return html`<${Badge} tone="warn" icon="hold">On hold<//>`;
+  if (live.freezes.covers(name)) return html`<${Badge} tone="frozen">Frozen<//>`;
   if (isReleased) return html`<${Badge} icon="warn">Cooling down<//>`;
   if (isElection) return html`<${Badge} tone="ok">Elected<//>`;
   if (waiters > 0) return html`<${Badge} tone="warn">Contended<//>`;

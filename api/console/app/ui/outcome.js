@@ -9,10 +9,9 @@ import { Badge, Linked } from './parts.js';
 
 /** Only a reported success is green: a plain release says nothing about the job. @param {Request} request @returns {[string, Tone]} */
 export function outcomeOf(request) {
-  const { fencingToken, outcome, end, finished, hold } = request;
+  const { fencingToken, outcome, end, finished } = request;
   const isWait = fencingToken === undefined;
   if (outcome) return outcome === 'success' ? ['Succeeded', 'ok'] : ['Failed', 'danger'];
-  if (hold && !isWait) return end ? ['Hold ended', 'neutral'] : ['On hold', 'warn'];
   if (!finished && isWait) return isCandidate(request) ? ['Standby', 'neutral'] : ['Waiting', 'warn'];
   if (!finished) return ['Holding', 'info'];
   if (!end || end === 'released' || request.releasedAt) return [isWait ? 'Cancelled' : 'Released', 'neutral'];

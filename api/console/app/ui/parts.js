@@ -39,7 +39,7 @@ export const Card = ({ title, help, note, actions, flush, children }) => html`
   </section>
 `;
 
-/** @param {{ tone?: Tone, icon?: string, children?: Child }} props */
+/** @param {{ tone?: Tone | 'frozen', icon?: string, children?: Child }} props */
 export const Badge = ({ tone = 'neutral', icon = tone, children }) =>
   html`<span class="badge ${tone}"><${Icon} name=${icon} />${children}</span>`;
 
@@ -64,7 +64,7 @@ export const Empty = ({ title, children }) =>
 export const Loading = () =>
   html`<div class="loading" role="status"><span class="hidden">Loading</span><i /><i /><i /></div>`;
 
-/** Screen readers announce only the tone `danger`. @param {{ tone?: Tone, title?: Child, children?: Child }} props */
+/** Screen readers announce only the tone `danger`. @param {{ tone?: Tone | 'frozen', title?: Child, children?: Child }} props */
 export const Alert = ({ tone = 'info', title, children }) => html`
   <div class="alert ${tone}" role=${tone === 'danger' ? 'alert' : undefined}>
     <${Icon} name=${tone === 'warn' || tone === 'info' ? 'notice' : tone} />

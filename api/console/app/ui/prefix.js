@@ -4,6 +4,7 @@ import { live } from '../data/live.js';
 import { href } from '../shell/routes.js';
 import { count } from './format.js';
 import { html } from './html.js';
+import { Icon } from './icon.js';
 
 /** A level of a key ends with a slash or a colon. */
 const LEVEL = /[^/:]*[/:]+/gy;
@@ -20,11 +21,16 @@ export function Crumbs({ path }) {
 
 /** Shows the path to `prefix`, and the largest levels below it. @param {{ prefix: string, keys: string[] }} props */
 export function Folders({ prefix, keys }) {
-  const folders = [...Map.groupBy(keys, (key) => key.slice(prefix.length).match(LEVEL)?.[0] ?? '')].filter(([name]) => name);
+  const levelOf = (/** @type {string} */ key) => key.slice(prefix.length).match(LEVEL)?.[0] ?? '';
+  // A frozen folder is shown even if it has no locks.
+  const frozen = live.freezes.overlapping({ prefix }).map((freeze) => /** @type {const} */ ([levelOf(freeze.prefix ?? ''), { length: 0 }]));
+  const folders = [...new Map(/** @type {[string, { length: number }][]} */ ([...frozen, ...Map.groupBy(keys, levelOf)]))].filter(([name]) => name);
+  const isFrozen = (/** @type {string} */ name) => live.freezes.coversPrefix(prefix + name);
   const largest = folders.sort(([, a], [, b]) => b.length - a.length).slice(0, FOLDERS_MAX).sort(([a], [b]) => (a < b ? -1 : 1));
   return html`<div class="folders" role="group" aria-label="Prefixes">
     <${Crumbs} path=${prefix} />
-    ${largest.map(([name, { length }]) => html`<a key=${name} href=${href('locks', { prefix: prefix + name })}>
+    ${largest.map(([name, { length }]) => html`<a key=${name} class=${isFrozen(name) ? 'frozen' : undefined} href=${href('locks', { prefix: prefix + name })}>
+      ${isFrozen(name) && html`<${Icon} name="frozen" /><i class="hidden">Frozen: </i>`}
       <bdi class="mono">${name}</bdi> <span class="muted">${count(length)}</span>
     </a>`)}
     ${folders.length > FOLDERS_MAX && html`<span class="muted">${count(folders.length - FOLDERS_MAX)} more</span>`}

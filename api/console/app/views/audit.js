@@ -5,7 +5,7 @@
 import { query } from '../data/api.js';
 import { useRead } from '../data/read.js';
 import { href, setParams } from '../shell/routes.js';
-import { count, date, words } from '../ui/format.js';
+import { count, date, duration, words } from '../ui/format.js';
 import { html, useState } from '../ui/html.js';
 import { Badge, Card, Empty, Failed, Page, Search } from '../ui/parts.js';
 import { Pager, Table } from '../ui/table.js';
@@ -30,9 +30,12 @@ function Details({ details }) {
     ${pairs.map(([, name, quoted]) => {
       const value = /^"([^"\\]*)"$/.exec(quoted)?.[1] ?? quoted;
       // A key with escapes, or a truncated one, is not the lock's real key.
-      const isLock = name === 'lock' && value !== quoted && !value.endsWith('…');
-      const link = isLock ? href('lock', { key: value, identity }) : name === 'licence' && href('licences', { id: value });
-      return html`<li><span class="muted">${words(name)}</span> <bdi>${link ? html`<a href=${link}>${value}</a>` : value}</bdi></li>`;
+      const isExact = value !== quoted && !value.endsWith('…');
+      const link = (name === 'licence' && href('licences', { id: value })) ||
+        (name === 'lock' && isExact && href('lock', { key: value, identity })) ||
+        (name === 'prefix' && isExact && identity && value && href('locks', { prefix: value, identity }));
+      const [label, text] = name === 'expiresIn' ? ['for', duration(Number(value))] : [words(name), value];
+      return html`<li><span class="muted">${label}</span> <bdi>${link ? html`<a href=${link}>${text}</a>` : text}</bdi></li>`;
     })}
   </ul>`;
 }
@@ -90,7 +93,7 @@ export function Audit({ params }) {
   };
   const empty = text
     ? html`<${Empty} title="No change matches">Search by actor, action, lock, licence or request id.<//>`
-    : html`<${Empty} title="No changes yet">Forced releases and changes to licences, API keys and members appear here.<//>`;
+    : html`<${Empty} title="No changes yet">Freezes, forced releases and changes to licences, API keys and members appear here.<//>`;
 
   return html`
     <${Page} title="Audit log" subtitle="Administrative changes in all identities, newest first.">

@@ -3,8 +3,10 @@
 /** @import { ViewProps } from '../data/types.js' */
 /** @import { Column } from '../ui/table.js' */
 /** @import { Entry, Feed } from './events/feed.js' */
+import { textOf } from '../data/freezes.js';
 import { setParams } from '../shell/routes.js';
 import { count, date, duration, plural, shortDate, time, words } from '../ui/format.js';
+import { FreezeOwner, TargetLink } from '../ui/freeze.js';
 import { html, useEffect, useState } from '../ui/html.js';
 import { Badge, Card, Empty, Failed, LockLink, Owner, Page, Search, Token } from '../ui/parts.js';
 import { TimeRange, rangeOf } from '../ui/range.js';
@@ -30,6 +32,8 @@ const TYPES = {
   downgraded: ['Downgraded', 'neutral'],
   delay_ended: ['Delay ended', 'neutral'],
   limit_changed: ['Limit changed', 'info'],
+  frozen: ['Frozen', 'frozen'],
+  unfrozen: ['Unfrozen', 'neutral'],
 };
 
 /** The types of the filter "Problems". */
@@ -39,11 +43,12 @@ const PROBLEMS = ['failure', 'expired', 'force_released', 'wait_ended'];
 const REASONS = { window_passed: 'timed out', released: 'cancelled' };
 
 /** @param {Entry} entry */
-function describe({ type, reason, heldMs, waitedMs, mode, permits, limit, hold, outcomeMessage }) {
+function describe({ type, reason, heldMs, waitedMs, mode, permits, limit, freeze, outcomeMessage }) {
   const isRequest = type === 'granted' || type === 'queued';
   const parts = [
     outcomeMessage,
-    isRequest && hold && 'hold',
+    freeze?.reason,
+    type === 'frozen' && (freeze?.noExpiry ? 'until removed' : `for ${duration(freeze?.expiresIn)}`),
     reason && (REASONS[reason] ?? words(reason)),
     heldMs !== undefined && `held for ${duration(heldMs)}`,
     waitedMs !== undefined && `waited ${duration(waitedMs)}`,
@@ -69,8 +74,8 @@ const when = ({ at }) => html`<time class="mono" title=${date(at)}>
 const COLUMNS = [
   { name: 'Time', width: 's', cell: when },
   { name: 'Event', width: 'm', cell: badge },
-  { name: 'Lock', cell: ({ key }) => key && html`<${LockLink} name=${key} />` },
-  { name: 'Owner', cell: ({ owner }) => html`<${Owner} name=${owner} />` },
+  { name: 'Lock', cell: ({ key, freeze }) => (freeze ? html`<${TargetLink} target=${freeze} />` : key && html`<${LockLink} name=${key} />`) },
+  { name: 'Owner', cell: ({ owner, freeze }) => (freeze ? html`<${FreezeOwner} freeze=${freeze} />` : html`<${Owner} name=${owner} />`) },
   { name: 'Details', cell: (entry) => describe(entry) && html`<span class="muted" title=${describe(entry)}>${describe(entry)}</span>` },
   { name: 'Token', numeric: true, width: 's', cell: ({ fencingToken }) => fencingToken && html`<${Token} value=${fencingToken} />` },
 ];
@@ -85,7 +90,7 @@ export function Events({ visitor, identity, params }) {
   const matches = (/** @type {Entry} */ entry) =>
     entry.at >= from && entry.at <= (range.to ?? Infinity) &&
     (!type || (type === 'problems' ? PROBLEMS.includes(entry.outcome ?? entry.type) : entry.type === type || entry.outcome === type)) &&
-    (!needle || `${entry.key ?? ''}\n${entry.owner ?? ''}`.toLowerCase().includes(needle));
+    (!needle || `${textOf(entry.freeze ?? entry)}\n${(entry.freeze ?? entry).owner ?? ''}`.toLowerCase().includes(needle));
   const feed = useFeed(visitor.operator ? identity : undefined, matches, range.to);
   const [paused, setPaused] = useState(/** @type {Feed | undefined} */ (undefined));
   const [page, setPage] = useState(0);
@@ -117,7 +122,7 @@ export function Events({ visitor, identity, params }) {
       : html`<${Empty} title="No events yet">Grants, waits and releases appear here as they happen.<//>`;
 
   return html`
-    <${Page} title="Events" subtitle="Grants, waits and releases, newest first." actions=${html`<${TimeRange} ...${range} />`}>
+    <${Page} title="Events" subtitle="Grants, waits, releases and freezes, newest first." actions=${html`<${TimeRange} ...${range} />`}>
       <${Failed} error=${feed.error} />
       <div class="toolbar">
         <${Search} label="Search events" placeholder="Lock or owner" value=${text} onInput=${(/** @type {string} */ q) => filter({ q })} />

@@ -9,7 +9,7 @@ const STATES = [
   ['Held', 'A client has the lock, and no request waits.'],
   ['Contended', 'Requests wait in the queue.'],
   ['Elected', 'A leader has the lock. Other candidates stand by, which is normal.'],
-  ['On hold', 'A person has blocked the lock, and has given a reason.'],
+  ['Frozen', 'A person has stopped new grants, and has given a reason. A holder can still finish.'],
   ['Cooling down', 'The job has finished. The lock stays blocked for its minimum hold time.'],
   ['Deadlocked', 'Sessions wait for each other. Evict a waiter to break the cycle.'],
 ];
@@ -20,23 +20,24 @@ const TOPICS = [
     id: 'runs',
     title: 'Runs and history',
     text: `Each grant is a run. A client reports success or failure with its release; otherwise the run is only "Released".
-      "Expired" means that the holder stopped renewing its lease. Refused tries are requests that failed while the run had the lock.`,
+      "Expired" means that the holder stopped renewing its lease. Refused tries are requests that failed while the run had the lock.
+      The filter "Failed" lists the locks whose last run reported a failure.`,
     command: 'evermind lock history KEY --check 25h',
     operation: 'reads/getHistory',
   },
   {
-    id: 'holds',
-    title: 'Holds',
-    text: `A hold blocks a lock until a date, or until a person ends it: a deploy freeze, or a broken device in a pool.
-      Refused clients see the owner and the reason. Placing or ending a hold needs the admin token or the permission "hold".`,
-    command: 'evermind lock hold KEY --reason TEXT',
-    operation: 'locks/acquireLock',
+    id: 'freezes',
+    title: 'Freezes',
+    text: `A freeze stops new grants on a key or a prefix, until a date or until a person removes it. Holders can finish, and waiters keep their place.
+      A request for several locks is suspended while one of them is frozen. Changing a freeze needs the admin token or the permission "freeze".`,
+    command: 'evermind freeze add --prefix deploy/ --reason TEXT',
+    operation: 'lock-admin/addFreeze',
   },
   {
     id: 'pools',
     title: 'Pools',
     text: `A request for a pool names several locks, and gets any free member. It waits in the queue of every member,
-      and leaves all queues at its grant. To take a member out of use, place a hold on it.`,
+      and leaves all queues at its grant. To take a member out of use, freeze it.`,
     command: 'evermind lock run --any-of staging/a staging/b -- COMMAND',
     operation: 'locks/acquireLock',
   },

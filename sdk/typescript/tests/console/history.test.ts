@@ -34,6 +34,22 @@ describe("the console's history", () => {
     await rows(page, 'History', 'exit code 3').waitFor();
   });
 
+  test('counts and lists the locks whose last run failed', async () => {
+    const tenant = await Tenant.create();
+    for (const key of [KEY, 'recovered', 'retrying']) {
+      await tenant.run(key, 'ann', { outcome: 'failure', outcomeMessage: 'exit code 3' });
+    }
+    await tenant.run('recovered', 'ann', { outcome: 'success' });
+    await tenant.hold('retrying', 'ann');
+    const page = await open(tenant.apiKey);
+    const count = page.locator('.stat').filter({ hasText: 'Failed locks' });
+    await count.getByText('2', { exact: true }).waitFor();
+    await count.getByRole('link').click();
+    await button(page, 'Failed 2').waitFor();
+    const failed = rows(page, 'Failed', 'exit code 3').getByRole('rowheader');
+    expect(await failed.allTextContents()).toEqual([KEY, 'retrying']);
+  });
+
   test('shows a job as finished during its minimum hold time', async () => {
     const tenant = await Tenant.create();
     const { config } = await tenant.hold(KEY, 'ann', { commit: 'abc123' });

@@ -50,7 +50,7 @@ describe("the console's licences", () => {
     const name = randomUUID();
     await button(page, 'Create API key').click();
     await dialog.getByLabel('Name').fill(name);
-    await dialog.getByLabel('Place and end holds').check();
+    await dialog.getByLabel('Take leases above 24 h').check();
     await button(dialog, 'Create API key').click();
     const created = client({ apiKey: await dialog.getByLabel('New API key').inputValue() });
     await created.acquire({ key: name, lease: 3 * 86_400_000 });

@@ -108,40 +108,6 @@ describe("the console's page of a lock", () => {
     expect(await tenant.client.getLock(KEY)).toBeNull();
   });
 
-  test.for(['the admin token', 'the permission hold'])('places and ends a hold with %s', async (who) => {
-    const tenant = await Tenant.create();
-    const secret =
-      who === 'the admin token'
-        ? shared().adminToken
-        : await tenant.createKey({ permissions: ['acquire', 'read', 'hold'] });
-    const page = await open(secret, `locks?identity=${tenant.identity}`);
-    const dialog = page.getByRole('dialog');
-    const place = async (until: string) => {
-      await dialog.getByLabel('Reason').fill('release freeze');
-      await dialog.getByLabel('Owner').fill('ann');
-      await dialog.getByLabel('Until').fill(until);
-      await button(dialog, 'Place hold').click();
-    };
-    await button(page, 'Place hold').click();
-    await dialog.getByLabel('Lock').fill(KEY);
-    await place('2001-01-01T00:00');
-    await dialog.getByRole('alert').filter({ hasText: '366 days' }).waitFor();
-    await place('');
-    await page.getByText('On hold: release freeze').waitFor();
-    await rows(page, 'Holders', 'No expiry').waitFor();
-    expect(await tenant.client.getLock(KEY)).toMatchObject({ owner: 'ann', hold: true, noExpiry: true });
-
-    await button(page, 'End hold').click();
-    await dialog.getByLabel('Reason').fill('it has shipped');
-    await button(dialog, 'End hold').click();
-    await rows(page, 'History', 'Hold ended').waitFor();
-    await button(page, 'Place hold').click();
-    await place(new Date(Date.now() + 65 * 86_400_000).toISOString().slice(0, 16));
-    await page.getByText(/It ends on .*, in 6[45] d/).waitFor();
-    await show(page, 'locks?status=hold', 'Locks');
-    await rows(page, 'Locks', KEY).getByText('On hold').waitFor();
-  });
-
   test("a blocker's age advances between two reads", async () => {
     const tenant = await Tenant.create();
     await tenant.hold('a', 'ann');

@@ -97,13 +97,25 @@ describe('every view of the console', () => {
     await inspect(page, 'team');
   });
 
-  test('of a hold and of the help is accessible too', async () => {
+  test('of a freeze and of the help is accessible too', async () => {
     const tenant = await Tenant.create();
-    await tenant.post('/v1/holds', { key: 'frozen', owner: HOSTILE, reason: HOSTILE });
-    const page = await open(tenant.apiKey, 'lock?key=frozen');
-    await button(page, 'End hold').waitFor();
+    const [prefix, key] = [`${HOSTILE}/`, `${HOSTILE}/a`];
+    await tenant.freeze({ prefix, owner: HOSTILE, reason: HOSTILE, expiresIn: 86_400_000 });
+    await tenant.freeze({ key });
+    await tenant.queue(key, 'ben');
+    const page = await open(tenant.apiKey, `lock?key=${encodeURIComponent(key)}`);
+    await page.getByText('Why requests wait').waitFor();
     await page.evaluate(axe.source);
-    await inspect(page, 'hold');
+    await inspect(page, 'frozen-lock');
+    await button(page, 'Remove the freeze').last().click();
+    await inspect(page, 'remove-freeze');
+    await button(page, 'Cancel').click();
+    await show(page, 'locks', 'Locks');
+    await inspect(page, 'freezes');
+    await page.getByRole('button', { name: 'Freeze', exact: true }).click();
+    await page.getByRole('dialog').getByLabel('Key').fill(HOSTILE);
+    await inspect(page, 'add-freeze');
+    await button(page, 'Cancel').click();
     await show(page, 'help', 'Help');
     await inspect(page, 'help');
   });
@@ -113,6 +125,8 @@ describe('every view of the console', () => {
     await Promise.all([
       tenant.deadlock(['hidden/a', 'hidden-ann'], ['hidden/b', 'hidden-ben']),
       tenant.hold('team/own', 'cat'),
+      tenant.freeze({ key: 'hidden/frozen' }),
+      tenant.run('hidden/failed', 'hidden-gus', { outcome: 'failure' }),
     ]);
     await tenant.queue('team/own', 'dan');
     const page = await blank();
@@ -131,6 +145,7 @@ describe('every view of the console', () => {
     await page.goto(`${url()}/console/`);
     await logIn(page, await tenant.createKey({ prefix: 'team/' }));
     await tenant.hold('hidden/later', 'hidden-eve');
+    await tenant.freeze({ prefix: 'hidden/frozen/' });
     await tenant.hold('team/later', 'fay');
     for (const [view, heading, text] of [
       ['', 'Overview', 'team/own'],

@@ -23,7 +23,7 @@ export const KEPT_MAX = 5000;
 const RECORDS_MAX = 1000;
 const RENDER_MS = 250;
 const RETRY_MS = 2000;
-const TYPES = 'granted,released,expired,force_released,queued,wait_ended,delay_ended,downgraded,limit_changed,session_ended';
+const TYPES = 'granted,released,expired,force_released,queued,wait_ended,delay_ended,downgraded,limit_changed,frozen,unfrozen,session_ended';
 
 /**
  * Returns the events that history records describe, oldest first.

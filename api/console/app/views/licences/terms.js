@@ -7,7 +7,8 @@ const PERMISSIONS = [
   ['acquire', 'Acquire, extend and release locks'],
   ['read', 'Read locks, events and sessions'],
   ['force', 'Force releases, evict waiters and close sessions'],
-  ['hold', 'Place and end holds, and take leases above 24 h'],
+  ['freeze', 'Add, change and remove freezes'],
+  ['long_lease', 'Take leases above 24 h'],
 ];
 const DEFAULT_PERMISSIONS = ['acquire', 'read'];
 

@@ -7,20 +7,17 @@ import { Field, FormDialog, toast } from '../../ui/dialog.js';
 import { html } from '../../ui/html.js';
 import { Alert, Owner } from '../../ui/parts.js';
 
-/** @param {{ name: string, owner?: string, hold?: boolean, fencingToken: number, isCurrent: boolean, onClose: () => void }} props */
-export function ForceRelease({ name, owner, hold, fencingToken, isCurrent, onClose }) {
+/** @param {{ name: string, owner?: string, fencingToken: number, isCurrent: boolean, onClose: () => void }} props */
+export function ForceRelease({ name, owner, fencingToken, isCurrent, onClose }) {
   const release = async (/** @type {FormData} */ form) => {
     await call('DELETE', live.path('locks') + query({ key: name, fencingToken, reason: `${form.get('reason')}` }));
-    toast(hold ? 'The hold was ended.' : 'The lock was released.');
+    toast('The lock was released.');
   };
-  const [title, submit, warning] = hold
-    ? ['End hold', 'End hold', 'Clients can get the lock at once, starting with the queue.']
-    : ['Force release', 'Release lock', 'The holder may keep working until it detects the release. Stop the holder first.'];
-  return html`<${FormDialog} title=${title} submit=${submit} danger onSubmit=${release} onClose=${onClose}>
+  return html`<${FormDialog} title="Force release" submit="Release lock" danger onSubmit=${release} onClose=${onClose}>
     <p>Take <bdi class="mono">${name}</bdi> from <strong><${Owner} name=${owner} /></strong>?</p>
     <small class="muted">Only the grant with the fencing token ${fencingToken} is released.</small>
     <${Alert} tone="warn">
-      ${isCurrent ? warning : 'This grant has ended in the meantime.'}
+      ${isCurrent ? 'The holder may keep working until it detects the release. Stop the holder first.' : 'This grant has ended in the meantime.'}
     <//>
     <${Field} label="Reason" hint="The holder and the audit log get this text."><input name="reason" required maxlength="200" autocomplete="off" /><//>
   <//>`;

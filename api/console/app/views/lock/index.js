@@ -13,9 +13,9 @@ import { Failed, Owner, Page, Stat } from '../../ui/parts.js';
 import { Crumbs } from '../../ui/prefix.js';
 import { TimeRange, rangeOf } from '../../ui/range.js';
 import { Advice, useStatistics } from '../advice.js';
-import { PlaceHold } from '../hold.js';
+import { FreezeButton, FreezeNotices } from '../freezes/index.js';
 import { Evict, ForceRelease, SetLimit } from './actions.js';
-import { Notice } from './notice.js';
+import { DelayNotice } from './notice.js';
 import { Pool } from './pool.js';
 import { Runs } from './runs.js';
 import { History, Holders, Queue } from './tables.js';
@@ -24,11 +24,9 @@ import { Why } from './why.js';
 
 /** @import { Request, Schemas, ViewProps } from '../../data/types.js' */
 /** @import { Holder } from './tables.js' */
-/** @typedef {{ release?: Holder, evict?: { name: string, owner?: string, ticket?: number }, limit?: number, hold?: boolean }} Dialog */
+/** @typedef {{ release?: Holder, evict?: { name: string, owner?: string, ticket?: number }, limit?: number }} Dialog */
 
 const POLL_MS = 2000;
-/** A longer lease makes a long lock, which the permission `hold` may release. */
-const LEASE_MS_MAX = 86_400_000;
 
 /** Reads the lock, its queue and its blockers. @param {string} key */
 function useLock(key) {
@@ -101,7 +99,7 @@ export function Lock({ params }) {
   const allHolders = holders && [...holders, ...later];
 
   const canForce = live.may('force');
-  const canRelease = canForce || (live.may('hold') && lock && (lock.hold || lock.expiresIn > LEASE_MS_MAX));
+  const freezes = live.freezes.overlapping({ key: name });
   const isElection = holding === 1 && current.every(isCandidate);
   const isReleased = holding === 1 && lock?.released;
   const first = holders?.[0];
@@ -110,14 +108,15 @@ export function Lock({ params }) {
   const permits = holders?.reduce((sum, { permits = 1 }) => sum + permits, 0) ?? 0;
   const kind = lock && `${kindOf(lock)}${lock.limit === undefined ? ' lock' : holding > (holders?.length ?? 0)
     ? ` with ${plural(lock.limit, 'permit')}` : `, ${count(permits)} of ${plural(lock.limit, 'permit')} in use`}`;
-  const badge = holders && html`<${Status} holders=${holding} waiters=${waiting}
-    isHold=${holding > 0 && lock?.hold} isReleased=${isReleased} isElection=${isElection} isDeadlocked=${blockers?.deadlocked} />`;
+  const badge = holders && html`<${Status} name=${name} holders=${holding} waiters=${waiting}
+    isReleased=${isReleased} isElection=${isElection} isDeadlocked=${blockers?.deadlocked} />`;
   const actions = html`
     <${TimeRange} ...${range} />
     ${canForce && lock?.limit !== undefined && html`<button onClick=${() => setDialog({ limit: lock.limit })}>Set limit</button>`}
-    ${live.may('hold') && !lock?.hold && html`<button onClick=${() => setDialog({ hold: true })}>Place hold</button>`}
+    <${FreezeButton} suggested=${{ key: name }} />
   `;
-  const why = waiting > 0 && !isElection && !lock?.hold && blockers && blockers.chain.length > 0 && !blockers.deadlocked && html`<${Why} blockers=${blockers} age=${now - blockersAt} />`;
+  const why = waiting > 0 && !isElection && blockers && !blockers.deadlocked &&
+    html`<${Why} blockers=${blockers} age=${now - blockersAt} freezes=${freezes} waiters=${waiters} />`;
   // A holder that waits for another lock is the news of the page, so the chain comes first.
   const isChained = blockers?.chain.some(({ depth }) => depth > 0);
   return html`<${Page} title=${name} above=${above} badge=${html`${badge}<span class="muted">${kind}</span>`} actions=${actions}>
@@ -129,7 +128,8 @@ export function Lock({ params }) {
         ${!canForce && html`<span>To break it here, log in with the admin token or an API key that has the <code>force</code> permission.</span>`}
       </p>
     <//>`}
-    ${lock && html`<${Notice} lock=${lock} readAt=${readAt} onEndHold=${canRelease && (() => setDialog({ release: lock }))} />`}
+    <${FreezeNotices} freezes=${freezes} />
+    <${DelayNotice} lock=${lock} readAt=${readAt} />
     <div class="stats">
       ${isReleased
         ? html`<${Stat} label="Free in" value=${duration(lock.expiresIn + readAt - now)} note="The job has finished" />`
@@ -145,15 +145,14 @@ export function Lock({ params }) {
     ${!isChained && why}
     <${Pool} requests=${current} />
     <${Holders} rows=${allHolders} total=${holding} age=${now - readAt}
-      onRelease=${canRelease && !lock?.hold && ((/** @type {Holder} */ release) => setDialog({ release }))} />
+      onRelease=${canForce && ((/** @type {Holder} */ release) => setDialog({ release }))} />
     <${Queue} rows=${waiters} total=${waiting} age=${now - queue.at}
       onEvict=${canForce && ((/** @type {Schemas['Waiter']} */ waiter) => setDialog({ evict: { ...waiter, name } }))} />
-    ${!canRelease && holding > 0 && !deadlock && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
+    ${!canForce && holding > 0 && !deadlock && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
     <${Advice} locks=${statistics.data?.keys.filter(({ key }) => key === name)} />
     <${History} requests=${requests} />
     ${dialog.release && html`<${ForceRelease} name=${name} ...${dialog.release} onClose=${close}
       isCurrent=${allHolders?.some(({ fencingToken }) => fencingToken === dialog.release?.fencingToken)} />`}
-    ${dialog.hold && html`<${PlaceHold} name=${name} onClose=${close} />`}
     ${dialog.evict && html`<${Evict} ...${dialog.evict} onClose=${close} />`}
     ${dialog.limit !== undefined && html`<${SetLimit} name=${name} limit=${dialog.limit} onClose=${close} />`}
   <//>`;

@@ -10,7 +10,7 @@ import { Card, Facts, Metadata, Owner } from '../../ui/parts.js';
 /** @import { Request } from '../../data/types.js' */
 
 const RUNS_MAX = 30;
-const ICONS = { ok: 'tick', danger: 'cross', neutral: 'dash', info: 'info', warn: 'hold' };
+const ICONS = { ok: 'tick', danger: 'cross', neutral: 'dash', info: 'info', warn: 'warn' };
 
 /** @param {Request[]} runs */
 function summary(runs) {
@@ -22,7 +22,7 @@ function summary(runs) {
 /** @param {{ requests?: Request[] }} props */
 export function Runs({ requests = [] }) {
   const [token, setToken] = useState(/** @type {number | undefined} */ (undefined));
-  const all = requests.filter(({ fencingToken, finished, hold }) => fencingToken && finished && !hold);
+  const all = requests.filter(({ fencingToken, finished }) => fencingToken && finished);
   if (all.length === 0) return null;
   const runs = all.sort((a, b) => (a.finished ?? 0) - (b.finished ?? 0)).slice(-RUNS_MAX);
   const chosen = runs.find(({ fencingToken }) => fencingToken === token) ?? runs[runs.length - 1];

@@ -53,7 +53,8 @@ export function Queue({ rows, total, age, onEvict }) {
   /** @type {Column<Schemas['Waiter']>[]} */
   const columns = [
     { name: 'Owner', cell: (waiter) => html`<span class="place">${(rows?.indexOf(waiter) ?? 0) + 1}</span>
-      ${!waiter.connected && html`<${Badge} tone="danger">Disconnected<//> `}${client(waiter)}` },
+      ${!waiter.connected && html`<${Badge} tone="danger">Disconnected<//> `}
+      ${waiter.suspended && html`<${Badge} tone="frozen">Suspended<//> `}${client(waiter)}` },
     { name: 'Wants', width: 'm', cell: wants },
     { name: 'Ticket', numeric: true, width: 'm', cell: ({ ticket }) => html`<span class="mono">${ticket}</span>` },
     { name: 'Waited', numeric: true, width: 'm', cell: ({ waited }) => duration(waited + age) },

@@ -17,8 +17,11 @@ const REFRESH_MS = 5000;
 /** The server is searched after this pause in typing. */
 const TYPING_MS = 250;
 
-/** Reads the last run of each lock whose key or owner has all words of `text`. @param {string} prefix @param {string} text */
-export function useLatest(prefix, text) {
+/**
+ * Reads the last run of each lock whose key or owner has all words of `text`.
+ * @param {string | undefined} prefix @param {string} text @param {true} [failing] Omits the runs that reported no failure.
+ */
+export function useLatest(prefix, text, failing) {
   const words = text.split(/\s+/).sort((a, b) => b.length - a.length);
   const [contains, setContains] = useState(words[0]);
   useEffect(() => {
@@ -26,10 +29,13 @@ export function useLatest(prefix, text) {
     return () => clearTimeout(timer);
   }, [words[0]]);
   /** @type {ReturnType<typeof useRead<Schemas['History']>>} */
-  const { data, error } = useRead(live.path('history') + query({ prefix, contains, latest: true, finished: true, limit: READ_MAX }), REFRESH_MS);
+  const { data, error } = useRead(live.path('history') + query({ prefix, contains, latest: true, finished: true, failing, limit: READ_MAX }), REFRESH_MS);
   const records = data?.records.filter(({ key, owner = '' }) => words.every((word) => `${key} ${owner}`.toLowerCase().includes(word.toLowerCase())));
   return { records: contains === words[0] ? records : undefined, isPartial: Boolean(data?.cursor), error };
 }
+
+/** Returns the number of locks that `useLatest` found. @param {ReturnType<typeof useLatest>} latest */
+export const tally = ({ records, isPartial }) => `${count(records?.length)}${isPartial ? '+' : ''}`;
 
 /** @type {import('../../ui/table.js').Column<Request>[]} */
 const COLUMNS = [
@@ -41,11 +47,14 @@ const COLUMNS = [
   { name: 'Refused', numeric: true, width: 's', cell: ({ refused }) => count(refused) },
 ];
 
-/** @param {ReturnType<typeof useLatest>} props */
-export function Finished({ records, isPartial, error }) {
+/** @param {ReturnType<typeof useLatest> & { isFailed?: boolean }} props */
+export function Finished({ records, isPartial, error, isFailed }) {
   if (error && !records) return html`<${Failed} title="The history could not be searched" error=${error} />`;
   const rows = records?.toSorted((a, b) => (a.key < b.key ? -1 : 1)).map(toRequest);
-  const note = isPartial ? 'only recent locks; search or choose a prefix for others' : 'the last run of each lock';
-  return html`<div class="finished"><${Paged} steady label="Finished" help="runs" note=${note} columns=${COLUMNS} rows=${rows}
-    rowKey=${(/** @type {Request} */ request) => request.key} empty="No matching lock has a history" /></div>`;
+  const [label, about, empty] = isFailed
+    ? ['Failed', 'locks whose last run reported a failure', 'No matching lock has failed']
+    : ['Finished', 'the last run of each lock', 'No matching lock has a history'];
+  const note = isPartial ? 'only recent locks; search or choose a prefix for others' : about;
+  return html`<div class="finished"><${Paged} steady label=${label} help="runs" note=${note} columns=${COLUMNS} rows=${rows}
+    rowKey=${(/** @type {Request} */ request) => request.key} empty=${empty} /></div>`;
 }

@@ -2,17 +2,17 @@
 
 import { query } from '../../data/api.js';
 import { deadlockedKeys, live, useLive } from '../../data/live.js';
-import { LOCKS_MAX, firstHolder, holding, isContended, isElection, stateOf, waiting } from '../../data/locks.js';
+import { LOCKS_MAX, firstHolder, freeLock, holding, isContended, isElection, stateOf, waiting } from '../../data/locks.js';
 import { useRead } from '../../data/read.js';
 import { href, setParams } from '../../shell/routes.js';
 import { count, duration } from '../../ui/format.js';
 import { html, useMemo, useState } from '../../ui/html.js';
 import { QueueLength, Status, kindOf } from '../../ui/lock.js';
-import { Alert, Card, Empty, LockLink, Owner, Page, Search } from '../../ui/parts.js';
+import { Alert, Badge, Card, Empty, LockLink, Owner, Page, Search } from '../../ui/parts.js';
 import { Folders } from '../../ui/prefix.js';
 import { Pager, Table } from '../../ui/table.js';
-import { PlaceHold } from '../hold.js';
-import { Finished, useLatest } from './finished.js';
+import { FreezeButton, FreezeTable } from '../freezes/index.js';
+import { Finished, tally, useLatest } from './finished.js';
 import { PAGE_SIZE, Rows, search } from './rows.js';
 
 /** @import { LiveLock, Schemas, ViewProps } from '../../data/types.js' */
@@ -57,24 +57,30 @@ function useDetails(prefix) {
 
 /** @param {ViewProps} props */
 export function Locks({ visitor, params }) {
-  const { locks, isLoaded, isPartial } = useLive();
+  const { locks, freezes, isLoaded, isPartial } = useLive();
   const [round, setRound] = useState(0);
-  const [isPlacing, setPlacing] = useState(false);
   const prefix = params.get('prefix') || visitor.prefix || '';
   const [text, status, sort] = [params.get('q') ?? '', params.get('status') ?? '', params.get('sort') ?? '-waiting'];
   const page = Math.trunc(Number(params.get('page'))) || 0;
   const change = (/** @type {Record<string, string>} */ changes) => setParams({ ...changes, page: '' });
 
   const latest = useLatest(prefix, text);
+  const failed = useLatest(prefix, text, true);
   useDetails(prefix);
   const deadlocked = deadlockedKeys();
-  const found = search(locks.values(), text).filter(({ key }) => key.startsWith(prefix));
-  const keys = [...found, ...(latest.records ?? []).filter(({ key }) => !locks.has(key))].map(({ key }) => key);
-  const contended = found.filter(isContended);
+  const applying = freezes.overlapping({ prefix });
+  const finished = (latest.records ?? []).map(({ key }) => key);
+  // A frozen lock is listed without a holder too, if its freeze or the history names it.
+  const named = new Set([...applying.flatMap(({ key }) => key ?? []), ...finished]);
+  const idle = [...named].filter((key) => !locks.has(key) && freezes.covers(key)).map(freeLock);
+  const found = search([...locks.values(), ...idle], text).filter(({ key }) => key.startsWith(prefix));
+  const keys = [...found.map(({ key }) => key), ...finished.filter((key) => !locks.has(key) && !freezes.covers(key))];
+  /** @type {{ id: string, name: string, locks: LiveLock[], total?: string }[]} */
   const filters = [
     { id: '', name: 'All', locks: found },
-    { id: 'contended', name: 'Contended', locks: contended },
-    { id: 'hold', name: 'On hold', locks: found.filter((lock) => firstHolder(lock)?.hold) },
+    { id: 'contended', name: 'Contended', locks: found.filter(isContended) },
+    { id: 'frozen', name: 'Frozen', locks: found.filter(({ key }) => freezes.covers(key)) },
+    { id: 'failed', name: 'Failed', locks: [], total: tally(failed) },
     { id: 'deadlocked', name: 'Deadlocked', locks: found.filter((lock) => deadlocked.has(lock.key) && waiting(lock)) },
   ];
   const matches = filters.find(({ id }) => id === status)?.locks ?? found;
@@ -100,27 +106,28 @@ export function Locks({ visitor, params }) {
     : html`<${Empty} title="No locks are held">Try <code>evermind lock run demo -- sleep 60</code>, and it appears here.<//>`;
   const actions = html`
     <button onClick=${() => setRound(round + 1)}>Sort again</button>
-    ${live.may('hold') && html`<button onClick=${() => setPlacing(true)}>Place hold</button>`}
+    <${FreezeButton} suggested=${{ prefix }} />
   `;
-  return html`<${Page} title="Locks" subtitle="Live. Rows keep their place." actions=${actions}>
+  const badge = freezes.coversPrefix(prefix) && html`<${Badge} tone="frozen">Frozen<//>`;
+  return html`<${Page} title="Locks" badge=${badge} subtitle="Live. Rows keep their place." actions=${actions}>
     ${isPartial && html`<${Alert} tone="warn" title="The list is incomplete">
       The console tracks up to ${count(LOCKS_MAX)} locks. Search for the full key to open any other lock.
     <//>`}
     <div class="toolbar">
       <${Search} label="Search locks" placeholder="Search keys and owners" value=${text} onInput=${(/** @type {string} */ q) => change({ q })} />
       <div class="segmented" role="group" aria-label="Status">
-        ${filters.map(({ id, name, locks }) => html`<button aria-pressed=${id === status} onClick=${() => change({ status: id })}>
-          ${name} <span class="tally">${count(locks.length)}</span>
+        ${filters.map(({ id, name, locks, total }) => html`<button aria-pressed=${id === status} onClick=${() => change({ status: id })}>
+          ${name} <span class="tally">${total ?? count(locks.length)}</span>
         </button>`)}
       </div>
     </div>
     <${Folders} prefix=${prefix} keys=${keys} />
-    <div class="lock-list"><${Card} flush>
+    <${FreezeTable} freezes=${status === 'frozen' || !(status || text) ? applying : []} />
+    ${status === 'failed' ? html`<${Finished} isFailed ...${failed} />` : html`<div class="lock-list"><${Card} flush>
       <${Table} steady label="Locks" columns=${columns} rows=${isLoaded ? rows.update(matches, locks) : undefined}
         rowKey=${(/** @type {LiveLock} */ lock) => lock.key} empty=${empty} sort=${sort} onSort=${(/** @type {string} */ sort) => change({ sort })} />
       <${Pager} page=${rows.page} size=${PAGE_SIZE} total=${matches.length} onPage=${(/** @type {number} */ page) => setParams({ page: page || '' })} />
-    <//></div>
+    <//></div>`}
     ${!status && html`<${Finished} ...${latest} />`}
-    ${isPlacing && html`<${PlaceHold} prefix=${prefix} onClose=${() => setPlacing(false)} />`}
   <//>`;
 }

@@ -60,9 +60,8 @@ export class Rows {
   /** @param {LiveLock[]} matches @param {Map<string, LiveLock>} locks */
   update(matches, locks) {
     const now = Date.now();
-    const matching = new Set(matches);
-    const isMatch = (/** @type {string} */ key) => matching.has(/** @type {LiveLock} */ (locks.get(key)));
-    this.#freeSince = new Map(this.keys.filter((key) => !isMatch(key)).map((key) => [key, this.#freeSince.get(key) ?? now]));
+    const matching = new Set(matches.map(({ key }) => key));
+    this.#freeSince = new Map(this.keys.filter((key) => !matching.has(key)).map((key) => [key, this.#freeSince.get(key) ?? now]));
     const isVacant = (/** @type {string} */ key) => now - (this.#freeSince.get(key) ?? now) > LINGER_MS;
     if (this.keys.length < PAGE_SIZE || this.keys.some(isVacant)) {
       const shown = new Set(this.keys);

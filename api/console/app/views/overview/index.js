@@ -1,7 +1,7 @@
-// The overview: health, deadlocks, activity and contention.
+// The overview: health, deadlocks, freezes, failed jobs, activity and contention.
 
 import { deadlockedKeys, live, useLive } from '../../data/live.js';
-import { firstHolder, freeLock, holding, isContended, isElection, stateOf, waiting } from '../../data/locks.js';
+import { freeLock, holding, isContended, isElection, stateOf, waiting } from '../../data/locks.js';
 import { href } from '../../shell/routes.js';
 import { count, duration, plural } from '../../ui/format.js';
 import { html } from '../../ui/html.js';
@@ -9,6 +9,8 @@ import { Deadlock, QueueLength, Status } from '../../ui/lock.js';
 import { Card, Empty, Loading, LockLink, Page, Stat } from '../../ui/parts.js';
 import { Table } from '../../ui/table.js';
 import { Advice, useStatistics } from '../advice.js';
+import { FreezeTable } from '../freezes/index.js';
+import { tally, useLatest } from '../locks/finished.js';
 import { Charts } from './charts.js';
 import { Health, Members } from './cluster.js';
 
@@ -59,8 +61,9 @@ function Contended({ rows, locks }) {
 
 /** @param {ViewProps} props */
 export function Overview({ visitor }) {
-  const { locks, activity, deadlocks, cluster, clusterAt, isLoaded, isPartial, status } = useLive();
+  const { locks, freezes, activity, deadlocks, cluster, clusterAt, isLoaded, isPartial, status } = useLive();
   const statistics = useStatistics();
+  const failed = useLatest(visitor.prefix, '', true);
   const now = Date.now();
   const all = [...locks.values()];
   const queues = all.filter(isContended);
@@ -70,8 +73,6 @@ export function Overview({ visitor }) {
   // A request for a pool or for several locks stands in several queues.
   const requests = new Set(waits.map(({ ticket }) => ticket)).size + sum((lock) => (isElection(lock) ? 0 : lock.moreWaiters));
   const standbys = sum((lock) => (isElection(lock) ? waiting(lock) : 0));
-  const holds = all.filter((lock) => firstHolder(lock)?.hold).length;
-  const onHold = holds > 0 && html` · <a href=${href('locks', { status: 'hold' })}>${count(holds)} on hold</a>`;
   const known = (/** @type {number} */ n) => (isLoaded ? `${count(n)}${isPartial ? '+' : ''}` : '–');
   const more = (deadlocks?.count ?? 0) - DEADLOCKS_MAX;
   return html`<${Page} title="Overview">
@@ -79,10 +80,13 @@ export function Overview({ visitor }) {
     ${more > 0 && html`<a href=${href('locks', { status: 'deadlocked' })}>${plural(more, 'more deadlock')}</a>`}
     <div class="stats">
       <${Health} cluster=${cluster} isReachable=${status !== 'Reconnecting' && now - clusterAt < STALE_MS} />
-      <${Stat} label="Held locks" value=${known(all.filter(holding).length)} note=${[plural(sum(holding), 'holder'), onHold]} />
+      <${Stat} label="Held locks" value=${known(all.filter(holding).length)} note=${plural(sum(holding), 'holder')} />
       <${Stat} label="Waiting requests" value=${known(requests)} note="on ${plural(queues.length, 'lock')}${standbys > 0 ? `, plus ${plural(standbys, 'standby')}` : ''}" />
       <${Stat} label="Longest current wait" value=${duration(longest?.ms)} note=${longest ? html`<${LockLink} name=${longest.key} />` : 'No request waits'} />
+      <${Stat} label="Failed locks" value=${tally(failed)} tone=${failed.records?.length ? 'danger' : undefined}
+        note=${html`<a href=${href('locks', { status: 'failed' })}>By their last run</a>`} />
     </div>
+    <${FreezeTable} freezes=${freezes.overlapping({ prefix: '' })} />
     ${isLoaded ? html`<${Charts} activity=${activity} />` : html`<${Card}><${Loading} /><//>`}
     <${Contended} rows=${isLoaded ? mostContended(activity, waits) : undefined} locks=${locks} />
     <${Advice} locks=${statistics.data?.keys} />

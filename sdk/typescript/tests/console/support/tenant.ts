@@ -39,7 +39,7 @@ export class Tenant {
     const { apiKey } = await createApiKey({
       licenceKey: licence.licenceKey,
       endpoint: shared().endpoints,
-      permissions: ['acquire', 'read', 'force', 'hold'],
+      permissions: ['acquire', 'read', 'force', 'long_lease', 'freeze'],
     });
     return new Tenant(licence, apiKey);
   }
@@ -58,6 +58,15 @@ export class Tenant {
     return send(this.apiKey, 'POST', path, body);
   }
 
+  /** Adds a freeze of `ann`, by default without an end. */
+  async freeze(terms: object): Promise<void> {
+    await this.post('/v1/freezes', { owner: 'ann', reason: 'the sale', ...terms });
+  }
+
+  async freezes(): Promise<Record<string, unknown>[]> {
+    return (await send<{ freezes: Record<string, unknown>[] }>(this.apiKey, 'GET', '/v1/freezes')).freezes;
+  }
+
   /** Acquires a lock, and releases it with these fields. */
   async run(key: string, owner: string, release: object = {}): Promise<void> {
     const { config } = await this.hold(key, owner);
@@ -70,11 +79,12 @@ export class Tenant {
     owner: string,
     terms: object = { lease: LONG },
   ): Promise<{ outcome: Promise<unknown> }> {
-    const waiting = async () => (await this.client.getLock(key))?.waiting ?? 0;
+    const path = `/v1/waiters?key=${encodeURIComponent(key)}`;
+    const waiting = async () => (await send<{ waiters: unknown[] }>(this.apiKey, 'GET', path)).waiters.length;
     const before = await waiting();
     const outcome = this.client
       .acquire({
-        key,
+        ...('keys' in terms ? { keys: terms.keys as string[] } : { key }),
         owner,
         ...terms,
         wait: LONG,
@@ -120,6 +130,8 @@ async function send<T>(secret: string, method: string, path: string, body?: obje
     body: body ? JSON.stringify(body) : null,
   });
   const text = await response.text();
+  // A busy machine can cost the cluster its leader for a moment.
+  if (method === 'GET' && response.status === 503) return send(secret, method, path);
   if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${text}`);
   return JSON.parse(text || '{}') as T;
 }
