@@ -92,8 +92,9 @@ parameters! {
         query("latest", text("Only include the first matching grant of each lock.")
             .schema_type(Type::Boolean)),
         query("failing", text(
-            "Only include the grant of each lock that finished last, and only if it reported a \
-            failure. Unlike `outcome=failure`, this omits a lock that has run again since.")
+            "Only include the grant of each lock that finished last, and only if it failed: it \
+            reported a failure, or it expired or was force-released on a lock that has reported an \
+            outcome before. Unlike `outcome=failure`, this omits a lock that has run again since.")
             .schema_type(Type::Boolean));
     AuditAfter = query("after", count(
         "Only return events with a higher id. By default, the newest events are returned."));

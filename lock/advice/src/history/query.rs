@@ -49,7 +49,8 @@ pub struct Filter {
     pub is_finished_only: bool,
     /// Only the first grant of each lock that meets the other conditions.
     pub is_latest_only: bool,
-    /// Only the grant of each lock that finished last, and only if it reported a failure.
+    /// Only the grant of each lock that finished last, and only if it reported a failure, or
+    /// expired or was force-released on a lock that has reported an outcome.
     pub is_failing_only: bool,
 }
 

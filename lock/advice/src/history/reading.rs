@@ -114,7 +114,8 @@ impl Reading {
             let at = self.position.stamp;
             let finished = records.filter(|record| record.is_finished(at));
             let last = finished.max_by_key(|record| record.released.or(record.ended));
-            if let Some(record) = last.filter(|record| record.outcome(at) == Some(false)) {
+            // The expiry of a lock that never reports an outcome is not the crash of a job.
+            if let Some(record) = last.filter(|record| lock.has_outcome && record.has_failed()) {
                 self.offer(lock, record);
             }
         } else if !self.query.filter.is_latest_only {

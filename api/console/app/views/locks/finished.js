@@ -19,7 +19,7 @@ const TYPING_MS = 250;
 
 /**
  * Reads the last run of each lock whose key or owner has all words of `text`.
- * @param {string | undefined} prefix @param {string} text @param {true} [failing] Omits the runs that reported no failure.
+ * @param {string | undefined} prefix @param {string} text @param {true} [failing] Omits the runs that did not fail.
  */
 export function useLatest(prefix, text, failing) {
   const words = text.split(/\s+/).sort((a, b) => b.length - a.length);
@@ -52,7 +52,7 @@ export function Finished({ records, isPartial, error, isFailed }) {
   if (error && !records) return html`<${Failed} title="The history could not be searched" error=${error} />`;
   const rows = records?.toSorted((a, b) => (a.key < b.key ? -1 : 1)).map(toRequest);
   const [label, about, empty] = isFailed
-    ? ['Failed', 'locks whose last run reported a failure', 'No matching lock has failed']
+    ? ['Failed', 'locks whose last run failed', 'No matching lock has failed']
     : ['Finished', 'the last run of each lock', 'No matching lock has a history'];
   const note = isPartial ? 'only recent locks; search or choose a prefix for others' : about;
   return html`<div class="finished"><${Paged} steady label=${label} help="runs" note=${note} columns=${COLUMNS} rows=${rows}

@@ -64,6 +64,23 @@ fn a_lock_is_failing_until_a_later_run_finishes() {
 }
 
 #[test]
+fn a_lost_lock_is_failing_only_if_it_reports_outcomes() {
+    let mut node = Node::new();
+    let mut failing = query("a", "*");
+    failing.filter.is_failing_only = true;
+    node.change("plain", &[LockChange::Expired(1)]);
+    report(&mut node, Released(2), true);
+    for (end, count) in [
+        (LockChange::Expired(3), 1),
+        (Released(4), 0),
+        (LockChange::ForceReleased(5), 1),
+    ] {
+        node.change("k", &[end]);
+        assert_eq!(node.read(failing.clone()).entries.len(), count);
+    }
+}
+
+#[test]
 fn a_pool_has_a_record_only_for_the_granted_member() {
     let mut node = Node::new();
     node.apply(["x", "y"].map(|key| event("a", key, Queued(1))));
