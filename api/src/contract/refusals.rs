@@ -535,7 +535,7 @@ fn limit(which: Limit) -> String {
 
 fn too_many_freezes() -> String {
     format!(
-        "limit reached: at most {} freezes of one identity, {} of them for prefixes, and {} in the cluster: remove unused freezes, or freeze a common prefix",
+        "limit reached: at most {} freezes of one identity, {} of them for prefixes, and {} in the cluster; an API key with a prefix gets only half of the identity's limits: remove unused freezes",
         limits::FREEZES_PER_IDENTITY_MAX,
         limits::PREFIX_FREEZES_PER_IDENTITY_MAX,
         limits::FREEZES_MAX,

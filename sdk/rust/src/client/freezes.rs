@@ -21,7 +21,8 @@ impl Client {
     ///
     /// [`Code::AlreadyFrozen`](crate::Code::AlreadyFrozen) if the target has a freeze and `replace`
     /// is not set, [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the
-    /// permission `freeze`, and [`Error::MaybeCreated`] if the outcome is unknown.
+    /// permission `freeze`, [`Code::LimitReached`](crate::Code::LimitReached) without a retry if
+    /// there are too many freezes, and [`Error::MaybeCreated`] if the outcome is unknown.
     pub async fn add_freeze(
         &self,
         identity: Option<&str>,

@@ -28,6 +28,10 @@ impl HedgedCall<'_> {
         if let Some(error) = failure.maybe_created(&self.call, request.node.endpoint()) {
             return Err(error);
         }
+        // Freezes, API keys and licences stay until somebody removes them.
+        if self.call.creates.is_some() && failure.error.code() == Some(&Code::LimitReached) {
+            return Err(failure.error);
+        }
         // Otherwise the first extend after a restore would have an unknown outcome.
         if failure.missed_cluster() {
             self.discount(request);
