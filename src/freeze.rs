@@ -14,6 +14,7 @@ use evermind_client::{Client, Code, Error, Freeze, FreezeTarget};
 use evermind_process::exit::Failure;
 use evermind_process::say;
 
+use self::holders::Holders;
 use self::target::Target;
 use crate::admin::identity::Found;
 use crate::cli::client_error::to_failure;
@@ -22,7 +23,7 @@ use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::lock::admin::Scope;
 
-/// The time limit of [`covering`]. It is short, because the command already has its result.
+/// The time limit of an extra read, such as [`covering`]. The command already has its result.
 const COVERING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Stop new grants on a lock or a prefix, for example to freeze deployments
@@ -39,7 +40,7 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     Add(add::Args),
-    /// List the freezes; with KEY or --prefix, only those that cover such a lock
+    /// List the freezes and their waiters; with KEY or --prefix, only those that cover such a lock
     List(Selection),
     /// End your own freeze, or a colleague's
     ///
@@ -71,9 +72,18 @@ fn list(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
         let read = client.freezes(scope.identity.as_deref(), target);
         let response = progress::wait_for(client, NO_RESPONSE_YET, read).await?;
         let freezes = response.value.freezes;
+        let mut text = show::table(&freezes);
+        if !scope.json && !freezes.is_empty() {
+            let holders = Holders {
+                client,
+                identity: scope.identity.as_deref(),
+                target,
+            };
+            text += &holders.waiting_behind(&freezes).await;
+        }
         let output = Output {
             json: response.body,
-            text: show::table(&freezes),
+            text,
         };
         let nothing = freezes.is_empty().then_some("no freezes");
         Ok(Found { output, nothing })

@@ -199,9 +199,12 @@ async fn add(args: &Args, client: &Client, target: FreezeTarget<'_>) -> Result<E
             Err(error) => say!("warning: cannot show who is still running: {error}"),
         }
     }
+    if let Some(doubt) = holders.doubt().await {
+        say!("warning: {doubt}");
+    }
     if let Some(wait) = args.wait {
         holders.wait(wait).await?;
-        say!("evermind: all holders have finished");
+        say!("evermind: no lock under this freeze is held");
     }
     Ok(ExitCode::SUCCESS)
 }

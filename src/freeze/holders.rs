@@ -1,13 +1,17 @@
 //! The clients that still hold a lock under a new freeze, and their queues.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use evermind_client::{Client, Code, Error, FreezeTarget, LockInfo, LockOf};
+use evermind_client::{
+    Client, Code, Error, Freeze, FreezeTarget, HistoryQuery, HistoryRecord, LockInfo, LockOf,
+};
 use evermind_process::exit::{Failure, LOST, TIMED_OUT};
 use futures_util::future::try_join_all;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::find;
+use super::show::arguments;
+use super::{COVERING_TIMEOUT, find};
 use crate::cli::client_error::to_failure;
 use crate::cli::{duration, progress, table};
 use crate::lock::show::{self, shown};
@@ -16,6 +20,8 @@ use crate::lock::show::{self, shown};
 const LOCKS_MAX: usize = 20;
 /// Maximum waiters that are shown for each lock.
 const QUEUE_MAX: u32 = 10;
+/// Maximum records of the history that are searched for waiters. The open ones come first.
+const RECORDS_MAX: u32 = 1_000;
 const POLL_EVERY: Duration = Duration::from_millis(500);
 
 pub(super) struct Holders<'a> {
@@ -31,23 +37,89 @@ impl Holders<'_> {
         let has_more = locks.len() > LOCKS_MAX;
         locks.truncate(LOCKS_MAX);
         let mut text = if locks.is_empty() {
-            "\nNobody is running.\n".to_owned()
+            "\nNo lock under this freeze is held.\n".to_owned()
         } else {
             format!("\nStill running:\n{}", show::table(&locks))
         };
         if has_more {
             text += "and more: see `evermind lock list`\n";
         }
-        let contended = locks.iter().filter(|lock| lock.waiting > 0);
-        let keys: Vec<&str> = match self.target {
-            // A lock can have waiters without a holder, but no list has such locks.
-            FreezeTarget::Key(key) => vec![key],
-            _ => contended.map(|lock| lock.key.as_str()).collect(),
-        };
+        let mut keys = self.awaited().await;
+        let contended = locks.into_iter().filter(|lock| lock.waiting > 0);
+        keys.extend(contended.map(|lock| lock.key));
         Ok(text + &self.queues(&keys).await?)
     }
 
-    async fn queues(&self, keys: &[&str]) -> Result<String, Error> {
+    /// Returns the table of the waiters behind `freezes`, or nothing if they cannot be read.
+    pub(super) async fn waiting_behind(&self, freezes: &[Freeze]) -> String {
+        let mut keys = self.awaited().await;
+        keys.retain(|key| {
+            freezes.iter().any(|freeze| match freeze.target() {
+                FreezeTarget::All => true,
+                FreezeTarget::Prefix(prefix) => key.starts_with(prefix),
+                FreezeTarget::Key(frozen) => key == frozen,
+            })
+        });
+        match timeout(COVERING_TIMEOUT, self.queues(&keys)).await {
+            Ok(Ok(text)) => text,
+            _ => String::new(),
+        }
+    }
+
+    /// Returns a warning if the target is probably a mistake, because no client has used it.
+    pub(super) async fn doubt(&self) -> Option<String> {
+        let target = self.target;
+        if target == FreezeTarget::All || !self.records(target, 1).await?.is_empty() {
+            return None;
+        }
+        if let FreezeTarget::Key(key) = target {
+            let folder = format!("{key}/");
+            let folder = FreezeTarget::Prefix(&folder);
+            if let Some([other]) = self.records(folder, 1).await.as_deref() {
+                return Some(format!(
+                    "no client has used {target}, and its freeze does NOT stop locks such as {:?}; to freeze those, pass {}",
+                    other.key,
+                    arguments(folder),
+                ));
+            }
+        }
+        Some(format!(
+            "the history knows no lock for {target}, so this freeze may stop nothing; compare it with the keys in `evermind lock list`"
+        ))
+    }
+
+    /// Returns the keys that may have waiters. No list has a lock without a holder, but the history
+    /// has its open waits.
+    async fn awaited(&self) -> BTreeSet<String> {
+        if let FreezeTarget::Key(key) = self.target {
+            return [key.to_owned()].into();
+        }
+        let records = self.records(self.target, RECORDS_MAX).await;
+        let records = records.into_iter().flatten();
+        let waits = records.filter(|it| it.fencing_token.is_none() && it.ended_ms.is_none());
+        waits.map(|wait| wait.key).collect()
+    }
+
+    /// Returns the first records of the history, or `None` if it cannot be read soon.
+    async fn records(&self, target: FreezeTarget<'_>, limit: u32) -> Option<Vec<HistoryRecord>> {
+        let (key, prefix) = match target {
+            FreezeTarget::All => (None, ""),
+            FreezeTarget::Prefix(prefix) => (None, prefix),
+            FreezeTarget::Key(key) => (Some(key), ""),
+        };
+        let query = HistoryQuery {
+            identity: self.identity,
+            key,
+            prefix,
+            limit: Some(limit),
+            ..HistoryQuery::default()
+        };
+        let page = timeout(COVERING_TIMEOUT, self.client.history(&query)).await;
+        Some(page.ok()?.ok()?.value.records)
+    }
+
+    async fn queues(&self, all: &BTreeSet<String>) -> Result<String, Error> {
+        let keys: Vec<&str> = all.iter().take(LOCKS_MAX).map(String::as_str).collect();
         let read = |key| self.client.waiters(self.lock(key), None, Some(QUEUE_MAX));
         let pages = try_join_all(keys.iter().copied().map(read)).await?;
         let mut rows = Vec::new();
@@ -62,7 +134,7 @@ impl Holders<'_> {
         }
         let table = table::render(&["KEY", "OWNER", "WAITED"], &rows);
         let mut text = format!("\nWaiting:\n{table}");
-        if pages.iter().any(|page| page.value.cursor.is_some()) {
+        if all.len() > keys.len() || pages.iter().any(|page| page.value.cursor.is_some()) {
             text += "and more: see `evermind lock waiters KEY`\n";
         }
         Ok(text)

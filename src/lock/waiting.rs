@@ -104,10 +104,12 @@ async fn track(
     }
 }
 
-/// Describes the first of the request's locks that is frozen or held, or else a hold-off. Returns
-/// `None` if a lock cannot be read.
+/// Describes the freeze that suspends the request, or else the first holder that it waits for, or
+/// else a hold-off. Returns `None` if a lock cannot be read.
 async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<Reason> {
     let keys = request.all_keys();
+    let is_pool = request.any_of.is_some();
+    let (mut frozen, mut first_held) = (0, None);
     for key in keys {
         let (freeze, lock) = match client.show(key, false).await {
             Ok(lock) => (lock.value.freeze.clone(), Some(lock.value)),
@@ -121,9 +123,20 @@ async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<Reason
             Err(_) => return None,
         };
         if let Some(freeze) = freeze {
-            return Some(Reason::Frozen(who_and_why(&freeze)));
+            frozen += 1;
+            // A request for a pool still waits for the members that are not frozen.
+            if !is_pool || frozen == keys.len() {
+                return Some(Reason::Frozen(who_and_why(&freeze)));
+            }
+        } else if first_held.is_none() {
+            first_held = lock;
         }
-        let Some(lock) = lock else { continue };
+        if is_pool && first_held.is_some() {
+            break;
+        }
+    }
+    if let Some(lock) = first_held {
+        let key = lock.key.as_str();
         let subject = if keys.len() > 1 { key } else { "it" };
         let position = position(client, &lock, request.owner.as_deref()).await;
         let position =

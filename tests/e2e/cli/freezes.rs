@@ -109,7 +109,11 @@ fn a_freeze_says_who_and_why_until_a_colleague_ends_it() {
     let next_event = || std::iter::from_fn(|| watch.line(SOON)).find(|it| it.contains("frozen"));
 
     let add = "freeze add a/k --reason audit --owner ann";
-    prints(&cluster, add, &["Nobody is running", "freeze remove a/k"]);
+    prints(
+        &cluster,
+        add,
+        &["No lock under this freeze is held", "freeze remove a/k"],
+    );
     assert!(next_event().unwrap().contains("key a/k  ann (audit)"));
     let refused = cluster.operate("lock run a/k --wait 0 -- true");
     let second = cluster.operate("freeze add a/k --reason other");
@@ -239,4 +243,53 @@ fn a_reservation_with_an_unknown_outcome_is_undone() {
     let count = |path: &str| seen.iter().filter(|(seen, _)| seen == path).count();
     let counts = ["/lock/release", "/v1/freezes?key=k"].map(count);
     assert_eq!(counts, [1, 2], "{seen:?}");
+}
+
+#[test]
+fn a_target_that_no_client_has_used_gets_a_warning() {
+    let cluster = TestCluster::start_alone();
+    cluster.succeeds("lock acquire deploy/prod --lease 1h --uuid u");
+    let blind = cluster.succeeds("keys create --allow freeze").stdout;
+    let add = |words: &str| (cluster.succeeds(&format!("freeze add {words} --reason r"))).stderr;
+    for (words, warning) in [
+        ("deploy --wait 0", "pass --prefix deploy/"),
+        ("--prefix /deploy/ --json", "knows no lock"),
+        ("deploy/{eu,us}", "knows no lock"),
+    ] {
+        let stderr = add(words);
+        assert!(stderr.contains(warning), "{words}: {stderr}");
+    }
+    let unread = format!("other --json --api-key {}", blind.trim());
+    for words in ["deploy/prod", "--prefix deploy/", "--all", &unread] {
+        let stderr = add(words);
+        assert!(!stderr.contains("warning"), "{words}: {stderr}");
+    }
+}
+
+#[test]
+fn waiters_without_a_holder_are_shown_and_learn_what_they_wait_for() {
+    let cluster = TestCluster::start_alone();
+    cluster.succeeds("lock acquire a --lease 1h --uuid u --owner bob");
+    cluster.succeeds("freeze add --prefix d/ --reason r --owner ann");
+    let both = start(&cluster, "lock run a d/1 --wait 5s --owner both -- true");
+    let any = start(&cluster, "lock run --any-of d/2 a --wait 5s -- true");
+    await_waiters(&cluster, "d/1", 1);
+    for line in ["freeze list", "freeze add --prefix d/ --replace"] {
+        prints(&cluster, line, &["Waiting", "d/1", "both"]);
+    }
+    let frozen = r#"waiting for a, d/1: the prefix "d/" is frozen by ann"#;
+    both.end(SOON).failed(NOT_ACQUIRED, frozen);
+    any.end(SOON).failed(NOT_ACQUIRED, ": a is held by bob");
+}
+
+#[test]
+fn the_limit_on_freezes_is_not_retried() {
+    let node = Node::new(|_, _| Some((429, json!({ "code": "limit_reached", "message": "full" }))));
+    let mut command = evermind();
+    command.args("freeze add k --reason r --api-key evk --url".split(' '));
+    command.arg(&node.url);
+    run(command, SOON).failed(NOT_ACQUIRED, "no longer needed");
+    let seen = node.seen.lock().unwrap();
+    let adds = seen.iter().filter(|(path, _)| path == "/v1/freezes");
+    assert_eq!(adds.count(), 1, "{seen:?}");
 }
