@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -176,6 +177,32 @@ fn succeed(client: &Client, key: &str) {
     assert_eq!(client.take(key, "u", HOUR_MS).status, 200);
     let release = json!({"key": key, "uuid": "u", "outcome": "success"});
     assert_eq!(client.post("/lock/release", &release).status, 200);
+}
+
+#[test]
+fn the_page_of_each_node_is_well_formed() {
+    let cluster = TestCluster::start_with(&["--monitor-jobs", "default:cron/"]);
+    succeed(&cluster.client(1), "cron/hourly");
+    let file = cluster.dir().join("metrics.txt");
+    for address in cluster.addresses() {
+        let mut connection = Connection::open(address).unwrap();
+        let answer = connection.call(&Request::get("/metrics"), SOON).unwrap();
+        fs::write(&file, &answer.body).unwrap();
+        let page = fs::read_to_string(&file).unwrap();
+        let mut families = BTreeSet::new();
+        for line in page.lines().filter(|line| line.starts_with("# TYPE ")) {
+            assert!(families.insert(line), "twice: {line}");
+        }
+        assert!(families.len() > 10, "{page}");
+        let mut promtool = Command::new("promtool");
+        promtool.args(["check", "metrics"]);
+        promtool.stdin(fs::File::open(&file).unwrap());
+        let checked = promtool.output().unwrap();
+        // `promtool` reads the older text format, in which the help of a counter has `_total` too.
+        let faults = String::from_utf8_lossy(&checked.stderr);
+        let is_harmless = |line: &str| line.ends_with("_total no help text");
+        assert!(faults.lines().all(is_harmless), "{faults}");
+    }
 }
 
 /// Completes at least `cycles` cycles. The keys have no digits, like those of jobs. Each is used

@@ -27,9 +27,7 @@ pub(crate) async fn page<B: Backend>(state: &AppState<B>) -> Page {
         &status.cluster,
         state.backend.is(Condition::Ready),
     );
-    write_node(&mut page, status.metrics);
-    let (reserved, connections_max) = state.slots.usage();
-    write_usage(&mut page, "connections", reserved, connections_max);
+    write_node(&mut page, status.metrics, state.slots.usage());
     state.http_metrics.write(&mut page);
     page.count(
         FAILING_RULES,
@@ -85,7 +83,7 @@ fn write_cluster(page: &mut Page, status: &ClusterStatus, has_leader: bool) {
     }
 }
 
-fn write_node(page: &mut Page, node: NodeMetrics) {
+fn write_node(page: &mut Page, node: NodeMetrics, (connections, connections_max): (usize, usize)) {
     page.count(LEADER_CHANGES, &[], node.leader_changes);
     for (peer, time) in &node.round_trips {
         page.number(ROUND_TRIP, &[&peer.to_string()], time.as_secs_f64());
@@ -103,6 +101,7 @@ fn write_node(page: &mut Page, node: NodeMetrics) {
     for (limit, used, bound) in node.limits {
         write_usage(page, limit, used, bound);
     }
+    write_usage(page, "connections", connections, connections_max);
     page.distribution(DISK_SYNC, &[], node.syncs);
 }
 
