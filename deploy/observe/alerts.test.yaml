@@ -489,7 +489,7 @@ tests:
         alertname: EvermindJobMissing
         exp_alerts:
           - exp_labels: {severity: warning, job: evermind, tenant: t, key: typo}
-            exp_annotations: {summary: "The job typo of t has a threshold, but no metrics"}
+            exp_annotations: {summary: "The job typo of t has no metrics"}
       - eval_time: 18m
         alertname: EvermindJobMissing
       - eval_time: 5m
@@ -497,3 +497,39 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: evermind, tenant: t, prefix: cron/}
             exp_annotations: {summary: 7 locks under cron/ of t are not monitored}
+
+  # A restore after 20 min ends the series of all jobs. `back` runs again, and `retired` has Inf, as
+  # have all jobs of the second cluster.
+  - interval: 4m
+    input_series:
+      - series: evermind:job_max_age_seconds{job="evermind",tenant="t",key="retired"}
+        values: Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf
+      - series: evermind:job_max_age_seconds{job="evermind-2"}
+        values: Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="gone"}
+        values: 0x5 stale
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="retired"}
+        values: 0x5 stale
+      - series: evermind_job_held_seconds{job="evermind-2",instance="n1",tenant="t",key="gone"}
+        values: 0x5 stale
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="back"}
+        values: 0x5 stale _ 0x420
+      - series: evermind_jobs_exported{job="evermind",instance="n1",tenant="t",prefix="cron/"}
+        values: 3x5 0 0 1x420
+      - series: evermind_jobs_exported{job="evermind",instance="n1",tenant="t",prefix="corn/"}
+        values: 0x420
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: EvermindJobMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: gone}
+            exp_annotations: {summary: The job gone of t has no metrics}
+      - eval_time: 27h
+        alertname: EvermindJobMissing
+      - eval_time: 24h
+        alertname: EvermindJobPrefixEmpty
+      - eval_time: 26h
+        alertname: EvermindJobPrefixEmpty
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, prefix: corn/}
+            exp_annotations: {summary: No job has run under the monitored prefix corn/ of t}

@@ -7,7 +7,8 @@ use tokio::time::timeout;
 
 use super::page::Page;
 use super::table::{
-    JOB_FIRST_SEEN, JOB_HELD, JOB_LAST_FAILURE, JOB_LAST_SUCCESS, JOB_WAITERS, JOBS_OMITTED, Metric,
+    JOB_FIRST_SEEN, JOB_HELD, JOB_LAST_FAILURE, JOB_LAST_SUCCESS, JOB_WAITERS, JOBS_EXPORTED,
+    JOBS_OMITTED, Metric,
 };
 use crate::backend::{Backend, Clock, Condition};
 use crate::request::state::AppState;
@@ -48,6 +49,12 @@ fn write_report(page: &mut Page, prefixes: &[JobPrefix], report: &JobReport, now
     });
     for job in &report.jobs {
         page.count(JOB_WAITERS, &labels(job), job.waiters as u64);
+    }
+    for prefix in prefixes {
+        let names @ [identity, start] = [prefix.identity.as_str(), prefix.prefix.as_str()];
+        let jobs = report.jobs.iter().map(labels);
+        let covered = jobs.filter(|[tenant, key]| *tenant == identity && key.starts_with(start));
+        page.count(JOBS_EXPORTED, &names, covered.count() as u64);
     }
     for (prefix, omitted) in prefixes.iter().zip(&report.omitted) {
         let names = [prefix.identity.as_str(), prefix.prefix.as_str()];

@@ -72,6 +72,7 @@ metrics! {
     JOB_FIRST_SEEN = "evermind_job_first_seen_timestamp_seconds" Gauge ["tenant", "key"] "Unix time since which the history has known the lock of a monitored job",
     JOB_HELD = "evermind_job_held_seconds" Gauge ["tenant", "key"] "Time for which the oldest holder has held the lock of a monitored job; 0 if every holder has released it",
     JOB_WAITERS = "evermind_job_waiters" Gauge ["tenant", "key"] "Number of acquires that wait for the lock of a monitored job",
+    JOBS_EXPORTED = "evermind_jobs_exported" Gauge ["tenant", "prefix"] "Number of locks under a monitored prefix that have metrics; it stays 0 if the tenant or the prefix is mistyped",
     JOBS_OMITTED = "evermind_jobs_omitted" Gauge ["tenant", "prefix"] "Number of locks under a monitored prefix that have no metrics, because at most 1,000 jobs are exported",
     BUILD_INFO = "evermind_build_info" Gauge ["version", "cluster_version"] "Always 1; the labels are the binary's version and the cluster version",
     CPU = "process_cpu_seconds" Counter [] "User and system CPU time of this process",

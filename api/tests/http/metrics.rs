@@ -133,9 +133,14 @@ async fn only_monitored_locks_are_named_and_only_by_a_ready_node() {
         format!("evermind_job_first_seen_timestamp_seconds{labels} 86401.0"),
         format!("evermind_job_held_seconds{labels} 0.0"),
         format!("evermind_job_waiters{labels} 1"),
+        r#"evermind_jobs_exported{tenant="acme",prefix="cron/"} 1"#.to_owned(),
         r#"evermind_jobs_omitted{tenant="acme",prefix="cron/"} 0"#.to_owned(),
     ];
     assert_eq!(samples.collect::<Vec<_>>(), expected);
+
+    server.monitor_jobs("amce:cron/");
+    let mistyped = r#"evermind_jobs_exported{tenant="amce",prefix="cron/"} 0"#;
+    assert!(page().await.contains(mistyped));
 
     server.fake.answer(Answer::Lag);
     assert!(!page().await.contains("evermind_job"));

@@ -209,16 +209,29 @@ groups:
           summary: The job {{ $labels.key }} of {{ $labels.tenant }} has held its lock for {{ $value | humanizeDuration }}
 
       - alert: EvermindJobMissing
-        # A job without a series cannot be overdue. An outage has its own alert.
+        # A job without a series cannot be overdue. This covers the jobs that have a threshold or were
+        # seen recently, unless they are retired. An outage has its own alert.
         expr: >-
-          max by (job, tenant, key) (evermind:job_max_age_seconds{key!=""}) < Inf
+          (
+            max by (job, tenant, key) (evermind:job_max_age_seconds{key!=""})
+            or max by (job, tenant, key) (last_over_time(evermind_job_held_seconds[26h]))
+              unless on (job) evermind:job_max_age_seconds{key=""} == Inf
+          ) < Inf
           unless max by (job, tenant, key) (last_over_time(evermind_job_held_seconds[5m]))
           unless on (job) max by (job) (evermind_has_leader or 0 * up{job=~"evermind.*"}) == 0
         for: 3m
         labels:
           severity: warning
         annotations:
-          summary: The job {{ $labels.key }} of {{ $labels.tenant }} has a threshold, but no metrics
+          summary: The job {{ $labels.key }} of {{ $labels.tenant }} has no metrics
+
+      - alert: EvermindJobPrefixEmpty
+        expr: max by (job, tenant, prefix) (last_over_time(evermind_jobs_exported[5m])) == 0
+        for: 25h
+        labels:
+          severity: warning
+        annotations:
+          summary: No job has run under the monitored prefix {{ $labels.prefix }} of {{ $labels.tenant }}
 
       - alert: EvermindJobsOmitted
         expr: max by (job, tenant, prefix) (last_over_time(evermind_jobs_omitted[5m])) > 0
