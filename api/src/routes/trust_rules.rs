@@ -69,8 +69,8 @@ pub(crate) async fn create<B: Backend>(
         .transpose()?;
     let mut hash = KeyHash([0; 32]);
     getrandom::fill(&mut hash.0)?;
-    let warning = probe(&rule).await;
-    let warning = warning.or_else(|| overlap(&state, &rule, &terms, replaces));
+    let outage = probe(&rule).await;
+    let rivals = rivals(&state, &rule, &terms, replaces);
     let action = Action::CreateTrustRule(Box::new(CreateTrustRule {
         licence,
         hash,
@@ -80,6 +80,11 @@ pub(crate) async fn create<B: Backend>(
     }));
     let reply = move |outcome| match outcome {
         Outcome::ApiKeyCreated(id) => {
+            let warnings = [overlap(&rivals, id, replaces), outage];
+            let warning = warnings
+                .into_iter()
+                .flatten()
+                .reduce(|a, b| format!("{a}; also, {b}"));
             let id = key_id(id);
             let mut response = json(&NewTrustRule { id, warning });
             *response.status_mut() = StatusCode::CREATED;
@@ -89,7 +94,9 @@ pub(crate) async fn create<B: Backend>(
     };
     let record = Record::new(sender, Actor::AdminToken(operator.0), &action);
     let _turn = state.rule_changes.lock().await;
-    record.decide(&state, action, reply).await
+    let decided = record.decide(&state, action, reply).await;
+    state.tokens.follow_rules(&state.backend);
+    decided
 }
 
 /// Returns the reason why the rule's keys cannot be fetched now.
@@ -102,15 +109,16 @@ async fn probe(rule: &TrustRule) -> Option<String> {
     Some(format!("the issuer's keys could not be fetched: {why}"))
 }
 
-/// Describes an older rule that keeps some tokens of `new`, and treats them differently.
-fn overlap<B: Backend>(
+/// Returns the other rules that match some tokens of `new`, and treat them differently.
+fn rivals<B: Backend>(
     state: &AppState<B>,
     new: &TrustRule,
     terms: &KeyTerms,
     replaces: Option<KeyId>,
-) -> Option<String> {
-    let rules = state.find_local(|table| Some(Arc::clone(table.trust_rules())))?;
-    let (key, _) = rules.iter().find(|&(&key, old)| {
+) -> Vec<KeyId> {
+    let rules = state.find_local(|table| Some(Arc::clone(table.trust_rules())));
+    let rules = rules.unwrap_or_default();
+    let found = rules.iter().filter(|&(&key, old)| {
         let agrees = |(name, own): (&TrustText, &Pattern)| {
             let other = old.claims.get(name);
             other.is_none_or(|other| own.overlaps(other))
@@ -124,8 +132,20 @@ fn overlap<B: Backend>(
             && old.subject.overlaps(&new.subject)
             && new.claims.iter().all(agrees)
             && !is_equivalent()
-    })?;
-    let key = key_id(*key);
+    });
+    found.map(|(key, _)| *key).collect()
+}
+
+/// Describes the most surprising of the `rivals` of the rule that has got the API key `id`.
+fn overlap(rivals: &[KeyId], id: KeyId, replaces: Option<KeyId>) -> Option<String> {
+    let has_overtaken = |key: &&KeyId| replaces.is_some_and(|old| (old..id).contains(*key));
+    if let Some(key) = rivals.iter().find(has_overtaken) {
+        let key = key_id(*key);
+        return Some(format!(
+            "the replaced rule took precedence over {key}, but its replacement is newer and does not: a token that matches both NOW ACTS AS {key}, which may allow more. To restore the order, delete {key} and create it again"
+        ));
+    }
+    let key = key_id(*rivals.first()?);
     Some(format!(
         "this rule overlaps {key}, which has other restrictions or keys; a token that matches both acts as the older of the two"
     ))

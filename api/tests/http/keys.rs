@@ -267,3 +267,25 @@ async fn an_operator_creates_a_key_of_the_built_in_licence() {
         .await;
     assert_eq!(unknown.error(), (404, "licence_not_found"));
 }
+
+#[tokio::test]
+async fn a_replacement_that_loses_its_precedence_is_reported_during_an_outage_too() {
+    let server = Server::start(Answer::Apply).await;
+    let create = async |subject: &str, mut body: serde_json::Value| {
+        let issuer = "https://127.0.0.1:1";
+        body["trustRule"] = json!({ "issuer": issuer, "audience": "a", "subject": subject });
+        let (path, body) = ("/admin/licences/lic_1/trust-rules", body.to_string());
+        server.admin("POST", path, Some(&body)).await.json()
+    };
+    let narrow = create("repo:acme/app", json!({})).await;
+    let wide = create("repo:acme/*", json!({ "permissions": ["force"] })).await;
+    let renamed = json!({ "name": "app", "replaces": narrow["id"] });
+    let tightened = json!({ "permissions": ["read"], "replaces": narrow["id"] });
+    let lost = format!("NOW ACTS AS {}", wide["id"].as_str().unwrap());
+    for (body, part) in [(renamed, "the older of the two"), (tightened, &lost)] {
+        let created = create("repo:acme/app", body).await;
+        let warning = created["warning"].as_str().unwrap();
+        assert!(warning.contains(part), "{warning}");
+        assert!(warning.contains("could not be fetched"), "{warning}");
+    }
+}
