@@ -113,7 +113,9 @@ impl KeyFile {
         let text = json!({ "fetched_s": now_s(), "keys": &*keys }).to_string();
         self.last = Some((Instant::now(), keys));
         let path = self.path.clone();
-        if let Ok(Err(error)) = spawn_blocking(move || write(&path, &text)).await {
+        // The old file may have a key that the issuer has withdrawn, which a restart would accept.
+        let save = move || write(&path, &text).inspect_err(|_| drop(fs::remove_file(&path)));
+        if let Ok(Err(error)) = spawn_blocking(save).await {
             let file = self.path.display();
             tracing::warn!(%file, %error, "cannot save the keys of a token issuer");
         }
@@ -139,4 +141,21 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
 
 fn now_s() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failed_write_deletes_the_old_keys() -> io::Result<()> {
+        let dir = std::env::temp_dir().join(format!("evermind-keys-{}", std::process::id()));
+        let path = dir.join("issuer.json");
+        write(&path, "withdrawn")?;
+        fs::create_dir_all(path.with_extension("tmp"))?;
+        let mut file = KeyFile { path, last: None };
+        file.save(Arc::default()).await;
+        assert!(!file.path.exists());
+        fs::remove_dir_all(dir)
+    }
 }
