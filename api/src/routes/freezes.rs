@@ -7,10 +7,12 @@ use axum::extract::State;
 use evermind_lock::command::Action;
 use evermind_lock::freeze::{AddFreeze, FreezeId, FreezeTarget, FreezeView, RemoveFreeze};
 use evermind_lock::key_terms::Permission;
-use evermind_lock::names::Owner;
+use evermind_lock::limits::LICENCES_MAX;
+use evermind_lock::names::{Owner, TenantId};
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::LockTable;
 use evermind_protocol::{Code, Freeze, FreezeList, FreezeRemoved, FreezeRequest};
+use evermind_raft::api::Consistency;
 use http::{Request, Response};
 
 use super::audit::{Record, Sender};
@@ -33,7 +35,7 @@ use crate::request::{body, respond};
 /// While a freeze covers a key, that key gets no new grant. Holders keep their locks, and waiters
 /// keep their positions. A target has one freeze, so a repeated request fails with 409
 /// `already_frozen`, unless it sets `replace`. Requires an API key with the `freeze` permission, or
-/// the admin token.
+/// the admin token and an identity that a licence has.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/freezes", operation_id = "addFreeze", tag = "lock-admin",
     request_body(content = ref("#/components/schemas/FreezeRequest")),
@@ -53,6 +55,10 @@ pub(crate) async fn add<B: Backend>(
     let add = new_freeze(&wanted, who.key(), identity, default_owner(&who)).map_err(soften)?;
     who.may(&state, Permission::Freeze, add.id.target.text())
         .map_err(soften)?;
+    if who.key().is_none() {
+        let checked = check_tenant(&state, &add.id.identity).await;
+        checked.map_err(soften)?;
+    }
     let (id, action) = (add.id.clone(), Action::AddFreeze(add.clone()));
     let node = Arc::clone(&state);
     let reply = move |outcome| match outcome {
@@ -62,6 +68,21 @@ pub(crate) async fn add<B: Backend>(
     let record = Record::new(sender, who.actor(), &action);
     let decided = record.decide(&state, action, reply).await;
     decided.map_err(|problem| soften(name_existing(&state, &id, problem)))
+}
+
+/// Refuses a tenant that no licence has. Its freeze would succeed, and stop nothing.
+async fn check_tenant<B: Backend>(state: &AppState<B>, identity: &TenantId) -> Result<(), Problem> {
+    let is_known = |table: &LockTable| {
+        let licences = table.licences(None, LICENCES_MAX, 0);
+        licences.iter().any(|licence| licence.identity == *identity)
+    };
+    if respond::read_table(state, Consistency::Linearizable, is_known).await? {
+        return Ok(());
+    }
+    Err(Problem::invalid(format!(
+        "no licence has the identity {:?}, so nothing was frozen; hint: `GET /admin/licences` lists the identities",
+        identity.as_str()
+    )))
 }
 
 /// Returns the subject of the caller's token, or else the name of its API key or admin token.

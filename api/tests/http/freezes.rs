@@ -188,3 +188,16 @@ async fn an_api_key_needs_the_permission_and_stays_inside_its_prefix() {
         assert_eq!(targets(&listed["freezes"]), expected);
     }
 }
+
+#[tokio::test]
+async fn a_tenant_without_a_licence_cannot_be_frozen() {
+    let server = Server::start(Answer::Apply).await;
+    let (path, body) = ("/admin/freezes/tsets", r#"{"all":true,"reason":"r"}"#);
+    let refused = server.admin("POST", path, Some(body)).await;
+    assert_eq!(refused.error(), (400, "invalid_request"));
+    let listed = server.admin("GET", path, None).await;
+    assert_eq!(listed.json()["freezes"], json!([]));
+    let path = format!("{path}?all=true");
+    let removed = server.admin("DELETE", &path, None).await;
+    assert_eq!(removed.error(), (404, "freeze_not_found"));
+}
