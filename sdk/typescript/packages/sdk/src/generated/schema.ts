@@ -240,7 +240,7 @@ export interface paths {
          * @description While a freeze covers a key, that key gets no new grant. Holders keep their locks, and waiters
          *     keep their positions. A target has one freeze, so a repeated request fails with 409
          *     `already_frozen`, unless it sets `replace`. Requires an API key with the `freeze` permission, or
-         *     the admin token.
+         *     the admin token and an identity that a licence has.
          */
         post: operations["addFreeze"];
         /**
@@ -276,7 +276,7 @@ export interface paths {
          * @description While a freeze covers a key, that key gets no new grant. Holders keep their locks, and waiters
          *     keep their positions. A target has one freeze, so a repeated request fails with 409
          *     `already_frozen`, unless it sets `replace`. Requires an API key with the `freeze` permission, or
-         *     the admin token.
+         *     the admin token and an identity that a licence has.
          */
         post: operations["addFreezeAsOperator"];
         /**
@@ -6426,7 +6426,7 @@ export interface operations {
                 finished?: boolean;
                 /** @description Only include the first matching grant of each lock. */
                 latest?: boolean;
-                /** @description Only include the grant of each lock that finished last, and only if it reported a failure. Unlike `outcome=failure`, this omits a lock that has run again since. */
+                /** @description Only include the grant of each lock that finished last, and only if it failed: it reported a failure, or it expired or was force-released on a lock that has reported an outcome before. Unlike `outcome=failure`, this omits a lock that has run again since. */
                 failing?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
@@ -7446,7 +7446,7 @@ export interface operations {
                 finished?: boolean;
                 /** @description Only include the first matching grant of each lock. */
                 latest?: boolean;
-                /** @description Only include the grant of each lock that finished last, and only if it reported a failure. Unlike `outcome=failure`, this omits a lock that has run again since. */
+                /** @description Only include the grant of each lock that finished last, and only if it failed: it reported a failure, or it expired or was force-released on a lock that has reported an outcome before. Unlike `outcome=failure`, this omits a lock that has run again since. */
                 failing?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
