@@ -21,7 +21,7 @@ const TOPICS = [
     title: 'Runs and history',
     text: `Each grant is a run. A client reports success or failure with its release; otherwise the run is only "Released".
       "Expired" means that the holder stopped renewing its lease. Refused tries are requests that failed while the run had the lock.
-      The filter "Failed" lists the locks whose last run reported a failure.`,
+      The filter "Failed" lists the locks whose last run failed.`,
     command: 'evermind lock history KEY --check 25h',
     operation: 'reads/getHistory',
   },
