@@ -118,7 +118,7 @@ fn an_extend_and_a_release_have_only_their_own_options() {
         assert_eq!(encode_to_vec(&release, standard()).unwrap(), bytes);
         Some((release.after_ms, release.outcome.is_some()))
     };
-    let [after, sets_lease, outcome]: [&[u8]; 3] = [&[5, 9], &[8], &[9, 1, 0]];
+    let [after, sets_lease, outcome]: [&[u8]; 3] = [&[5, 9], &[7], &[8, 1, 0]];
     assert_eq!(extend(&[]), Some(LeaseChange::Add(9)));
     assert_eq!(extend(&[sets_lease]), Some(LeaseChange::Set(9)));
     assert_eq!(release(&[]), Some((0, false)));
