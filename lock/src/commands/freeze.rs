@@ -11,12 +11,12 @@ use crate::outcome::{Limit, Missing, Refusal};
 use crate::transition::Transition;
 
 pub(super) fn add(t: &mut Transition<'_>, add: AddFreeze) -> Result<(), Refusal> {
-    let id = authorized(t, add.caller, add.id)?;
+    let (id, is_confined) = authorized(t, add.caller, add.id)?;
     let since_ms = frozen_since_ms(t, &id);
     if since_ms.is_some() && !add.replaces {
         return Err(Refusal::AlreadyFrozen);
     }
-    if !t.state.freezes.has_room_for(&id) {
+    if !t.state.freezes.has_room_for(&id, is_confined) {
         return Err(Refusal::LimitReached(Limit::Freezes));
     }
     let now_ms = t.now_ms();
@@ -40,7 +40,7 @@ pub(super) fn add(t: &mut Transition<'_>, add: AddFreeze) -> Result<(), Refusal>
 }
 
 pub(super) fn remove(t: &mut Transition<'_>, remove: RemoveFreeze) -> Result<(), Refusal> {
-    let id = authorized(t, remove.caller, remove.id)?;
+    let (id, _) = authorized(t, remove.caller, remove.id)?;
     frozen_since_ms(t, &id).ok_or(Refusal::FreezeNotFound)?;
     t.end_freeze(&id, FreezeEnd::Removed);
     Ok(())
@@ -56,14 +56,15 @@ fn frozen_since_ms(t: &mut Transition<'_>, id: &FreezeId) -> Option<u64> {
     None
 }
 
-/// Checks that the caller may freeze a target, and returns the target in the caller's tenant.
+/// Checks that the caller may freeze a target, and returns the target in the caller's tenant. Also
+/// returns whether the caller is confined to a prefix.
 fn authorized(
     t: &mut Transition<'_>,
     caller: Option<KeyId>,
     id: FreezeId,
-) -> Result<FreezeId, Refusal> {
+) -> Result<(FreezeId, bool), Refusal> {
     let Some(caller) = caller else {
-        return Ok(id);
+        return Ok((id, false));
     };
     let wall_ms = t.state.wall_ms;
     let caller = (t.state.accounts).caller(caller, Permission::Freeze, None, wall_ms)?;
@@ -71,8 +72,9 @@ fn authorized(
     if !id.target.text().starts_with(prefix) {
         return Err(Refusal::Forbidden(Missing::Prefix));
     }
-    Ok(FreezeId {
+    let id = FreezeId {
         identity: caller.identity,
         target: id.target,
-    })
+    };
+    Ok((id, caller.prefix.is_some()))
 }

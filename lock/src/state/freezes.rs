@@ -99,13 +99,15 @@ impl Freezes {
             .any(|(_, record)| record.freeze.is_some())
     }
 
-    /// Returns `true` if the limits allow a record for this target.
-    pub(crate) fn has_room_for(&self, id: &FreezeId) -> bool {
+    /// Returns `true` if the limits allow a record for this target. A caller that is confined to a
+    /// prefix gets only half of the tenant's limits, so that it cannot prevent a wider freeze.
+    pub(crate) fn has_room_for(&self, id: &FreezeId, is_confined: bool) -> bool {
         let identity = &id.identity;
+        let share = |limit: usize| if is_confined { limit / 2 } else { limit };
         let has_room_for_prefix =
-            || self.prefixes(identity).count() < PREFIX_FREEZES_PER_IDENTITY_MAX;
+            || self.prefixes(identity).count() < share(PREFIX_FREEZES_PER_IDENTITY_MAX);
         self.records.contains_key(id)
-            || self.usage.own(identity) < FREEZES_PER_IDENTITY_MAX
+            || self.usage.own(identity) < share(FREEZES_PER_IDENTITY_MAX)
                 && self.usage.has_room(identity, 1, FREEZES_MAX)
                 && (!id.target.is_prefix() || has_room_for_prefix())
     }

@@ -8,7 +8,7 @@
 //! known entry of each action.
 
 use super::Transition;
-use crate::freeze::{FreezeId, FreezeTarget};
+use crate::freeze::FreezeId;
 use crate::ids::SessionId;
 use crate::limits::{HOLDERS_PER_COPY_UNIT, TURNS_PER_ROUND_MAX};
 use crate::lock_event::FreezeEnd;
@@ -23,13 +23,6 @@ fn resource(identity: &TenantId, key: &Key) -> Resource {
     }
 }
 
-fn freeze_id(identity: &TenantId, target: &FreezeTarget) -> FreezeId {
-    FreezeId {
-        identity: identity.clone(),
-        target: target.clone(),
-    }
-}
-
 /// One step of the backlog.
 enum Work {
     Lock(Due),
@@ -37,8 +30,8 @@ enum Work {
     Session(SessionId),
     /// Ends a freeze whose time is up.
     FreezeEnd(FreezeId),
-    /// Continues the sweep of a freeze that has begun or ended.
-    Sweep(FreezeId),
+    /// Continues the sweep of one of the tenant's freezes.
+    Sweep(TenantId),
 }
 
 impl State {
@@ -49,10 +42,6 @@ impl State {
         let index = &self.locks.index;
         if let Some((identity, _, (_, key))) = index.grantable.first(identity) {
             return Some(Work::Lock(Due::Grant(resource(identity, key))));
-        }
-        // Before the expiries, so that no wait times out in a queue that is only parked.
-        if let Some((identity, _, target)) = self.freezes.sweeps.first(identity) {
-            return Some(Work::Sweep(freeze_id(identity, target)));
         }
         let first = |queue: &LockQueue, due: fn(Resource, u64) -> Due| {
             let (identity, deadline_ms, (number, key)) = queue.due(identity, self.now_ms)?;
@@ -68,8 +57,15 @@ impl State {
         let next = all.min_by_key(|(deadline_ms, _)| *deadline_ms);
         let before_ms = next.as_ref().map_or(self.now_ms, |(ms, _)| *ms);
         match self.freezes.ends.due(identity, before_ms) {
-            Some((identity, _, target)) => Some(Work::FreezeEnd(freeze_id(identity, target))),
-            None => next.map(|(_, due)| Work::Lock(due)),
+            Some((identity, _, target)) => Some(Work::FreezeEnd(FreezeId {
+                identity: identity.clone(),
+                target: target.clone(),
+            })),
+            None => next.map(|(_, due)| Work::Lock(due)).or_else(|| {
+                // Last, because a client can start one sweep after another.
+                let (identity, ..) = self.freezes.sweeps.first(identity)?;
+                Some(Work::Sweep(identity.clone()))
+            }),
         }
     }
 
@@ -247,7 +243,7 @@ impl Transition<'_> {
         match work {
             Work::Lock(due) => self.process(due, copied),
             Work::FreezeEnd(id) => self.end_freeze(&id, FreezeEnd::Expired),
-            Work::Sweep(id) => self.sweep(&id),
+            Work::Sweep(identity) => self.sweep(identity),
             Work::Session(id) => {
                 if let Some(due) = self.state.sessions.next_claim(id) {
                     self.process(due, copied);
@@ -265,7 +261,11 @@ impl Transition<'_> {
     fn process(&mut self, due: Due, copied: &mut Vec<Resource>) {
         match due {
             Due::Grant(resource) => drop(self.grant_next(&resource, None)),
-            Due::Wait(resource, ticket) => self.expire_due_wait(&resource, ticket),
+            Due::Wait(resource, ticket) => {
+                if !self.restart_queues_of(&resource, ticket) {
+                    self.expire_due_wait(&resource, ticket);
+                }
+            }
             Due::Lease(resource, token) => {
                 let lock = self.state.locks.get(&resource);
                 let units = lock.map_or(0, |lock| lock.grants.count() / HOLDERS_PER_COPY_UNIT);

@@ -134,9 +134,16 @@ impl Transition<'_> {
             .note_freeze(&id.identity, LockChange::Unfrozen(why), view);
     }
 
-    /// Performs one step of a target's sweep. The multi-key waiters come first, in the order of their
-    /// tickets, so that the parked queues have them back in place before they continue.
-    pub(super) fn sweep(&mut self, id: &FreezeId) {
+    /// Performs one step of one of a tenant's sweeps. The sweeps take turns from one entry to the next.
+    ///
+    /// The multi-key waiters come first, in the order of their tickets, so that the parked queues
+    /// have them back in place before they continue.
+    pub(super) fn sweep(&mut self, identity: TenantId) {
+        let targets: Vec<_> = self.state.freezes.sweeps.items(&identity).collect();
+        let turn =
+            usize::try_from(self.log_index % targets.len() as u64).expect("below the length");
+        let target = targets[turn].clone();
+        let id = &FreezeId { identity, target };
         let record = &self.state.freezes.records()[id];
         let has_ended = record.freeze.is_none();
         let next = match record.sweep.clone().expect("the target has a sweep") {
@@ -166,7 +173,7 @@ impl Transition<'_> {
     }
 
     /// Ends the overdue freezes of a lock, and unparks it ahead of the sweep, so that a command sees
-    /// its current state. A queue with a suspended waiter is left to the sweep, to keep its order.
+    /// its current state.
     pub(super) fn expire_due_freezes(&mut self, resource: &Resource) {
         if !self.state.freezes.has_any(&resource.identity) {
             return;
@@ -182,11 +189,36 @@ impl Transition<'_> {
                 self.end_freeze(&id, FreezeEnd::Expired);
             }
         }
+        self.unpark_early(resource);
+    }
+
+    /// Resumes a waiter and unparks its queues ahead of the sweep, so that it does not time out for a
+    /// freeze that has ended. Returns `true` if anything changed: the waiter may be granted now.
+    pub(super) fn restart_queues_of(&mut self, lead: &Resource, ticket: u64) -> bool {
+        if !self.state.freezes.has_any(&lead.identity) {
+            return false;
+        }
+        let mut has_changed = self.update_suspension(lead, ticket);
+        let waiter = self.state.locks.waiter(lead, ticket);
+        let keys = waiter.and_then(Waiter::keys).cloned();
+        for lock in lead.each(keys.as_ref()) {
+            if self.unpark_early(&lock) {
+                self.spend();
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
+    /// Unparks a lock that is no longer frozen, and returns `true` if it did. A queue with a
+    /// suspended waiter is left to the sweep, to keep its order.
+    fn unpark_early(&mut self, resource: &Resource) -> bool {
         let queue = self.state.locks.get(resource).map(|lock| &lock.queue);
-        if queue.is_some_and(|queue| queue.is_parked() && !queue.has_suspended())
-            && !self.state.freezes.is_frozen(resource)
-        {
+        let may_continue = queue.is_some_and(|queue| queue.is_parked() && !queue.has_suspended())
+            && !self.state.freezes.is_frozen(resource);
+        if may_continue {
             self.state.locks.set_parked(resource, false);
         }
+        may_continue
     }
 }

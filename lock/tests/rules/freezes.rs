@@ -124,3 +124,35 @@ fn only_a_freeze_with_an_end_needs_ticks() {
     assert!(log.table.needs_ticks());
     assert_eq!(log.table.next_deadline_ms(), Some(501));
 }
+
+#[test]
+fn an_api_key_with_a_prefix_leaves_room_for_a_wider_freeze() {
+    let mut log = Log::new();
+    log.own("issue-key 1 9 only=freeze prefix=a/");
+    let mut add = |number| log.own(&format!("freeze a/{number}/* x by=2")).0;
+    let added = (0..).take_while(|number| add(*number) == Outcome::Done);
+    assert_eq!(added.count(), PREFIX_FREEZES_PER_IDENTITY_MAX / 2);
+    assert_eq!(log.own("freeze * incident").0, Outcome::Done);
+}
+
+#[test]
+fn endless_sweeps_delay_neither_a_hand_off_nor_another_sweep() {
+    let mut log = Log::new();
+    for holder in 0..100 {
+        log.run(&format!(
+            "acquire a/1 {holder} keys=a/1,a/2 window=60000 lease=60000"
+        ));
+    }
+    log.run("acquire busy holder lease=1000");
+    log.run("acquire busy waiter window=60000");
+    log.own("freeze z sale for=1000");
+    log.run("acquire z waiter window=60000");
+    log.now_ms = 2_000;
+    let mut granted = 0;
+    for _ in 0..20 {
+        granted += log.own("freeze a/x toggle").1.len();
+        granted += log.own("unfreeze a/x").1.len();
+    }
+    assert!(log.has_backlog());
+    assert_eq!(granted, 2);
+}
