@@ -149,7 +149,7 @@ pub enum Condition {
     SheddingKeepAlives,
     /// The node is a leader that asks clients to send their requests to it.
     Preferred,
-    /// The node gets too little CPU time: see [`evermind_raft::api::SCHEDULING_DELAY_MAX`].
+    /// The node or its leader gets too little CPU time.
     CpuStarved,
 }
 
