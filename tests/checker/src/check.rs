@@ -36,6 +36,8 @@ pub enum Check {
     OneMember,
     /// No free, unreserved member of a pool is idle while a connected client waits for the pool.
     IdleMember,
+    /// While a freeze covers a key, that key gets no new grant.
+    NoGrantUnderFreeze,
     /// A restored cluster keeps the leases in its backup, ends all sessions, and holds off grants.
     Restore,
     /// A release is accepted only from a holder whose grant has 1 to 60 s left.
@@ -82,7 +84,7 @@ pub enum Check {
 
 impl Check {
     /// All rules, in the order used in reports.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 36] = [
         Self::MutualExclusion,
         Self::TokenUnique,
         Self::TokenOrder,
@@ -97,6 +99,7 @@ impl Check {
         Self::SettledWait,
         Self::OneMember,
         Self::IdleMember,
+        Self::NoGrantUnderFreeze,
         Self::Restore,
         Self::Acceptance,
         Self::AcceptedOrder,
@@ -141,6 +144,7 @@ impl Check {
             Self::SettledWait => ("N", "settled wait"),
             Self::OneMember => ("P1", "one member"),
             Self::IdleMember => ("P2", "no idle member"),
+            Self::NoGrantUnderFreeze => ("Z", "no grant under a freeze"),
             Self::Restore => ("R", "restore"),
             Self::Acceptance => ("A0", "acceptance"),
             Self::AcceptedOrder => ("A1", "order after an acceptance"),
@@ -199,7 +203,7 @@ mod tests {
         let codes = Check::ALL.map(Check::code);
         assert_eq!(
             codes.join(" "),
-            "M F1 F2 Q L X D1 D2 H K1 K2 N P1 P2 R A0 A1 A2 A3 W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
+            "M F1 F2 Q L X D1 D2 H K1 K2 N P1 P2 Z R A0 A1 A2 A3 W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
         );
     }
 }

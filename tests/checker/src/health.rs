@@ -4,6 +4,7 @@
 //! without faults, in which all nodes run and there is a leader.
 
 use crate::check::Check;
+use crate::history::freezes::FreezeCall;
 use crate::history::redis::{RedisCall, RedisReply};
 use crate::history::{History, Moment, NoReply, Op, Record, Reply};
 use crate::rules::describe;
@@ -117,6 +118,29 @@ pub fn check_health(history: &History, health: &Health, verdict: &mut Verdict) {
                 .push(Violation::new(Check::Availability, what));
         }
     }
+    let calls = history.freezes.iter();
+    let violations = calls.filter_map(|call| check_freeze_call(call, health));
+    verdict.violations.extend(violations);
+}
+
+/// Checks S and T1 for a request for freezes.
+fn check_freeze_call(call: &FreezeCall, health: &Health) -> Option<Violation> {
+    let is_failure = matches!(call.status, None | Some(503 | 504));
+    let is_refused = matches!(call.status, Some(401 | 403 | 429));
+    let due = later(call.invoked, health.answers_ms);
+    let is_healthy = |period: &HealthyPeriod| period.contains(call.invoked) && period.contains(due);
+    let (check, why) = if !(call.is_decided() || is_failure || is_refused) {
+        (Check::ReplyFormat, "not a valid reply to this operation")
+    } else if (is_failure || call.returned > due) && health.periods.iter().any(is_healthy) {
+        (
+            Check::Availability,
+            "a healthy cluster answered late, or never",
+        )
+    } else {
+        return None;
+    };
+    let what = format!("{why}: {}", describe::freeze_call(call));
+    Some(Violation::new(check, what))
 }
 
 /// Returns `true` if the command of a Redis client violates T1.

@@ -4,6 +4,7 @@
 
 pub mod acceptance;
 pub mod clocks;
+pub mod freezes;
 pub mod grants;
 pub mod inspection;
 pub mod mode;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::acceptance::Acceptance;
+use self::freezes::FreezeCall;
 use self::inspection::Inspection;
 use self::options::Options;
 use self::redis::RedisCall;
@@ -274,6 +276,9 @@ pub struct Details {
     /// The id of the request's API key, such as `key_7`.
     #[serde(default)]
     pub api_key: Option<String>,
+    /// True if the request has a token in place of an API key.
+    #[serde(default)]
+    pub has_token: bool,
     /// The prefix to which the API key is restricted. It scopes an `Idempotency-Key`.
     #[serde(default)]
     pub prefix: String,
@@ -287,6 +292,9 @@ pub struct Details {
     /// The holder that a read returned, if its fields were recorded.
     #[serde(default)]
     pub holder: Option<HolderView>,
+    /// The field `freeze` of a refusal or a read.
+    #[serde(default)]
+    pub freeze: Option<Value>,
     /// The acceptance of a release, if the client saw one.
     #[serde(default)]
     pub acceptance: Option<Acceptance>,
@@ -472,6 +480,9 @@ pub struct History {
     /// The commands of Redis clients. The commands of a pipeline are together, in order.
     #[serde(default)]
     pub redis: Vec<Vec<RedisCall>>,
+    /// The requests that change or list freezes.
+    #[serde(default)]
+    pub freezes: Vec<FreezeCall>,
 }
 
 /// A thread-safe [`History`] that clients append to.

@@ -7,6 +7,7 @@
 
 pub mod check;
 pub mod committed;
+pub mod freezes;
 pub mod health;
 pub mod history;
 pub mod linearize;

@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use evermind_lock::claim::LockMode;
 
 use crate::history::clocks::ClockBound;
+use crate::history::freezes::periods;
 use crate::history::redis::RedisOp;
 use crate::history::sessions::sessions;
 use crate::history::{History, Record};
@@ -71,12 +72,17 @@ pub fn check_linearizability(
     let is_exclusive = |record: &&Record| record.details.options.mode == LockMode::Exclusive;
     of_key.retain(|_, records| records.iter().all(is_exclusive));
     let sessions = sessions(&history.records, clocks);
+    let frozen = periods::possible(history);
     let mut verdict = counts(history);
     for (key, records) in of_key {
         let locks: BTreeSet<&str> = records.iter().flat_map(|record| record.locks()).collect();
         let forced = history.forced.iter();
         let forced = forced.filter(|forced| locks.contains(forced.key.as_str()));
         let mut observations = Observations::of(&records, forced, &sessions, clocks);
+        observations.ignore_refusals(|record| {
+            let span = (record.invoked, record.returned);
+            frozen.iter().any(|period| period.touches(key, span))
+        });
         for call in history.redis.iter().flatten() {
             if call.key == key && matches!(call.op, RedisOp::Try(..)) {
                 observations.unknown.add_stranger(call.invoked);

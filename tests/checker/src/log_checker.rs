@@ -8,6 +8,7 @@ mod deadlocks;
 mod events;
 mod exactly_once;
 mod expected_reply;
+mod freezes;
 mod latency;
 mod live_tables;
 mod logged;
@@ -51,8 +52,8 @@ pub struct FinalState {
     pub health: Option<Health>,
 }
 
-/// Checks a history against the committed log: W0 to W5, A0 to A2, Q, P2, L, E, LH and DL, and
-/// in healthy periods A3, T2, T3 and T5.
+/// Checks a history against the committed log: W0 to W5, A0 to A2, Q, P2, Z, L, E, LH and DL,
+/// and in healthy periods A3, T2, T3 and T5.
 ///
 /// Every request must be recorded, including requests without a reply. The log must extend past the
 /// last request.
@@ -69,8 +70,10 @@ pub fn check_log(
     };
     let mut snapshots = Snapshots::new(history);
     let mut acceptances = Acceptances::new(history);
+    let mut freezes = freezes::Responses::new(history);
     let replay = replay::run(history, committed, &mut verdict, |at, replay| {
         snapshots.look(at.log_index, &replay.model);
+        freezes.look(at.log_index, &replay.model);
         acceptances.look(at.log_index, at.term, &replay.model, &replay.names);
     });
     exactly_once::check_unknown(history, &replay, &mut verdict);
@@ -80,6 +83,7 @@ pub fn check_log(
     real_time::check_order(history, &replay, &mut verdict);
     real_time::check_clock(history, &replay, clocks, &mut verdict);
     redis::check(history, &replay.conditionals, &mut verdict);
+    freezes.check(history, &replay.freeze_changes, &mut verdict);
     queue_order::check(history, &replay, &mut verdict);
     queued::check(history, &replay, &mut verdict);
     acceptances.check(history, &replay, end.health.as_ref(), &mut verdict);

@@ -47,7 +47,9 @@ impl PoolRules {
             if model.holder(member).is_some() {
                 continue;
             }
-            if model.lock(member).is_some() {
+            if model.is_frozen(member) {
+                verdict.count_reached("pool waits for a frozen member");
+            } else if model.lock(member).is_some() {
                 verdict.count_reached("pool waits for a member in its lock delay");
             } else if tickets
                 .iter()
@@ -73,8 +75,7 @@ impl PoolRules {
             return None;
         };
         // Waiting readers are granted together.
-        let mode = event.details.as_ref().map(|details| details.1);
-        if mode == Some(LockMode::Shared) && granted.is_some() {
+        if event.mode() == LockMode::Shared && granted.is_some() {
             return None;
         }
         let after = self.waiting.get(&event.resource)?;

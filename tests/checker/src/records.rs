@@ -3,6 +3,7 @@
 //! The server's own types are not used: a field that the server fails to write would be missing on
 //! both sides. The format has no field names, so only the order and the types of the fields matter.
 
+mod freezes;
 mod locks;
 mod options;
 mod requests;
@@ -22,6 +23,7 @@ use evermind_lock::table::LockTable;
 use evermind_storage::codec;
 use serde::Deserialize;
 
+pub use self::freezes::{FreezeRecord, SweepRecord, TargetRecord};
 pub use self::locks::{
     GrantRecord, GrantsRecord, HeldRecord, HoldersRecord, LockRecord, OriginRecord, WaiterRecord,
     WaitingRequest,
@@ -74,6 +76,8 @@ pub enum TableRecord {
     Logouts(Vec<(u64, [u8; 12])>),
     /// The trust rule of an API key.
     TrustRule(TrustRuleRecord),
+    /// The freeze of a target, or the work that remains after its end.
+    Freeze(TargetRecord),
 }
 
 /// The names of the nodes, and the first fencing token. An empty roster is not stored.

@@ -4,6 +4,7 @@ mod closed_locks;
 pub(crate) mod describe;
 mod exactly_once;
 mod fenced_store;
+mod freezes;
 mod holder_views;
 mod max_hold;
 mod mutual_exclusion;
@@ -15,12 +16,14 @@ mod redis_exclusion;
 pub mod restore;
 mod sessions;
 mod settled_waits;
+mod shown_freezes;
 #[cfg(test)]
 mod tests;
 mod token_order;
 mod token_unique;
 
 use crate::history::clocks::ClockBound;
+use crate::history::freezes::periods;
 use crate::history::grants::grants;
 use crate::history::mode::Mode;
 use crate::history::{History, Record, Reply};
@@ -29,8 +32,8 @@ use crate::verdict::Verdict;
 /// A function that returns the log index at which an acquire joined the queue, if it is known.
 pub type EntryIndex<'a> = &'a dyn Fn(&Record) -> Option<u64>;
 
-/// Checks the rules that need no log: M, F1, F2, L, X, D1, D2, H, K1, K2, N, P1, and the
-/// client-visible parts of W1 and W4.
+/// Checks the rules that need no log: M, F1, F2, L, X, D1, D2, H, K1, K2, N, P1, Z, and the
+/// client-visible parts of W1, W3 and W4.
 ///
 /// Queue order is checked only if `entry_index` is given: a client cannot see which waiters are
 /// ahead of it, nor that its node was unreachable. `entry_index` must return `None` for a waiter
@@ -49,7 +52,7 @@ pub fn check_history(
     violations.extend(token_unique::check(&grants, records));
     violations.extend(token_order::check(&grants, records));
     if let Some(entry_index) = entry_index {
-        violations.extend(queue_order::by_entries(records, entry_index));
+        violations.extend(queue_order::by_entries(history, entry_index));
     }
     violations.extend(reads::check(&grants, records));
     violations.extend(fenced_store::check(&grants, writes));
@@ -65,6 +68,9 @@ pub fn check_history(
         violations,
         ..counts(history)
     };
+    let frozen = periods::certain(history, clocks);
+    freezes::check(&grants, history, &frozen, clocks, &mut verdict);
+    shown_freezes::check(history, &frozen, &mut verdict);
     for pair in grants.windows(2).filter(|pair| pair[0].key == pair[1].key) {
         match (pair[0].mode, pair[1].mode) {
             (Mode::Downgraded, Mode::Shared { .. }) if pair[0].token == pair[1].token => {
@@ -83,7 +89,7 @@ pub fn check_history(
 /// which no node was unreachable; see [`check_history`].
 pub fn check_queue_order_by_time(history: &History, clocks: ClockBound<'_>) -> Verdict {
     Verdict {
-        violations: queue_order::by_time(&history.records, clocks),
+        violations: queue_order::by_time(history, clocks),
         ..counts(history)
     }
 }

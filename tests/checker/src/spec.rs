@@ -9,6 +9,7 @@ mod conditional;
 mod expiry;
 mod extend_release;
 mod forced_releases;
+mod freezes;
 mod grants;
 mod holders;
 mod idempotency;
@@ -29,6 +30,7 @@ use evermind_lock::audit::{AuditEntry, AuditEvent};
 use evermind_lock::command::{
     Action, AuditId, Command, Description, KeyHash, KeyId, LicenceId, NodeId, OpId, SessionId,
 };
+use evermind_lock::freeze::FreezeId;
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::logout::LoginGroup;
@@ -41,7 +43,7 @@ use evermind_lock::table::EntryContext;
 use self::holders::Holding;
 use crate::records::{
     ApiKeyRecord, ClientRecord, ForcedReleaseRecord, IdempotencyRecord, LicenceRecord,
-    RosterRecord, SessionRecord, TrustRuleRecord, WaiterRecord,
+    RosterRecord, SessionRecord, TargetRecord, TrustRuleRecord, WaiterRecord,
 };
 use expiry::{Budget, Scheduled};
 use idempotency::nodes::NodeState;
@@ -121,8 +123,15 @@ pub struct Model {
     /// The tickets of multi-key and pool waiters in the queues of their other locks.
     places: BTreeMap<Resource, BTreeMap<u64, Resource>>,
     ticket_of: BTreeMap<(Resource, Holder), u64>,
-    /// The tickets of waiters that have a connected request.
+    /// The tickets of waiters that have a connected request, and are not suspended.
     connected: BTreeMap<Resource, BTreeSet<u64>>,
+    /// The tickets of suspended waiters that have a connected request.
+    suspended: BTreeMap<Resource, BTreeSet<u64>>,
+    freezes: BTreeMap<FreezeId, TargetRecord>,
+    /// The locks whose queues a freeze has stopped.
+    parked: BTreeSet<Resource>,
+    /// The latest time at which a freeze of each tenant was due to end.
+    unfrozen_ms: BTreeMap<TenantId, u64>,
     deadlines: BTreeMap<Deadline, Subject>,
     /// The entries that each lock has in `deadlines` (for its first lease) and in `to_grant`.
     scheduled: BTreeMap<Resource, Scheduled>,
@@ -307,6 +316,8 @@ impl Model {
             (Action::ForceRelease(force), _) => self.force_release(&force),
             (Action::EvictWaiter(evict), _) => self.evict(&evict),
             (Action::SetLimit(set), _) => self.set_limit(&set),
+            (Action::AddFreeze(add), _) => self.add_freeze(add).unwrap_or_else(no),
+            (Action::RemoveFreeze(remove), _) => self.remove_freeze(remove).unwrap_or_else(no),
             (Action::Abandon(attachment), _) => self.abandon(&attachment),
             (Action::Reattach(attachment), _) => self.reattach(&attachment),
             (Action::DetachNode { node, incarnation }, _) => {

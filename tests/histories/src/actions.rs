@@ -2,6 +2,7 @@
 
 pub(crate) mod accounts;
 pub(crate) mod forced;
+pub(crate) mod freezes;
 pub(crate) mod idempotency;
 pub(crate) mod locks;
 pub(crate) mod members;
@@ -38,6 +39,8 @@ pub(crate) fn general(step: &mut Step<'_>) -> Action {
         (4, forced::release),
         (5, forced::set_limit),
         (2, forced::evict),
+        (2, freezes::add),
+        (2, freezes::remove),
         (1, accounts::add_configured_key),
         (1, accounts::create_licence),
         (1, accounts::revoke_licence),
@@ -100,6 +103,17 @@ pub(crate) fn with_values(step: &mut Step<'_>) -> Action {
         (25, crowd),
         (3, forced::release),
         (1, accounts::update_licence),
+    ];
+    one_of(step, WEIGHTS)
+}
+
+pub(crate) fn with_freezes(step: &mut Step<'_>) -> Action {
+    const WEIGHTS: &[(u64, Generate)] = &[
+        (60, crowd),
+        (15, locks::acquire),
+        (10, freezes::add),
+        (7, freezes::remove),
+        (6, values::conditional),
     ];
     one_of(step, WEIGHTS)
 }

@@ -7,7 +7,9 @@ use evermind_lock::command::{
 };
 use evermind_lock::member::{InitialMember, Initialize, Role};
 
-use crate::actions::{self, Generate, forced, idempotency, locks, members, sessions, values};
+use crate::actions::{
+    self, Generate, forced, freezes, idempotency, locks, members, sessions, values,
+};
 use crate::names::{self, SEMAPHORE, SHARED_LOCK};
 use crate::step::Step;
 
@@ -172,8 +174,12 @@ pub(crate) fn set_up(step: &mut Step<'_>) {
     step.log.propose(1, Action::ChangeMember(leave));
 }
 
-/// Appends up to three floods, and then probes the largest one.
+/// Appends up to three floods, sometimes under freezes, and then probes the largest one.
 pub(crate) fn wave(step: &mut Step<'_>) {
+    for _ in 0..step.choices.pick(&[0, 0, 0, 2, 6]) {
+        let freeze = freezes::add(step);
+        step.log.propose(1, freeze);
+    }
     let count = step.choices.within(1..=3);
     let floods: Vec<_> = (0..count).map(|_| Flood::new(step)).collect();
     for flood in &floods {
@@ -199,6 +205,8 @@ pub(crate) fn action(step: &mut Step<'_>) -> Action {
         (1, close_session),
         (3, forced::release),
         (2, forced::set_limit),
+        (2, freezes::add),
+        (3, freezes::remove),
         (2, |_| set_expiry(Some(0))),
         (2, |_| set_expiry(None)),
         (2, |_| Action::RemoveMember(LEAVING)),

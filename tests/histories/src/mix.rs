@@ -16,6 +16,8 @@ pub enum Mix {
     Pools,
     /// Conditional actions on four keys that other requests want too, within seconds.
     Values,
+    /// Overlapping freezes of four keys that every kind of request wants, within seconds.
+    Freezes,
     /// Floods of similar acquires by three tenants. Their grants and waits expire together, and
     /// more requests arrive during the backlog.
     Floods,

@@ -6,7 +6,7 @@
 //! | 3 | 0 | 3: unlimited |
 //! | 4 | 1 | 4: a quota that never resets |
 //! | 5 | 0 | 5: a monthly quota and an expiry |
-//! | 7, 8, 9 | 0 | 3; the keys have the `force` permission, and 7 and 8 have a prefix |
+//! | 7, 8, 9 | 0 | 3; the keys have the permissions `force` and `freeze`, and 7 and 8 have a prefix |
 
 use evermind_lock::command::{Acquire, Action, CreateLicence, KeyId, LicenceId};
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
@@ -66,7 +66,7 @@ pub(crate) fn set_up(mix: Mix) -> [Action; 12] {
         name: None,
         expires_ms: None,
         prefix,
-        permissions: Permissions::of([Permission::Force, Permission::Acquire]),
+        permissions: Permissions::of([Permission::Force, Permission::Freeze, Permission::Acquire]),
     };
     let dated = match mix {
         // A monthly quota cannot be predicted without a calendar.

@@ -14,9 +14,6 @@ pub struct Options {
     /// The members of a pool, in byte order; empty for other requests.
     #[serde(default)]
     pub any_of: Vec<String>,
-    /// The field `hold`.
-    #[serde(default)]
-    pub is_hold: bool,
     /// The lock mode.
     pub mode: LockMode,
     /// The id of the session that replaces the lease.
@@ -41,9 +38,6 @@ impl Options {
         }
         if !self.any_of.is_empty() {
             fields["anyOf"] = json!(self.any_of);
-        }
-        if self.is_hold {
-            fields["hold"] = json!(true);
         }
         match self.mode {
             LockMode::Exclusive => {}

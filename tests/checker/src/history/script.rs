@@ -1,7 +1,11 @@
 //! Histories written by hand, for tests. Times are in milliseconds.
 
 use evermind_lock::claim::LockMode;
+use evermind_lock::freeze::FreezeTarget;
+use evermind_lock::names::Key;
+use serde_json::Value;
 
+use crate::history::freezes::{FreezeCall, FreezeOp};
 use crate::history::mode::Mode;
 use crate::history::{Details, History, LockView, Moment, Op, Record, Reply, Write};
 
@@ -149,6 +153,42 @@ impl Script {
             return script;
         }
         script.release(uuid, (span.1, 1_000))
+    }
+
+    /// A confirmed change of the freeze of the current key, taken as a prefix.
+    fn change_freeze(mut self, op: FreezeOp, span: Span) -> Self {
+        self.history.freezes.push(FreezeCall {
+            identity: "team".to_owned(),
+            is_first_tenant: true,
+            target: FreezeTarget::Prefix(Key::new(&self.key).expect("a key")),
+            op,
+            invoked: ms(span.0),
+            returned: ms(span.1),
+            applied: (0, 0),
+            status: Some(200),
+            body: Value::Null,
+        });
+        self
+    }
+
+    /// Adds or replaces a freeze. As in [`Self::grant`], it lasts 1 ms longer than `duration_ms`.
+    pub(crate) fn freeze(self, span: Span, duration_ms: u64) -> Self {
+        let op = FreezeOp::Add {
+            reason: format!("incident {}", span.0),
+            duration_ms: duration_ms.saturating_add(1),
+            replaces: true,
+        };
+        self.change_freeze(op, span)
+    }
+
+    pub(crate) fn unfreeze(self, span: Span) -> Self {
+        self.change_freeze(FreezeOp::Remove, span)
+    }
+
+    /// Sets the status of the last change of a freeze; `None` if it got no response.
+    pub(crate) fn freeze_status(mut self, status: Option<u16>) -> Self {
+        self.history.freezes.last_mut().expect("a change").status = status;
+        self
     }
 
     /// Marks the last write as a reader's.

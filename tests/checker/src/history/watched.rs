@@ -1,8 +1,10 @@
 //! The event streams that watchers received from `GET /v1/events`.
 
+use evermind_lock::lock_event::LockEvent;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::freezes::covers_any;
 use crate::history::Moment;
 
 /// One request for events, and everything received in response.
@@ -53,6 +55,16 @@ impl WatchFilter {
             path.push_str(&self.types.join(","));
         }
         path
+    }
+
+    /// Returns `true` if an event concerns the watched keys, whatever its type.
+    pub(crate) fn selects(&self, event: &LockEvent) -> bool {
+        let identity = event.resource.identity.as_str();
+        let Some(freeze) = event.freeze() else {
+            return self.has(identity, event.resource.key.as_str());
+        };
+        self.identity.as_deref().is_none_or(|own| own == identity)
+            && covers_any(&freeze.target, &self.prefix, !self.is_exact)
     }
 
     pub(crate) fn has(&self, identity: &str, key: &str) -> bool {

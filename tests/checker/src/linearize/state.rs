@@ -192,6 +192,14 @@ impl<'a> Observations<'a> {
         observations
     }
 
+    /// Drops the refusals that imply another holder, if the lock may have been frozen during the
+    /// request. A frozen lock refuses clients, and keeps its waiters, although it is free.
+    pub(super) fn ignore_refusals(&mut self, may_be_frozen: impl Fn(&Record) -> bool) {
+        self.operations.retain(|observed| {
+            observed.observation != Observation::HeldByOther || !may_be_frozen(observed.record)
+        });
+    }
+
     fn add(
         &mut self,
         record: &'a Record,

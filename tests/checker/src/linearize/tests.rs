@@ -191,3 +191,15 @@ fn windows_are_picked_over_the_whole_history_and_join() {
         .free((402, 403));
     assert_eq!(some(100, &wrong).count(Check::Linearizability), 1);
 }
+
+#[test]
+fn a_free_lock_refuses_a_client_only_while_it_may_be_frozen() {
+    let refused_at = |span| {
+        let script = Script::new().free((0, 1));
+        let script = script.freeze((10, 11), 100).unfreeze((20, 21));
+        script.add(ACQUIRE, "a", span, refused(423, "lock_held"))
+    };
+    passes(&refused_at((12, 13)));
+    fails(&refused_at((5, 6)));
+    fails(&refused_at((22, 23)));
+}

@@ -122,7 +122,8 @@ impl Answers {
         numbers.retain(|number| {
             let record = &history.records[*number];
             let fits = |candidate: &&Candidate| {
-                expected_reply::reply(&candidate.outcome).is_some_and(|reply| {
+                let outcome = expected_reply::reported(record, &candidate.outcome);
+                expected_reply::reply(outcome).is_some_and(|reply| {
                     expected_reply::is_same(&record.op, &record.reply, &reply)
                         && is_its_grant(record, &candidate.outcome, replay)
                         && is_free(replay, candidate.operation, record)
@@ -131,7 +132,8 @@ impl Answers {
             let fitting = candidates.iter().filter(fits);
             match fitting.max_by_key(|c| rank(replay, c.operation, record)) {
                 Some(candidate) => {
-                    self.check_explanation(record, &candidate.outcome, verdict);
+                    let outcome = expected_reply::reported(record, &candidate.outcome);
+                    self.check_explanation(record, outcome, verdict);
                     claim(replay, candidate.operation, *number);
                     false
                 }
@@ -167,9 +169,7 @@ impl Answers {
             },
             Outcome::Refused(refusal),
         ) = (&record.reply, outcome)
-            && let Some(why) = self
-                .messages
-                .check(explanation, refusal, &record.details.options)
+            && let Some(why) = self.messages.check(explanation, refusal, &record.details)
         {
             let what = format!("{why}, for {refusal:?}: {}", describe::record(record));
             broken(verdict, Check::SpecifiedResult, what);

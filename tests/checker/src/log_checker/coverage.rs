@@ -26,9 +26,9 @@ impl Coverage {
                 release.keys.count() > 1 || release.after_ms > 0 || release.outcome.is_some()
             }
             Action::CreateApiKey { terms, .. } => terms.is_some(),
-            other => other.as_acquire().is_some_and(|acquire| {
-                !acquire.claim.is_plain() || acquire.claim.needs_hold_permission()
-            }),
+            other => other
+                .as_acquire()
+                .is_some_and(|acquire| !acquire.claim.is_plain() || acquire.claim.is_long()),
         };
         let suffix = if has_options { " with options" } else { "" };
         self.count(format!("action {}{suffix}", variant(action)));
@@ -135,7 +135,6 @@ fn features(record: &Record) -> impl Iterator<Item = &'static str> {
             "member with lockDelay",
             is_member && options.lock_delay_ms > 0,
         ),
-        ("hold", is_granted && options.is_hold),
         ("lock without expiry", is_granted && is_endless),
         ("lease set", is_set),
         (

@@ -58,11 +58,10 @@ impl Events {
         let first = self.all.partition_point(|(at, _)| *at <= place);
         let coming = self.all[first..].iter();
         let own = coming.filter(|(_, event)| {
-            let (identity, key) = (&event.resource.identity, &event.resource.key);
             let types = &watched.filter.types;
             let is_default = !matches!(text::kind(event), "extended" | "session_ended");
             is_streamed(event)
-                && watched.filter.has(identity.as_str(), key.as_str())
+                && watched.filter.selects(event)
                 && (types.is_empty() && is_default
                     || types.iter().any(|kind| kind == text::kind(event)))
         });
@@ -156,6 +155,8 @@ fn count(watched: &Watched, verdict: &mut Verdict) {
         "delay_ended",
         "downgraded",
         "limit_changed",
+        "frozen",
+        "unfrozen",
     ]
     .into_iter()
     .filter(|kind| has(kind))

@@ -2,7 +2,22 @@
 
 use evermind_lock::outcome::{HeldReason, Limit, MemberRefusal, Outcome, Refusal, RevokeReason};
 
-use crate::history::{LONGEST_LEASE_MS, Op, Reply};
+use crate::history::{LONGEST_LEASE_MS, Op, Record, Reply};
+
+static RULE_DELETED: Outcome = Outcome::Refused(Refusal::KeyRevoked {
+    reason: RevokeReason::RuleDeleted,
+    attempts: 0,
+});
+
+/// The outcome that a node reports to this request. An acquire whose trust rule was deleted on its
+/// way to the log is answered like a waiter of that rule.
+pub(super) fn reported<'a>(record: &Record, outcome: &'a Outcome) -> &'a Outcome {
+    let is_unknown_key = *outcome == Outcome::Refused(Refusal::Unauthorized);
+    if is_unknown_key && record.details.has_token && matches!(record.op, Op::Acquire { .. }) {
+        return &RULE_DELETED;
+    }
+    outcome
+}
 
 /// The reply to an outcome; `None` if no client gets one.
 pub(super) fn reply(outcome: &Outcome) -> Option<Reply> {
@@ -44,6 +59,8 @@ fn refused(refusal: &Refusal) -> Reply {
         Refusal::UuidInUse => (409, "uuid_in_use", 0),
         Refusal::WouldDeadlock => (409, "would_deadlock", 0),
         Refusal::MaxHold { .. } => (409, "max_hold", 0),
+        Refusal::AlreadyFrozen => (409, "already_frozen", 0),
+        Refusal::FreezeNotFound => (404, "freeze_not_found", 0),
         Refusal::NotOwner => (409, "not_owner", 0),
         Refusal::LockNotFound => (404, "lock_not_found", 0),
         Refusal::ExtendPastLimit { .. } => (400, "invalid_request", 0),
@@ -71,6 +88,10 @@ fn refused(refusal: &Refusal) -> Reply {
             reason: RevokeReason::LicenceInactive,
             attempts,
         } => (403, "licence_inactive", *attempts),
+        Refusal::KeyRevoked {
+            reason: RevokeReason::RuleDeleted,
+            attempts,
+        } => (503, "not_ready", *attempts),
     };
     Reply::refused(status, code, attempts)
 }

@@ -261,7 +261,6 @@ impl<'a> Names<'a> {
         Options {
             keys: locks(claim.options.keys.all()),
             any_of: locks(claim.options.keys.pool()),
-            is_hold: claim.options.is_hold,
             mode: claim.options.mode,
             session: claim.options.session.map(session_text),
             max_hold_ms: claim.options.max_hold_ms,

@@ -5,11 +5,11 @@
 
 use std::collections::HashMap;
 
-use evermind_lock::outcome::{HeldReason, Limit, Refusal};
+use evermind_lock::outcome::{HeldReason, Limit, Refusal, RevokeReason};
 
 use super::coverage::names::refusal_name;
 use crate::history::options::Options;
-use crate::history::{Explanation, LONGEST_LEASE_MS};
+use crate::history::{Details, Explanation, LONGEST_LEASE_MS};
 
 /// The longest `Retry-After` of a held lock, which may be released at any time.
 const RETRY_AFTER_S_MAX: u64 = 60;
@@ -27,7 +27,7 @@ impl Messages {
         &mut self,
         explanation: &Explanation,
         refusal: &Refusal,
-        options: &Options,
+        details: &Details,
     ) -> Option<String> {
         let Explanation {
             message,
@@ -55,7 +55,15 @@ impl Messages {
                 "the message does not contain {number}: {message:?}"
             ));
         }
-        self.check_text(message, refusal, options)
+        let Some(freeze) = &details.freeze else {
+            return self.check_text(message, refusal, &details.options);
+        };
+        let is_repeated = |text: &str| message.contains(text);
+        let mut fields = ["owner", "reason"].into_iter();
+        let missing = fields.find(|field| !freeze[*field].as_str().is_none_or(is_repeated))?;
+        Some(format!(
+            "the message lacks the freeze's {missing}: {message:?}"
+        ))
     }
 
     fn check_text(
@@ -118,7 +126,11 @@ fn is_advice(refusal: &Refusal, retry_after_s: Option<u64>) -> bool {
             let advice = left_ms.div_ceil(1_000).clamp(1, RETRY_AFTER_S_MAX);
             retry_after_s == Some(advice)
         }
-        Refusal::LimitReached(_) => retry_after_s == Some(1),
+        Refusal::LimitReached(_)
+        | Refusal::KeyRevoked {
+            reason: RevokeReason::RuleDeleted,
+            ..
+        } => retry_after_s == Some(1),
         Refusal::Restoring { left_ms } => retry_after_s == Some(left_ms.div_ceil(1_000)),
         // Until the next period, by the clock of the node.
         Refusal::QuotaExceeded { next_period_ms, .. } => {

@@ -1,5 +1,5 @@
 //! Q against the log: FIFO waiters that never left the queue are granted in the order of their
-//! first log entries.
+//! first log entries. A multi-key waiter can be overtaken once one of its keys has been frozen.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,8 @@ use crate::verdict::Verdict;
 struct Waited<'a> {
     from: u64,
     until: u64,
+    /// The first entry in which a later waiter may be granted: `until`, or its suspension.
+    yields_at: u64,
     granted: bool,
     record: &'a Record,
 }
@@ -41,9 +43,12 @@ pub(super) fn check(history: &History, replay: &Replay<'_>, verdict: &mut Verdic
         queue.sort_by_key(|waited| waited.from);
         let mut longest: Option<Waited<'_>> = None;
         for waited in queue {
+            if waited.yields_at < waited.until {
+                verdict.count_reached("freeze suspends a FIFO request");
+            }
             if let Some(before) = longest
                 && waited.granted
-                && before.until > waited.until
+                && before.yields_at > waited.until
             {
                 let what = format!(
                     "granted in entry {} before a client that had waited since entry {}: {}, {}",
@@ -54,7 +59,7 @@ pub(super) fn check(history: &History, replay: &Replay<'_>, verdict: &mut Verdic
                 );
                 broken(verdict, Check::QueueOrder, what);
             }
-            if longest.is_none_or(|before| before.until < waited.until) {
+            if longest.is_none_or(|before| before.yields_at < waited.yields_at) {
                 longest = Some(waited);
             }
         }
@@ -84,9 +89,14 @@ fn waited<'a>(logged: &Logged, record: &'a Record, replay: &Replay<'_>) -> Optio
         Reply::Refused { code, .. } if code == "lock_held" => false,
         _ => return None,
     };
+    let until = record.log_index?;
+    let locks = record.details.options.keys.iter();
+    let locks = locks.filter_map(|key| replay.names.parse(key));
+    let frozen = locks.filter_map(|lock| replay.freezes.first_frozen(&lock, from));
     Some(Waited {
         from,
-        until: record.log_index?,
+        until,
+        yields_at: frozen.fold(until, Ord::min),
         granted,
         record,
     })

@@ -4,7 +4,7 @@
 //! the command and the reply. Each entry that was not refused needs a command of its own, with that
 //! reply or without any. So an error means no effect, and a lost connection at most one.
 
-mod matching;
+pub(super) mod matching;
 
 use std::collections::BTreeMap;
 

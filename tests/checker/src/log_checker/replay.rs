@@ -13,9 +13,10 @@ use super::coverage::Coverage;
 use super::events::Events;
 use super::logged::{Logged, LoggedOp, Names, logged_uuid};
 use super::sessions::{self, Decided};
-use super::{broken, expected_reply, redis};
+use super::{broken, expected_reply, freezes, redis};
 use crate::check::Check;
 use crate::committed::{Committed, CommittedEntry};
+use crate::freezes::FreezeRules;
 use crate::history::{History, Record};
 use crate::pools::PoolRules;
 use crate::spec::{Model, Overdue, Step};
@@ -62,6 +63,9 @@ pub(super) struct Replay<'a> {
     pub(super) sessions: BTreeMap<u64, Vec<Decided>>,
     /// The conditional actions, in the order of the log.
     pub(super) conditionals: Vec<redis::Entry>,
+    /// The changes of freezes, in the order of the log.
+    pub(super) freeze_changes: Vec<freezes::Entry>,
+    pub(super) freezes: FreezeRules,
     /// The events that watchers must receive.
     pub(super) events: Events,
     pub(super) coverage: Coverage,
@@ -122,6 +126,7 @@ impl Replay<'_> {
     fn apply(&mut self, entry: CommittedEntry, verdict: &mut Verdict) -> Vec<Candidate> {
         let CommittedEntry { at, command } = entry;
         let stamp = at.stamp.filter(|stamp| stamp.term == at.term);
+        self.count_faults_under_freeze(at, command.as_ref(), verdict);
         self.stamped.push(stamp.is_some());
         self.terms.push(at.term);
         if let Some(command) = &command {
@@ -133,6 +138,7 @@ impl Replay<'_> {
         let mut step = self.model.apply(at, command);
         self.pools
             .check(at.log_index, &self.model, &step.lock_events, verdict);
+        self.freezes.check(at.log_index, &step.lock_events, verdict);
         self.note_wait_starts(&mut step.lock_events);
         self.events
             .add(at.log_index, std::mem::take(&mut step.lock_events));
@@ -142,6 +148,14 @@ impl Replay<'_> {
         let mut candidates = Vec::new();
         if let Some(decision) = &step.decision {
             self.coverage.outcome(&decision.outcome);
+            if let Some(action) = action
+                .as_ref()
+                .filter(|_| decision.log_index == at.log_index)
+            {
+                let change =
+                    freezes::Entry::of(at.log_index, action, &decision.outcome, &self.model);
+                self.freeze_changes.extend(change);
+            }
             if let Some(operation) = operation
                 && decision.log_index == at.log_index
             {
@@ -179,6 +193,27 @@ impl Replay<'_> {
             _ => {}
         }
         candidates
+    }
+
+    /// Counts the first entry of a new leader or of a restarted node, if a freeze is in force.
+    fn count_faults_under_freeze(
+        &self,
+        at: EntryContext,
+        command: Option<&Command>,
+        verdict: &mut Verdict,
+    ) {
+        if !self.freezes.has_active() {
+            return;
+        }
+        if self.terms.last() != Some(&at.term) {
+            verdict.count_reached("freeze outlasts a leader");
+        }
+        if let Some(operation) = command.and_then(|command| command.operation)
+            && let Some(known) = self.model.incarnation_of(operation.id.node)
+            && known < operation.id.incarnation
+        {
+            verdict.count_reached("freeze outlasts a restart");
+        }
     }
 
     /// Adds the start of each new wait to its event. A resumed wait began before it was queued.

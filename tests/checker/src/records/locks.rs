@@ -14,6 +14,8 @@ pub struct LockRecord {
     pub grants: GrantsRecord,
     /// The waiters, in queue order.
     pub queue: Vec<WaiterRecord>,
+    /// True if a freeze has stopped the queue.
+    pub is_parked: bool,
 }
 
 /// The grants of one resource.
@@ -107,6 +109,8 @@ pub struct WaiterRecord {
     pub lease_ms: u64,
     /// True if the waiter requested FIFO order.
     pub fifo: bool,
+    /// True for a multi-key waiter that its queues skip because of a freeze.
+    pub is_suspended: bool,
     /// The waiter's connected requests, oldest first.
     pub attached: Vec<WaitingRequest>,
     /// Requests of nodes that the leader cannot reach.

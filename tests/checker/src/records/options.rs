@@ -18,7 +18,6 @@ pub struct OptionsRecord {
     pub(crate) keys: Option<KeySet>,
     /// The keys of which one is granted.
     pub(crate) pool: Option<KeySet>,
-    pub(crate) is_hold: bool,
     /// The value of a grant from a conditional action.
     pub(crate) value: Option<LockValue>,
 }
@@ -32,7 +31,6 @@ impl OptionsRecord {
             session: claim.options.session,
             keys: claim.options.keys.all().cloned(),
             pool: claim.options.keys.pool().cloned(),
-            is_hold: claim.options.is_hold,
             value: None,
         }
     }
@@ -58,7 +56,6 @@ impl OptionsRecord {
                 panic!("a lock is stored with the option of an extend or a release")
             }
             Tagged::Pool(members) => self.pool = Some(members),
-            Tagged::Hold => self.is_hold = true,
             Tagged::Value(value) => self.value = Some(value),
         }
         self
@@ -74,7 +71,6 @@ enum Tagged {
     Keys(KeySet),
     ReleaseAfterMs,
     Pool(KeySet),
-    Hold,
     SetsLease,
     Outcome,
     Value(LockValue),

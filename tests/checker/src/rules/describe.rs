@@ -1,5 +1,6 @@
 //! Formats grants, requests, writes and times for violation messages.
 
+use crate::history::freezes::FreezeCall;
 use crate::history::grants::Grant;
 use crate::history::redis::RedisCall;
 use crate::history::{Moment, Record, Write};
@@ -48,6 +49,20 @@ pub(crate) fn redis_call(call: &RedisCall) -> String {
         call.op.words(&call.key).join(" "),
         at(call.invoked),
         call.reply,
+        at(call.returned),
+        call.applied,
+    )
+}
+
+pub(crate) fn freeze_call(call: &FreezeCall) -> String {
+    format!(
+        "[{:?} of {:?} in {} at {} -> {:?} {} at {}, between entries {:?}]",
+        call.op,
+        call.target,
+        call.identity,
+        at(call.invoked),
+        call.status,
+        call.body,
         at(call.returned),
         call.applied,
     )

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use super::describe;
 use crate::check::Check;
 use crate::history::clocks::ClockBound;
-use crate::history::{Moment, Op, Record, Reply};
+use crate::history::freezes::periods::possible;
+use crate::history::{History, Moment, Op, Record, Reply};
 use crate::verdict::Violation;
 
 /// Checks the order against the log. Only uuids with one request are compared: a client that asks
@@ -14,8 +15,8 @@ use crate::verdict::Violation;
 /// `entry_index` returns the first log entry of an acquire. It returns `None` where that is not
 /// known, and for a waiter that was detached for a while (its node was unreachable): it may have
 /// been passed over too.
-pub(super) fn by_entries(records: &[Record], entry_index: super::EntryIndex<'_>) -> Vec<Violation> {
-    let mut queue: Vec<(&str, u64, &Record)> = with_one_request(records)
+pub(super) fn by_entries(history: &History, entry_index: super::EntryIndex<'_>) -> Vec<Violation> {
+    let mut queue: Vec<(&str, u64, &Record)> = with_one_request(history)
         .filter_map(|record| Some((record.key.as_str(), entry_index(record)?, record)))
         .collect();
     queue.sort_unstable_by_key(|(key, entry, _)| (*key, *entry));
@@ -78,8 +79,8 @@ impl<'a> Ahead<'a> {
 ///
 /// Only for a history in which no node was unreachable: its waiters are skipped until it returns,
 /// and clients cannot see that.
-pub(super) fn by_time(records: &[Record], clocks: ClockBound<'_>) -> Vec<Violation> {
-    let granted = with_one_request(records).filter_map(|record| match record.reply {
+pub(super) fn by_time(history: &History, clocks: ClockBound<'_>) -> Vec<Violation> {
+    let granted = with_one_request(history).filter_map(|record| match record.reply {
         Reply::Granted {
             token, waited_ms, ..
         } => {
@@ -116,8 +117,10 @@ pub(super) fn by_time(records: &[Record], clocks: ClockBound<'_>) -> Vec<Violati
     violations
 }
 
-/// The acquires that rely on queue order, of uuids with one request.
-fn with_one_request(records: &[Record]) -> impl Iterator<Item = &Record> {
+/// The acquires that rely on queue order, of uuids with one request. A multi-key request that may
+/// have been suspended cannot rely on it.
+fn with_one_request(history: &History) -> impl Iterator<Item = &Record> {
+    let (records, frozen) = (&history.records, possible(history));
     let mut times: HashMap<(&str, &str), u32> = HashMap::new();
     for record in records {
         if matches!(record.op, Op::Acquire { .. }) {
@@ -125,7 +128,10 @@ fn with_one_request(records: &[Record]) -> impl Iterator<Item = &Record> {
         }
     }
     records.iter().filter(move |record| {
+        let span = (record.invoked, record.returned);
+        let mut keys = record.details.options.keys.iter();
         matches!(record.op, Op::Acquire { fifo: true, .. })
+            && !keys.any(|key| frozen.iter().any(|period| period.touches(key, span)))
             && times.get(&(record.first_key(), record.uuid.as_str())) == Some(&1)
     })
 }

@@ -1,15 +1,17 @@
 //! The rules for a history in which the cluster was lost and restored from a backup.
 //!
-//! M, F1, F2 and X hold across the restore. The other rules of [`super::check_history`] do not: the
-//! restored cluster has lost every operation after the backup. See `docs/concepts/durability.md`.
+//! M, F1, F2 and X hold across the restore, and so does Z for the freezes in the backup. The other
+//! rules of [`super::check_history`] do not: the restored cluster has lost every operation after
+//! the backup. See `docs/concepts/durability.md`.
 
-use super::{counts, describe, fenced_store, mutual_exclusion, token_order, token_unique};
+use super::{counts, describe, fenced_store, freezes, mutual_exclusion, token_order, token_unique};
 use crate::check::Check;
 use crate::health::{is_answered, later};
 use crate::history::clocks::ClockBound;
+use crate::history::freezes::periods;
 use crate::history::grants::{Grant, grants};
 use crate::history::sessions::{SessionOp, says_ended, sessions};
-use crate::history::{History, Moment, Op, Record, Reply};
+use crate::history::{History, LONGEST_LEASE_MS, Moment, Op, Record, Reply};
 use crate::verdict::{Verdict, Violation};
 
 /// A restore from a backup, on the history's clock.
@@ -55,6 +57,7 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
     violations.extend(token_unique::check(&grants, records));
     violations.extend(token_order::check(&grants, records));
     violations.extend(fenced_store::check(&grants, &resolved.writes));
+    check_freezes(&grants, &resolved, restore, &mut verdict);
 
     let sessions = sessions(records, ClockBound::EXACT);
     for record in records.iter().filter(|r| r.returned > restore.started) {
@@ -97,8 +100,12 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
                 if !record.details.options.any_of.is_empty() {
                     verdict.count_reached("client extend of a restored member");
                 }
-                if record.details.options.is_hold {
-                    verdict.count_reached("client extend of a restored hold");
+                if let Reply::Extended {
+                    expires_in_ms: LONGEST_LEASE_MS,
+                    ..
+                } = record.reply
+                {
+                    verdict.count_reached("client extend of a restored long lock");
                 }
                 ("extend of a restored lease", is_right)
             }
@@ -113,6 +120,35 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
         }
     }
     verdict
+}
+
+/// Checks Z. A freeze of the old cluster is lost with it, unless it is in the backup.
+fn check_freezes(
+    grants: &[Grant<'_>],
+    history: &History,
+    restore: &Restore,
+    verdict: &mut Verdict,
+) {
+    let mut frozen = periods::certain(history, ClockBound::EXACT);
+    for period in &mut frozen {
+        let is_in_backup = restore.backup_began.is_some_and(|at| period.from < at);
+        if period.add.invoked < restore.started && !is_in_backup {
+            period.until = period.until.min(restore.started);
+        }
+        let is_refused = |record: &Record| {
+            record.invoked > restore.hold_off_ends()
+                && record.details.freeze.is_some()
+                && period.touches(&record.key, (record.invoked, record.returned))
+        };
+        if period.from < restore.hold_off_ends() && history.records.iter().any(is_refused) {
+            verdict.count_reached(if is_in_backup {
+                "freeze restored from a backup"
+            } else {
+                "freeze added in the hold-off"
+            });
+        }
+    }
+    freezes::check(grants, history, &frozen, ClockBound::EXACT, verdict);
 }
 
 /// Returns `true` if the restored cluster has extended a grant that its client released before the

@@ -3,6 +3,7 @@
 mod beliefs;
 mod exactly_once;
 mod fenced_store;
+mod freezes;
 mod modes;
 mod mutual_exclusion;
 mod options;

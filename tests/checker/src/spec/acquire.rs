@@ -9,8 +9,7 @@ use evermind_lock::record::OperationKind;
 
 use super::idempotency::Lookup;
 use super::licences::Caller;
-use super::limits::{RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
-use super::long_locks::needs_hold_permission;
+use super::limits::{LEASE_MS_MAX, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
 use super::multi_key::queues_of;
 use super::pools::member_of;
 use super::{Model, no};
@@ -65,11 +64,10 @@ impl Model {
         resumed: Option<(u64, u32)>,
     ) -> Outcome {
         let (options, lease_ms) = Self::within_bounds(&acquire.claim);
-        let (caller, lookup) =
-            match self.begin_acquire(acquire, needs_hold_permission(lease_ms, &options)) {
-                Ok(found) => found,
-                Err(refusal) => return no(refusal),
-            };
+        let (caller, lookup) = match self.begin_acquire(acquire, lease_ms > LEASE_MS_MAX) {
+            Ok(found) => found,
+            Err(refusal) => return no(refusal),
+        };
         let resource = caller.lock(acquire.claim.first_key());
         let idempotency = acquire.idempotency.as_ref();
         let name = idempotency.map(|idempotency| super::idempotency::name_of(&caller, idempotency));
@@ -134,15 +132,15 @@ impl Model {
     fn begin_acquire(
         &mut self,
         acquire: &Acquire,
-        needs_hold: bool,
+        is_long: bool,
     ) -> Result<(Caller, Lookup), Refusal> {
         let keys = &acquire.claim.lock_keys();
         for key in keys.as_slice() {
             self.process_due_for(acquire.caller, key, &acquire.holder);
         }
         let caller = self.authorize(acquire.caller, keys)?;
-        if needs_hold && !caller.may_hold {
-            return Err(Refusal::Forbidden(Missing::Hold));
+        if is_long && !caller.may_lease_long {
+            return Err(Refusal::Forbidden(Missing::LongLease));
         }
         let resource = caller.lock(keys.first());
         if acquire.claim.options.mode != LockMode::Exclusive && keys.set().is_none() {
@@ -235,7 +233,7 @@ impl Model {
         }
         let own = self.own_lock(resource, &attempt.holder);
         if let Some(held) = self.held_by(&own, &attempt.holder) {
-            let scope = |terms: &OptionsRecord| (terms.session, terms.max_hold_ms, terms.is_hold);
+            let scope = |terms: &OptionsRecord| (terms.session, terms.max_hold_ms);
             if scope(&held.terms) != scope(&wanted) {
                 return no(Refusal::UuidInUse);
             }
@@ -272,7 +270,7 @@ impl Model {
             }
             mode => (locks.iter()).try_for_each(|lock| self.check_kind(lock, mode)),
         };
-        let is_free = |lock| self.fits(lock, wanted.mode) && !self.connected.contains_key(lock);
+        let is_free = |lock| self.is_available(lock, wanted.mode);
         let free = match wanted.pool {
             Some(_) => self.pick_member(locks, u64::MAX),
             None => locks.iter().all(is_free).then(|| resource.clone()),
@@ -303,7 +301,7 @@ impl Model {
             let granted = self.grant(free, &waiter, Some(attempt.operation));
             return granted.unwrap_or(Outcome::Stale);
         }
-        // The lock is held, or free but reserved for earlier waiters.
+        // The lock is held, frozen, or free but reserved for earlier waiters.
         if terms.window_ms == 0 {
             for lock in locks {
                 self.tell_of(lock.clone(), LockChange::Used(LockUse::RefusedAtOnce), None);

@@ -10,7 +10,7 @@ use evermind_lock::outcome::{Missing, Refusal};
 use super::Model;
 use super::acquire::{Attempt, Terms};
 use super::licences::Caller;
-use super::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY};
+use super::limits::{FROZEN_LEFT_MS, LEASE_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY};
 use crate::records::{HeldRecord, OptionsRecord};
 
 impl Model {
@@ -33,9 +33,10 @@ impl Model {
             .filter_map(|lock| Some((lock, self.equal(lock, &action.expected)?.clone())))
             .collect();
         let absent = locks.iter().filter(|lock| self.is_absent(lock)).count();
-        let left_ms = |lock| {
-            self.seen_by_others(lock)
-                .map_or(0, |(_, end_ms)| self.until(end_ms))
+        let left_ms = |lock| match self.seen_by_others(lock) {
+            Some((_, end_ms)) => self.until(end_ms),
+            None if self.is_frozen(lock) => FROZEN_LEFT_MS,
+            None => 0,
         };
         let mut found = Compared {
             absent: count(absent),
@@ -72,10 +73,10 @@ impl Model {
         };
         // No lease changes if one is refused.
         for (_, held) in &equal {
-            self.changed_ms(held, change, caller.may_hold)?;
+            self.changed_ms(held, change, caller.may_lease_long)?;
         }
         for (lock, held) in &equal {
-            self.extend_lease(lock, &held.grant.holder, change, caller.may_hold)?;
+            self.extend_lease(lock, &held.grant.holder, change, caller.may_lease_long)?;
         }
         found.changed = found.equal;
         Ok(found)
@@ -95,8 +96,7 @@ impl Model {
 
     /// Returns `true` if an exclusive acquire would be granted.
     fn is_absent(&self, lock: &Resource) -> bool {
-        self.fits(lock, LockMode::Exclusive)
-            && !self.connected.contains_key(lock)
+        self.is_available(lock, LockMode::Exclusive)
             && self.check_kind(lock, LockMode::Exclusive).is_ok()
     }
 
@@ -113,8 +113,8 @@ impl Model {
         if lease_ms > LONG_LEASE_MS_MAX && lease_ms != NO_EXPIRY {
             return Err(Refusal::ExtendPastLimit { left_ms: 0 });
         }
-        if lease_ms > LEASE_MS_MAX && !caller.may_hold {
-            return Err(Refusal::Forbidden(Missing::Hold));
+        if lease_ms > LEASE_MS_MAX && !caller.may_lease_long {
+            return Err(Refusal::Forbidden(Missing::LongLease));
         }
         let key_count = count(locks.len());
         let (fitting, is_attempt) = match put.when {
@@ -147,7 +147,12 @@ impl Model {
         }
         for lock in locks {
             if let Some(holder) = self.replace_value(lock, &put.value) {
-                self.extend_lease(lock, &holder, LeaseChange::Set(lease_ms), caller.may_hold)?;
+                self.extend_lease(
+                    lock,
+                    &holder,
+                    LeaseChange::Set(lease_ms),
+                    caller.may_lease_long,
+                )?;
             } else {
                 self.grant_value(operation, caller, lock, put, &says);
             }

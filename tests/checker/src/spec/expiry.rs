@@ -138,7 +138,7 @@ impl Model {
         (*end_ms < self.now_ms).then(|| (*number, subject.clone()))
     }
 
-    /// The expiries, grants and revocations that are due.
+    /// The expiries, grants, steps of sweeps and revocations that are due.
     pub(super) fn overdue(&self) -> Overdue {
         let kinds = [
             Ends::Window,
@@ -154,10 +154,12 @@ impl Model {
                 _ => None,
             })
             .flat_map(|(lock, count)| std::iter::repeat_n(lock, count));
-        Overdue::new(
-            locks.chain(self.to_grant.iter().map(|(_, lock)| lock)),
-            self.revoked.len(),
-        )
+        let grants = self.to_grant.iter().map(|(_, lock)| lock);
+        let freezes = self.freeze_backlog();
+        let steps = freezes
+            .iter()
+            .flat_map(|(tenant, count)| std::iter::repeat_n(tenant, *count));
+        Overdue::new(locks.chain(grants).chain(steps), self.revoked.len())
     }
 
     /// The number of expiries behind a deadline that has passed. A lock has one deadline for all
@@ -182,6 +184,8 @@ impl Model {
         ];
         !self.to_grant.is_empty()
             || !self.revoked.is_empty()
+            || self.sweeps().next().is_some()
+            || !self.expired_freezes().is_empty()
             || !self.sessions_over().is_empty()
             || self.first_settled_wait().is_some()
             || self.first_unprocessed().is_some()
@@ -206,10 +210,14 @@ impl Model {
         })
     }
 
-    /// The number of waiters with a connected request.
+    /// The number of waiters with a connected request, including suspended ones.
     pub(super) fn waiting(&self, resource: &Resource) -> u64 {
-        let connected = self.connected.get(resource);
-        connected.map_or(0, |connected| connected.len() as u64)
+        let all = [self.connected.get(resource), self.suspended.get(resource)];
+        let counts = all
+            .into_iter()
+            .flatten()
+            .map(|tickets| tickets.len() as u64);
+        counts.sum()
     }
 
     /// The leader cannot reach a node: its waiting requests are detached from now on.

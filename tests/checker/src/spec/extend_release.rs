@@ -99,7 +99,12 @@ impl Model {
         let extended = self
             .check_named(&resource, &extend.holder, keys)
             .and_then(|()| {
-                self.extend_lease(&resource, &extend.holder, extend.change, caller.may_hold)
+                self.extend_lease(
+                    &resource,
+                    &extend.holder,
+                    extend.change,
+                    caller.may_lease_long,
+                )
             });
         if let Some(new) = new {
             let answer = match &extended {
@@ -123,7 +128,7 @@ impl Model {
         resource: &Resource,
         holder: &Holder,
         change: LeaseChange,
-        may_hold: bool,
+        may_lease_long: bool,
     ) -> Result<(u64, u64), Refusal> {
         self.check_holder(resource, holder)?;
         let now_ms = self.now_ms;
@@ -132,7 +137,7 @@ impl Model {
         if held.terms.session.is_some() {
             return Err(Refusal::SessionLock);
         }
-        let left_ms = self.changed_ms(held, change, may_hold)?;
+        let left_ms = self.changed_ms(held, change, may_lease_long)?;
         let (before_ms, expires_ms) = (held.grant.expires_ms, now_ms.saturating_add(left_ms));
         // A lease can always be shortened.
         let latest = self

@@ -4,7 +4,7 @@ use evermind_lock::command::{Description, EvictWaiter, ForceRelease, KeyId};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockChange;
 use evermind_lock::names::{Holder, Resource};
-use evermind_lock::outcome::{HeldReason, Missing, Outcome, Refusal};
+use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
 use evermind_lock::record::{ClaimId, RecordKey};
 
 use super::licences::Caller;
@@ -13,7 +13,6 @@ use super::limits::{
     FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
     FORCED_RELEASES_PER_LOCK_MAX,
 };
-use super::long_locks::needs_hold_permission;
 use super::multi_key::locks_of;
 use super::{Ends, Model, Subject, no};
 use crate::records::{ForcedReleaseRecord, HeldRecord, TableRecord};
@@ -93,19 +92,9 @@ impl Model {
         Ok((caller.lock(&resource.key), Some(caller)))
     }
 
-    fn may_only_end_holds(&self, key: KeyId) -> bool {
-        self.caller(key, None).is_ok_and(|caller| caller.may_hold)
-            && self.caller(key, Some((Permission::Force, None))).is_err()
-    }
-
     pub(super) fn force_release(&mut self, force: &ForceRelease) -> Outcome {
-        let only_lasting = force.caller.is_some_and(|key| self.may_only_end_holds(key));
-        let permission = if only_lasting {
-            Permission::Hold
-        } else {
-            Permission::Force
-        };
-        let (resource, caller) = match self.allowed(force.caller, permission, &force.resource) {
+        let allowed = self.allowed(force.caller, Permission::Force, &force.resource);
+        let (resource, caller) = match allowed {
             Ok(allowed) => allowed,
             Err(refusal) => return no(refusal),
         };
@@ -123,9 +112,6 @@ impl Model {
                 (Some((_, known)), _) => Outcome::ForceReleased(known.owner.clone()),
                 // The lock is in the lock delay that followed this lease.
                 (None, Some((other, _))) if other == token => {
-                    if only_lasting {
-                        return no(Refusal::Forbidden(Missing::Force));
-                    }
                     self.end_grant(&resource, token, LockChange::ForceReleased);
                     Outcome::ForceReleased(None)
                 }
@@ -133,9 +119,6 @@ impl Model {
                 (None, None) => no(Refusal::LockNotFound),
             };
         };
-        if only_lasting && !needs_hold_permission(grant.length_ms.into(), &terms) {
-            return no(Refusal::Forbidden(Missing::Force));
-        }
         if let Some(Err(refusal)) = caller.map(|caller| caller.check_prefix(terms.keys.as_ref())) {
             return no(refusal);
         }

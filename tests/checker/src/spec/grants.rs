@@ -126,8 +126,15 @@ impl Model {
         while self.left > 0
             && let Some(ticket) = self.next_in_queue(resource)
         {
+            if self.is_frozen(resource) {
+                self.park(resource);
+                break;
+            }
             if !self.can_be_granted(resource, ticket) {
                 self.process_waiter(resource, ticket);
+                continue;
+            }
+            if self.update_suspension(resource, ticket) {
                 continue;
             }
             if !self.is_free_elsewhere(resource, ticket) {

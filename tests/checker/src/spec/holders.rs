@@ -120,6 +120,11 @@ impl Model {
         }
     }
 
+    /// Returns `true` if a new request in this mode would be granted the lock at once.
+    pub(super) fn is_available(&self, lock: &Resource, mode: LockMode) -> bool {
+        self.fits(lock, mode) && !self.connected.contains_key(lock) && !self.is_frozen(lock)
+    }
+
     /// The waiter that gets the resource now.
     pub(super) fn next_to_grant(&self, resource: &Resource) -> Option<u64> {
         let next = self.next_in_queue(resource)?;
@@ -130,14 +135,18 @@ impl Model {
     pub(super) fn is_free_elsewhere(&self, resource: &Resource, ticket: u64) -> bool {
         self.waiter_at(resource, ticket).is_some_and(|waiter| {
             let locks = locks_of(resource, &waiter.terms);
-            waiter.terms.keys.is_none() || self.all_free_for(&locks, ticket)
+            let is_parked = locks.iter().any(|lock| self.parked.contains(lock));
+            waiter.terms.keys.is_none() || !is_parked && self.all_free_for(&locks, ticket)
         })
     }
 
     /// The next waiter for this resource: the first with a connected client, if it is compatible.
     /// With shared holders, also any shared waiter that queued before the first of them was
-    /// granted, and ahead of every multi-key waiter.
+    /// granted, and ahead of every multi-key waiter. A parked lock has none.
     pub(super) fn next_in_queue(&self, resource: &Resource) -> Option<u64> {
+        if self.parked.contains(resource) {
+            return None;
+        }
         let connected = self.connected.get(resource)?;
         let first = *connected.first()?;
         let waiter = |ticket: &u64| self.waiter_at(resource, *ticket);
@@ -237,6 +246,9 @@ impl Model {
         if let Some(max_ms) = held.terms.max_hold_ms {
             return Some((granted_ms + max_ms, None));
         }
+        if self.is_frozen(resource) {
+            return None;
+        }
         let writer = self.waiter_at(resource, *self.connected.get(resource)?.first()?)?;
         if held.terms.mode != LockMode::Shared || writer.terms.mode != LockMode::Exclusive {
             return None;
@@ -272,6 +284,10 @@ impl Model {
             .into_iter()
             .flat_map(BTreeMap::values);
         let queue = waiters.cloned().collect();
-        TableRecord::Lock(LockRecord { grants, queue })
+        TableRecord::Lock(LockRecord {
+            grants,
+            queue,
+            is_parked: self.parked.contains(resource),
+        })
     }
 }

@@ -92,7 +92,8 @@ fn missing(permission: Permission) -> Missing {
         Permission::Acquire => Missing::Acquire,
         Permission::Read => Missing::Read,
         Permission::Force => Missing::Force,
-        Permission::Hold => Missing::Hold,
+        Permission::LongLease => Missing::LongLease,
+        Permission::Freeze => Missing::Freeze,
     }
 }
 
@@ -103,7 +104,7 @@ pub(super) struct Caller {
     pub(super) licence: LicenceId,
     pub(super) identity: TenantId,
     pub(super) prefix: Option<Key>,
-    pub(super) may_hold: bool,
+    pub(super) may_lease_long: bool,
 }
 
 impl Caller {
@@ -159,14 +160,16 @@ impl Model {
             }
         } else if let Some((Permission::Force, _)) = access {
             return Err(Refusal::Forbidden(Missing::Force));
+        } else if matches!(access, Some((Permission::Freeze, _))) && licence.key.is_some() {
+            return Err(Refusal::Forbidden(Missing::Freeze));
         }
         Ok(Caller {
             key,
             licence: known.licence,
             identity: licence.identity.clone(),
             prefix: self.terms.get(&key).and_then(|terms| terms.prefix.clone()),
-            may_hold: match self.terms.get(&key) {
-                Some(terms) => terms.permissions.allow(Permission::Hold),
+            may_lease_long: match self.terms.get(&key) {
+                Some(terms) => terms.permissions.allow(Permission::LongLease),
                 None => licence.key.is_none(),
             },
         })

@@ -64,6 +64,12 @@ pub(super) const HOLDERS_PER_RESOURCE_MAX: usize = 2_048;
 pub(super) const PINNED_LIMIT_MS: u64 = 24 * 60 * 60 * 1_000;
 pub(super) const PINNED_LIMITS_MAX: usize = 131_072;
 pub(super) const PINNED_LIMITS_PER_IDENTITY_MAX: usize = 16_384;
+pub(super) const FREEZE_MS_MAX: u64 = 366 * LEASE_MS_MAX;
+pub(super) const FREEZES_MAX: usize = 16_384;
+pub(super) const FREEZES_PER_IDENTITY_MAX: usize = 1_024;
+pub(super) const PREFIX_FREEZES_PER_IDENTITY_MAX: usize = 128;
+/// The remaining time that a Redis client sees for a frozen key without a holder.
+pub(super) const FROZEN_LEFT_MS: u64 = 1_000;
 pub(super) const LOCK_DELAY_MS_MAX: u64 = 60_000;
 /// Default maximum hold time of readers that block a writer, in leases.
 pub(super) const MAX_HOLD_LEASES: u64 = 10;

@@ -64,7 +64,6 @@ impl Model {
             }
             _ => 0,
         };
-        terms.is_hold &= terms.mode == LockMode::Exclusive && terms.session.is_none();
         (terms, lease_ms)
     }
 
@@ -73,11 +72,11 @@ impl Model {
         &self,
         held: &HeldRecord,
         change: LeaseChange,
-        may_hold: bool,
+        may_lease_long: bool,
     ) -> Result<u64, Refusal> {
         let left_ms = self.until(held.grant.expires_ms);
         let is_possible = |ms: u64| possible_ms(ms, held.terms.mode) == ms;
-        let is_permitted = |ms: u64| may_hold || ms <= LEASE_MS_MAX;
+        let is_permitted = |ms: u64| may_lease_long || ms <= LEASE_MS_MAX;
         let too_long = Refusal::ExtendPastLimit { left_ms };
         match change {
             LeaseChange::Add(_) if left_ms == NO_EXPIRY => Ok(NO_EXPIRY),
@@ -86,20 +85,17 @@ impl Model {
                 .filter(|ms| *ms != NO_EXPIRY && is_possible(*ms) && is_permitted(*ms))
                 .ok_or(too_long),
             LeaseChange::Set(ms) if !is_possible(ms) => Err(too_long),
-            LeaseChange::Set(ms) if !is_permitted(ms) => Err(Refusal::Forbidden(Missing::Hold)),
+            LeaseChange::Set(ms) if !is_permitted(ms) => {
+                Err(Refusal::Forbidden(Missing::LongLease))
+            }
             LeaseChange::Set(ms) => Ok(ms.max(1)),
         }
     }
 
     /// Counts a grant or an extend towards the hold-off of a restore, unless it is meant to last.
     pub(super) fn note_grant(&mut self, left_ms: u64, terms: &OptionsRecord) {
-        if !needs_hold_permission(left_ms, terms) {
+        if left_ms <= LEASE_MS_MAX {
             self.note_lease(left_ms + terms.lock_delay_ms);
         }
     }
-}
-
-/// Returns `true` for a hold or a long lock.
-pub(super) fn needs_hold_permission(lease_ms: u64, terms: &OptionsRecord) -> bool {
-    terms.is_hold || lease_ms > LEASE_MS_MAX
 }

@@ -76,6 +76,9 @@ impl Model {
 
     fn is_open_for(&self, resource: &Resource, waiter: &WaiterRecord) -> bool {
         let ticket = waiter.ticket;
+        if waiter.is_suspended || self.is_any_frozen(&locks_of(resource, &waiter.terms)) {
+            return false;
+        }
         if waiter.terms.keys.is_some() {
             return self.all_free_for(&locks_of(resource, &waiter.terms), ticket);
         }

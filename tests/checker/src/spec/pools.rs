@@ -26,7 +26,9 @@ impl Model {
     /// The member that a request with this ticket gets now. The free members divide the interval
     /// from 0 to 1, and the fractional part of the new token times the golden ratio selects one.
     pub(super) fn pick_member(&self, members: &[Resource], ticket: u64) -> Option<Resource> {
-        let is_free = |member: &&Resource| self.all_free_for(slice::from_ref(member), ticket);
+        let is_free = |member: &&Resource| {
+            self.all_free_for(slice::from_ref(member), ticket) && !self.is_frozen(member)
+        };
         let free = members.iter().filter(is_free);
         let count = free.clone().count() as u128;
         let point = u128::from(self.tokens + 1) * GOLDEN % (1 << 64);

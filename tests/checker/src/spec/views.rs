@@ -232,6 +232,10 @@ impl Model {
         records.extend(self.claim_records());
         records.extend(self.logout_records());
         records.extend(self.trust_rule_records());
+        records.extend(self.freezes.iter().map(|(id, target)| {
+            let record = TableRecord::Freeze(target.clone());
+            (RecordKey::Freeze(id.clone()), record)
+        }));
         records.extend(self.pinned.iter().map(|(resource, (limit, until_ms))| {
             let record = TableRecord::PinnedLimit(*limit, *until_ms);
             (RecordKey::PinnedLimit(resource.clone()), record)

@@ -78,6 +78,7 @@ impl Model {
             credit: attempt.credit.saturating_sub(claim.key_count()),
             lease_ms: terms.lease_ms,
             fifo: terms.fifo,
+            is_suspended: false,
             attached: vec![self.waiting_request(attempt)],
             detached: Vec::new(),
             position_ends_ms: None,
@@ -90,6 +91,7 @@ impl Model {
         self.tickets += 1;
         let ticket = self.tickets;
         waiter.ticket = ticket;
+        waiter.is_suspended = self.must_suspend(resource, &waiter);
         let locks = queues_of(resource, &waiter.terms);
         let change = LockChange::Queued(ticket);
         self.tell_request(&locks, &waiter, change);
@@ -154,6 +156,9 @@ impl Model {
                     self.places.remove(lock);
                 }
             }
+            if self.queue_length(lock) == 0 {
+                self.parked.remove(lock);
+            }
             if locks.len() > 1 && self.connected.contains_key(lock) {
                 self.free_since_ms.insert(lock.clone(), self.now_ms);
             }
@@ -183,15 +188,21 @@ impl Model {
     pub(super) fn set_connected(&mut self, resource: &Resource, ticket: u64, is_connected: bool) {
         let waiter = self.waiter_at(resource, ticket);
         let locks = waiter.map_or_else(Vec::new, |waiter| queues_of(resource, &waiter.terms));
-        for lock in &locks {
-            let connected = self.connected.entry(lock.clone()).or_default();
-            if is_connected {
-                connected.insert(ticket);
-            } else {
-                connected.remove(&ticket);
-            }
-            if connected.is_empty() {
-                self.connected.remove(lock);
+        let is_suspended = waiter.is_some_and(|waiter| waiter.is_suspended);
+        for (index, is_listed) in [
+            (&mut self.connected, is_connected && !is_suspended),
+            (&mut self.suspended, is_connected && is_suspended),
+        ] {
+            for lock in &locks {
+                let tickets = index.entry(lock.clone()).or_default();
+                if is_listed {
+                    tickets.insert(ticket);
+                } else {
+                    tickets.remove(&ticket);
+                }
+                if tickets.is_empty() {
+                    index.remove(lock);
+                }
             }
         }
         for lock in &locks {
@@ -276,7 +287,8 @@ impl Model {
         self.drop_kept_of(resource, &waiter);
     }
 
-    /// The API key of a request became invalid at `at_ms`. The wait ends with its last request.
+    /// The API key of a request became invalid at `at_ms`. The wait ends with its last request,
+    /// unless a trust rule was deleted: that counts as a disconnect.
     pub(super) fn revoke_request(&mut self, operation: OpId, at_ms: u64, reason: RevokeReason) {
         let Some((resource, ticket)) = self.requests.get(&operation).cloned() else {
             return;
@@ -292,7 +304,7 @@ impl Model {
         let attempts = waiter.attempts(at_ms);
         waiter.attached.retain(|other| other.operation != operation);
         waiter.detached.retain(|other| other.operation != operation);
-        let is_over = waiter.requests().next().is_none();
+        let is_over = waiter.requests().next().is_none() && reason != RevokeReason::RuleDeleted;
         // It can be sent again with another API key, even if the wait continues.
         let name = request.and_then(|request| request.name);
         let name = name.filter(|name| waiter.requests().all(|r| r.name.as_ref() != Some(name)));

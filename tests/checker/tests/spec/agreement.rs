@@ -5,8 +5,8 @@ use evermind_checker::pools::PoolRules;
 use evermind_checker::records::difference;
 use evermind_checker::spec::{Model, Step};
 use evermind_checker::stored::TableState;
-use evermind_histories::Mix;
-use evermind_lock::command::Action;
+use evermind_histories::{Mix, tenant_of};
+use evermind_lock::command::{Action, KeyId};
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, LockUse};
 use evermind_lock::table::LockTable;
 use proptest::prelude::*;
@@ -35,6 +35,9 @@ pub(crate) fn compare(
         prop_assert_eq!(step.lock_events, lock_events, "lock events of {}", index);
         prop_assert_eq!(model.now_ms(), table.now_ms());
         prop_assert!(verdict.is_clean(), "{}", verdict);
+        let tenant = tenant_of(KeyId(1));
+        let freezes: Vec<_> = table.freezes(&tenant).collect();
+        prop_assert_eq!(model.freezes_of(tenant.as_str()), freezes, "at {}", index);
         // An expired lease or wait has not been removed yet.
         let is_behind = table.next_deadline_ms() == Some(table.now_ms());
         prop_assert_eq!(model.is_behind(), is_behind, "backlog after {}", index);
@@ -49,11 +52,15 @@ pub(crate) fn compare(
 
 /// Leaves out the data that only feeds statistics, which the model does not produce.
 fn take_lock_events(table: &mut LockTable) -> Vec<LockEvent> {
+    let is_request = |change| matches!(change, LockChange::Queued(_) | LockChange::Granted(..));
     table
         .take_lock_events()
         .filter(|event| !matches!(event.change, LockChange::Used(usage) if usage != LockUse::RefusedAtOnce))
         .map(|event| LockEvent {
-            asked: match event.change { LockChange::Queued(_) | LockChange::Granted(..) => AcquireParams { is_pool: event.asked.is_pool, is_hold: event.asked.is_hold, ..AcquireParams::default() }, _ => AcquireParams::default(), },
+            asked: AcquireParams {
+                is_pool: event.asked.is_pool && is_request(event.change),
+                ..AcquireParams::default()
+            },
             ..event
         })
         .collect()
@@ -94,6 +101,11 @@ fn the_table_agrees_on_pools() {
 #[test]
 fn the_table_agrees_on_values() {
     check(&histories(Mix::Values), 100, agrees);
+}
+
+#[test]
+fn the_table_agrees_on_freezes() {
+    check(&histories(Mix::Freezes), 160, agrees);
 }
 
 #[test]

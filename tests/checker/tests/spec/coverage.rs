@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use evermind_checker::records::TableRecord;
 use evermind_checker::spec::{Model, Step};
 use evermind_histories::Mix;
 use evermind_lock::command::{Action, LeaseChange};
@@ -55,7 +56,7 @@ impl Missing {
         self.reach(&("Action", name));
         let kind = match action {
             Action::Acquire(acquire) if acquire.claim.options.keys.pool().is_some() => "Pool",
-            Action::Acquire(acquire) if acquire.claim.options.is_hold => "Hold",
+            Action::Acquire(acquire) if acquire.claim.is_long() => "Long",
             Action::Extend(extend) if matches!(extend.change, LeaseChange::Set(_)) => "SetLease",
             Action::Acquire(acquire) if acquire.claim.options.keys.count() > 1 => "Several",
             Action::Release(release) if release.after_ms > 0 => "ReleaseAfter",
@@ -114,6 +115,31 @@ impl Missing {
         if model.is_behind() {
             self.reach(&"Behind");
         }
+        if matches!(action, Action::AddFreeze(_) | Action::RemoveFreeze(_)) {
+            self.reach_records(model);
+        }
+    }
+
+    /// Notes the states that only a freeze causes.
+    fn reach_records(&mut self, model: &Model) {
+        for record in model.records().into_values() {
+            match record {
+                TableRecord::Lock(lock) => {
+                    if lock.is_parked {
+                        self.reach(&"Stored Parked");
+                    }
+                    if lock.queue.iter().any(|waiter| waiter.is_suspended) {
+                        self.reach(&"Stored Suspended");
+                    }
+                }
+                TableRecord::Freeze(target) => {
+                    if let Some(sweep) = target.sweep {
+                        self.reach(&("Stored", sweep));
+                    }
+                }
+                _ => {}
+            }
+        }
     }
 }
 
@@ -149,7 +175,7 @@ const WANTED: &[&str] = &[
     "Release Mixed",
     "Release Most",
     "Conditional Refused ExtendPastLimit",
-    "Conditional Refused Forbidden Hold",
+    "Conditional Refused Forbidden LongLease",
     "Conditional Refused Forbidden Prefix",
     "Conditional Refused LimitReached Cleanup",
     "Conditional Refused QuotaExceeded",
@@ -161,11 +187,24 @@ const WANTED: &[&str] = &[
     "Pool Refused UuidInUse",
     "Pool Refused KindMismatch",
     "Pool Refused Forbidden Prefix",
-    "Hold Granted",
-    "Hold Refused Forbidden Hold",
+    "Long Granted",
+    "Long Refused Forbidden LongLease",
+    "AddFreeze Done",
+    "AddFreeze Refused Forbidden Freeze",
+    "AddFreeze Refused Forbidden Prefix",
+    "RemoveFreeze Done",
+    "RemoveFreeze Refused Forbidden Freeze",
+    "RemoveFreeze Refused Forbidden Prefix",
+    "Watched Frozen",
+    "Watched Unfrozen Removed",
+    "Watched Unfrozen Expired",
+    "Stored Parked",
+    "Stored Suspended",
+    "Stored Waiters",
+    "Stored Locks",
     "SetLease Extended",
     "SetLease Refused MaxHold",
-    "SetLease Refused Forbidden Hold",
+    "SetLease Refused Forbidden LongLease",
     "WaitEnded GrantedMember",
     "Watched WaitEnded OtherMember",
     "Watched ReleaseDeferred",
@@ -225,7 +264,7 @@ const WANTED: &[&str] = &[
     "Rule Added",
     "Rule Rotated",
     "Rule Replaced",
-    "Replaced Refused KeyRevoked KeyDeleted",
+    "Replaced Refused KeyRevoked RuleDeleted",
     "CreateTrustRule Refused ApiKeyNotFound",
     "CreateTrustRule Refused KeyExpired",
     "CreateTrustRule Refused LicenceInactive",
@@ -248,6 +287,7 @@ fn the_histories_reach_every_action_and_outcome() {
         Mix::Semaphore,
         Mix::Pools,
         Mix::Values,
+        Mix::Freezes,
         Mix::Floods,
         Mix::Members,
         Mix::TrustRules,

@@ -65,7 +65,7 @@ impl History {
 pub(crate) fn histories(mix: Mix) -> impl Strategy<Value = History> {
     let steps_max: usize = match mix {
         Mix::General | Mix::Hostile => 200,
-        Mix::Logouts | Mix::TrustRules => 150,
+        Mix::Logouts | Mix::TrustRules | Mix::Freezes => 150,
         Mix::SharedLock | Mix::Semaphore | Mix::Pools | Mix::Values | Mix::Members => 120,
         Mix::Exclusive => 80,
         Mix::Floods => 60,

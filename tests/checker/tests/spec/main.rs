@@ -5,6 +5,7 @@
 
 mod agreement;
 mod coverage;
+mod freezes;
 mod history;
 mod key_expiry;
 #[cfg(feature = "next-version")]

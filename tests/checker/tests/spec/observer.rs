@@ -7,6 +7,8 @@ mod world;
 
 use std::collections::BTreeMap;
 
+use evermind_checker::Verdict;
+use evermind_checker::freezes::FreezeRules;
 use evermind_histories::Mix;
 use evermind_lock::record::{Record, RecordKey};
 use evermind_lock::table::{ApplyBudget, LockTable};
@@ -73,6 +75,22 @@ fn rules_hold() {
             "the same log made another table"
         );
         Ok(())
+    });
+}
+
+#[test]
+fn no_frozen_lock_is_granted_and_checkpoints_miss_no_change() {
+    check(&histories(Mix::Freezes), 60, |history| {
+        let (mut rules, mut verdict) = (FreezeRules::default(), Verdict::default());
+        let mut kept = BTreeMap::new();
+        let table = history.play(|table, (at, command)| {
+            table.apply(at, command, &mut Vec::new());
+            let events: Vec<_> = table.take_lock_events().collect();
+            rules.check(at.log_index, &events, &mut verdict);
+            update_checkpoint(&mut kept, table)
+        })?;
+        prop_assert!(verdict.is_clean(), "{}", verdict);
+        check_records(history, &table)
     });
 }
 

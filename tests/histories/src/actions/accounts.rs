@@ -85,8 +85,14 @@ pub(crate) fn create_key(step: &mut Step<'_>) -> Action {
 
 pub(super) fn key_terms(step: &mut Step<'_>) -> KeyTerms {
     let prefix = step.choices.pick(&["key-", "key-0", "key-1", "key-2"]);
-    let permissions = [Permission::Acquire, Permission::Read, Permission::Force].into_iter();
-    let permissions = permissions.chain(step.uses_option(70).then_some(Permission::Hold));
+    let permissions = [
+        Permission::Acquire,
+        Permission::Read,
+        Permission::Force,
+        Permission::Freeze,
+    ];
+    let long_lease = step.uses_option(70).then_some(Permission::LongLease);
+    let permissions = permissions.into_iter().chain(long_lease);
     KeyTerms {
         name: KeyName::new("limited")
             .ok()

@@ -14,7 +14,7 @@ use crate::step::Step;
 pub(crate) fn any(step: &mut Step<'_>, body: impl Hash) -> Option<Idempotency> {
     let percent = match step.mix {
         Mix::SharedLock | Mix::Semaphore => 15,
-        Mix::Exclusive | Mix::Pools => 30,
+        Mix::Exclusive | Mix::Pools | Mix::Freezes => 30,
         _ => 50,
     };
     if !step.choices.percent(percent) {

@@ -32,7 +32,9 @@ fn new_acquire(step: &mut Step<'_>) -> Acquire {
         caller: step.caller(),
         holder: step.holder(),
         window_ms: step.choices.sample(match step.mix {
-            Mix::SharedLock | Mix::Semaphore | Mix::Pools => &[(1, 0..=0), (5, 1_000..=20_000)],
+            Mix::SharedLock | Mix::Semaphore | Mix::Pools | Mix::Freezes => {
+                &[(1, 0..=0), (5, 1_000..=20_000)]
+            }
             _ => &[(2, 0..=0), (5, 1..=3_000), (2, 3_000..=20_000)],
         }),
         retry_attempts: step.choices.sample_u32(&[(3, 0..=9), (1, 1_000..=1_000)]),
@@ -46,7 +48,7 @@ fn new_acquire(step: &mut Step<'_>) -> Acquire {
 fn claim(step: &mut Step<'_>) -> Claim {
     let key = step.key();
     let mut lease_ms = step.choices.sample(match step.mix {
-        Mix::SharedLock | Mix::Semaphore | Mix::Pools => &[(1, 1..=4_000)],
+        Mix::SharedLock | Mix::Semaphore | Mix::Pools | Mix::Freezes => &[(1, 1..=4_000)],
         Mix::Exclusive => &[(5, 1..=3_000), (1, LEASE_MS_MAX..=LEASE_MS_MAX)],
         _ => &[
             (2, 1..=4_000),
@@ -64,6 +66,7 @@ fn claim(step: &mut Step<'_>) -> Claim {
     let mode = match step.choices.distort(key) {
         _ if is_pool && step.choices.percent(95) => LockMode::Exclusive,
         SEMAPHORE if step.mix == Mix::Pools && step.choices.percent(80) => LockMode::Exclusive,
+        SEMAPHORE if step.mix == Mix::Freezes && step.choices.percent(50) => LockMode::Exclusive,
         SHARED_LOCK if step.choices.percent(70) => LockMode::Shared,
         SEMAPHORE if step.choices.percent(90) => LockMode::Permits {
             permits: step.choices.sample_u32(&[(1, 1..=2)]),
@@ -78,7 +81,6 @@ fn claim(step: &mut Step<'_>) -> Claim {
         Claim::exclusive(keys(step, key), lease_ms)
     };
     claim.options.mode = mode;
-    claim.options.is_hold = step.uses_option(5);
     claim.options.session = step.choices.percent(28).then(|| step.session());
     claim.options.max_hold_ms = step
         .choices
@@ -95,7 +97,8 @@ fn claim(step: &mut Step<'_>) -> Claim {
 
 /// Returns `key`, or sometimes several keys.
 fn keys(step: &mut Step<'_>, key: u64) -> LockKeys {
-    if step.mix == Mix::Exclusive || step.choices.percent(80) {
+    let single_percent = if step.mix == Mix::Freezes { 65 } else { 80 };
+    if step.mix == Mix::Exclusive || step.choices.percent(single_percent) {
         return names::key(key).into();
     }
     let sets: [&[u64]; 4] = [&[0, 1], &[0, 2], &[1, 2], &[0, 1, 2]];
@@ -154,7 +157,9 @@ pub(crate) fn extend(step: &mut Step<'_>) -> Action {
         let key = step.key();
         (step.caller(), keys(step, key), step.holder())
     };
-    let time_ms = if step.uses_option(15) {
+    // The API keys 3 to 9 may not have long leases, and seldom hold a lock.
+    let long_percent = if matches!(caller.0, 3..=9) { 60 } else { 15 };
+    let time_ms = if step.uses_option(long_percent) {
         step.choices.sample(LONG_LEASES)
     } else {
         step.choices.sample(&[

@@ -2,7 +2,7 @@
 
 use evermind_lock::command::{Action, LockKeys};
 use evermind_lock::conditional::{Conditional, Effect, Expected, Put, When};
-use evermind_lock::limits::{LEASE_MS_MAX, VALUE_BYTES_MAX};
+use evermind_lock::limits::{LEASE_MS_MAX, NO_EXPIRY, VALUE_BYTES_MAX};
 use evermind_lock::names::{LockValue, Owner};
 
 use super::locks::LONG_LEASES;
@@ -35,6 +35,11 @@ pub(crate) fn conditional(step: &mut Step<'_>) -> Action {
         action.keys = last.keys.clone();
         if step.choices.percent(70) {
             action.expected = Expected::Value(put.value.clone());
+        }
+        // These effects must ignore a lock without expiry, which is rare.
+        if put.lease_ms == NO_EXPIRY && step.choices.percent(40) {
+            let effects = [Effect::AddToLease(1_000), Effect::ResetLease(1_000)];
+            action.effect = step.choices.pick(&effects);
         }
     }
     Action::Conditional(action)

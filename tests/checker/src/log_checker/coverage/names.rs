@@ -23,13 +23,13 @@ macro_rules! names {
 pub fn coverage_names() -> Vec<&'static str> {
     [
         names!("action", Action:
-            Abandon Acquire AddApiKey AdmitName BeginAudit ChangeMember
+            Abandon Acquire AddApiKey AddFreeze AdmitName BeginAudit ChangeMember
             CloseSession Conditional CreateApiKey CreateLicence CreateTrustRule
             DeleteApiKey DeleteApiKeyById
             DetachNode EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize
             IssueApiKey JoinMember
-            KeepSessions LogOut NameMember RaiseClusterVersion Reattach RecordMember Release RemoveMember
-            Resume RevokeLicence RewindDate Session SetLimit UpdateLicence
+            KeepSessions LogOut NameMember RaiseClusterVersion Reattach RecordMember Release
+            RemoveFreeze RemoveMember Resume RevokeLicence RewindDate Session SetLimit UpdateLicence
             #[cfg(feature = "next-version")] SkipToken),
         names!("outcome", Outcome:
             ApiKeyCreated Audited Compared Done Extended ForceReleased Granted
@@ -38,17 +38,19 @@ pub fn coverage_names() -> Vec<&'static str> {
             Stale; Refused),
         &["outcome GrantedMember"],
         names!("refused", Refusal:
-            ApiKeyNotFound ClientExpired ExtendPastLimit ForceReleased GrantEnded
+            AlreadyFrozen ApiKeyNotFound ClientExpired ExtendPastLimit ForceReleased FreezeNotFound
+            GrantEnded
             IdempotencyMismatch KeyExpired KindMismatch LicenceInactive LicenceNotFound
             LicenceUnknown LimitMismatch LockNotFound MaxHold NotOwner OperationStale QuotaExceeded
             Restoring SessionLock SessionNotFound TokenMismatch TrustRuleConflict Unauthorized
             UuidInUse WaiterNotFound WouldDeadlock; Forbidden KeyRevoked LimitReached LockHeld Member),
-        names!("refused Forbidden", Missing: Acquire Force Hold Prefix Read),
-        names!("refused KeyRevoked", RevokeReason: KeyDeleted KeyExpired LicenceInactive),
+        names!("refused Forbidden", Missing: Acquire Force Freeze LongLease Prefix Read),
+        names!("refused KeyRevoked", RevokeReason: KeyDeleted KeyExpired LicenceInactive
+            RuleDeleted),
         names!("refused LimitReached", Limit:
             ApiKeys ApiKeysPerLicence AttachmentsPerWaiter ClaimBytes ClaimsPerSession Cleanup
-            ClientOperations Clients Descriptions IdempotencyKeys IdempotencyKeysPerWaiter Licences
-            Locks LocksPerIdentity Members OpenOperations PinnedLimits RequestRecords Sessions
+            ClientOperations Clients Descriptions Freezes IdempotencyKeys IdempotencyKeysPerWaiter
+            Licences Locks LocksPerIdentity Members OpenOperations PinnedLimits RequestRecords Sessions
             SessionsPerApiKey TrustRules Waiters WaitersPerIdentity WaitersPerResource),
         names!("refused LockHeld", HeldReason:
             Detached Evicted NoWait ReleasedWhileWaiting WindowPassed),

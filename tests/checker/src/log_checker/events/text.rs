@@ -1,11 +1,12 @@
 //! Events as `docs/reference/spec.md` describes them.
 
 use evermind_lock::claim::LockMode;
-use evermind_lock::lock_event::{LockChange, LockEvent, SessionEnd, WaitEnd};
+use evermind_lock::lock_event::{FreezeEnd, LockChange, LockEvent, SessionEnd, WaitEnd};
 use evermind_lock::outcome::HeldReason;
 use serde_json::{Value, json};
 
 use super::{Place, behind};
+use crate::history::freezes::shown;
 
 /// Parses `CLUSTER-INDEX` or `CLUSTER-INDEX-COUNT`. Real clients treat cursors as opaque.
 pub(super) fn cursor(text: &str) -> Option<Place> {
@@ -30,6 +31,8 @@ pub(super) fn kind(event: &LockEvent) -> &'static str {
         LockChange::DelayEnded(_) => "delay_ended",
         LockChange::Downgraded(_) => "downgraded",
         LockChange::LimitChanged(_) => "limit_changed",
+        LockChange::Frozen => "frozen",
+        LockChange::Unfrozen(_) => "unfrozen",
         LockChange::Used(_) | LockChange::ReleaseDeferred(_) => "not streamed",
     }
 }
@@ -51,6 +54,8 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
             SessionEnd::Closed => "closed",
             SessionEnd::ForceClosed => "force_closed",
         });
+    } else if let Some(freeze) = event.freeze() {
+        value["freeze"] = shown(freeze);
     } else {
         value["key"] = json!(event.resource.key.as_str());
     }
@@ -73,9 +78,6 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
     match event.change {
         LockChange::Granted(token, ticket) => {
             value["fencingToken"] = json!(token);
-            if event.asked.is_hold {
-                value["hold"] = json!(true);
-            }
             if let Some(ticket) = ticket {
                 value["ticket"] = json!(ticket);
             }
@@ -92,9 +94,14 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
             value["ticket"] = json!(ticket);
             value["reason"] = json!(reason(why));
         }
-        LockChange::Used(_) | LockChange::ReleaseDeferred(_) | LockChange::SessionEnded(_) => {}
+        LockChange::Unfrozen(FreezeEnd::Removed) => value["reason"] = json!("removed"),
+        LockChange::Unfrozen(FreezeEnd::Expired) => value["reason"] = json!("expired"),
+        LockChange::Used(_)
+        | LockChange::ReleaseDeferred(_)
+        | LockChange::SessionEnded(_)
+        | LockChange::Frozen => {}
     }
-    let Some((says, share)) = event.details.as_deref() else {
+    let Some(says) = event.description() else {
         return value;
     };
     if let Some(owner) = &says.owner {
@@ -103,7 +110,7 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
     if let Some(metadata) = &says.metadata {
         value["metadata"] = serde_json::from_str(metadata.as_str()).unwrap_or_default();
     }
-    add_mode(&mut value, *share);
+    add_mode(&mut value, event.mode());
     value
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Gives as many of `wanting` as possible one of their `candidates` each. Returns the rest.
-pub(super) fn unmatched(
+pub(in crate::log_checker) fn unmatched(
     wanting: impl Iterator<Item = usize>,
     candidates: &[Vec<usize>],
 ) -> Vec<usize> {

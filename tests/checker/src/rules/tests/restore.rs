@@ -95,3 +95,14 @@ fn no_session_survives_a_restore() {
     assert_eq!(kept(refused(404, "session_not_found")), []);
     assert_eq!(kept(open()), [Check::Restore]);
 }
+
+#[test]
+fn only_a_freeze_from_after_the_backup_may_be_lost() {
+    let frozen_at = |at_ms| {
+        let script = Script::new().freeze((at_ms, at_ms + 1), 500);
+        broken(&script.grant("a", (310, 311), 1, 100))
+    };
+    assert_eq!(frozen_at(50), [Check::NoGrantUnderFreeze]);
+    assert_eq!(frozen_at(150), []);
+    assert_eq!(frozen_at(250), [Check::NoGrantUnderFreeze]);
+}

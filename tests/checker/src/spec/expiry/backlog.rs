@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{KeyId, OpId, SessionId};
+use evermind_lock::freeze::FreezeId;
+use evermind_lock::lock_event::FreezeEnd;
 use evermind_lock::names::{Resource, TenantId};
 
 use crate::spec::limits::{HOLDERS_PER_UNIT, TURNS_MAX};
@@ -25,6 +27,10 @@ enum Work {
     Lease(Resource, u64),
     /// Drops a session that has no claims left.
     Session(SessionId),
+    /// Does one step of a sweep of this tenant.
+    Sweep(TenantId),
+    /// Ends a freeze whose time is up.
+    Unfreeze(FreezeId),
 }
 
 /// Due work in the order of its deadlines, each with the last ms before it became due.
@@ -92,7 +98,11 @@ impl Model {
     fn work(&mut self, work: Work, copied: &mut BTreeSet<Resource>) {
         match work {
             Work::Grant(resource) => drop(self.grant_next(&resource, None)),
-            Work::Wait(resource, ticket) => self.process_waiter(&resource, ticket),
+            Work::Wait(resource, ticket) => {
+                if !self.restart_queues(&resource, ticket) {
+                    self.process_waiter(&resource, ticket);
+                }
+            }
             Work::Contended(token, resource)
             | Work::Permits(resource, token)
             | Work::Lease(resource, token) => {
@@ -104,6 +114,8 @@ impl Model {
                     (0..holders / HOLDERS_PER_UNIT).for_each(|_| self.spend());
                 }
             }
+            Work::Sweep(identity) => self.sweep(&identity),
+            Work::Unfreeze(id) => self.end_freeze(&id, FreezeEnd::Expired),
             Work::Session(id) => {
                 if let Some(session) = self.sessions.remove(&id) {
                     self.tell_end(session);
@@ -113,25 +125,31 @@ impl Model {
         }
     }
 
-    /// The next work that a waiting client may depend on. Grants come first. The rest follows in
-    /// the order of time. A tenant without such work uses its turn for its earliest other expiry.
+    /// The next work that a waiting client may depend on. Grants come first, then expiries in the
+    /// order of time, and then sweeps. A tenant without such work uses its turn for its earliest
+    /// other expiry.
     fn next_urgent(&self, round: &mut Round) -> Option<Work> {
         let grants = self.to_grant.iter();
         let grants = grants.map(|(_, lock)| (&lock.identity, 0, Work::Grant(lock.clone())));
         let mut sessions = self.session_queue();
         sessions.retain(|(.., work)| !matches!(work, Work::Lease(..) | Work::Session(_)));
-        let queues = [
+        let sweeps = self.sweeps();
+        let sweeps = sweeps.map(|id| (&id.identity, 0, Work::Sweep(id.identity.clone())));
+        let ends = self.expired_freezes().into_iter();
+        let ends = ends.map(|(last_ms, id)| (&id.identity, last_ms, Work::Unfreeze(id.clone())));
+        let queues: [Queue<'_>; 5] = [
             grants.collect(),
             self.lock_queue(Ends::Window, Work::Wait),
             sessions,
             self.lock_queue(Ends::ContendedLease, Work::Lease),
+            ends.collect(),
         ];
         let others = [
             self.session_queue(),
             self.lock_queue(Ends::Position, Work::Wait),
             self.lock_queue(Ends::Lease, Work::Lease),
         ];
-        self.take_turn(round, &[&queues, &others])
+        self.take_turn(round, &[&queues, &[sweeps.collect()], &others])
     }
 
     /// The earliest work of the next tenant that has any. A new round is ordered by name, and

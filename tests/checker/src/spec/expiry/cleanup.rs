@@ -109,9 +109,10 @@ impl Model {
         }
     }
 
-    /// Ends a lock's expired leases, and its oldest grants while their sessions are over. Then
-    /// grants the lock.
+    /// Ends a lock's expired freezes and leases, and its oldest grants while their sessions are
+    /// over. Then grants the lock.
     pub(in crate::spec) fn process_grant(&mut self, resource: &Resource) {
+        self.process_freezes(resource);
         while let Some(holding) = self.holding(resource) {
             let oldest = holding.held.values().next();
             let oldest = oldest.map(|held| (self.last_ms(held), held.grant.token));

@@ -87,7 +87,7 @@ impl Model {
     }
 
     /// A change of a waiter counts once for each of its locks.
-    fn spend_for(&mut self, resource: &Resource, ticket: u64) {
+    pub(in crate::spec) fn spend_for(&mut self, resource: &Resource, ticket: u64) {
         let key_count = self
             .waiter_at(resource, ticket)
             .map_or(1, WaiterRecord::queue_count);

@@ -73,10 +73,13 @@ impl Model {
         resource: &Resource,
         key_count: u32,
     ) -> Option<Limit> {
-        // Free locks with waiters count as held, and so does every waiter for a shared grant.
+        // Free locks with waiters count as held, and so do parked locks and waiters for a shared grant.
         let leases = count_of(&self.leases_of, &resource.identity);
         let sharing = count_of(&self.sharing_of, &resource.identity);
-        let (own, all) = (leases.0 + sharing.0, leases.1 + sharing.1);
+        let parked = self.parked.iter().map(|lock| (&lock.identity, 1));
+        let parked = usage(&resource.identity, parked);
+        let own = leases.0 + sharing.0 + parked.0;
+        let all = leases.1 + sharing.1 + parked.1;
         let new = key_count as usize;
         if all + self.to_grant.len() + new > LOCKS_MAX {
             Some(Limit::Locks)
@@ -139,7 +142,7 @@ impl Model {
         wanted: &OptionsRecord,
         says: &Description,
     ) -> Option<Limit> {
-        if (wanted.mode != LockMode::Exclusive || locks.len() > 1)
+        if (wanted.mode != LockMode::Exclusive || locks.len() > 1 || self.is_any_frozen(locks))
             && let Some(limit) =
                 self.lease_limit(&locks[0], wanted.named().map_or(1, KeySet::count))
         {

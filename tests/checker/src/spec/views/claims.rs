@@ -21,7 +21,7 @@ pub(crate) struct Party {
     pub(crate) owner: Option<String>,
     /// The time since the grant or the start of the wait.
     pub(crate) age_ms: u64,
-    /// False if it has expired, was released, or is a wait without a connected client.
+    /// False if it has expired, was released, or is a wait that is disconnected or suspended.
     pub(crate) is_live: bool,
 }
 
@@ -67,6 +67,7 @@ impl Model {
     fn wait(&self, lock: &Resource, waiter: &WaiterRecord) -> Wait {
         let ticket = waiter.ticket;
         let is_open = (waiter.terms.session).is_none_or(|id| self.over_since_ms(id) > self.now_ms);
+        let is_active = !waiter.attached.is_empty() && !waiter.is_suspended;
         Wait {
             party: Party {
                 number: ticket,
@@ -76,7 +77,7 @@ impl Model {
                     .collect(),
                 is_pool: waiter.terms.pool.is_some(),
                 age_ms: self.now_ms - waiter.joined_ms,
-                is_live: is_open && !waiter.attached.is_empty() && waiter.ends_ms() >= self.now_ms,
+                is_live: is_open && is_active && waiter.ends_ms() >= self.now_ms,
                 ..self.party(lock, &waiter.holder, &waiter.terms)
             },
             is_overdue: self.is_overdue(lock, ticket),

@@ -1,8 +1,9 @@
 //! Generates the events for watchers.
 
 use evermind_lock::claim::LockMode;
-use evermind_lock::command::Description;
-use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, SessionEnd, WaitEnd};
+use evermind_lock::lock_event::{
+    AcquireParams, EventDetails, LockChange, LockEvent, SessionEnd, WaitEnd,
+};
 use evermind_lock::names::{Holder, Resource};
 
 use crate::records::{SessionRecord, WaiterRecord};
@@ -35,7 +36,6 @@ impl Model {
     ) {
         for event in self.tell(locks, &waiter.holder, waiter.terms.mode, change) {
             event.asked.is_pool = waiter.terms.pool.is_some();
-            event.asked.is_hold = waiter.terms.is_hold;
         }
     }
 
@@ -45,10 +45,15 @@ impl Model {
         first: &Resource,
         holder: &Holder,
         mode: LockMode,
-    ) -> Option<Box<(Description, LockMode)>> {
+    ) -> Option<Box<EventDetails>> {
         let says = self.descriptions.get(&(first.clone(), holder.clone()));
         let has_details = says.is_some() || mode != LockMode::Exclusive;
-        has_details.then(|| Box::new((says.cloned().unwrap_or_default(), mode)))
+        has_details.then(|| {
+            Box::new(EventDetails::Client(
+                says.cloned().unwrap_or_default(),
+                mode,
+            ))
+        })
     }
 
     /// Emits one event.
@@ -56,7 +61,7 @@ impl Model {
         &mut self,
         resource: Resource,
         change: LockChange,
-        details: Option<Box<(Description, LockMode)>>,
+        details: Option<Box<EventDetails>>,
     ) {
         self.lock_events.push(LockEvent {
             resource,
@@ -76,7 +81,10 @@ impl Model {
             Some((_, false)) => SessionEnd::Closed,
             Some((_, true)) => SessionEnd::ForceClosed,
         });
-        let details = Box::new((session.description, LockMode::Exclusive));
+        let details = Box::new(EventDetails::Client(
+            session.description,
+            LockMode::Exclusive,
+        ));
         self.tell_of(
             Resource::of_identity(session.identity),
             change,

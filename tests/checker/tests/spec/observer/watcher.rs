@@ -47,6 +47,8 @@ impl Watcher {
                 LockChange::Used(_)
                 | LockChange::SessionEnded(_)
                 | LockChange::DelayEnded(_)
+                | LockChange::Frozen
+                | LockChange::Unfrozen(_)
                 | LockChange::LimitChanged(_) => true,
             };
             prop_assert!(is_news, "{change:?} a second time");

@@ -285,15 +285,10 @@ fn end(event: &LockEvent) -> Option<&'static str> {
 /// Copies the owner and the mode from an event to a record.
 fn label(record: &mut Value, event: &LockEvent) {
     if let Some(fields) = record.as_object_mut() {
-        fields.retain(|name, _| {
-            !["owner", "mode", "permits", "limit", "hold"].contains(&name.as_str())
-        });
+        fields.retain(|name, _| !["owner", "mode", "permits", "limit"].contains(&name.as_str()));
     }
     if let Some(owner) = event.description().and_then(|says| says.owner.as_ref()) {
         record["owner"] = json!(owner.as_str());
-    }
-    if event.asked.is_hold {
-        record["hold"] = json!(true);
     }
     add_mode(record, event.mode());
 }

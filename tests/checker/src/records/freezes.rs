@@ -1,0 +1,35 @@
+//! The records of freezes.
+
+use evermind_lock::names::{Key, Owner, Reason};
+use serde::Deserialize;
+
+/// The state of one target: a freeze, a sweep, or both.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+pub struct TargetRecord {
+    /// The freeze; `None` after its end.
+    pub freeze: Option<FreezeRecord>,
+    /// The cursor of the work that the start or the end of the freeze has left.
+    pub sweep: Option<SweepRecord>,
+}
+
+/// The terms of a freeze.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct FreezeRecord {
+    /// The person or program to ask about the freeze.
+    pub owner: Option<Owner>,
+    /// The reason that refused clients are told.
+    pub reason: Reason,
+    /// Cluster time at which the target became frozen, in ms.
+    pub since_ms: u64,
+    /// The last ms of the freeze in cluster time; `u64::MAX` if it has no end.
+    pub until_ms: u64,
+}
+
+/// The cursor of a sweep.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub enum SweepRecord {
+    /// The ticket of the last multi-key waiter that was updated; 0 before the first.
+    Waiters(u64),
+    /// The key of the last parked lock that was visited.
+    Locks(Option<Key>),
+}
