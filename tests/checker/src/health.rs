@@ -172,6 +172,8 @@ fn unanswered(record: &Record, health: &Health) -> Option<String> {
             details.no_reply,
             Some(NoReply::ConnectionClosed | NoReply::OutcomeUnknown)
         ),
+        // The trust rule of the token has changed, so the client must send the token again.
+        Reply::Refused { code, .. } if code == "not_ready" && details.has_token => false,
         Reply::Refused { status, .. } => *status >= 500,
         _ => false,
     };
