@@ -13,6 +13,7 @@
 //! watchers get every event. From responses alone, `D1`, `D2`: a lock stays closed during
 //! `lockDelay` and `after`. `H`: `maxHold`. `K1`: a session's lifetime. `K2`: keep-alives report
 //! forced releases. `N`: no settled wait is granted. `R`: a restore. `A0` to `A3`: accepted releases.
+//! `Z`: no grant under a freeze.
 //!
 //! | bug | triggered by | found by |
 //! | --- | --- | --- |
@@ -120,6 +121,10 @@
 //! | `unknown-outcome-as-null` | a Redis client at a node that loses its leader | W0 W3 |
 //! | `rule-lost-over-snapshot` | a node that restarts or installs a snapshot while a trust rule exists | W5 |
 //! | `expired-token-cached` | a token that a node has verified, and that is sent again after its expiry | a scripted client |
+//! | `freeze-lets-queue-pass` | a release of a frozen lock that has a waiter | Z W3 |
+//! | `freeze-misses-later-keys` | a multi-key request of which only a later key is frozen | Z W3 |
+//! | `pool-takes-frozen-member` | a request for a pool with a frozen member | Z W3 |
+//! | `freeze-lost-over-snapshot` | a node that restarts or installs a snapshot during a freeze, or a restore | Z W3 W5 |
 
 use std::fmt;
 use std::hint::black_box;

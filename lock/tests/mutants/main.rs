@@ -3,4 +3,5 @@
 #![cfg(evermind_mutants)]
 
 mod bugs;
+mod freezes;
 mod scenario;

@@ -102,7 +102,7 @@ impl Scenario {
         })
     }
 
-    fn next(&mut self, action: Action) -> Outcome {
+    pub(crate) fn next(&mut self, action: Action) -> Outcome {
         self.sequence += 1;
         let id = op(1, self.sequence);
         self.operation(id, action)
@@ -270,7 +270,7 @@ pub(crate) fn left_ms(outcome: &Outcome) -> Option<u64> {
     }
 }
 
-fn identity() -> TenantId {
+pub(crate) fn identity() -> TenantId {
     TenantId::new("acme").expect("allowed")
 }
 

@@ -14,6 +14,7 @@ mod upgrade;
 pub mod verdict;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use evermind_raft::node::Node;
 use serde::Serialize;
@@ -24,7 +25,7 @@ use self::names::Names;
 use self::upgrade::Upgrade;
 use self::verdict::Outcome;
 use crate::chaos::{Chaos, Kind};
-use crate::clients::directed::{bystanders, hostile, inspector, rare};
+use crate::clients::directed::{bystanders, freezer, hostile, inspector, rare};
 use crate::clients::redis;
 use crate::invariants::short_joint::ShortJoint;
 use crate::invariants::stable_leader::StableLeader;
@@ -76,6 +77,9 @@ const HEARTBEATS_FROM: u64 = 50;
 /// faults at all: see [`liveness`].
 const LIVENESS_EVERY: u64 = 3;
 const LIVENESS_FROM: u64 = 10;
+/// The seeds without freezes: the first ones, and a block of earlier fresh seeds. `mutants.toml`
+/// relies on them for most seeded bugs.
+const WITHOUT_FREEZES: [Range<u64>; 2] = [0..60, 2_997_860_000_000..2_997_860_001_000];
 /// Share of seeds with a hostile tenant, in parts per thousand: without faults, and with faults.
 /// Latency is checked only while there is no fault.
 const HOSTILE_PER_MILLE: (u64, u64) = (600, 40);
@@ -157,6 +161,10 @@ struct Run {
     has_wrong_date: bool,
 }
 
+fn has_freezes(seed: u64) -> bool {
+    !WITHOUT_FREEZES.iter().any(|seeds| seeds.contains(&seed))
+}
+
 /// Runs the simulation for one seed, and checks it.
 pub fn seed(seed: u64, trace: &Trace) -> Report {
     if seed.is_multiple_of(RESTORE_EVERY) {
@@ -203,15 +211,20 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     if !run.chaos.is_peaceful() {
         run.upgrade = Upgrade::before(run.trouble_us / 2, &rng.named("upgrade"));
     }
-    if seed % 10 == INSPECTED_DIGIT {
+    let is_inspected = seed % 10 == INSPECTED_DIGIT;
+    if is_inspected {
         run.world.add_client(inspector::work);
+    }
+    if has_freezes(seed) {
+        run.world
+            .add_client(move |clients| freezer::work(clients, is_inspected));
     }
     let finished = run.add_spare().and_then(|()| run.trouble());
     let finished = finished.and_then(|()| {
         if checks_liveness {
             run.permanent_faults(&rng.named("liveness"))
         } else {
-            run.ending(&rng)
+            run.ending(&rng, has_freezes(seed))
         }
     });
     let finished = finished.and_then(|()| run.heal());

@@ -118,7 +118,7 @@ impl World {
             is_shared: false,
             is_several: false,
             is_pool: false,
-            is_hold: false,
+            is_frozen: false,
             caller: 0,
         };
         let world = Self {

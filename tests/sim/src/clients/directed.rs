@@ -1,5 +1,5 @@
-//! Clients with a script: a bootstrap, a hostile tenant, rare refusals, deadlocks, and the clients
-//! of a restore.
+//! Clients with a script: a bootstrap, a hostile tenant, rare refusals, deadlocks, freezes, and the
+//! clients of a restore.
 //!
 //! The hostile tenant, the rare refusals and the deadlocks each have their own `identity`. Their
 //! requests are not in the history, but the checker replays them from the log, and compares the
@@ -8,6 +8,7 @@
 pub mod bootstrap;
 pub mod bystanders;
 mod cycles;
+pub mod freezer;
 pub mod hostile;
 pub mod inspector;
 pub mod late_read;

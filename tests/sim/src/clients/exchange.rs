@@ -102,6 +102,7 @@ pub(super) struct Answer {
     pub(super) no_reply: Option<NoReply>,
     pub(super) malformed: Option<String>,
     pub(super) holder: Option<HolderView>,
+    pub(super) freeze: Option<Value>,
 }
 
 impl Answer {
@@ -112,6 +113,7 @@ impl Answer {
             no_reply: Some(why),
             malformed: None,
             holder: None,
+            freeze: None,
         }
     }
 
@@ -121,6 +123,7 @@ impl Answer {
         Self {
             no_reply: (reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown),
             holder: matches!(reply, Reply::Held(_)).then(|| HolderView::of(body)),
+            freeze: body.get("freeze").cloned(),
             reply,
             log_index: parts.log_index,
             malformed,
@@ -226,10 +229,12 @@ impl<'a> Exchange<'a> {
                 malformed: answer.malformed,
                 options: question.recorded_options(),
                 api_key: Some(api_key.id),
+                has_token: api_key.rule.is_some(),
                 prefix: api_key.prefix,
                 settles: question.settles.clone(),
                 fence_from: question.fence_from,
                 holder: answer.holder,
+                freeze: answer.freeze,
                 acceptance: sent.acceptance,
                 silence: sent.silence,
             },

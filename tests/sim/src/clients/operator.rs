@@ -91,9 +91,9 @@ impl Issued {
             Reply::Granted { .. } if is_late => "token expired before its grant",
             Reply::Granted { .. } if record.details.is_batched => "token in a batch",
             Reply::Granted { .. } => "token grant",
-            Reply::Refused { status: 401, .. } if record.log_index.is_some() => {
-                "token refused by a log entry"
-            }
+            Reply::Refused {
+                status: 401 | 503, ..
+            } if record.log_index.is_some() => "token refused by a log entry",
             _ => return,
         };
         *self.now().reached.entry(name.to_owned()).or_default() += 1;
@@ -256,7 +256,7 @@ impl<'a> Operator<'a> {
             0 => json!({"prefix": "shared-1"}),
             1 => json!({"permissions": ["read"]}),
             2 => json!({"expires": self.date_in(1, 8)}),
-            3 => json!({"permissions": ["acquire", "read", "hold"]}),
+            3 => json!({"permissions": ["acquire", "read", "long_lease", "freeze"]}),
             _ => json!({}),
         };
         let has_trust_rules = self.clients.issued.now().has_trust_rules;

@@ -1,7 +1,8 @@
 //! The directed faults with which a seed ends: cases that random faults rarely produce.
 
 use evermind_checker::log_checker::LiveView;
-use evermind_lock::command::{Action, EvictWaiter, JoinMember, KeyHash};
+use evermind_lock::command::{Action, EvictWaiter, JoinMember, KeyHash, KeyId, RemoveFreeze};
+use evermind_lock::freeze::{FreezeId, FreezeTarget};
 use evermind_lock::limits::CLIENT_OPENING_MS;
 use evermind_lock::member::{NodeInfo, Role};
 use evermind_lock::names::{Key, Resource, TenantId};
@@ -47,11 +48,14 @@ const CLONE_EXITS_WITHIN_US: u64 = 10_000_000;
 
 impl Run {
     /// Runs the directed fault of the seed, if it has one. [`Run::heal`] ends the fault.
-    pub(super) fn ending(&mut self, rng: &Rng) -> Result<(), String> {
+    pub(super) fn ending(&mut self, rng: &Rng, has_freezes: bool) -> Result<(), String> {
         if self.chaos.is_peaceful() {
             self.refused_changes()?;
             self.refused_joins()?;
             self.repeated_name()?;
+            if has_freezes {
+                self.refused_freezes()?;
+            }
         }
         let has_faults = !self.chaos.is_peaceful();
         let may_clone = has_faults && self.world.stranger.is_none();
@@ -97,7 +101,25 @@ impl Run {
         let nodes = self.world.places.values().map(|place| place.node);
         let removals = nodes.chain([0]).map(Action::RemoveMember);
         let others = [unknown_licence, without_permission];
-        for action in removals.chain(others).collect::<Vec<_>>() {
+        self.expect_refusals(removals.chain(others).collect())
+    }
+
+    /// Proposes the removal of a freeze with the first API keys, most of which lack the permission.
+    fn refused_freezes(&mut self) -> Result<(), String> {
+        let remove = |key| {
+            Action::RemoveFreeze(RemoveFreeze {
+                caller: Some(KeyId(key)),
+                id: FreezeId {
+                    identity: TenantId::new(IDENTITY).expect("a valid identity"),
+                    target: FreezeTarget::Key(Key::new("any").expect("a valid key")),
+                },
+            })
+        };
+        self.expect_refusals((2..=4).map(remove).collect())
+    }
+
+    fn expect_refusals(&mut self, actions: Vec<Action>) -> Result<(), String> {
+        for action in actions {
             let mut decided = self.world.decide(action.clone());
             self.steps(DECIDED_WITHIN_US)?;
             match decided.try_recv() {

@@ -28,6 +28,12 @@ fn seed_7_has_no_violations() {
 }
 
 #[test]
+fn a_seed_with_freezes_has_no_violations() {
+    let report = run_clean(62);
+    assert!(report.reached["freeze removed"] > 0, "{report:?}");
+}
+
+#[test]
 fn a_run_has_faults_and_no_violations() {
     let report = run_clean(3);
     let outcome = &report.outcome;

@@ -42,7 +42,7 @@ pub struct Plan {
     pub number: u64,
     /// The number of the client's lock.
     pub lock: u64,
-    /// The lease, or the TTL of the session, in ms. [`NO_EXPIRY`] makes the lock a hold.
+    /// The lease, or the TTL of the session, in ms. A lease can be [`NO_EXPIRY`].
     pub lease_ms: u64,
     /// True if the lock belongs to a session.
     pub has_session: bool,
@@ -92,7 +92,6 @@ impl Survivor<'_> {
         let Plan { number, lock, .. } = self.plan;
         let (key, uuid) = (format!("key-{lock}"), format!("survivor-{number}"));
         let mut question = Question::new(key, uuid, acquire(self.plan.lease_ms, 1, 500));
-        question.options.is_hold = self.plan.lease_ms == NO_EXPIRY;
         if self.plan.is_pool {
             question.options.any_of = vec![format!("key-{}", lock - 1), question.key.clone()];
         }

@@ -10,11 +10,11 @@ use crate::clients::question::Question;
 const LEASES_MS: [u64; 5] = [86_400_001, 1 << 33, LONGEST_LEASE_MS, NO_EXPIRY, NO_EXPIRY];
 
 impl Client<'_> {
-    /// Takes a long lock or a hold, changes its lease, and usually ends it.
+    /// Takes a long lock, changes its lease, and usually ends it.
     pub(super) async fn hold_long(&mut self) {
         let mut held = self.question(acquire(self.rng.pick(&LEASES_MS), 0, 0));
         held.key = format!("long-{}", held.uuid);
-        held.options.is_hold = self.rng.chance(400);
+        held.soft_fail = self.rng.chance(400);
         held.options.lock_delay_ms = self.rng.pick(&[0, 0, 200]);
         let keys = vec![held.key.clone(), format!("{}-second", held.key)];
         match self.rng.between(0, 5) {
