@@ -12,6 +12,7 @@ mod fake;
 #[allow(dead_code, reason = "the HTTP tests use the rest")]
 #[path = "../../../api/tests/http/support/fixtures.rs"]
 mod fixtures;
+mod freezes;
 
 use std::net::IpAddr;
 
@@ -79,6 +80,13 @@ enum Route<'a> {
     FirstKey,
     #[arbitrary(skip)]
     AdmitName,
+    /// Only for [`freezes`], for the same reason.
+    #[arbitrary(skip)]
+    AddFreeze,
+    #[arbitrary(skip)]
+    Freezes(&'a [u8]),
+    #[arbitrary(skip)]
+    RemoveFreeze(&'a [u8]),
 }
 
 #[derive(Debug, Clone, Copy, Arbitrary)]
@@ -227,13 +235,14 @@ impl Json<'_> {
 impl Route<'_> {
     fn method(self) -> Method {
         match self {
-            Route::DeleteKey => Method::DELETE,
+            Route::DeleteKey | Route::RemoveFreeze(_) => Method::DELETE,
             Route::UpdateLicence => Method::PATCH,
             Route::AdmitName => Method::PUT,
             Route::Acquire
             | Route::Extend
             | Route::Release
             | Route::OpenSession
+            | Route::AddFreeze
             | Route::FirstKey
             | Route::CreateKey
             | Route::CreateLicence => Method::POST,
@@ -249,6 +258,8 @@ impl Route<'_> {
             Route::Release => b"/lock/release".to_vec(),
             Route::CreateKey | Route::DeleteKey => b"/api-key".to_vec(),
             Route::OpenSession => b"/v1/sessions".to_vec(),
+            Route::AddFreeze => b"/v1/freezes".to_vec(),
+            Route::Freezes(query) | Route::RemoveFreeze(query) => with("/v1/freezes", query),
             Route::FirstKey => b"/admin/cluster/first-key".to_vec(),
             Route::AdmitName => b"/admin/cluster/names/d.example".to_vec(),
             Route::CreateLicence => b"/admin/licences".to_vec(),
@@ -405,6 +416,10 @@ fn check(input: &Input<'_>, length: usize) {
     {
         check_prediction(fields, &body, idempotency.as_ref(), status, &answer, seen);
         check_batches(&body);
+        freezes::check_body(&input.body);
+    }
+    if let Route::Locks(query) = input.route {
+        freezes::check_query(query);
     }
 }
 

@@ -17,6 +17,7 @@ enum Kind {
     Key,
     Uuid,
     Owner,
+    Reason,
     Metadata,
     Number(u64, u64),
     Flag,
@@ -46,9 +47,19 @@ pub(super) const RELEASE: &[Field] = &[
     Field("after", false, Kind::Number(0, LEASE_MS_MAX)),
     Field("softFail", false, Kind::Flag),
 ];
+pub(super) const FREEZE: &[Field] = &[
+    Field("key", false, Kind::Key),
+    Field("prefix", false, Kind::Key),
+    Field("all", false, Kind::Flag),
+    Field("reason", true, Kind::Reason),
+    Field("owner", false, Kind::Owner),
+    Field("expiresIn", false, Kind::Number(1, LEASE_MS_MAX)),
+    Field("replace", false, Kind::Flag),
+    Field("softFail", false, Kind::Flag),
+];
 
 /// Fields whose rules this model lacks. `api/tests/http` tests them.
-const UNMODELLED: [&str; 13] = [
+const UNMODELLED: [&str; 12] = [
     "keys",
     "mode",
     "limit",
@@ -58,7 +69,6 @@ const UNMODELLED: [&str; 13] = [
     "lockDelay",
     "anyOf",
     "noExpiry",
-    "hold",
     "wait",
     "outcome",
     "outcomeMessage",
@@ -173,9 +183,14 @@ fn value(kind: &Kind, raw: &str) -> Option<Value> {
             let text: String = serde_json::from_str(raw).ok()?;
             key_text(&text).then_some(Value::Text(text))
         }
-        Kind::Owner => {
+        Kind::Owner | Kind::Reason => {
+            let bytes_max = if matches!(kind, Kind::Owner) {
+                128
+            } else {
+                256
+            };
             let text: String = serde_json::from_str(raw).ok()?;
-            (key_text(&text) && text.len() <= 128).then_some(Value::Text(text))
+            (key_text(&text) && text.len() <= bytes_max).then_some(Value::Text(text))
         }
         Kind::Metadata if raw.len() > 8 * 1024 || !is_shallow(raw, 32) => None,
         Kind::Metadata => {
