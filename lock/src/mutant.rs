@@ -122,9 +122,9 @@
 //! | `rule-lost-over-snapshot` | a node that restarts or installs a snapshot while a trust rule exists | W5 |
 //! | `expired-token-cached` | a token that a node has verified, and that is sent again after its expiry | a scripted client |
 //! | `freeze-lets-queue-pass` | a release of a frozen lock that has a waiter | Z W3 |
-//! | `freeze-misses-later-keys` | a multi-key request of which only a later key is frozen | Z W3 |
+//! | `freeze-misses-later-keys` | a multi-key request of which only a later key is frozen | W3 W5 |
 //! | `pool-takes-frozen-member` | a request for a pool with a frozen member | Z W3 |
-//! | `freeze-lost-over-snapshot` | a node that restarts or installs a snapshot during a freeze, or a restore | Z W3 W5 |
+//! | `freeze-lost-over-snapshot` | a node that restarts or installs a snapshot during a freeze | W0 W4 |
 
 use std::fmt;
 use std::hint::black_box;
