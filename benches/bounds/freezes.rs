@@ -48,7 +48,7 @@ fn frozen_queues(w: &mut World, duration_ms: u64) -> Tenant {
     let tenant = tenant_with_prefixes(w);
     w.must(add(&tenant, FreezeTarget::All, duration_ms));
     for number in 0..QUEUES {
-        let wait = w.request(&tenant, long_key(number).into());
+        let wait = w.request(&tenant, long_key(number));
         assert_eq!(w.acquire(wait), Outcome::Queued);
     }
     tenant

@@ -100,6 +100,7 @@ struct Terms {
     prefix: Option<String>,
     /// Permission to grant (repeatable): acquire (includes extend and release), read, force (break
     /// locks and evict waiters), long_lease (leases above 24h), or freeze (add and remove freezes)
+    #[allow(clippy::doc_markdown, reason = "help text for a terminal")]
     /// [default: acquire and read]
     #[arg(long, value_name = "PERMISSION", value_parser = PERMISSIONS)]
     allow: Vec<String>,

@@ -255,7 +255,7 @@ async fn acquire(
         return attempt(request).await;
     }
     if !args.is_candidate {
-        return waiting::acquire(client, request, attempt).await;
+        return Box::pin(waiting::acquire(client, request, attempt)).await;
     }
     let on_retry = |error: &Error| say!("evermind: still a candidate, retrying: {error}");
     let guard = Box::pin(waiting::explain(

@@ -9,11 +9,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::discovery;
-use super::key_set::KeySet;
+use super::key_set::{FETCH_EVERY, KeySet};
 use super::saved_keys::{KeyFile, SavedKeys};
 
-/// The interval between fetches, and so the time for which a withdrawn key may still be accepted.
-pub(super) const FETCH_EVERY: Duration = Duration::from_mins(5);
 const RETRY_EVERY: Duration = Duration::from_secs(30);
 /// The shortest pause between two fetches. It bounds the requests that forged tokens can cause.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -105,12 +103,12 @@ async fn fetch(
     loop {
         let began = Some(Instant::now());
         let result = discovery::fetch(url.as_str(), ca.as_deref(), FETCH_TIMEOUT).await;
-        let had_failed = last.borrow().has_failed;
+        let was_down = last.borrow().has_failed;
         match &result {
-            Err(error) if !had_failed => {
+            Err(error) if !was_down => {
                 tracing::warn!(issuer = %url, error, "cannot fetch the keys of a token issuer; the known keys stay in use");
             }
-            Ok(_) if had_failed => tracing::info!(issuer = %url, "the token issuer responds again"),
+            Ok(_) if was_down => tracing::info!(issuer = %url, "the token issuer responds again"),
             _ => {}
         }
         let has_failed = result.is_err();

@@ -1,11 +1,16 @@
 //! The public keys of an issuer: a JWK Set (RFC 7517).
 
+use std::time::Duration;
+
 use data_encoding::BASE64URL_NOPAD;
 use jsonwebtoken::jwk::{Jwk, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{DecodingKey, Header, Validation, decode};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+/// The interval between fetches, and so the time for which a withdrawn key may still be accepted.
+pub(super) const FETCH_EVERY: Duration = Duration::from_mins(5);
 
 /// The most keys that are kept of one set.
 const KEYS_MAX: usize = 128;

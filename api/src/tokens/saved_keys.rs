@@ -19,8 +19,7 @@ use serde_json::json;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::issuer::FETCH_EVERY;
-use super::key_set::KeySet;
+use super::key_set::{FETCH_EVERY, KeySet};
 use crate::contract::secrets::hash;
 
 /// The greatest age of keys that are taken from a file. The issuer may have withdrawn them since.

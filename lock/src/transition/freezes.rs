@@ -147,18 +147,17 @@ impl Transition<'_> {
         let record = &self.state.freezes.records()[id];
         let has_ended = record.freeze.is_none();
         let next = match record.sweep.clone().expect("the target has a sweep") {
-            Sweep::Waiters(after) => match self.state.next_multi_key_wait(&id.identity, after) {
-                Some((lead, ticket)) => {
+            Sweep::Waiters(after) => {
+                if let Some((lead, ticket)) = self.state.next_multi_key_wait(&id.identity, after) {
                     if !self.update_suspension(&lead, ticket) {
                         self.spend_keys(self.state.locks.key_count_of_wait(&lead, ticket));
                     }
                     Some(Sweep::Waiters(ticket))
-                }
-                None => {
+                } else {
                     self.spend();
                     has_ended.then_some(Sweep::Locks(None))
                 }
-            },
+            }
             Sweep::Locks(after) => {
                 self.spend();
                 self.state.next_parked(id, after.as_ref()).map(|lock| {

@@ -14,7 +14,7 @@ pub(crate) enum Attempt {
     Answered(Reply),
     /// The request was not applied, because the cluster can no longer deduplicate it. Either the
     /// client id expired, or the client had already reported the operation as finished.
-    Forgotten(Problem),
+    Forgotten(Box<Problem>),
     /// A retry at this endpoint would get the same error.
     Fatal(Error),
     /// The attempt failed, but a retry or another endpoint may succeed.
@@ -103,7 +103,7 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
     if reply.status == 409 {
         let problem = Problem::parse(reply.status, None, &reply.body);
         if let Code::ClientExpired | Code::OperationStale = problem.code {
-            return Attempt::Forgotten(problem);
+            return Attempt::Forgotten(Box::new(problem));
         }
     }
     if reply.status == 421 {

@@ -114,9 +114,9 @@ fn effects_of_deletion(team: &Team<'_>, secret: &str) -> Value {
     team.delete(&other.get("/v1/locks/held").text("apiKey"));
 
     // The waiter of a rule must send its token again, and keeps its position for a while.
-    let mut waited = waiter.answer();
-    if waited.status == 503 {
-        waited = client.acquire(&minute_long("busy", "waiter"));
+    let mut refusal = waiter.answer();
+    if refusal.status == 503 {
+        refusal = client.acquire(&minute_long("busy", "waiter"));
     }
     until("the waiter has left the queue", SOON, || {
         (other.waiting("busy") == Some(0)).then_some(())
@@ -128,7 +128,7 @@ fn effects_of_deletion(team: &Team<'_>, secret: &str) -> Value {
         "extend": outcome(client.extend("held", "u", 1_000)),
         "release": outcome(client.release("held", "u")),
         "keep-alive": outcome(client.post("/v1/sessions/keepalive", &session)),
-        "wait": outcome(waited),
+        "wait": outcome(refusal),
         "stream": stream.end(),
         "redis": redis.call("DEL held").code(),
         "lock": other.get("/v1/locks/held").status,

@@ -40,6 +40,7 @@ struct Waiters {
 
 /// The properties of a waiter that determine if it may overtake, or be overtaken, in the queue.
 #[derive(Debug, Clone, Copy)]
+#[allow(clippy::struct_excessive_bools, reason = "independent properties")]
 struct Kind {
     is_shared: bool,
     is_strict: bool,
@@ -146,7 +147,7 @@ impl Queue {
     pub(crate) fn has_suspended(&self) -> bool {
         self.0
             .as_ref()
-            .is_some_and(|queue| queue.suspended.len() > 0)
+            .is_some_and(|queue| !queue.suspended.is_empty())
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Waiter> {

@@ -40,7 +40,7 @@ impl Client {
                     error if error.is_foreign() => error,
                     error => return Err(error),
                 },
-                Attempt::Forgotten(problem) => Error::Refused(Box::new(problem)),
+                Attempt::Forgotten(problem) => Error::Refused(problem),
                 Attempt::Fatal(error) if error.is_foreign() => error,
                 Attempt::Fatal(error) => return Err(error),
                 Attempt::Failed(failure) => failure.error,

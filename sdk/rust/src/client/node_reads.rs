@@ -94,7 +94,7 @@ impl Client {
                 body: self.prefix.strip(reply.body),
                 ..reply
             }),
-            Attempt::Forgotten(problem) => Err(Error::Refused(Box::new(problem))),
+            Attempt::Forgotten(problem) => Err(Error::Refused(problem)),
             Attempt::Fatal(error) => Err(error),
             Attempt::Failed(failure) => Err(failure.error),
         }

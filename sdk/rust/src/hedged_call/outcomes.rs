@@ -128,7 +128,7 @@ impl HedgedCall<'_> {
 
     /// Handles a reply saying that the cluster cannot deduplicate the operation. Retries under a new
     /// client id if the operation is safe to apply twice, and fails otherwise.
-    fn on_forgotten(&mut self, request: &InFlight, mut problem: Problem) -> Result<(), Error> {
+    fn on_forgotten(&mut self, request: &InFlight, mut problem: Box<Problem>) -> Result<(), Error> {
         let is_superseded = self.is_superseded(request);
         if let Some(operation) = request.operation()
             && (problem.code == Code::ClientExpired || !is_superseded)
@@ -148,7 +148,7 @@ impl HedgedCall<'_> {
             Some(next) => self.continue_as(next)?,
             None if self.may_be_applied && !self.call.is_release() => {
                 problem.set_outcome_unknown();
-                return Err(Error::Refused(Box::new(problem)));
+                return Err(Error::Refused(problem));
             }
             None => self.number()?,
         }

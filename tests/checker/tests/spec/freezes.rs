@@ -31,8 +31,8 @@ fn add(id: FreezeId) -> Action {
 #[test]
 fn a_tenant_has_at_most_1024_freezes_and_128_for_prefixes() {
     let mut both = Both::new();
-    let kinds: [(fn(Key) -> FreezeTarget, u64); 2] =
-        [(FreezeTarget::Prefix, 128), (FreezeTarget::Key, 896)];
+    let prefix: fn(Key) -> FreezeTarget = FreezeTarget::Prefix;
+    let kinds = [(prefix, 128), (FreezeTarget::Key, 896)];
     for (target, most) in kinds {
         for number in 0..most {
             assert_eq!(both.apply(add(id(target, number))), Outcome::Done);

@@ -88,7 +88,7 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
         let (error, retry_after) = match classify(reply, node.endpoint()) {
             Attempt::Answered(reply) => (refused(&reply), Duration::ZERO),
             Attempt::Failed(failure) => (failure.error, failure.retry_after),
-            Attempt::Forgotten(problem) => return Err(Error::Refused(Box::new(problem))),
+            Attempt::Forgotten(problem) => return Err(Error::Refused(problem)),
             Attempt::Fatal(error) => (error, Duration::ZERO),
         };
         foreign.retain(|other| !Arc::ptr_eq(other, &node));

@@ -96,7 +96,7 @@ async fn a_missing_or_refused_client_certificate_fails_at_once() {
         if let Some(certificate) = certificate {
             client = client.with_client_certificate(certificate);
         }
-        let request = request().with_wait(Wait::lasting(Duration::from_secs(60)));
+        let request = request().with_wait(Wait::lasting(Duration::from_mins(1)));
         let outcome = tokio::time::timeout(Duration::from_secs(5), client.acquire(&request)).await;
         let error = outcome.expect("the call is not retried").unwrap_err();
         assert_eq!(error.connect_error(), Some(ConnectError::ClientCertificate));
