@@ -149,8 +149,6 @@ pub enum Condition {
     SheddingKeepAlives,
     /// The node is a leader that asks clients to send their requests to it.
     Preferred,
-    /// The node or its leader gets too little CPU time.
-    CpuStarved,
 }
 
 /// The status of a node at one point in time.
@@ -245,7 +243,6 @@ impl Backend for Node {
         match condition {
             Condition::Ready => self.is_ready(),
             Condition::Preferred => self.is_preferred(),
-            Condition::CpuStarved => self.is_cpu_starved(),
             Condition::InRole => self.has_role(),
             Condition::SheddingKeepAlives => self.sheds_keep_alives(),
         }

@@ -138,9 +138,6 @@ pub const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// A member that lacks an entry of this age, or whose writes wait this long, counts as failed. An
 /// entry can wait for two syncs, so disks that need up to 2 s for one stay below this.
 pub const LAG_MAX: Duration = Duration::from_secs(5);
-/// A node gets too little CPU time if half of its timers of the last 13 s were later than this. The
-/// alert `EvermindCpuStarved` has the same threshold.
-pub const SCHEDULING_DELAY_MAX: Duration = Duration::from_millis(25);
 
 impl MemberStatus {
     fn is_healthy(&self) -> bool {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use evermind_client::{Client, ClusterInfo, Endpoint, MemberInfo, MemberState};
-use evermind_raft::api::SCHEDULING_DELAY_MAX;
 use evermind_raft::node::Timing;
 use futures_util::future::join_all;
 
@@ -11,8 +10,9 @@ use super::finding::{Finding, Severity};
 use super::machine::severity_of_free;
 use crate::admin::cluster::views::{self, View};
 
-/// The threshold of the alert `EvermindVerySlowDisk`.
+/// The thresholds of the alerts `EvermindVerySlowDisk` and `EvermindCpuStarved`.
 const SLOW_SYNC_MS: u64 = 100;
+const STARVED_MS: u64 = 25;
 
 const LINK_HINT: &str = "check the node's link for a lack of bandwidth, for packet loss, and for an MTU that is larger than the path allows (ping -M do -s SIZE)";
 
@@ -101,8 +101,7 @@ fn slow_disk(node: &ClusterInfo) -> Option<Finding> {
 }
 
 fn starved_cpu(node: &ClusterInfo) -> Option<Finding> {
-    let ms = Some(node.scheduling_delay_ms)
-        .filter(|ms| u128::from(*ms) > SCHEDULING_DELAY_MAX.as_millis())?;
+    let ms = Some(node.scheduling_delay_ms).filter(|ms| *ms > STARVED_MS)?;
     let message = format!("{} waits {ms} ms for the CPU", node.label_of(node.id));
     let hint = "raise the node's CPU limit, or stop other work on its machine";
     Some(Finding::warning("CPU", message, hint))

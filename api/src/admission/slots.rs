@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::authenticated::Authenticated;
-pub(crate) use self::lock_clients::Shortage;
 use self::lock_clients::{LockClient, LockClients, Role};
 use self::unauthenticated::Unauthenticated;
 use super::rate_limit::network;
@@ -45,7 +44,7 @@ const UNAUTHENTICATED_SHARE: usize = 50;
 /// wait for minutes.
 ///
 /// Evicting a client that holds a lock would only make it connect again, and evict the next one. So
-/// new clients are turned away earlier: see [`Slot::shortage`].
+/// new clients are turned away earlier: see [`Slot::is_surplus`].
 pub(crate) struct Slots {
     max: usize,
     /// The number of authenticated requests answered so far. A logical clock for `idle_since`.
@@ -218,21 +217,18 @@ impl Slot {
         2 * self.slots.state.lock().used < self.slots.max
     }
 
-    /// Returns what the node lacked when the connection's first lock request began, until that
-    /// request ends. Such a request may keep or release a lock, but not acquire one.
-    pub(crate) fn shortage(&self) -> Option<Shortage> {
-        match (*self.lock_client.lock())?.role {
-            Role::Surplus(shortage) => Some(shortage),
-            Role::Joining | Role::Holder => None,
-        }
+    /// Returns `true` during the connection's first lock request, if the node was crowded. Such a
+    /// request may keep or release a lock, but not acquire one.
+    pub(crate) fn is_surplus(&self) -> bool {
+        let client = *self.lock_client.lock();
+        client.is_some_and(|client| client.role == Role::Surplus)
     }
 
     /// Records that the current request, whose key was accepted, is for the locks of `licence`.
-    pub(crate) fn use_for_locks(&self, licence: LicenceId, is_cpu_starved: impl FnOnce() -> bool) {
+    pub(crate) fn use_for_locks(&self, licence: LicenceId) {
         self.lock_client.lock().get_or_insert_with(|| {
-            let is_cpu_starved = is_cpu_starved();
             let clients = &mut self.slots.state.lock().lock_clients;
-            clients.join(licence, self.slots.max, is_cpu_starved)
+            clients.join(licence, self.slots.max)
         });
     }
 

@@ -24,7 +24,7 @@ use super::timeout::poll_or_timeout;
 use crate::admission::Purpose;
 use crate::admission::rate_limit::AddressRate;
 use crate::admission::unknown_keys::UnknownKeys;
-use crate::backend::{Backend, Condition};
+use crate::backend::Backend;
 use crate::contract::accounts::key_permissions;
 use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::Problem;
@@ -133,7 +133,7 @@ pub(crate) async fn authenticate_key<B: Backend>(
     connection.accept_key()?;
     if matches!(purpose, Purpose::Acquire | Purpose::Keep | Purpose::Batch) && may_acquire(&caller)
     {
-        connection.use_for_locks(caller.licence, || state.backend.is(Condition::CpuStarved));
+        connection.use_for_locks(caller.licence);
     }
     if purpose == Purpose::Acquire {
         connection.check_room().inspect_err(note)?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use evermind_lock::command::LicenceId;
 use evermind_protocol::Code;
 
-use crate::admission::slots::{Shortage, Slot};
+use crate::admission::slots::Slot;
 use crate::contract::problem::Problem;
 
 /// The connection of a request, attached to every routed request as an extension.
@@ -31,23 +31,18 @@ impl ClientConnection {
     }
 
     /// Counts the connection as a client that uses the locks of `licence`.
-    pub(crate) fn use_for_locks(&self, licence: LicenceId, is_cpu_starved: impl FnOnce() -> bool) {
+    pub(crate) fn use_for_locks(&self, licence: LicenceId) {
         if let Some(slot) = &self.slot {
-            slot.use_for_locks(licence, is_cpu_starved);
+            slot.use_for_locks(licence);
         }
     }
 
     /// Fails if the node has no room for another client of the request's licence.
     pub(crate) fn check_room(&self) -> Result<(), Problem> {
-        let detail = match self.slot.as_ref().and_then(|slot| slot.shortage()) {
-            None => return Ok(()),
-            Some(Shortage::Connections) => {
-                "this node has no room for more clients, and keeps its last connections for those that hold locks: retry later, or raise the node's --max-connections"
-            }
-            Some(Shortage::Cpu) => {
-                "this node has no room for more clients, because the cluster needs its CPU time for those that hold locks: retry later, use longer leases, or give the nodes more CPU"
-            }
-        };
+        if !self.slot.as_ref().is_some_and(|slot| slot.is_surplus()) {
+            return Ok(());
+        }
+        let detail = "this node has no room for more clients, and keeps its last connections for those that hold locks: retry later, or raise the node's --max-connections";
         Err(Problem::new(Code::LimitReached, detail).retry_after(Duration::from_secs(1)))
     }
 }

@@ -148,8 +148,6 @@ pub struct HealthReport {
     pub state: MemberState,
     /// True if the node would decline a leadership transfer.
     pub declines_leadership: bool,
-    /// True if the node gets too little CPU time: see [`crate::api::SCHEDULING_DELAY_MAX`].
-    pub is_cpu_starved: bool,
 }
 
 /// The receiver of a snapshot. Dropping it before `finish` discards the snapshot.

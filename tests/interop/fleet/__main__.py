@@ -95,7 +95,7 @@ def measure(stack, program, arguments):
 def problems(report, arguments):
     """Returns the requirements that a report does not meet."""
     checks = {"locks were lost": not any(report["lost"].values())}
-    if arguments.max_connections or arguments.node_cores:
+    if arguments.max_connections:
         checks["no client was told that there is no room"] = "no room" in report["error"]
     else:
         checks["clients were refused"] = report["refused"] == 0
@@ -116,7 +116,7 @@ def main():
     parser.add_argument("--rate", type=int, default=400, help="clients that start each second (default: %(default)s)")
     parser.add_argument("--fault", choices=FAULTS, nargs="+", default=[], help="in this order (default: none)")
     parser.add_argument("--max-connections", type=int, help="of each node; some clients must then be turned away")
-    parser.add_argument("--node-cores", type=float, help="a CPU limit for each node, with the same effect (needs root)")
+    parser.add_argument("--node-cores", type=float, help="a CPU limit for each node, as in a container (needs root)")
     parser.add_argument("--system", choices=["evermind", "etcd"], default="evermind", help="default: %(default)s")
     parser.add_argument("--runs", type=int, default=1, help="default: %(default)s")
     parser.add_argument("--json", action="store_true", help="print one JSON object for each run")

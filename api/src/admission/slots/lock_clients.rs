@@ -5,17 +5,6 @@ use std::collections::hash_map::Entry;
 
 use evermind_lock::command::LicenceId;
 
-/// With fewer lock clients than this, a shortage of CPU time has another cause than their number,
-/// and turning new ones away would not help the others.
-const STARVING_CLIENTS_MIN: usize = 500;
-
-/// The reason that a node has no room for a new client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shortage {
-    Connections,
-    Cpu,
-}
-
 /// One connection that has sent a lock request.
 #[derive(Clone, Copy)]
 pub(super) struct LockClient {
@@ -28,7 +17,7 @@ pub(super) enum Role {
     /// Its first lock request is in progress, and may be a long wait.
     Joining,
     /// Like `Joining`, but the node is crowded.
-    Surplus(Shortage),
+    Surplus,
     /// It may hold a lock.
     Holder,
 }
@@ -53,20 +42,11 @@ impl LockClients {
     ///
     /// A licence with fewer connections than the average is never turned away, so every tenant gets
     /// at least that share.
-    pub(super) fn join(
-        &mut self,
-        licence: LicenceId,
-        slots: usize,
-        is_cpu_starved: bool,
-    ) -> LockClient {
+    pub(super) fn join(&mut self, licence: LicenceId, slots: usize) -> LockClient {
         let own = self.by_licence.get(&licence);
         let has_its_share = own.is_some_and(|own| own * self.by_licence.len() >= self.count);
-        let role = if !has_its_share {
-            Role::Joining
-        } else if self.reserved() >= slots {
-            Role::Surplus(Shortage::Connections)
-        } else if is_cpu_starved && self.count >= STARVING_CLIENTS_MIN {
-            Role::Surplus(Shortage::Cpu)
+        let role = if has_its_share && self.reserved() >= slots {
+            Role::Surplus
         } else {
             Role::Joining
         };

@@ -198,39 +198,15 @@ fn a_crowded_node_still_has_room_for_a_smaller_licence() {
     let is_surplus = |licence| {
         let slot = slots.take(address(1));
         begin_with_key(&slot);
-        slot.use_for_locks(LicenceId(licence), || false);
-        let is_surplus = slot.shortage().is_some();
+        slot.use_for_locks(LicenceId(licence));
+        let is_surplus = slot.is_surplus();
         slot.end_request(is_surplus);
         taken.push(slot);
         is_surplus
     };
     let found = [1, 1, 1, 1, 1, 1, 1, 2, 2].map(is_surplus);
     assert_eq!(found[5..], [false, true, false, false]);
-    drop(taken);
-    assert_empty(&slots);
-}
-
-#[test]
-fn a_starved_node_turns_away_only_the_new_clients_of_a_large_fleet() {
-    let slots = Arc::new(Slots::new(10_000));
-    let mut taken = Vec::new();
-    let mut join = |licence, is_starved| {
-        let slot = slots.take(address(1));
-        begin_with_key(&slot);
-        slot.use_for_locks(LicenceId(licence), || is_starved);
-        let shortage = slot.shortage();
-        slot.end_request(shortage.is_some());
-        taken.push(slot);
-        shortage
-    };
-    assert!((0..500).all(|_| join(1, true).is_none()));
-    assert_eq!(join(1, true), Some(Shortage::Cpu));
-    assert_eq!(join(2, true), None);
-    assert_eq!(join(1, false), None);
-    assert_eq!(slots.usage(), (753, 10_000));
-    begin_with_key(&taken[0]);
-    taken[0].use_for_locks(LicenceId(1), || true);
-    assert_eq!(taken[0].shortage(), None);
+    assert_eq!(slots.usage(), (12, 9));
     drop(taken);
     assert_empty(&slots);
 }

@@ -384,11 +384,7 @@ impl Backend for Fake {
 
     fn is(&self, condition: Condition) -> bool {
         let lags = matches!(self.state.borrow().answer, Answer::Lag);
-        let is_trouble = matches!(
-            condition,
-            Condition::SheddingKeepAlives | Condition::CpuStarved
-        );
-        !lags && !is_trouble && self.check_available().is_ok()
+        !lags && condition != Condition::SheddingKeepAlives && self.check_available().is_ok()
     }
 
     async fn next_leader(&self, _known: Option<NodeId>) -> NodeId {

@@ -52,14 +52,6 @@ pub struct NodeMetrics {
 }
 
 impl Node {
-    /// Returns `true` if the scheduling delay of this node, or of the leader that executes its
-    /// writes, exceeds [`crate::api::SCHEDULING_DELAY_MAX`].
-    pub fn is_cpu_starved(&self) -> bool {
-        let health = &self.inner.state.leadership.health;
-        let is_starved = |leader| health.has_reported_starvation(leader);
-        health.is_cpu_starved() || self.leader().is_some_and(is_starved)
-    }
-
     /// Returns this node's metrics. Makes no network request.
     pub fn metrics(&self) -> NodeMetrics {
         let state = &self.inner.state;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::entry_ages::EntryAges;
-use crate::api::{MemberState, SCHEDULING_DELAY_MAX};
+use crate::api::MemberState;
 use crate::peer::HealthReport;
 
 #[derive(Default)]
@@ -34,17 +34,6 @@ impl Health {
     /// that are lost before they commit does not make the node ready.
     pub(crate) fn has_overdue_write(&self) -> bool {
         self.overdue_write.load(Ordering::Relaxed) > self.last_own_write.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn is_cpu_starved(&self) -> bool {
-        self.scheduling_delays.lock().percentile(50) > SCHEDULING_DELAY_MAX
-    }
-
-    pub(crate) fn has_reported_starvation(&self, node: NodeId) -> bool {
-        let reports = self.reports.lock();
-        reports
-            .get(&node)
-            .is_some_and(|report| report.is_cpu_starved)
     }
 
     /// Keeps a peer's report, unless a newer one has arrived.

@@ -86,7 +86,6 @@ impl Leadership {
             sequence: (replica.incarnation, *sent),
             state: self.own_state(),
             declines_leadership: self.has_stepped_down_recently(),
-            is_cpu_starved: self.health.is_cpu_starved(),
         }
     }
 
