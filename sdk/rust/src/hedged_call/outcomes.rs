@@ -104,7 +104,7 @@ impl HedgedCall<'_> {
             // A clone of this process has used the number.
             Code::IdempotencyMismatch if self.call.is_operation && !self.had_mismatch => {
                 self.had_mismatch = true;
-                return self.on_forgotten(request, problem).map(|()| None);
+                return self.on_forgotten(request, Box::new(problem)).map(|()| None);
             }
             // An earlier attempt has released the lock.
             Code::LockNotFound | Code::NotOwner
