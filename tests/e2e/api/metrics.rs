@@ -42,7 +42,7 @@ fn sum(cluster: &TestCluster, name: &str) -> u64 {
 
 #[test]
 fn every_documented_metric_is_there_and_plausible() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::start_with(&["--monitor-jobs", "default:job"]);
     let term = || cluster.status(cluster.leader()).expect("a status")["term"].clone();
     let first_term = term();
     for round in 0..30 {
@@ -72,6 +72,19 @@ fn every_documented_metric_is_there_and_plausible() {
     cluster.client(2).take("held", "u", 60_000);
     let held = json!({ "key": "held", "uuid": "v", "retryAttempts": 0 });
     assert_eq!(cluster.client(3).post("/lock/acquire", &held).status, 423);
+
+    for outcome in ["success", "failure"] {
+        cluster.client(1).take("job", "u", 60_000);
+        let release = json!({ "key": "job", "uuid": "u", "outcome": outcome });
+        assert_eq!(
+            cluster.client(1).post("/lock/release", &release).status,
+            200
+        );
+    }
+    until("the job has failed", Duration::from_secs(10), || {
+        let mut names = scrape(&cluster, cluster.leader()).into_keys();
+        names.find(|name| name.starts_with("evermind_job_last_failure"))
+    });
 
     assert_eq!(sum(&cluster, "evermind_is_leader"), 1);
     assert_eq!(sum(&cluster, "evermind_has_leader"), 3);
