@@ -61,6 +61,8 @@ pub struct Clients {
     pub stores: Arc<Stores>,
     /// The licence and the API key that the operator has issued.
     pub issued: Arc<Issued>,
+    /// True once the tenant of the clients that deadlock has its licence.
+    pub has_cycles: Arc<AtomicBool>,
     /// The sequence numbers of the clients' operations.
     pub numbering: Arc<Numbering>,
     /// The batches that the clients share.

@@ -216,8 +216,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         run.world.add_client(inspector::work);
     }
     if has_freezes(seed) {
-        run.world
-            .add_client(move |clients| freezer::work(clients, is_inspected));
+        run.world.add_client(freezer::work);
     }
     let finished = run.add_spare().and_then(|()| run.trouble());
     let finished = finished.and_then(|()| {

@@ -110,6 +110,7 @@ impl World {
             recorder: Arc::new(Recorder::default()),
             stores: Arc::new(Stores::default()),
             issued: Arc::default(),
+            has_cycles: Arc::default(),
             numbering: Arc::default(),
             batches: Arc::new(Batches::new(rng.named("batches"))),
             nodes: Arc::default(),

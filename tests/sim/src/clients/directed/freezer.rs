@@ -57,13 +57,12 @@ struct Freezer<'a> {
     reasons_made: u64,
 }
 
-/// Changes freezes until the clients are told to finish, and then removes them. `has_cycles` is
-/// true if the clients that deadlock run too.
-pub async fn work(clients: Clients, has_cycles: bool) {
+/// Changes freezes until the clients are told to finish, and then removes them.
+pub async fn work(clients: Clients) {
     let mut freezer = Freezer::new(&clients, "freezer");
     sleep_ms(BOOTSTRAPPED_MS).await;
     while !clients.is_over() {
-        freezer.step(has_cycles).await;
+        freezer.step().await;
         sleep_ms(freezer.rng.between(50, 600)).await;
     }
     for place in freezer.frozen.clone() {
@@ -98,7 +97,9 @@ impl<'a> Freezer<'a> {
         }
     }
 
-    fn any_place(&self, has_cycles: bool) -> Place {
+    fn any_place(&self) -> Place {
+        // An operator cannot freeze a tenant before it has a licence.
+        let has_cycles = self.clients.has_cycles.load(Ordering::Relaxed);
         let rng = &self.rng;
         let (identity, targets) = if has_cycles && rng.chance(400) {
             (cycles::IDENTITY, &TARGETS[..COMMON])
@@ -111,8 +112,8 @@ impl<'a> Freezer<'a> {
         (identity, if is_all { "*" } else { rng.pick(targets) })
     }
 
-    async fn step(&mut self, has_cycles: bool) {
-        let any = self.any_place(has_cycles);
+    async fn step(&mut self) {
+        let any = self.any_place();
         let oldest = self.frozen.first().copied().unwrap_or(any);
         let duration_ms = if self.rng.chance(600) {
             self.rng.between(1, 1_500)

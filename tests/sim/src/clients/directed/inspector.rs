@@ -50,6 +50,7 @@ pub async fn work(clients: Clients) {
 async fn enrol(clients: &Clients) -> Option<(Caller, Caller)> {
     while !clients.is_over() {
         if let Some((caller, licence_key)) = Caller::enrol(clients, cycles::IDENTITY).await {
+            clients.has_cycles.store(true, Ordering::Relaxed);
             let wanted = json!({"licenceKey": licence_key, "prefix": SCOPE});
             if let Some(scoped) = caller.with_new_key(wanted).await {
                 return Some((caller, scoped));
