@@ -12,6 +12,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use evermind_client::{Client, Code, Error, Freeze, FreezeTarget};
 use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
 use self::holders::Holders;
@@ -60,7 +61,8 @@ struct Selection {
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     match &args.command {
-        Command::Add(args) => add::run(args),
+        Command::Add(args) if args.any_of.is_empty() => add::run(args),
+        Command::Add(args) => single_threaded()?.block_on(reserve::run(args)),
         Command::List(args) => list(args),
         Command::Remove(args) => remove(args),
     }

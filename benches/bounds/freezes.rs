@@ -2,7 +2,9 @@
 
 use evermind_lock::command::{Action, AddFreeze, RemoveFreeze};
 use evermind_lock::freeze::{FreezeId, FreezeTarget};
-use evermind_lock::limits::{KEY_BYTES_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_IDENTITY_MAX};
+use evermind_lock::limits::{
+    FREEZES_PER_IDENTITY_MAX, KEY_BYTES_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_IDENTITY_MAX,
+};
 use evermind_lock::names::{Key, Reason};
 use evermind_lock::outcome::Outcome;
 
@@ -90,7 +92,7 @@ pub(crate) fn expire_all_freezes(w: &mut World) -> Action {
     for _ in 0..32 {
         let tenant = w.tenant();
         let freeze = |number| add(&tenant, FreezeTarget::Key(long_key(number)), SHORT_MS);
-        (0..).find(|number| w.apply(freeze(*number)) != Outcome::Done);
+        (0..FREEZES_PER_IDENTITY_MAX).find(|number| w.apply(freeze(*number)) != Outcome::Done);
     }
     Action::Expire
 }

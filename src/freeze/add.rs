@@ -11,7 +11,7 @@ use humantime::format_rfc3339_seconds;
 
 use super::holders::Holders;
 use super::target::Target;
-use super::{failure, find, reserve, show};
+use super::{failure, find, show};
 use crate::cli::duration;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
@@ -156,9 +156,6 @@ impl Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
-    if !args.any_of.is_empty() {
-        return single_threaded()?.block_on(reserve::run(args));
-    }
     let target = args.target.required()?;
     let client = args.scope.client()?.fail_fast();
     single_threaded()?.block_on(add(args, &client, target))

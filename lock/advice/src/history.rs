@@ -11,6 +11,7 @@
 mod coverage;
 mod gaps;
 mod groups;
+mod job_index;
 mod jobs;
 mod lock;
 mod note;
@@ -26,7 +27,8 @@ use parking_lot::RwLock;
 use serde::{Serialize, Serializer};
 
 pub use self::coverage::Coverage;
-pub use self::jobs::{JOB_PREFIXES_MAX, JOBS_MAX, Job, JobPrefix, JobReport};
+pub use self::job_index::{JOB_PREFIXES_MAX, JOBS_MAX, JobPrefix};
+pub use self::jobs::{Job, JobReport};
 pub use self::lock::ENDED_PER_LOCK_MAX;
 pub use self::note::{End, LogPoint, Note};
 pub use self::query::{Filter, Position, Query};

@@ -15,7 +15,7 @@ pub use self::image::Image;
 use super::coverage::Coverage;
 use super::gaps::Gaps;
 use super::groups::{Groups, Member};
-use super::jobs::JobIndex;
+use super::job_index::JobIndex;
 use super::lock::Lock;
 use super::note::{LogPoint, Open};
 use super::record::Record;
