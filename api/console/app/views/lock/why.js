@@ -16,7 +16,7 @@ function conclusion({ chain, truncated, complete }) {
   if (!complete) return 'The search for a deadlock reached its bound, and found none.';
   const isPlain = !truncated && chain.every(({ depth, blocker }) => depth === 0 && blocker.fencingToken !== undefined);
   return isPlain
-    ? 'No holder waits for another lock in its session. The queue moves when a holder releases the lock, or its lease expires.'
+    ? 'No holder waits for another lock that is held. The queue moves when a holder releases the lock, or its lease expires.'
     : 'No deadlock was found.';
 }
 
