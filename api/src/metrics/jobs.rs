@@ -51,9 +51,9 @@ fn write_report(page: &mut Page, prefixes: &[JobPrefix], report: &JobReport, now
         page.count(JOB_WAITERS, &labels(job), job.waiters as u64);
     }
     for prefix in prefixes {
-        let names @ [identity, start] = [prefix.identity.as_str(), prefix.prefix.as_str()];
-        let jobs = report.jobs.iter().map(labels);
-        let covered = jobs.filter(|[tenant, key]| *tenant == identity && key.starts_with(start));
+        let names = [prefix.identity.as_str(), prefix.prefix.as_str()];
+        let jobs = report.jobs.iter();
+        let covered = jobs.filter(|job| prefix.covers(&job.identity, &job.key));
         page.count(JOBS_EXPORTED, &names, covered.count() as u64);
     }
     for (prefix, omitted) in prefixes.iter().zip(&report.omitted) {

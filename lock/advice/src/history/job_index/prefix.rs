@@ -19,7 +19,9 @@ pub struct JobPrefix {
 }
 
 impl JobPrefix {
-    pub(super) fn covers(&self, identity: &TenantId, key: &Key) -> bool {
+    /// Returns whether the lock belongs to this tenant, and its key starts with this prefix.
+    #[must_use]
+    pub fn covers(&self, identity: &TenantId, key: &Key) -> bool {
         key.as_str().starts_with(&self.prefix) && self.identity == *identity
     }
 }
