@@ -33,9 +33,13 @@ pub struct Limits {
     /// The maximum number of open connections, excluding the [`crate::HEALTH_CONNECTIONS_MAX`]
     /// reserved for health checks. At the limit, a new connection evicts an idle connection. If
     /// none is idle, the new connection gets 503 and is closed, so that its client can try another
-    /// node instead of waiting in the listen backlog. Once the clients of locks have two thirds of
-    /// the limit, a new connection can renew and release, but its acquire gets 429.
+    /// node instead of waiting in the listen backlog.
     pub connections_max: usize,
+    /// The number of connections that the node has the CPU time to serve for clients of locks. Once
+    /// those clients have two thirds of this number or of [`Self::connections_max`], a new
+    /// connection can renew and release, but its acquire gets 429. By default, only
+    /// [`Self::connections_max`] applies.
+    pub lock_connections_max: usize,
     /// The timeout for reading a request's headers. For the first request it starts when the
     /// connection opens, and for a later request when the first byte arrives.
     pub head_timeout: Duration,
@@ -73,6 +77,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             connections_max: 50_000,
+            lock_connections_max: usize::MAX,
             head_timeout: Duration::from_secs(5),
             body_timeout: Duration::from_secs(10),
             idle_timeout: Duration::from_secs(75),

@@ -339,7 +339,7 @@ fn connections_max(connections: Option<usize>) -> Result<Option<usize>, Failure>
     let (least, most) = CONNECTIONS.into_inner();
     Err(
         Failure::usage(format!("--max-connections must be {least} to {most}"))
-            .hint("omit it to follow the limit on open files"),
+            .hint("omit it to follow the limits on open files and CPU"),
     )
 }
 

@@ -10,6 +10,7 @@ mod at_least;
 mod audit_file;
 pub mod backup;
 mod config;
+mod cpu_limit;
 mod disk_space;
 mod listener;
 mod logging;

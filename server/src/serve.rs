@@ -31,7 +31,7 @@ use crate::audit_file::JsonLines;
 use crate::config::{ServeConfig, check};
 use crate::settings::{Settings, layers};
 use crate::tls::{Credentials, Source};
-use crate::{disk_space, logging, older_copy, open_files, shutdown};
+use crate::{cpu_limit, disk_space, logging, older_copy, open_files, shutdown};
 
 /// Run one node of a cluster
 #[derive(Debug, clap::Args)]
@@ -144,6 +144,15 @@ pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<
             "the open file limit is low: reducing the maximum number of connections"
         );
     }
+    // An operator who sets the limit knows the leases, which decide the cost of a client.
+    let lock_connections_max = (config.connections_max)
+        .unwrap_or_else(cpu_limit::lock_connections_max)
+        .min(connections_max);
+    let limits = Limits {
+        connections_max,
+        lock_connections_max,
+        ..Limits::default()
+    };
     let log_kept = LogKept {
         bytes: args.log_bytes_kept,
         entries: args.log_entries_kept,
@@ -153,7 +162,7 @@ pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<
     // Tasks that still run may be dropped: everything that was acknowledged is on disk.
     let ended = run_with_workers(
         config.worker_threads,
-        serve(config, environment, reloader, log_kept, connections_max),
+        serve(config, environment, reloader, log_kept, limits),
     )??;
     if ended == Ended::Stopped {
         return Ok(ExitCode::SUCCESS);
@@ -180,7 +189,7 @@ async fn serve(
     environment: Environment,
     reloader: Reloader,
     log_kept: LogKept,
-    connections_max: usize,
+    limits: Limits,
 ) -> Result<Ended, Failure> {
     let mut signals = shutdown::StopSignals::new()?;
     let mut reloads = reloader.spawn(&config)?;
@@ -200,7 +209,8 @@ async fn serve(
         waiting: waiting.clone(),
         bound: listeners.bound,
         log_kept,
-        connections_max,
+        connections_max: limits.connections_max,
+        lock_connections_max: limits.lock_connections_max,
     };
     let node = tokio::select! {
         node = start.run() => node?,
@@ -228,10 +238,6 @@ async fn serve(
         issuer_keys: SavedKeys::load(config.data_dir.join("issuers")),
         origins: config.cors_origins,
         advises: config.advises,
-    };
-    let limits = Limits {
-        connections_max,
-        ..Limits::default()
     };
     let (app, gateway) = App::with_gateway(node.clone(), limits, access);
     let app = app.in_region(&config.region);

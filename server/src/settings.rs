@@ -148,7 +148,7 @@ pub(crate) struct Settings {
     /// Allowed CORS origin; repeatable; * allows any [default: none]
     #[arg(long, value_name = "SCHEME://HOST[:PORT],…", value_delimiter = ',')]
     pub(crate) cors_origin: Option<Vec<Origin>>,
-    /// Maximum number of client connections, 128 to 1000000; new clients are turned away at two thirds of it [default: the open file limit minus 512, at most 50000]
+    /// Maximum number of client connections, 128 to 1000000; new clients are turned away at two thirds of it; if it is not set, also at two thirds of 8000 for each core of the CPU limit [default: the open file limit minus 512, at most 50000]
     #[arg(long, value_name = "N")]
     pub(crate) max_connections: Option<usize>,
     /// Existing directory, or `s3://BUCKET/PREFIX`, for scheduled backups [default: no backups]

@@ -2,18 +2,22 @@
 
 mod authenticated;
 mod lock_clients;
+mod retries;
 mod unauthenticated;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
 
 use evermind_lock::command::LicenceId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use self::authenticated::Authenticated;
 use self::lock_clients::{LockClient, LockClients, Role};
+use self::retries::Retries;
 use self::unauthenticated::Unauthenticated;
 use super::rate_limit::network;
 
@@ -47,6 +51,9 @@ const UNAUTHENTICATED_SHARE: usize = 50;
 /// new clients are turned away earlier: see [`Slot::is_surplus`].
 pub(crate) struct Slots {
     max: usize,
+    /// New lock clients are turned away once this many slots are reserved. At most `max`.
+    lock_max: usize,
+    retries: Mutex<Retries>,
     /// The number of authenticated requests answered so far. A logical clock for `idle_since`.
     answers: AtomicU64,
     state: Mutex<State>,
@@ -95,9 +102,13 @@ pub(crate) struct Slot {
 }
 
 impl Slots {
-    pub(crate) fn new(max: usize) -> Self {
+    /// Creates `max` slots, of which lock clients may reserve `lock_max`.
+    pub(crate) fn new(max: usize, lock_max: usize) -> Self {
+        let lock_max = lock_max.min(max);
         Self {
             max,
+            lock_max,
+            retries: Mutex::new(Retries::new(lock_max)),
             answers: AtomicU64::default(),
             state: Mutex::default(),
         }
@@ -147,9 +158,9 @@ impl Slots {
         }
     }
 
-    /// Returns the connections that are reserved for lock clients, and the limit.
+    /// Returns the connections that are reserved for lock clients, and their limit.
     pub(crate) fn usage(&self) -> (usize, usize) {
-        (self.state.lock().lock_clients.reserved(), self.max)
+        (self.state.lock().lock_clients.reserved(), self.lock_max)
     }
 
     /// Returns `true` if accepting should pause until evicted connections have closed.
@@ -212,9 +223,9 @@ impl Slot {
         self.is_health
     }
 
-    /// Returns `true` if fewer than half of the node's connection slots are in use.
+    /// Returns `true` if the node has fewer connections than half of its room for lock clients.
     pub(crate) fn is_half_free(&self) -> bool {
-        2 * self.slots.state.lock().used < self.slots.max
+        2 * self.slots.state.lock().used < self.slots.lock_max
     }
 
     /// Returns `true` during the connection's first lock request, if the node was crowded. Such a
@@ -224,11 +235,16 @@ impl Slot {
         client.is_some_and(|client| client.role == Role::Surplus)
     }
 
+    /// Books a retry for a client that is turned away, and returns its pause, from 1 s to 60 s.
+    pub(crate) fn book_retry(&self) -> Duration {
+        self.slots.retries.lock().book(Instant::now())
+    }
+
     /// Records that the current request, whose key was accepted, is for the locks of `licence`.
     pub(crate) fn use_for_locks(&self, licence: LicenceId) {
         self.lock_client.lock().get_or_insert_with(|| {
             let clients = &mut self.slots.state.lock().lock_clients;
-            clients.join(licence, self.slots.max)
+            clients.join(licence, self.slots.lock_max)
         });
     }
 

@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use evermind_lock::command::LicenceId;
 use evermind_protocol::Code;
@@ -37,13 +36,14 @@ impl ClientConnection {
         }
     }
 
-    /// Fails if the node has no room for another client of the request's licence.
+    /// Fails if the node has no room for another client of the request's licence. Each failure
+    /// books a retry, so call this once for a request.
     pub(crate) fn check_room(&self) -> Result<(), Problem> {
-        if !self.slot.as_ref().is_some_and(|slot| slot.is_surplus()) {
+        let Some(slot) = self.slot.as_ref().filter(|slot| slot.is_surplus()) else {
             return Ok(());
-        }
-        let detail = "this node has no room for more clients, and keeps its last connections for those that hold locks: retry later, or raise the node's --max-connections";
-        Err(Problem::new(Code::LimitReached, detail).retry_after(Duration::from_secs(1)))
+        };
+        let detail = "this node has no room for more clients, and keeps its last connections for those that hold locks: retry later, or raise the node's CPU limit or its --max-connections";
+        Err(Problem::new(Code::LimitReached, detail).retry_after(slot.book_retry()))
     }
 }
 

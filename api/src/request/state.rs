@@ -126,7 +126,10 @@ impl<B: Backend> AppState<B> {
             address_rate: AddressRate::new(limits.address_requests_per_second),
             audited_rate: AuditedRate::new(limits.address_requests_per_second),
             refusal_log: RefusalLog::default(),
-            slots: Arc::new(Slots::new(limits.connections_max)),
+            slots: Arc::new(Slots::new(
+                limits.connections_max,
+                limits.lock_connections_max,
+            )),
             requests: FairShare::new(requests(limits.connections_max)),
             batches: BatchLimits::new(),
             list_responses: FairShare::new(LIST_RESPONSES),

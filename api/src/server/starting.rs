@@ -59,7 +59,7 @@ pub async fn serve_starting(
         admin_tokens,
         address_rate: AddressRate::new(Limits::default().address_requests_per_second),
     });
-    let slots = Arc::new(Slots::new(CONNECTIONS_MAX));
+    let slots = Arc::new(Slots::new(CONNECTIONS_MAX, CONNECTIONS_MAX));
     accept(listener, &slots, |opening, from, slot| {
         let node = Arc::clone(&node);
         tokio::spawn(async move {

@@ -1,5 +1,6 @@
-//! A node whose connections run out.
+//! A node whose connections or CPU time run out.
 
+use evermind_api::Limits;
 use evermind_lock::outcome::Refusal;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -59,4 +60,34 @@ async fn new_clients_are_turned_away_and_holders_are_not() {
         read_one(stream).await;
     }
     assert_eq!(call(&mut newcomer, ACQUIRE).await.status, 200);
+}
+
+#[tokio::test]
+async fn a_crowd_beyond_the_cpu_limit_is_told_to_retry_ever_later() {
+    let limits = Limits {
+        lock_connections_max: 3,
+        ..Limits::default()
+    };
+    let server = Server::with(Answer::Grant, limits).await;
+    let mut holders = [server.connect().await, server.connect().await];
+    for stream in &mut holders {
+        assert_eq!(call(stream, ACQUIRE).await.status, 200);
+    }
+
+    let mut newcomer = server.connect().await;
+    let mut pauses_s: Vec<u64> = Vec::new();
+    for _ in 0..200 {
+        let reply = call(&mut newcomer, ACQUIRE).await;
+        assert_eq!(reply.error(), (429, "limit_reached"));
+        pauses_s.push(reply.header("retry-after").unwrap().parse().unwrap());
+    }
+    assert_eq!(pauses_s[0], 1);
+    assert!((2..=20).contains(&pauses_s[199]), "{pauses_s:?}");
+
+    // The CPU limit takes no connection from a holder, old or new.
+    for _ in 0..10 {
+        let mut from_failed_node = server.connect().await;
+        assert_eq!(call(&mut from_failed_node, EXTEND).await.status, 200);
+        assert_eq!(call(&mut holders[0], ACQUIRE).await.status, 200);
+    }
 }

@@ -32,6 +32,7 @@ pub(super) struct Start<'a> {
     pub(super) bound: SocketAddr,
     pub(super) log_kept: LogKept,
     pub(super) connections_max: usize,
+    pub(super) lock_connections_max: usize,
 }
 
 impl Start<'_> {
@@ -77,6 +78,7 @@ impl Start<'_> {
             peer = %advertise_peer,
             version = env!("CARGO_PKG_VERSION"),
             connections_max = self.connections_max,
+            lock_connections_max = self.lock_connections_max,
             "starting"
         );
         let node_config = NodeConfig {

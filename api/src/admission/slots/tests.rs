@@ -13,7 +13,7 @@ fn is_evicted(slot: &Slot) -> bool {
 
 #[test]
 fn the_longest_idle_without_a_key_is_evicted() {
-    let slots = Arc::new(Slots::new(8));
+    let slots = Arc::new(Slots::new(8, 8));
     // All connections come from one address, as they would through a proxy.
     let mut taken: Vec<Slot> = (0..8).map(|_| slots.take(address(0))).collect();
     assert!(
@@ -45,7 +45,7 @@ fn the_longest_idle_without_a_key_is_evicted() {
 
 #[test]
 fn among_addresses_with_equally_many_the_longest_idle_is_evicted() {
-    let slots = Arc::new(Slots::new(4));
+    let slots = Arc::new(Slots::new(4, 4));
     let taken: Vec<Slot> = [9, 1, 2, 3].map(|n| slots.take(address(n))).into();
     taken[0].begin_request();
     let beyond: Vec<Slot> = (4..6).map(|n| slots.take(address(n))).collect();
@@ -55,7 +55,7 @@ fn among_addresses_with_equally_many_the_longest_idle_is_evicted() {
 
 #[test]
 fn too_many_closing_connections_stop_accepting() {
-    let slots = Arc::new(Slots::new(1));
+    let slots = Arc::new(Slots::new(1, 1));
     let mut taken = Vec::new();
     while !slots.is_clearing() {
         taken.push(slots.take(address(1)));
@@ -86,7 +86,7 @@ fn assert_empty(slots: &Slots) {
 
 #[test]
 fn a_key_accepted_after_eviction_keeps_no_slot() {
-    let slots = Arc::new(Slots::new(1));
+    let slots = Arc::new(Slots::new(1, 1));
     let first = slots.take(address(1));
     first.begin_request();
     let second = slots.take(address(1));
@@ -99,7 +99,7 @@ fn a_key_accepted_after_eviction_keeps_no_slot() {
 
 #[test]
 fn a_busy_connection_keeps_its_slot_and_health_checks_have_a_reserve() {
-    let slots = Arc::new(Slots::new(4));
+    let slots = Arc::new(Slots::new(4, 4));
     let mut taken: Vec<Slot> = (0..4).map(|n| slots.take(address(n))).collect();
     taken.iter().for_each(begin_with_key);
     let probe = slots.take(address(8));
@@ -116,7 +116,7 @@ fn a_busy_connection_keeps_its_slot_and_health_checks_have_a_reserve() {
 
 #[test]
 fn among_connections_with_a_key_the_longest_idle_is_evicted() {
-    let slots = Arc::new(Slots::new(4));
+    let slots = Arc::new(Slots::new(4, 4));
     let taken: Vec<Slot> = (0..4).map(|n| slots.take(address(n))).collect();
     taken.iter().for_each(begin_with_key);
     for slot in &taken[..3] {
@@ -145,7 +145,7 @@ fn among_connections_with_a_key_the_longest_idle_is_evicted() {
 
 #[test]
 fn a_connection_whose_key_is_refused_counts_as_one_without() {
-    let slots = Arc::new(Slots::new(2));
+    let slots = Arc::new(Slots::new(2, 2));
     let [revoked, idle] = [1, 2].map(|n| slots.take(address(n)));
     begin_with_key(&idle);
     idle.end_request(false);
@@ -162,7 +162,7 @@ fn a_connection_whose_key_is_refused_counts_as_one_without() {
 
 #[test]
 fn a_request_whose_key_is_not_known_yet_protects_no_connection() {
-    let slots = Arc::new(Slots::new(1));
+    let slots = Arc::new(Slots::new(1, 1));
     let halted = slots.take(address(1));
     begin_with_key(&halted);
     halted.end_request(false);
@@ -176,7 +176,7 @@ fn a_request_whose_key_is_not_known_yet_protects_no_connection() {
 
 #[test]
 fn newcomers_have_a_share_of_the_slots_while_idle_connections_have_keys() {
-    let slots = Arc::new(Slots::new(100));
+    let slots = Arc::new(Slots::new(100, 100));
     let idle: Vec<Slot> = (0..100).map(|_| slots.take(address(1))).collect();
     for slot in &idle {
         begin_with_key(slot);
@@ -193,7 +193,7 @@ fn newcomers_have_a_share_of_the_slots_while_idle_connections_have_keys() {
 
 #[test]
 fn a_crowded_node_still_has_room_for_a_smaller_licence() {
-    let slots = Arc::new(Slots::new(9));
+    let slots = Arc::new(Slots::new(9, 9));
     let mut taken = Vec::new();
     let is_surplus = |licence| {
         let slot = slots.take(address(1));
