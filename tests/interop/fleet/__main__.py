@@ -13,7 +13,7 @@ from ..support.cluster import Cluster
 from ..support.entry import start_suite, to_repeat
 from ..support.process import BINARY, TIMEOUT_S, output, read_line, run, start, until
 from . import usage
-from .cpu_limit import limit_cpu
+from .cpu_limit import with_cpu_limit
 from .etcd import Etcd
 
 WORKERS = Path(__file__).parent / "workers"
@@ -38,7 +38,7 @@ class Fleet:
         for worker in self._workers:
             worker.stdin.write(b"\n")
         reports = [json.loads(read_line("a worker", worker)) for worker in self._workers]
-        counts = {name: sum(report[name] for report in reports) for name in ("held", "refused", "lost")}
+        counts = {name: sum(report[name] for report in reports) for name in ("held", "refused", "noRoom", "lost")}
         return {**counts, "error": max(report["error"] for report in reports)}
 
     def has_started(self):
@@ -69,16 +69,20 @@ def restart(cluster, observe):
 FAULTS = {"kill": kill, "stop": stop, "restart": restart}
 
 
+def has_limits(arguments):
+    """Returns True if the nodes get a limit, which the fleet must exceed."""
+    return bool(arguments.max_connections or arguments.node_cores)
+
+
 def measure(stack, program, arguments):
     """Runs one fleet on a new cluster, and returns its report."""
     cluster = Etcd(stack) if arguments.system == "etcd" else Cluster(stack, uses_tls=True)
-    if arguments.max_connections:
-        for node in cluster.nodes:
+    for node in cluster.nodes if has_limits(arguments) else []:
+        if arguments.max_connections:
             node["command"].append(f"--max-connections={arguments.max_connections}")
-            cluster.restart(node)
-    if arguments.node_cores:
-        for node in cluster.nodes:
-            limit_cpu(stack, node["pid"], arguments.node_cores)
+        if arguments.node_cores:
+            node["command"] = with_cpu_limit(stack, node["command"], arguments.node_cores)
+        cluster.restart(node)
     fleet = Fleet(stack, program, cluster.environment, arguments)
     start_s = TIMEOUT_S + arguments.clients / arguments.rate
     until("every client has started", fleet.has_started, start_s, interval_s=1)
@@ -95,8 +99,10 @@ def measure(stack, program, arguments):
 def problems(report, arguments):
     """Returns the requirements that a report does not meet."""
     checks = {"locks were lost": not any(report["lost"].values())}
-    if arguments.max_connections:
-        checks["no client was told that there is no room"] = "no room" in report["error"]
+    if has_limits(arguments):
+        checks["no lock was granted"] = report["held"] > 0
+        checks["no client was told that there is no room"] = report["noRoom"] > 0
+        checks["clients were refused for another reason"] = report["refused"] == report["noRoom"]
     else:
         checks["clients were refused"] = report["refused"] == 0
     return [message for message, holds in checks.items() if not holds]
@@ -104,7 +110,7 @@ def problems(report, arguments):
 
 def describe(report):
     return (
-        "{held} held, {refused} refused, lost {lost}; nodes: cores {nodeCores}, MB {nodeMb}, files {nodeFiles}; "
+        "{held} held, {refused} refused ({noRoom} for lack of room), lost {lost}; nodes: cores {nodeCores}, MB {nodeMb}, files {nodeFiles}; "
         "clients: {clientCores} cores, {newConnectionsPerSecond} new connections a second {error}"
     ).format(**report)
 
@@ -116,13 +122,13 @@ def main():
     parser.add_argument("--rate", type=int, default=400, help="clients that start each second (default: %(default)s)")
     parser.add_argument("--fault", choices=FAULTS, nargs="+", default=[], help="in this order (default: none)")
     parser.add_argument("--max-connections", type=int, help="of each node; some clients must then be turned away")
-    parser.add_argument("--node-cores", type=float, help="a CPU limit for each node, as in a container (needs root)")
+    parser.add_argument("--node-cores", type=float, help="a CPU limit, with the same requirement (needs root)")
     parser.add_argument("--system", choices=["evermind", "etcd"], default="evermind", help="default: %(default)s")
     parser.add_argument("--runs", type=int, default=1, help="default: %(default)s")
     parser.add_argument("--json", action="store_true", help="print one JSON object for each run")
     arguments = parser.parse_args()
-    if arguments.system == "etcd" and (arguments.fault or arguments.max_connections):
-        parser.error("etcd runs without --fault and --max-connections")
+    if arguments.system == "etcd" and (arguments.fault or has_limits(arguments)):
+        parser.error("etcd runs without --fault, --max-connections and --node-cores")
     if min(arguments.runs, arguments.clients, arguments.lease, arguments.rate) < 1:
         parser.error("--runs, --clients, --lease and --rate must be at least 1")
     program = WORKERS / "bin" / arguments.system

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"time"
 )
@@ -18,8 +19,9 @@ type Hold func(key string, lease time.Duration) (lost <-chan struct{}, err error
 type report struct {
 	Held    int    `json:"held"` // Including the locks that were lost later.
 	Refused int    `json:"refused"`
+	NoRoom  int    `json:"noRoom"` // The refused clients whose error says that the cluster is full.
 	Lost    int    `json:"lost"`
-	Error   string `json:"error"` // The last reason for a refusal.
+	Error   string `json:"error"` // The last other reason for a refusal.
 }
 
 // Run starts the clients, and prints a line of JSON for each line of its input.
@@ -42,7 +44,14 @@ func Run(hold Hold) {
 	run := func(key string) {
 		lost, err := hold(key, *lease)
 		if err != nil {
-			update(func() { counts.Refused, counts.Error = counts.Refused+1, err.Error() })
+			update(func() {
+				counts.Refused++
+				if strings.Contains(err.Error(), "no room for more clients") {
+					counts.NoRoom++
+				} else {
+					counts.Error = err.Error()
+				}
+			})
 			return
 		}
 		update(func() { counts.Held++ })
