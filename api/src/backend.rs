@@ -13,7 +13,9 @@ use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_raft::api::{AcceptedAt, ClusterStatus, Consistency, MemberState, NodeError};
-use evermind_raft::node::{Acquisition, EventPosition, LockEventLog, Node, NodeMetrics};
+use evermind_raft::node::{
+    Acquisition, EventPosition, LockEventLog, Node, NodeMetrics, ScriptCache,
+};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
 /// The operations that the HTTP API needs from a node. Implemented by [`Node`], and by a fake node
@@ -97,6 +99,24 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Asks a member for the state in which it sees itself.
     fn probe(&self, node: NodeId) -> impl Future<Output = MemberState> + Send;
 
+    /// Returns the Lua scripts of Redis clients that this node has.
+    fn scripts(&self) -> &ScriptCache;
+
+    /// Keeps a loaded script, and sends it to the other nodes: see [`Node::share_script`].
+    fn share_script(
+        &self,
+        tenant: &TenantId,
+        sha1: [u8; 20],
+        source: Arc<[u8]>,
+    ) -> impl Future<Output = ()> + Send;
+
+    /// Returns a script that this node or another node has: see [`Node::find_script`].
+    fn find_script(
+        &self,
+        tenant: &TenantId,
+        sha1: [u8; 20],
+    ) -> impl Future<Output = Option<Arc<[u8]>>> + Send;
+
     /// Streams a backup of the lock table. Fails if no leader confirms the read within 5 s.
     fn backup(&self) -> impl Future<Output = Result<BoxStream<'static, Bytes>, NodeError>> + Send;
 }
@@ -123,7 +143,7 @@ pub enum Clock {
     Wall,
     /// The replicated clock that times leases, as of the last applied log entry.
     Cluster,
-    /// [`Clock::Cluster`] plus the time since the node applied that entry. For display only.
+    /// [`Clock::Cluster`] plus the time since the node applied that entry. An estimate, which decides no expiry.
     Current,
 }
 
@@ -258,6 +278,18 @@ impl Backend for Node {
 
     async fn probe(&self, node: NodeId) -> MemberState {
         Node::probe(self, node).await
+    }
+
+    fn scripts(&self) -> &ScriptCache {
+        Node::scripts(self)
+    }
+
+    async fn share_script(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>) {
+        Node::share_script(self, tenant, sha1, source).await;
+    }
+
+    async fn find_script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
+        Node::find_script(self, tenant, sha1).await
     }
 
     async fn backup(&self) -> Result<BoxStream<'static, Bytes>, NodeError> {

@@ -6,15 +6,16 @@ mod pipeline;
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
+use evermind_lock::names::TenantId;
 use evermind_raft::api::ClusterStatus;
+use evermind_raft::node::ReleaseWatch;
 use tokio::time::timeout;
 
 pub use self::client::GatewayClient;
-pub use self::pipeline::{Operation, Outcomes};
+pub use self::pipeline::{Intent, Pipeline, ReplyPermits};
 use crate::backend::{Backend, Clock, Condition};
 use crate::contract::problem::Problem;
 use crate::limits::Limits;
@@ -74,9 +75,36 @@ impl<B: Backend> Gateway<B> {
         self.state.backend.now_ms(Clock::Wall)
     }
 
-    /// Counts a Lua script that was refused because it is not a known lock script.
-    pub fn count_unknown_script(&self) {
-        let count = &self.state.http_metrics.unknown_scripts;
-        count.fetch_add(1, Ordering::Relaxed);
+    /// Returns a watch, so far without locks, for the release of a tenant's locks.
+    pub fn watch_releases(&self, tenant: &TenantId) -> ReleaseWatch {
+        ReleaseWatch::new(&self.state.events.log, tenant)
+    }
+
+    /// Returns the source of a tenant's Lua script, if this node has it.
+    pub fn script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
+        self.state.backend.scripts().get(tenant, sha1)
+    }
+
+    /// Keeps a script from `EVAL` on this node. Such scripts are evicted before loaded ones.
+    pub fn keep_script(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>) {
+        let scripts = self.state.backend.scripts();
+        scripts.keep(tenant, sha1, source, false);
+    }
+
+    /// Keeps a script from `SCRIPT LOAD`, and sends it to the other nodes. Takes at most 250 ms
+    /// with LAN timing.
+    pub async fn share_script(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>) {
+        self.state.backend.share_script(tenant, sha1, source).await;
+    }
+
+    /// Returns the source of a script that this node or another node has, and keeps it. Takes at
+    /// most 250 ms with LAN timing.
+    pub async fn find_script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
+        self.state.backend.find_script(tenant, sha1).await
+    }
+
+    /// Counts a refused Lua script, for the metrics and for `evermind doctor`.
+    pub fn count_refused_script(&self) {
+        self.state.http_metrics.count_refused_script();
     }
 }

@@ -52,9 +52,10 @@ cases! {
     Action::Extend(_) => locks::extend_settles_8192_waits;
     Action::Release(_) => locks::release_hands_over_64_keys, locks::release_wakes_readers,
         pools::pool_hands_over_member;
-    Action::Conditional(_) => values::put_grants_64_keys, values::put_renews_64_crowded_keys,
-        values::put_meets_64_expired_values, values::put_starts_32_grants,
-        values::release_hands_over_64_values;
+    Action::Conditional(_) => values::create_128_grants, values::create_replaces_128_grants,
+        values::create_meets_128_expired_values, values::create_starts_32_grants,
+        values::update_128_crowded_keys, values::release_hands_over_128_values,
+        values::receipts_in_full_table;
     Action::Abandon(_) => locks::abandon_hands_over_64_keys;
     Action::Reattach(_) => locks::reattach_to_64_queues;
     Action::DetachNode { .. } => locks::detach_heavy_waits;

@@ -51,6 +51,7 @@ shapes! {
     two_keys: 40_000, 2 * (HOLDING_BYTES + 64);
     pool_member: 10_000, HOLDING_BYTES + 64 * (POOL_MEMBER_BYTES + text_bytes(64));
     replaced_value: 30_000, HOLDING_BYTES + 2 * LONG_KEY_BYTES + text_bytes(VALUE_BYTES_MAX);
+    receipt: 16_000, 1_536;
     abandoned_wait: 20_000, WAITER_BYTES + LONG_KEY_BYTES + LONG_LEASE_BYTES;
     waiting_request: 100_000, 1_024;
     description_and_lease: 30_000, LONG_LEASE_BYTES
@@ -190,16 +191,24 @@ fn pool_member(w: &mut World, tenant: &Tenant, number: usize) {
     w.acquire(lease);
 }
 
-/// The second put has its own copy of the key, which the table must not keep.
+/// The update has its own copy of the key, which the table must not keep.
 fn replaced_value(w: &mut World, tenant: &Tenant, number: usize) {
-    for value in 0..2 {
-        let mut action = values::put(tenant, long_key(number).into(), value, LEASE_MS_MAX);
-        if let Effect::Put(put) = &mut action.effect {
-            // An owner label counts towards the descriptions.
-            put.owner = None;
-        }
-        values::change(w, action);
+    let create = Effect::Create {
+        value: values::value(0, VALUE_BYTES_MAX),
+        lease_ms: LEASE_MS_MAX,
+    };
+    let update = Effect::Update {
+        value: Some(values::value(1, VALUE_BYTES_MAX)),
+        lease_ms: Some(LEASE_MS_MAX),
+    };
+    for effect in [create, update] {
+        let step = values::step(long_key(number), effect);
+        values::change(w, values::action(tenant.key, vec![step]));
     }
+}
+
+fn receipt(w: &mut World, tenant: &Tenant, number: usize) {
+    values::change(w, values::receipts(tenant, std::iter::once(number)));
 }
 
 /// The only waiter of its lock. It had the maximum of requests, and one is left.

@@ -533,3 +533,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: evermind, tenant: t, prefix: corn/}
             exp_annotations: {summary: No job has run under the monitored prefix corn/ of t}
+
+  # n1 refuses one script at 5 min. n2 refused some long ago, and restarts.
+  - interval: 1m
+    input_series:
+      - series: evermind_redis_refused_scripts_total{job="evermind",instance="n1"}
+        values: 0x4 1x25
+      - series: evermind_redis_refused_scripts_total{job="evermind",instance="n2"}
+        values: 7x4 0x25
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: EvermindRedisScriptRefused
+      - eval_time: 6m
+        alertname: EvermindRedisScriptRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, instance: n1}
+            exp_annotations: {summary: n1 has refused a Lua script of a Redis client}
+      - eval_time: 25m
+        alertname: EvermindRedisScriptRefused

@@ -5,7 +5,7 @@ use crate::freeze::FreezeId;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::logout::LoginGroup;
 use crate::names::Resource;
-use crate::record::{ClientKey, RecordKey};
+use crate::record::{ClientKey, ReceiptKey, RecordKey};
 use crate::request::IdempotencyId;
 use crate::state::changed::Changed;
 
@@ -31,6 +31,7 @@ pub struct Changes {
     pub(crate) pinned_limits: Changed<Resource>,
     pub(crate) logouts: Changed<LoginGroup>,
     pub(crate) freezes: Changed<FreezeId>,
+    pub(crate) receipts: Changed<ReceiptKey>,
 }
 
 impl Changes {
@@ -54,6 +55,7 @@ impl Changes {
             + self.pinned_limits.len()
             + self.logouts.len()
             + self.freezes.len()
+            + self.receipts.len()
     }
 
     /// Returns `true` if nothing changed.
@@ -97,6 +99,7 @@ impl Changes {
             .chain(self.logouts.keys().copied().map(RecordKey::Logouts))
             .chain(self.trust_rules.keys().copied().map(RecordKey::TrustRule))
             .chain(self.freezes.keys().cloned().map(RecordKey::Freeze))
+            .chain(self.receipts.keys().cloned().map(RecordKey::Receipt))
     }
 }
 

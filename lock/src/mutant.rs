@@ -125,6 +125,10 @@
 //! | `freeze-misses-later-keys` | a multi-key request of which only a later key is frozen | W3 W5 |
 //! | `pool-takes-frozen-member` | a request for a pool with a frozen member | Z W3 |
 //! | `freeze-lost-over-snapshot` | a node that restarts or installs a snapshot during a freeze | W0 W4 |
+//! | `expiry-not-compared` | two connections that add to one lease at once | W3 W4 |
+//! | `absent-run-skipped` | any try of a Redis client; a client with a constant value in the hold-off | W0 R |
+//! | `receipt-lost-over-snapshot` | a node that restarts or installs a snapshot after the unlock of a hash lock | W5 |
+//! | `prolong-after-expiry` | a lease that expires between two entries of a script that renews several locks | W3 |
 
 use std::fmt;
 use std::hint::black_box;
@@ -269,6 +273,10 @@ mutants! {
     FreezeMissesLaterKeys = "freeze-misses-later-keys": "only the first key of a multi-key request is checked for a freeze";
     PoolTakesFrozenMember = "pool-takes-frozen-member": "a request for a pool can get a frozen member";
     FreezeLostOverSnapshot = "freeze-lost-over-snapshot": "loading a snapshot drops the freezes";
+    ExpiryNotCompared = "expiry-not-compared": "a script that has read `PTTL` is applied although the expiry has changed since";
+    AbsentRunSkipped = "absent-run-skipped": "a Redis command is not run with its keys absent, so a try on a held lock is not taken for a try";
+    ReceiptLostOverSnapshot = "receipt-lost-over-snapshot": "loading a snapshot drops the receipts";
+    ProlongAfterExpiry = "prolong-after-expiry": "a watchdog is told that it has renewed a grant that expired after it was read";
 }
 
 impl Mutant {

@@ -21,10 +21,12 @@ use locks::lock::Lock;
 use locks::pinned_limits::PinnedLimits;
 use locks::waiter::Waiter;
 use logouts::LogoutLists;
+use receipts::{ReceiptKey, Receipts};
 use sessions::Sessions;
 
 use crate::claim::LockMode;
 use crate::collections::{CowMap, HashKey};
+use crate::conditional::{ReceiptId, TargetState};
 use crate::ids::{NodeId, SessionId};
 use crate::key_set::KeySet;
 use crate::lineage::Lineage;
@@ -40,6 +42,7 @@ pub(crate) mod dedup;
 pub(crate) mod freezes;
 pub(crate) mod locks;
 pub(crate) mod logouts;
+pub(crate) mod receipts;
 pub(crate) mod roster;
 pub(crate) mod sessions;
 mod tenant_usage;
@@ -66,6 +69,7 @@ pub(crate) struct State {
     pub(crate) pinned_limits: PinnedLimits,
     pub(crate) logouts: LogoutLists,
     pub(crate) freezes: Freezes,
+    pub(crate) receipts: Receipts,
     /// The lock events emitted by the log entry being applied. Not replicated.
     pub(crate) lock_events: Vec<LockEvent>,
 }
@@ -120,6 +124,7 @@ impl State {
             pinned_limits: PinnedLimits::new(hash_key),
             logouts: LogoutLists::restore(CowMap::new(hash_key)),
             freezes: Freezes::default(),
+            receipts: Receipts::restore(CowMap::new(hash_key)),
             lock_events: Vec::new(),
         }
     }
@@ -318,6 +323,45 @@ impl State {
             .grants
             .shown(self.now_ms, |grant| self.end_ms(lock, grant))?;
         Some((token, remaining_ms(end_ms, self.now_ms)))
+    }
+
+    /// Returns the state of a lock, or of one of its receipts. A lock is foreign while its expired
+    /// grant has not been removed.
+    pub(crate) fn target_state(
+        &self,
+        resource: &Resource,
+        receipt: Option<ReceiptId>,
+    ) -> TargetState {
+        if let Some(id) = receipt {
+            let key = ReceiptKey::new(resource, id);
+            return self.receipts.state(&key, self.now_ms);
+        }
+        let lock = self.locks.get(resource);
+        if let Some(lock) = lock
+            && let Some((fencing_token, left_ms)) = self.shown(lock)
+        {
+            let expires_at_ms = self.now_ms.saturating_add(left_ms);
+            return match lock.grants.value() {
+                Some(value) => TargetState::Stored {
+                    fencing_token,
+                    value: value.clone(),
+                    expires_at_ms,
+                },
+                None => TargetState::Foreign {
+                    expires_at_ms: Some(expires_at_ms),
+                },
+            };
+        }
+        let is_free = lock.is_none_or(|lock| {
+            lock.is_free_for(self.locks.next_ticket())
+                && lock.check_kind(LockMode::Exclusive).is_ok()
+        });
+        if is_free && !self.freezes.is_frozen(resource) {
+            return TargetState::Free;
+        }
+        TargetState::Foreign {
+            expires_at_ms: None,
+        }
     }
 
     /// Returns `true` if a lock can be granted now, or if a disconnect, a revoked API key, an

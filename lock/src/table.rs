@@ -214,7 +214,7 @@ fn run(t: &mut Transition<'_>, command: Command) -> Decision {
     let outcome = commands::run(t, id, command.action);
     let decision = Decision { log_index, outcome };
     if let Some(id) = id {
-        t.state.node_records.record(id, decision.clone());
+        t.state.node_records.record(id, decision.for_duplicates());
     }
     decision
 }

@@ -57,13 +57,13 @@ pub use self::handle::Node;
 pub use self::handle::metrics::NodeMetrics;
 pub use self::handle::remembered::Remembered;
 pub use self::lifecycle::identity::SeedClient;
-pub use self::shared::StopReason;
+pub use self::shared::{ScriptCache, StopReason};
 pub use self::time::clock::{Clocks, SystemClocks};
 pub use self::waiting::error::BootstrapError;
 pub use self::waiting::succession::SuccessionError;
 pub use self::waiting::{BootstrapRequest, Waiting};
 pub use self::watch::{
-    EventBatch, EventFilter, EventPosition, EventsLost, LockEventLog, Subscription,
+    EventBatch, EventFilter, EventPosition, EventsLost, LockEventLog, ReleaseWatch, Subscription,
 };
 pub use self::writes::acquisition::Acquisition;
 pub use crate::peer::Survey;

@@ -10,7 +10,7 @@
 //! | purpose | carries | order |
 //! | --- | --- | --- |
 //! | append | log entries, pipelined | one reply per request, in order |
-//! | control | heartbeats, votes, pre-votes, leader transfer, read index, health reports, the history of locks | matched by request id |
+//! | control | heartbeats, votes, pre-votes, leader transfer, read index, health reports, the history of locks, scripts | matched by request id |
 //! | forward | commands for the leader | in order |
 //! | snapshot | one snapshot, then it is closed | in order |
 //! | enrol | one survey, bootstrap or join request | |
@@ -35,6 +35,7 @@ mod inbound;
 mod limits;
 mod outbound;
 mod purpose;
+mod script;
 mod task;
 mod transport;
 
@@ -59,6 +60,7 @@ pub use limits::*;
 pub use outbound::openraft_network::{PeerNetwork, PeerNetworkFactory};
 pub use outbound::{ForwardError, PeerClient, ReadIndexError, SnapshotSource};
 pub use purpose::Purpose;
+pub use script::Script;
 pub use transport::{
     Connect, Listen, PeerStream, Plain, SecureSession, Side, Stream, Tcp, Wrap, Wrapped,
 };

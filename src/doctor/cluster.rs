@@ -57,6 +57,7 @@ pub(super) async fn check(
     findings.extend(restoring(known.clone()));
     findings.extend(super::backups::check(known.clone()));
     findings.extend(known.clone().filter_map(super::issuers::check));
+    findings.extend(known.clone().filter_map(super::redis::refused_scripts));
     if let Some(finding) = mixture::timings(known.clone()) {
         findings.push(Finding::warning(
             "timing",

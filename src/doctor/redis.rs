@@ -1,4 +1,4 @@
-//! Checks that the addresses which Sentinel clients are given accept connections.
+//! Checks the Redis listeners: the addresses that Sentinel clients are given, and refused scripts.
 
 use std::time::Duration;
 
@@ -12,6 +12,25 @@ use super::finding::Finding;
 
 const CHECK: &str = "Redis";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A refused script is reported for a day, so that the script of a nightly job is noticed.
+const REPORTED_FOR: Duration = Duration::from_hours(24);
+
+/// Reports a node that has recently refused a script. Many libraries hide that error, and their
+/// locks then expire in the middle of the work.
+pub(super) fn refused_scripts(info: &ClusterInfo) -> Option<Finding> {
+    let age = Duration::from_secs(info.refused_script_age_ms? / 1_000);
+    if age >= REPORTED_FOR {
+        return None;
+    }
+    let (node, age) = (info.label_of(info.id), humantime::format_duration(age));
+    Some(Finding::warning(
+        CHECK,
+        format!(
+            "{node} refused a Lua script {age} ago, so a client may be unable to renew or release its locks"
+        ),
+        "search the node's log for `refused a script`, which shows the client and the cause; then change that script, or the library that sends it",
+    ))
+}
 
 /// Connects to every member at `port_distance` from its HTTP port. A wrong address would otherwise
 /// stay unnoticed until that member is elected.

@@ -5,3 +5,8 @@
 mod accounts;
 mod failover;
 mod limits;
+mod receipts;
+mod restore;
+mod scripts;
+mod sources;
+mod wake_ups;

@@ -20,5 +20,6 @@ mod fifo_order;
 mod idempotency;
 mod permit;
 mod redis;
+mod redis_nodes;
 mod releases;
 mod rolling_restart;

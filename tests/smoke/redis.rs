@@ -19,6 +19,7 @@ fn redis_and_native_clients_share_the_locks() {
     a_native_lock_is_never_changed(cluster);
     a_native_waiter_follows_a_redis_holder(cluster);
     reads_show_the_owner_but_not_the_value(cluster);
+    scripts_and_transactions_keep_a_lock(cluster);
     other_commands_change_nothing(cluster);
 }
 
@@ -35,9 +36,21 @@ fn a_native_lock_is_never_changed(cluster: &TestCluster) {
         ("DELEX native IFEQ u", Reply::Integer(0)),
         ("DEL native", Reply::Integer(0)),
         ("UNLINK native", Reply::Integer(0)),
+        ("PERSIST native", Reply::Integer(0)),
+        ("EVERMIND.TOKEN native u", Reply::Null),
         ("EXISTS native", Reply::Integer(1)),
     ] {
         assert_eq!(redis.call(command), expected, "{command}");
+    }
+    // The replies to these are of no interest: the lock must outlast them.
+    for write in [
+        "redis.call('set', KEYS[1], 'v', 'px', 1)",
+        "redis.call('del', KEYS[1]) redis.call('set', KEYS[1], 'v', 'nx', 'px', 1)",
+        "redis.call('hset', KEYS[1], 'v', 1) redis.call('pexpire', KEYS[1], 1)",
+        "redis.call('delex', KEYS[1], 'ifeq', shown)",
+    ] {
+        let source = format!("local shown = redis.call('get', KEYS[1]) {write}");
+        redis.eval(&source, "native", "");
     }
     // The reply to GET reveals no uuid, and is no value that a release could match.
     let Reply::Text(shown) = redis.call("GET native") else {
@@ -107,6 +120,31 @@ fn reads_show_the_owner_but_not_the_value(cluster: &TestCluster) {
     assert_shown(history, r#""end":"released""#);
 }
 
+fn scripts_and_transactions_keep_a_lock(cluster: &TestCluster) {
+    const ACQUIRE: &str = "
+        local won = redis.call('setnx', KEYS[1], ARGV[1])
+        if won > 0 then redis.call('expire', KEYS[1], 600) end
+        return won";
+    let mut redis = cluster.redis(1);
+    let mut rival = cluster.redis(2);
+    assert_eq!(redis.eval(ACQUIRE, "report", "me"), Reply::Integer(1));
+    assert_eq!(rival.eval(ACQUIRE, "report", "you"), Reply::Integer(0));
+    let token = cluster.client(3).get("/v1/locks/report").token();
+    let token = Reply::Integer(token.try_into().unwrap());
+    assert_eq!(rival.call("EVERMIND.TOKEN report me"), token);
+
+    let done = Reply::Array(vec![Reply::Integer(1)]);
+    for command in ["EXPIRE report 900", "DEL report"] {
+        assert_eq!(redis.call("WATCH report"), Reply::ok());
+        assert_eq!(redis.call("GET report"), Reply::text("me"));
+        assert_eq!(redis.exec(&[command]), done, "{command}");
+    }
+    assert_eq!(redis.call("WATCH report"), Reply::ok());
+    assert_eq!(rival.eval(ACQUIRE, "report", "you"), Reply::Integer(1));
+    assert_eq!(redis.exec(&["DEL report"]), Reply::Null);
+    assert_eq!(redis.call("GET report"), Reply::text("you"));
+}
+
 fn other_commands_change_nothing(cluster: &TestCluster) {
     let mut redis = cluster.redis(1);
     assert_eq!(redis.call("SET kept/a v NX PX 600000"), Reply::ok());
@@ -116,18 +154,25 @@ fn other_commands_change_nothing(cluster: &TestCluster) {
         "SETEX kept/b 600 w",
         "GETDEL kept/a",
         "RENAME kept/a kept/b",
-        "PERSIST kept/a",
+        "MSET kept/a w kept/b w",
         "HSET kept/b field w",
         "FLUSHALL",
         "SHUTDOWN",
     ] {
         assert_error(&redis.call(command), "ERR", "serves only locks");
     }
-    assert_eq!(redis.call("MULTI"), Reply::ok());
-    for command in ["DEL kept/a", "SET kept/b w NX PX 600000"] {
-        assert_error(&redis.call(command), "ERR", "transactions");
+    let refused = redis.exec(&["DEL kept/a", "SET kept/b w PX 600000"]);
+    assert_error(&refused, "ERR", "serves only locks");
+    assert_error(&redis.exec(&["DEL kept/a", "INCR kept/b"]), "EXECABORT", "");
+    for end in [
+        "redis.call('set', KEYS[2], 'w', 'px', 600000)",
+        "redis.pcall('incr', KEYS[2])",
+        "pcall(function() return cjson.encode({}) end)",
+        "error('boom')",
+    ] {
+        let source = format!("redis.call('del', KEYS[1]) {end}");
+        assert_error(&redis.eval(&source, "kept/a kept/b", ""), "ERR", "");
     }
-    assert_error(&redis.call("EXEC"), "EXECABORT", "");
 
     assert_eq!(redis.call("GET kept/a"), Reply::text("v"));
     let listed = cluster.client(1).get("/v1/locks?prefix=kept/").json();

@@ -2,7 +2,8 @@
 //!
 //! The targets are in `tests/fuzz/`, each with a committed corpus. They use the stable toolchain with
 //! `RUSTC_BOOTSTRAP=1`, which enables the address sanitizer, and a separate target directory,
-//! because their flags would cause everything else to be rebuilt.
+//! because their flags would cause everything else to be rebuilt. `tests/fuzz/cc` adds the
+//! sanitizers to the C code of Lua.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -53,6 +54,10 @@ pub(crate) fn run(workspace: &Workspace, minutes: u64, target: Option<&str>) -> 
         workspace.has("cargo-fuzz"),
         "cargo-fuzz is not installed\nhint: cargo install --locked cargo-fuzz"
     );
+    ensure!(
+        workspace.has("clang"),
+        "clang is not installed\nhint: apt install clang libclang-rt-dev"
+    );
     let targets: Vec<&'static str> = TARGETS
         .into_iter()
         .filter(|name| target.is_none_or(|wanted| wanted == *name))
@@ -77,7 +82,7 @@ pub(crate) fn run(workspace: &Workspace, minutes: u64, target: Option<&str>) -> 
     for row in &rows {
         for crash in &row.crashes {
             println!(
-                "replay: RUSTC_BOOTSTRAP=1 cargo fuzz run --fuzz-dir tests/fuzz --target-dir {} {} {}",
+                "replay: RUSTC_BOOTSTRAP=1 CC=$PWD/tests/fuzz/cc cargo fuzz run --fuzz-dir tests/fuzz --target-dir {} {} {}",
                 build_dir.display(),
                 row.target,
                 crash.display()
@@ -93,6 +98,7 @@ fn cargo_fuzz(workspace: &Workspace, verb: &str, build_dir: &Path) -> std::proce
         .args(["--sanitizer", "address", "--target-dir"])
         .arg(build_dir)
         .env("RUSTC_BOOTSTRAP", "1")
+        .env("CC", workspace.root().join("tests/fuzz/cc"))
         .env_remove("CARGO_TARGET_DIR");
     command
 }

@@ -201,6 +201,11 @@ pub struct ClusterInfo {
     /// Up to 16 issuers of those rules. Absent if there are none, or without the admin token.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing_issuers: Vec<String>,
+    /// The time in ms since the node last refused a Lua script of a Redis client. Absent if it has
+    /// refused none since its start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64, required = false))]
+    pub refused_script_age_ms: Option<u64>,
 }
 
 impl ClusterInfo {

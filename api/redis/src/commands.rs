@@ -1,159 +1,155 @@
-//! Translates the commands on keys. Pure.
+//! The commands on keys, as connections, scripts and `MULTI` blocks run them. Pure.
 
-use evermind_lock::conditional::{Compared, Effect, Expected, When};
-use evermind_lock::limits::NO_EXPIRY;
+mod expiry;
+mod hash;
+mod string;
 
-use crate::error::Error;
-use crate::lock_command::{
-    LockCommand, Render, Scope, Unit, changed_count, expire, lease_ms, ok_or_null, remaining_ms,
-    remaining_seconds, value,
-};
+use evermind_api::Intent::{self, Acquire, Extend, Read, Release};
+use evermind_lock::conditional::{Effect, TargetState};
+
+use self::expiry::Unit::{Milliseconds, Seconds};
+use crate::data::{self, Data};
+use crate::error::{Error, quoted};
+use crate::names::LOCK_CHANNEL;
 use crate::resp::{Reply, is};
+use crate::transaction::Transaction;
 
-/// The reply to `GET` for a lock that was acquired over HTTP. Clients take null for a free lock.
-const NATIVE_VALUE: &str = "(held through the Evermind API)";
+type Args<'a> = &'a [&'a [u8]];
+type Run = fn(&mut Transaction, Args<'_>) -> Result<Reply, Error>;
 
-type Translate = fn(&Scope, &[&[u8]]) -> Result<LockCommand, Error>;
+/// A command on keys.
+pub(crate) struct Command {
+    name: &'static str,
+    /// The least and the greatest number of arguments.
+    arity: (usize, usize),
+    /// The command's purpose, for the case that it changes nothing.
+    pub(crate) intent: Intent,
+    run: Run,
+}
 
-/// Each command with the least and the greatest number of its arguments.
+const MANY: usize = usize::MAX;
+
+const fn command(name: &'static str, arity: (usize, usize), intent: Intent, run: Run) -> Command {
+    Command {
+        name,
+        arity,
+        intent,
+        run,
+    }
+}
+
 #[rustfmt::skip]
-const COMMANDS: [(&str, usize, usize, Translate); 14] = [
-    ("set", 2, usize::MAX, set),
-    ("setnx", 2, 2, |scope, args| try_lock(scope, args, NO_EXPIRY, changed_count)),
-    ("del", 1, usize::MAX, delete),
-    ("unlink", 1, usize::MAX, delete),
-    ("delex", 1, usize::MAX, delete_ex),
-    ("delifeq", 2, 2, |scope, args| delete_if_equal(scope, args[0], args[1])),
-    ("pexpire", 2, usize::MAX, |scope, args| set_expiry(scope, args, Unit::Milliseconds)),
-    ("expire", 2, usize::MAX, |scope, args| set_expiry(scope, args, Unit::Seconds)),
-    ("get", 1, 1, |scope, args| read(scope, args, stored_value)),
-    ("exists", 1, usize::MAX, |scope, args| read(scope, args, held_count)),
-    ("pttl", 1, 1, |scope, args| read(scope, args, remaining_ms)),
-    ("ttl", 1, 1, |scope, args| read(scope, args, remaining_seconds)),
-    ("setex", 3, 3, |_, _| Err(OVERWRITES)),
-    ("psetex", 3, 3, |_, _| Err(OVERWRITES)),
+static COMMANDS: &[Command] = &[
+    command("get", (1, 1), Read, string::get),
+    command("set", (2, MANY), Extend, string::set),
+    command("del", (1, MANY), Release, delete),
+    command("pexpire", (2, MANY), Extend, |tx, args| expiry::expire(tx, args, Milliseconds)),
+    command("expire", (2, MANY), Extend, |tx, args| expiry::expire(tx, args, Seconds)),
+    command("persist", (1, 1), Extend, expiry::persist),
+    command("pttl", (1, 1), Read, |tx, args| expiry::remaining(tx, args, Milliseconds)),
+    command("ttl", (1, 1), Read, |tx, args| expiry::remaining(tx, args, Seconds)),
+    command("exists", (1, MANY), Read, exists),
+    command("unlink", (1, MANY), Release, delete),
+    command("delex", (1, MANY), Release, delete_ex),
+    command("delifeq", (2, 2), Release, |tx, args| string::delete_if_equal(tx, args[0], args[1])),
+    command("setnx", (2, 2), Acquire, string::set_if_all_free),
+    command("msetnx", (2, MANY), Acquire, string::set_if_all_free),
+    command("mset", (2, MANY), Extend, string::set_all),
+    command("setex", (3, 3), Extend, |tx, args| string::set_ex(tx, args, Seconds, "setex")),
+    command("psetex", (3, 3), Extend, |tx, args| string::set_ex(tx, args, Milliseconds, "psetex")),
+    command("getrange", (3, 3), Read, string::get_range),
+    command("hexists", (2, 2), Read, hash::exists),
+    command("hget", (2, 2), Read, hash::get),
+    command("hset", (3, MANY), Extend, hash::set),
+    command("hincrby", (3, 3), Extend, hash::increment),
+    command("evermind.token", (2, 2), Read, token),
+    command("publish", (2, 2), Read, publish),
+    command("time", (0, 0), Read, time),
 ];
 
-const OVERWRITES: Error =
-    Error::NotALock("a SET without NX, XX or IFEQ stores data; keep that data in Redis");
-
-/// Translates the command `name`. Returns `None` if it is not a command on keys.
-pub(crate) fn translate(
-    scope: &Scope,
-    name: &[u8],
-    args: &[&[u8]],
-) -> Option<Result<LockCommand, Error>> {
-    let (name, least, most, translate) = COMMANDS.iter().find(|(known, ..)| is(name, known))?;
-    Some(if (*least..=*most).contains(&args.len()) {
-        translate(scope, args)
-    } else {
-        Err(Error::Arity(name))
-    })
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Condition<'a> {
-    Absent,
-    Present,
-    Equal(&'a [u8]),
-}
-
-/// `SET key value NX | XX | IFEQ value [EX seconds | PX milliseconds]`
-fn set(scope: &Scope, args: &[&[u8]]) -> Result<LockCommand, Error> {
-    let mut condition = None;
-    let mut expiry = None;
-    let mut options = args[2..].iter().copied();
-    while let Some(option) = options.next() {
-        let mut operand = || options.next().ok_or(Error::Syntax);
-        let earlier_condition = condition;
-        let earlier_unit = expiry.map(|(_, unit)| unit);
-        match option.to_ascii_uppercase().as_slice() {
-            b"NX" => condition = Some(Condition::Absent),
-            b"XX" => condition = Some(Condition::Present),
-            b"IFEQ" => condition = Some(Condition::Equal(operand()?)),
-            b"PX" => expiry = Some((operand()?, Unit::Milliseconds)),
-            b"EX" => expiry = Some((operand()?, Unit::Seconds)),
-            b"GET" | b"KEEPTTL" | b"EXAT" | b"PXAT" | b"IFNE" | b"IFDEQ" | b"IFDNE" => {
-                return Err(Error::NotALock("SET takes NX, XX or IFEQ, and PX or EX"));
-            }
-            _ => return Err(Error::Syntax),
+impl Command {
+    /// Returns the command `name`, if it accepts that many arguments.
+    pub(crate) fn find(name: &[u8], arg_count: usize) -> Result<&'static Self, Error> {
+        let command = COMMANDS.iter().find(|command| is(name, command.name));
+        let command = command.ok_or_else(|| Error::UnknownCommand(quoted(name)))?;
+        let (least, most) = command.arity;
+        if !(least..=most).contains(&arg_count) {
+            return Err(Error::Arity(command.name));
         }
-        // As in Redis, an option may be repeated, but not contradicted.
-        if earlier_condition.is_some_and(|earlier| Some(earlier) != condition)
-            || earlier_unit.is_some_and(|earlier| Some(earlier) != expiry.map(|(_, unit)| unit))
-        {
-            return Err(Error::Syntax);
-        }
+        Ok(command)
     }
-    let lease_ms = expiry.map_or(Ok(NO_EXPIRY), |(word, unit)| lease_ms(word, unit))?;
-    let expected = match condition.ok_or(OVERWRITES)? {
-        Condition::Absent => return try_lock(scope, args, lease_ms, ok_or_null),
-        Condition::Present => Expected::Any,
-        Condition::Equal(old) => Expected::Value(value(old)?),
-    };
-    let effect = scope.put(When::Equal, value(args[1])?, lease_ms);
-    scope.command(&args[..1], expected, effect, ok_or_null)
+
+    /// Runs the command with as many arguments as [`Self::find`] has accepted. After an error that
+    /// is no [refusal](Error::is_refusal), the transaction has no new writes.
+    pub(crate) fn run(&self, tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+        (self.run)(tx, args)
+    }
 }
 
-/// Locks the key `args[0]` with the value `args[1]`, if it is free.
-fn try_lock(
-    scope: &Scope,
-    args: &[&[u8]],
-    lease_ms: u64,
-    render: Render,
-) -> Result<LockCommand, Error> {
-    let value = value(args[1])?;
-    let effect = scope.put(When::Absent, value.clone(), lease_ms);
-    // The outcome then shows whether the client competes with itself.
-    scope.command(&args[..1], Expected::Value(value), effect, render)
+fn exists(tx: &mut Transaction, names: Args<'_>) -> Result<Reply, Error> {
+    let mut count = 0;
+    for name in names {
+        count += i64::from(tx.key(name)?.exists());
+    }
+    Ok(Reply::Integer(count))
 }
 
-fn delete(scope: &Scope, keys: &[&[u8]]) -> Result<LockCommand, Error> {
-    let mut keys = keys.to_vec();
-    keys.sort_unstable();
-    keys.dedup();
-    scope.command(&keys, Expected::Any, Effect::Release, changed_count)
+fn delete(tx: &mut Transaction, names: Args<'_>) -> Result<Reply, Error> {
+    let mut count = 0;
+    for name in names {
+        count += i64::from(tx.key(name)?.delete());
+    }
+    Ok(Reply::Integer(count))
 }
 
 /// `DELEX key [IFEQ value]`
-fn delete_ex(scope: &Scope, args: &[&[u8]]) -> Result<LockCommand, Error> {
+fn delete_ex(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
     match args {
-        [_] => delete(scope, args),
-        [key, condition, old] if is(condition, "IFEQ") => delete_if_equal(scope, key, old),
+        [_] => delete(tx, args),
+        [name, condition, old] if is(condition, "IFEQ") => string::delete_if_equal(tx, name, old),
         [_, _, _] => Err(Error::NotALock("DELEX takes only the condition IFEQ")),
         _ => Err(Error::Arity("delex")),
     }
 }
 
-fn delete_if_equal(scope: &Scope, key: &[u8], old: &[u8]) -> Result<LockCommand, Error> {
-    let expected = Expected::Value(value(old)?);
-    evermind_lock::mutant!(ReleaseIgnoresValue: let expected = Expected::Any);
-    scope.command(&[key], expected, Effect::Release, changed_count)
-}
-
-fn set_expiry(scope: &Scope, args: &[&[u8]], unit: Unit) -> Result<LockCommand, Error> {
-    let [key, time] = args else {
-        return Err(Error::NotALock("EXPIRE and PEXPIRE take no options"));
+/// `EVERMIND.TOKEN key value`
+fn token(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let key = tx.key(args[0])?;
+    let Some(value) = key
+        .value()
+        .filter(|value| Data::decode(value).holder() == args[1])
+    else {
+        return Ok(Reply::Null);
     };
-    scope.command(&[key], Expected::Any, expire(time, unit)?, changed_count)
-}
-
-fn read(scope: &Scope, keys: &[&[u8]], render: Render) -> Result<LockCommand, Error> {
-    scope.command(keys, Expected::Any, Effect::Read, render)
-}
-
-pub(crate) fn stored_value(compared: &Compared) -> Reply {
-    match &compared.value {
-        Some(value) => Reply::Bulk(value.as_bytes().to_vec()),
-        None if compared.absent > 0 => Reply::Null,
-        None => Reply::text(NATIVE_VALUE),
+    if data::is_replaced(&value) {
+        return Err(Error::invalid(
+            "the value of this grant was replaced, so its token does not fence; release the lock, and acquire it again",
+        ));
+    }
+    let is_new = matches!(key.effect(), Effect::Create { .. });
+    match key.found() {
+        TargetState::Stored { fencing_token, .. } if !is_new => {
+            Ok(Reply::Integer(fencing_token.cast_signed()))
+        }
+        _ => Err(Error::NotALock(
+            "a new grant has no token yet; send EVERMIND.TOKEN after the script or the transaction",
+        )),
     }
 }
 
-fn held_count(compared: &Compared) -> Reply {
-    Reply::Integer((compared.equal + compared.different).into())
+/// `PUBLISH channel message`. Each node wakes Redisson's waiters itself when their lock is free.
+fn publish(_: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    if !args[0].starts_with(LOCK_CHANNEL) {
+        return Err(Error::NotALock(
+            "only the releases of Redisson's RLock are published; use a lock that polls, or an Evermind client",
+        ));
+    }
+    Ok(Reply::Integer(0))
 }
 
-#[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
-mod tests;
+#[allow(clippy::unnecessary_wraps, reason = "the signature of a command")]
+fn time(tx: &mut Transaction, _: Args<'_>) -> Result<Reply, Error> {
+    let wall_ms = tx.wall_ms();
+    let parts = [wall_ms / 1_000, wall_ms % 1_000 * 1_000];
+    Ok(Reply::Array(parts.map(Reply::text).into()))
+}

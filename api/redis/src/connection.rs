@@ -7,8 +7,10 @@
 mod control;
 mod listener;
 mod output;
+mod scripting;
 mod session;
 mod subscriptions;
+mod translate;
 mod turn;
 
 use std::future::Future;
@@ -22,6 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 pub(crate) use self::listener::Listener;
 use self::output::Close;
 use self::session::Session;
+use self::subscriptions::Notice;
 use self::turn::Turn;
 use crate::error::Error;
 use crate::resp::{self, Frame, Reply};
@@ -62,13 +65,7 @@ async fn converse<B: Backend, S: Socket>(
     loop {
         receive(session, &mut input).await?;
         let turn = Turn::split(&input, session.client.tenant().is_some());
-        let mut admitted = session.client.wait_for_turn(turn.cost).await;
-        if admitted.is_ok() {
-            admitted = session.listener.gateway.ready().await;
-        }
-        if let Err(problem) = admitted {
-            return Err(refuse(session, &problem));
-        }
+        admit(session, turn.cost).await?;
         execute(session, &turn.frames).await?;
         if let Some(error) = turn.error {
             let reply = Reply::Error(Error::invalid(error.to_string()));
@@ -83,6 +80,18 @@ async fn converse<B: Backend, S: Socket>(
             return Err(Close);
         }
     }
+}
+
+/// Waits for the connection's turn. Fails if its API key is no longer valid, or the node cannot serve.
+async fn admit<B: Backend, S: Socket>(
+    session: &mut Session<B, S>,
+    cost: usize,
+) -> Result<(), Close> {
+    let mut admitted = session.client.wait_for_turn(cost).await;
+    if admitted.is_ok() {
+        admitted = session.listener.gateway.ready().await;
+    }
+    admitted.map_err(|problem| refuse(session, &problem))
 }
 
 fn refuse<B: Backend, S: Socket>(session: &mut Session<B, S>, problem: &Problem) -> Close {
@@ -103,15 +112,15 @@ async fn receive<B: Backend, S: Socket>(
     session: &mut Session<B, S>,
     input: &mut Vec<u8>,
 ) -> Result<(), Close> {
-    let listener = &*session.listener;
-    let limits = listener.gateway.limits();
+    let limits = session.listener.gateway.limits();
+    let body_timeout = limits.body_timeout;
     let has_key = session.client.tenant().is_some();
     let mut deadline = (!has_key).then(|| Instant::now() + limits.unauthenticated_idle_timeout);
     let expires_in = session.client.expires_in();
     let expiry = expires_in.and_then(|left| Instant::now().checked_add(left));
     while matches!(resp::parse(input), Ok(None)) {
         if !input.is_empty() {
-            deadline.get_or_insert_with(|| Instant::now() + limits.body_timeout);
+            deadline.get_or_insert_with(|| Instant::now() + body_timeout);
         }
         input.reserve(READ_BYTES_MAX);
         let mut socket = (&mut session.output.socket).take(READ_BYTES_MAX as u64);
@@ -121,22 +130,38 @@ async fn receive<B: Backend, S: Socket>(
                 None => std::future::pending().await,
             }
         };
+        let listener = &*session.listener;
         tokio::select! {
+            // Notices are last, because a busy lock always has one.
             biased;
-            messages = session.subscriptions.next_messages(listener) => {
-                for message in messages {
-                    session.output.send(message).await?;
-                }
-                session.output.flush().await?;
-            }
             read = socket.read_buf(input) => if !matches!(read, Ok(1..)) {
                 return Err(Close);
             },
             () = timed_out => return Err(Close),
             () = listener.stopping.cancelled() => return Err(Close),
+            notice = session.subscriptions.next_notice(listener) => publish(session, notice).await?,
         }
     }
     Ok(())
+}
+
+/// Sends the messages of a notice.
+async fn publish<B: Backend, S: Socket>(
+    session: &mut Session<B, S>,
+    notice: Notice,
+) -> Result<(), Close> {
+    let messages = match notice {
+        Notice::Leader(messages) => messages,
+        Notice::Locks(due_count) => {
+            admit(session, due_count.max(1)).await?;
+            let wake_ups = session.subscriptions.take_wake_ups(&session.client);
+            wake_ups.map_err(|error| session.output.close_with(&Reply::Error(error)))?
+        }
+    };
+    for message in messages {
+        session.output.send(message).await?;
+    }
+    session.output.flush().await
 }
 
 /// Executes commands in order. Lock commands that follow each other are decided together.
@@ -146,16 +171,11 @@ async fn execute<B: Backend, S: Socket>(
 ) -> Result<(), Close> {
     let mut pipeline = Vec::new();
     for (name, args) in frames.iter().filter_map(|frame| frame.words.split_first()) {
-        match session.translate(name, args) {
-            Some(Ok(command)) => pipeline.push(command),
-            Some(Err(error)) => {
-                session.run(&mut pipeline).await?;
-                session.output.send(Reply::Error(error)).await?;
-            }
-            None => {
-                session.run(&mut pipeline).await?;
-                session.control(name, args).await?;
-            }
+        if let Some(call) = session.translate(name, args).await {
+            pipeline.push(call);
+        } else {
+            session.run(&mut pipeline).await?;
+            session.control(name, args).await?;
         }
     }
     session.run(&mut pipeline).await

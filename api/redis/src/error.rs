@@ -32,6 +32,8 @@ pub(crate) enum Error {
     NoScript,
     #[error("EXECABORT Transaction discarded because of previous errors.")]
     TransactionAborted,
+    #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
+    WrongType,
 
     /// A form of a known command that no lock needs, and a hint.
     #[error("ERR Evermind serves only locks: {0}")]
@@ -42,6 +44,12 @@ pub(crate) enum Error {
     /// returns `false`, as for a lock that is held.
     #[error("LIMIT {0}")]
     Limit(String),
+    /// A script that does not compile, or needs more than Evermind gives to scripts.
+    #[error("ERR Evermind refuses this script: {0}")]
+    ScriptRefused(String),
+    /// An error that a script has raised or returned, with its code.
+    #[error("{0}")]
+    Script(String),
     /// A refusal by the node: its code and its explanation.
     #[error("{0} {1}")]
     Refused(&'static str, Cow<'static, str>),
@@ -50,6 +58,15 @@ pub(crate) enum Error {
 impl Error {
     pub(crate) fn invalid(message: impl Into<Cow<'static, str>>) -> Self {
         Self::Invalid(message.into())
+    }
+
+    /// Returns `true` if Redis would have executed the command. A script cannot catch such an error,
+    /// because it would then behave differently than on Redis, and nobody would notice.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::UnknownCommand(_) | Self::NotALock(_) | Self::Limit(_) | Self::ScriptRefused(_)
+        )
     }
 
     /// Converts a problem that refuses a client before its login.

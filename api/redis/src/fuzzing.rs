@@ -1,18 +1,22 @@
-//! The pure parts of the listener, for the targets in `tests/fuzz/`.
+//! The parts of the listener that do no I/O, for the targets in `tests/fuzz/`.
 
-use evermind_api::Operation;
-use evermind_lock::conditional::Compared;
+use std::sync::Arc;
+
+use evermind_lock::conditional::{Compared, Steps, Target, TargetState};
 use evermind_lock::names::TenantId;
 
-use crate::commands;
+use crate::call::{Body, Call, Host, Plan};
+use crate::commands::Command;
 use crate::error::Error;
-use crate::lock_command::{LockCommand, Scope};
+use crate::multi::{Queue, Watched};
 use crate::resp::{self, Protocol, Reply};
-use crate::scripts::Scripts;
-pub use crate::scripts::fuzzing::{canonical, meaning};
+use crate::scripts::{Interpreters, Script, sha1_of};
+use crate::transaction::View;
 
 /// The words of a command, and the number of its bytes.
 pub type Parsed<'a> = (Vec<&'a [u8]>, usize);
+
+type Words<'a> = &'a [&'a [u8]];
 
 /// Parses the first command of `input`. Returns `None` if more bytes are needed.
 pub fn parse(input: &[u8]) -> Result<Option<Parsed<'_>>, String> {
@@ -20,35 +24,131 @@ pub fn parse(input: &[u8]) -> Result<Option<Parsed<'_>>, String> {
     Ok(frame.map(|frame| (frame.words, frame.len)))
 }
 
-/// The operation of a command, or none if it is refused, and the encoded reply.
-pub type Translated = (Option<Operation>, Vec<u8>);
-
-/// Translates a command on keys, whose outcome is `compared`. Returns `None` for other commands.
-pub fn command(name: &[u8], args: &[&[u8]], compared: &Compared) -> Option<Translated> {
-    let command = commands::translate(&Scope::default(), name, args)?;
-    Some(answer(command, compared))
+/// The input of a call.
+#[derive(Debug, Clone, Copy)]
+pub enum Request<'a> {
+    /// The name and the arguments of a command on keys.
+    Command(&'a [u8], Words<'a>),
+    /// The source, the keys and the arguments of a script.
+    Script(&'a [u8], Words<'a>, Words<'a>),
+    /// The watched states and the queued commands of a transaction.
+    Exec(&'a [(Target, TargetState)], &'a [Words<'a>]),
 }
 
-/// Translates the call of a script, by its SHA-1 or its source, whose outcome is `compared`.
-pub fn script(script: &[u8], keys: &[&[u8]], args: &[&[u8]], compared: &Compared) -> Translated {
-    let scripts = Scripts::default();
-    let tenant = TenantId::new("tenant").expect("a valid name");
-    let script = match scripts.find(&tenant, script) {
-        Some(script) => Ok(script),
-        None => (scripts.load(&tenant, script))
-            .map(|(_, script)| script)
-            .map_err(|unknown| unknown.error),
-    };
-    let command = script.and_then(|script| script.call(&Scope::default(), keys, args));
-    answer(command, compared)
+impl<'a> Request<'a> {
+    fn body(self) -> Body<'a> {
+        match self {
+            Self::Command(name, args) => Command::find(name, args.len())
+                .map_or_else(Body::Invalid, |command| Body::Command(command, args)),
+            Self::Script(source, keys, args) => {
+                let script = Script {
+                    sha1: sha1_of(source),
+                    source: source.into(),
+                };
+                Body::Script { script, keys, args }
+            }
+            Self::Exec(states, commands) => {
+                let mut watched = Watched::default();
+                let states = states.iter().map(|(target, state)| (target, state));
+                if watched.observe(states, true).is_err() {
+                    watched.spoil();
+                }
+                let mut queue = Queue::default();
+                for (name, args) in commands.iter().filter_map(|words| words.split_first()) {
+                    // The queue notes a failure.
+                    drop(queue.push(name, args));
+                }
+                Body::Exec(queue, watched)
+            }
+        }
+    }
 }
 
-fn answer(command: Result<LockCommand, Error>, compared: &Compared) -> Translated {
-    let (operation, reply) = match command {
-        Ok(LockCommand { operation, render }) => (Some(operation), render(compared)),
-        Err(error) => (None, Reply::Error(error)),
+/// The reply to a call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Answer {
+    /// The reply in RESP2.
+    pub bytes: Vec<u8>,
+    /// True if the call has failed. A script that only returns an error has not.
+    pub has_failed: bool,
+}
+
+/// The interpreters of one tenant.
+pub struct Runner {
+    interpreters: Interpreters,
+    tenant: TenantId,
+}
+
+/// A call that was run on a copy of the locks.
+pub struct Planned<'a> {
+    call: Call<'a>,
+    /// The action to propose; `None` if the answer is final.
+    pub steps: Option<Steps>,
+    /// The reply on that copy.
+    pub answer: Answer,
+}
+
+impl Runner {
+    /// Returns a runner that has no interpreter yet.
+    pub fn new(tenant: TenantId) -> Self {
+        Self {
+            interpreters: Interpreters::default(),
+            tenant,
+        }
+    }
+
+    /// Runs a call on the states that `read` returns. Both clocks show `now_ms`.
+    pub fn plan<'a>(
+        &self,
+        request: Request<'a>,
+        now_ms: u64,
+        read: impl Fn(&Target) -> TargetState + Send + Sync + 'static,
+    ) -> Planned<'a> {
+        let view = View {
+            read: Arc::new(read),
+            now_ms,
+            wall_ms: now_ms,
+        };
+        let mut call = Call::new(request.body(), 0);
+        let Plan { steps, reply } = call.plan(self.host(), &view);
+        let answer = answer(&call, &reply);
+        Planned {
+            call,
+            steps,
+            answer,
+        }
+    }
+
+    /// Runs a call on the states that its action has found. Returns its reply, and the action that
+    /// must be applied first, if any. Returns `None` if the call must be planned again.
+    pub fn verify(
+        &self,
+        planned: &Planned<'_>,
+        compared: &Compared,
+    ) -> Option<(Answer, Option<Steps>)> {
+        let Plan { steps, reply } = planned
+            .call
+            .verify(self.host(), compared, compared.now_ms)?;
+        Some((answer(&planned.call, &reply), steps))
+    }
+
+    fn host(&self) -> Host<'_> {
+        Host {
+            interpreters: &self.interpreters,
+            tenant: &self.tenant,
+        }
+    }
+}
+
+fn answer(call: &Call<'_>, reply: &Reply) -> Answer {
+    let has_failed = match (&call.body, reply) {
+        // An error that a script has raised ends with the script's SHA-1.
+        (Body::Script { script, .. }, Reply::Error(Error::Script(text))) => {
+            text.ends_with(&script.name())
+        }
+        (_, reply) => matches!(reply, Reply::Error(_)),
     };
     let mut bytes = Vec::new();
     reply.encode(Protocol::Resp2, &mut bytes);
-    (operation, bytes)
+    Answer { bytes, has_failed }
 }

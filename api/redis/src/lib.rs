@@ -1,26 +1,31 @@
 //! The Redis listener of one node: the part of RESP that lock libraries use.
 //!
-//! Each lock command and each known script becomes one [`evermind_lock::conditional::Conditional`].
-//! Everything else is an error, and changes nothing. Authentication, the limits of connections and
-//! tenants, and the metrics belong to the [`evermind_api::Gateway`]. `docs/reference/redis.md` is
-//! the contract.
+//! A command, a script or a transaction runs on the node's copy of the locks, and its result is
+//! committed by a compare-and-set: [`evermind_lock::conditional::Conditional`]. Whatever is not a
+//! lock is an error, and changes nothing. Authentication, the limits of connections and tenants,
+//! and the metrics belong to the [`evermind_api::Gateway`]. `docs/reference/redis.md` is the
+//! contract.
 //!
-//! The modules are layered, lowest first: `error`, `resp` (the wire format), `lock_command`,
-//! `commands` and `scripts` (pure translations), `sentinel`, `connection`, `serve`.
-//!
-//! Absent by design: a Lua interpreter, and any state that clients can store.
+//! The modules are layered, lowest first: `error`, `resp` (the wire format), `names` and `data`
+//! (keys and values), `transaction`, `commands`, `scripts` and `multi`, `call`, `rounds`,
+//! `sentinel`, `connection`, `serve`.
 
+mod call;
 mod commands;
 mod connection;
+mod data;
 mod error;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod fuzzing;
-mod lock_command;
+mod multi;
+mod names;
 mod resp;
+mod rounds;
 mod scripts;
 mod sentinel;
 mod serve;
+mod transaction;
 
 pub use sentinel::member_address;
 pub use serve::serve;

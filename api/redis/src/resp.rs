@@ -4,4 +4,4 @@ mod reply;
 mod request;
 
 pub(crate) use reply::{Protocol, Reply};
-pub(crate) use request::{Frame, ProtocolError, integer, is, parse};
+pub(crate) use request::{COMMAND_BYTES_MAX, Frame, ProtocolError, WORDS_MAX, integer, is, parse};

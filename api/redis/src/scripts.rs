@@ -1,121 +1,162 @@
-//! Recognises the Lua scripts of lock libraries, and translates their calls. No script is run.
+//! Runs Lua scripts in a transaction. ADR 23 explains the limits.
 //!
-//! `tokens` gives a script its canonical text. `libraries` finds the digest of that text among the
-//! scripts of known libraries, and `handwritten` matches it against the usual forms of
-//! compare-and-delete and compare-and-expire. Both return a [`Script`].
+//! Tenants share no interpreter, and calls share no state. A script runs on the thread of its
+//! connection, so a tenant whose scripts are slow must pause between them.
 
-#[cfg(feature = "testing")]
-pub(crate) mod fuzzing;
-mod handwritten;
-mod libraries;
-mod replies;
-mod script;
-#[cfg(test)]
-mod tests;
-mod tokens;
+mod budget;
+mod convert;
+mod interpreter;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
 
-use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
-use data_encoding::HEXLOWER;
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use evermind_api::Intent;
 use evermind_lock::names::TenantId;
-use parking_lot::RwLock;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
-pub(crate) use self::script::Script;
+use self::budget::Stopwatch;
+pub(crate) use self::interpreter::Interpreter;
 use crate::error::Error;
-use crate::resp::is;
 
-/// The most SHA-1s that a node remembers for one tenant, apart from the built-in ones. Clients
-/// load a script again after `NOSCRIPT`.
-const LOADED_MAX: usize = 64;
+/// Maximum idle interpreters of a node. A new one takes about as long as ten scripts.
+const IDLE_INTERPRETERS_MAX: usize = 256;
+/// The CPU time of a script that its connection's turn has paid for.
+const INCLUDED_CPU: Duration = Duration::from_micros(25);
+/// A tenant's scripts get one part in this many of a core, beyond [`INCLUDED_CPU`].
+const CPU_SHARE_DIVISOR: u32 = 4;
+/// The time by which a tenant may be ahead of its share.
+const BURST: Duration = Duration::from_millis(8);
+/// Maximum time for which a pipeline waits for its tenant's share. Its client may be gone by then.
+const SHARE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The longest source that is read. It bounds the work for an unknown script, and is more than
-/// twice as long as any known one.
-const SOURCE_BYTES_MAX: usize = 4 * 1024;
+/// The SHA-1 of a script's source.
+pub(crate) type Sha1 = [u8; 20];
 
-/// The advice for an unknown script that has all of these strings. The first match counts.
-#[rustfmt::skip]
-const HINTS: [(&[&str], &str); 7] = [
-    (&["hexists"], "Redisson needs hashes and pub/sub; use Evermind's Java client"),
-    (&["__write__"], SYMFONY),
-    // Its first script tests whether `TIME` works.
-    (&["time", "set", "1", "px"], SYMFONY),
-    (&["zadd"], "a semaphore needs sorted sets; use the semaphores of an Evermind client"),
-    (&["lpush"], "python-redis-lock needs lists; use redis-py's Lock or Evermind's Python client"),
-    (&["publish"], "releases are not published; use a lock that polls, such as Spring's SPIN_LOCK"),
-    (&[], "use one of the tested Redis lock libraries, or an Evermind client"),
-];
-const SYMFONY: &str = "Symfony Lock needs sorted sets; use Laravel's cache lock or the HTTP API";
-
-/// A script that is not a known lock script.
-pub(crate) struct UnknownScript {
-    /// The SHA-1 of its source, in hex.
-    pub(crate) sha1: String,
-    /// The reply.
-    pub(crate) error: Error,
+/// Parses a SHA-1 in hex of any case.
+pub(crate) fn parse_sha1(word: &[u8]) -> Option<Sha1> {
+    HEXLOWER_PERMISSIVE.decode(word).ok()?.try_into().ok()
 }
 
-/// The SHA-1s that one tenant has loaded, oldest first.
-type Loaded = VecDeque<(String, &'static Script)>;
+pub(crate) fn sha1_of(source: &[u8]) -> Sha1 {
+    let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, source);
+    hash.as_ref().try_into().expect("a SHA-1 has 20 bytes")
+}
 
-/// The scripts that one node can find by their SHA-1.
+/// The source of a script, with its SHA-1.
+#[derive(Clone)]
+pub(crate) struct Script {
+    pub(crate) sha1: Sha1,
+    pub(crate) source: Arc<[u8]>,
+}
+
+impl Script {
+    /// Returns the SHA-1 in hex.
+    pub(crate) fn name(&self) -> String {
+        HEXLOWER.encode(&self.sha1)
+    }
+
+    /// Guesses the purpose of a call that changes nothing, such as the release of a lost lock.
+    pub(crate) fn intent(&self) -> Intent {
+        let mut intent = Intent::Read;
+        for piece in self.source.split(|byte| matches!(byte, b'"' | b'\'')) {
+            let is_any =
+                |names: &[&[u8]]| names.iter().any(|name| piece.eq_ignore_ascii_case(name));
+            if is_any(&[b"del", b"unlink"]) {
+                return Intent::Release;
+            }
+            if is_any(&[b"pexpire", b"expire", b"set"]) {
+                intent = Intent::Extend;
+            }
+        }
+        intent
+    }
+}
+
+/// A tenant's use of the CPU.
+#[derive(Clone)]
+struct Share {
+    /// The time until which the tenant has used its share: a theoretical arrival time of GCRA.
+    used_until: Instant,
+    /// The connections that wait. Only the first has a timer, or all would wake for each script.
+    queue: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// The interpreters of a node, and the CPU time that each tenant has used in them.
 #[derive(Default)]
-pub(crate) struct Scripts {
-    loaded: RwLock<BTreeMap<TenantId, Loaded>>,
+pub(crate) struct Interpreters {
+    /// The most recently used is last.
+    idle: Mutex<VecDeque<(TenantId, Interpreter)>>,
+    /// Tenants are never deleted, and their number is bounded.
+    shares: Mutex<BTreeMap<TenantId, Share>>,
 }
 
-impl Scripts {
-    /// Recognises `source`, and remembers it for `tenant`. Also returns its SHA-1, in hex.
-    pub(crate) fn load(
+impl Interpreters {
+    /// Waits until `tenant` is within its share of the CPU. Call it before [`Self::with`].
+    /// Fails if that is more than [`SHARE_TIMEOUT`] after the caller's work `began`.
+    pub(crate) async fn wait_for_share(
         &self,
         tenant: &TenantId,
-        source: &[u8],
-    ) -> Result<(String, &'static Script), UnknownScript> {
-        let sha1 = HEXLOWER.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, source).as_ref());
-        if let Some(script) = self.find(tenant, sha1.as_bytes()) {
-            return Ok((sha1, script));
-        }
-        let start = &source[..source.len().min(SOURCE_BYTES_MAX)];
-        let is_short = start.len() == source.len();
-        let Some(script) = is_short.then(|| recognise(source)).flatten() else {
-            let error = Error::invalid(format!(
-                "Evermind runs no Lua, and {sha1} is not a known lock script: {}",
-                hint(start)
-            ));
-            return Err(UnknownScript { sha1, error });
+        began: Instant,
+    ) -> Result<(), Error> {
+        let Some(Share { queue, .. }) = self.exceeded_share(tenant) else {
+            return Ok(());
         };
-        let mut tenants = self.loaded.write();
-        let loaded = tenants.entry(tenant.clone()).or_default();
-        if loaded.len() == LOADED_MAX {
-            loaded.pop_front();
+        let waiting = async {
+            let _first = queue.lock().await;
+            while let Some(share) = self.exceeded_share(tenant) {
+                sleep_until(share.used_until - BURST).await;
+            }
+        };
+        let deadline = began + SHARE_TIMEOUT;
+        if Instant::now() < deadline && timeout_at(deadline, waiting).await.is_ok() {
+            return Ok(());
         }
-        loaded.push_back((sha1.clone(), script));
-        Ok((sha1, script))
+        let reason = "the scripts of this tenant need more than their share of the CPU";
+        Err(Error::Refused("TRYAGAIN", reason.into()))
     }
 
-    /// Returns the script with this SHA-1, in hex of any case.
-    pub(crate) fn find(&self, tenant: &TenantId, sha1: &[u8]) -> Option<&'static Script> {
-        libraries::with_sha1(sha1).or_else(|| {
-            let tenants = self.loaded.read();
-            let mut loaded = tenants.get(tenant)?.iter();
-            loaded.find_map(|(known, script)| is(sha1, known).then_some(*script))
-        })
+    fn exceeded_share(&self, tenant: &TenantId) -> Option<Share> {
+        let shares = self.shares.lock();
+        let share = shares.get(tenant)?;
+        (share.used_until > Instant::now() + BURST).then(|| share.clone())
     }
-}
 
-fn recognise(source: &[u8]) -> Option<&'static Script> {
-    let text = tokens::canonical(source)?;
-    let digest = HEXLOWER.encode(digest(&SHA256, text.as_bytes()).as_ref());
-    // A new row of `libraries` needs this digest.
-    tracing::debug!(digest, "read the tokens of a script");
-    libraries::with_digest(&digest).or_else(|| handwritten::parse(&text))
-}
+    /// Calls `work` with an interpreter of `tenant`, and charges the time to it.
+    pub(crate) fn with<T>(&self, tenant: &TenantId, work: impl FnOnce(&mut Interpreter) -> T) -> T {
+        let stopwatch = Stopwatch::start();
+        let mut interpreter = self.take(tenant).unwrap_or_else(Interpreter::new);
+        let result = work(&mut interpreter);
+        self.put_back(tenant, interpreter);
+        if let Some(excess) = stopwatch.beyond(INCLUDED_CPU) {
+            let now = Instant::now();
+            let mut shares = self.shares.lock();
+            let share = shares.entry(tenant.clone()).or_insert_with(|| Share {
+                used_until: now,
+                queue: Arc::default(),
+            });
+            share.used_until = now.max(share.used_until) + excess * CPU_SHARE_DIVISOR;
+        }
+        result
+    }
 
-fn hint(source: &[u8]) -> &'static str {
-    let has = |string: &&str| {
-        let mut pieces = source.split(|byte| matches!(byte, b'"' | b'\''));
-        pieces.any(|piece| is(piece, string))
-    };
-    let found = HINTS.iter().find(|(strings, _)| strings.iter().all(has));
-    found.expect("the last hint matches every script").1
+    fn take(&self, tenant: &TenantId) -> Option<Interpreter> {
+        let mut idle = self.idle.lock();
+        let index = idle.iter().rposition(|(owner, _)| owner == tenant)?;
+        idle.remove(index).map(|(_, interpreter)| interpreter)
+    }
+
+    fn put_back(&self, tenant: &TenantId, interpreter: Interpreter) {
+        if !interpreter.is_reusable() {
+            return;
+        }
+        let mut idle = self.idle.lock();
+        idle.push_back((tenant.clone(), interpreter));
+        if idle.len() > IDLE_INTERPRETERS_MAX {
+            idle.pop_front();
+        }
+    }
 }

@@ -230,6 +230,7 @@ pub(crate) fn cluster_info(
         backups: Some(backups),
         failing_trust_rules: 0,
         failing_issuers: Vec::new(),
+        refused_script_age_ms: None,
         date_ms: status.date_ms,
         hold_off_ms: millis(status.hold_off),
     }

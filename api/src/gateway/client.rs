@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::command::KeyId;
-use evermind_lock::conditional::Effect;
-use evermind_lock::names::TenantId;
+use evermind_lock::conditional::TargetState;
+use evermind_lock::key_terms::Permission;
+use evermind_lock::names::{Key, TenantId};
+use evermind_lock::outcome::Refusal;
 use evermind_protocol::Code;
 
-use super::pipeline::{self, Operation, Outcomes};
+use super::pipeline::{self, Intent, Pipeline};
 use crate::admission::Purpose;
 use crate::admission::slots::Slot;
 use crate::backend::Backend;
@@ -132,30 +134,41 @@ impl<B: Backend> GatewayClient<B> {
         Ok(())
     }
 
-    /// Decides 1 to 256 operations under the connection's API key, and returns their outcomes in
-    /// order. They share log syncs, and one holder's operations on one key take effect in order.
-    ///
-    /// Fails if none was executed.
-    pub async fn run(&self, mut operations: Vec<Operation>) -> Result<Outcomes, Problem> {
+    /// Authenticates and admits 1 to 256 commands that the connection has sent together.
+    pub async fn begin(&self, count: usize) -> Result<Pipeline<B>, Problem> {
         let Some(login) = &self.login else {
             return Err(Problem::new(Code::Unauthorized, "no API key was sent"));
         };
-        if let Some(token) = &login.token {
-            for operation in &mut operations {
-                if let Effect::Put(put) = &mut operation.effect {
-                    put.owner.get_or_insert_with(|| token.owner.clone());
-                }
-            }
+        let admitted = self.admit(&login.api_key).await;
+        admitted
+            .and_then(|admitted| Pipeline::new(&self.state, &self.slot, admitted, count))
+            .inspect_err(|_| self.slot.end_request(false))
+    }
+
+    /// Counts a command in the metrics. `failure` is the code that the same request has over HTTP.
+    pub fn count(&self, intent: Intent, failure: Option<Code>, duration: Duration) {
+        pipeline::count(&self.state, intent, failure, duration);
+    }
+
+    /// Returns `true` if the lock `key` has neither a holder nor a delay in this node's table, which
+    /// may be stale. Fails unless the connection's API key may acquire that lock.
+    pub fn is_vacant(&self, key: &Key) -> Result<bool, Problem> {
+        let found = self.login.as_ref().and_then(|login| {
+            self.state.find_local(|table| {
+                let caller = table.api_key_by_id(login.key_id)?;
+                let state = table.target_state(&caller.identity, &key.clone().into());
+                Some((caller.terms, state))
+            })
+        });
+        let (terms, state) = found.ok_or(Refusal::Unauthorized)?;
+        if let Some(terms) = terms {
+            terms.check(Permission::Acquire, Some(key.as_str()))?;
         }
-        let outcomes = match self.admit(&login.api_key).await {
-            Ok(admitted) => pipeline::run(&self.state, &admitted.caller, operations).await,
-            Err(problem) => {
-                pipeline::count_refused(&self.state, &operations, &problem);
-                Err(problem)
-            }
-        };
-        self.slot.end_request(false);
-        outcomes
+        Ok(match state {
+            TargetState::Free => true,
+            TargetState::Foreign { expires_at_ms } => expires_at_ms.is_none(),
+            TargetState::Stored { .. } => false,
+        })
     }
 
     async fn admit(&self, api_key: &[u8]) -> Result<Admitted, Problem> {

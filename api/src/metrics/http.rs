@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use evermind_protocol::Code;
 use evermind_raft::node::Histogram;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::page::Page;
-use super::table::{LOCK_WAIT, REQUEST_DURATION, REQUESTS, UNKNOWN_SCRIPTS};
+use super::table::{LOCK_WAIT, REFUSED_SCRIPTS, REQUEST_DURATION, REQUESTS};
 use crate::contract::problem::LockOperation;
 
 /// The `operation` label of a request.
@@ -78,7 +80,8 @@ pub(crate) struct HttpMetrics {
     durations: [Histogram; OPERATIONS.len()],
     /// The wait times of the acquires that were granted through this node.
     pub(crate) waits: Histogram,
-    pub(crate) unknown_scripts: AtomicU64,
+    refused_scripts: AtomicU64,
+    script_refused_at: Mutex<Option<Instant>>,
 }
 
 impl HttpMetrics {
@@ -95,6 +98,17 @@ impl HttpMetrics {
             Outcome::Failed(code) => code as usize + 3,
         };
         self.requests[operation as usize][number].fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn count_refused_script(&self) {
+        self.refused_scripts.fetch_add(1, Ordering::Relaxed);
+        *self.script_refused_at.lock() = Some(Instant::now());
+    }
+
+    /// Returns the time since the last refusal of a script, in ms.
+    pub(crate) fn refused_script_age_ms(&self) -> Option<u64> {
+        let age = self.script_refused_at.lock().as_ref()?.elapsed();
+        u64::try_from(age.as_millis()).ok()
     }
 
     pub(crate) fn write(&self, page: &mut Page) {
@@ -117,8 +131,8 @@ impl HttpMetrics {
             }
         }
         page.distribution(LOCK_WAIT, &[], self.waits.read());
-        let unknown_scripts = self.unknown_scripts.load(Ordering::Relaxed);
-        page.count(UNKNOWN_SCRIPTS, &[], unknown_scripts);
+        let refused_scripts = self.refused_scripts.load(Ordering::Relaxed);
+        page.count(REFUSED_SCRIPTS, &[], refused_scripts);
     }
 }
 
@@ -128,7 +142,8 @@ impl Default for HttpMetrics {
             requests: [const { [const { AtomicU64::new(0) }; OUTCOMES] }; OPERATIONS.len()],
             durations: [const { Histogram::new() }; OPERATIONS.len()],
             waits: Histogram::new(),
-            unknown_scripts: AtomicU64::new(0),
+            refused_scripts: AtomicU64::new(0),
+            script_refused_at: Mutex::default(),
         }
     }
 }

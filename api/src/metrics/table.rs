@@ -57,7 +57,7 @@ metrics! {
     LOCK_WAIT = "evermind_lock_wait_seconds" Histogram [] "Wait time of the acquires granted through this node",
     REQUESTS = "evermind_http_requests" Counter ["operation", "outcome"] "HTTP requests, the operations of batches and Redis lock commands, by outcome: ok, queued, disconnected, or the error code",
     REQUEST_DURATION = "evermind_http_request_duration_seconds" Histogram ["operation"] "Latency of successful requests, excluding acquires that waited for their lock",
-    UNKNOWN_SCRIPTS = "evermind_redis_unknown_scripts" Counter [] "Lua scripts that the Redis listener refused because they are not known lock scripts",
+    REFUSED_SCRIPTS = "evermind_redis_refused_scripts" Counter [] "Lua scripts that the Redis listener refused because they do not compile, use an unavailable global or command, or exceed a limit",
     FAILING_RULES = "evermind_trust_rules_failing" Gauge [] "Trust rules whose signing keys this node could not fetch at its last attempt; keys that it already has stay in use",
     DISK_SYNC = "evermind_disk_sync_seconds" Histogram [] "Latency of disk syncs; every lock operation waits for one",
     DISK_STALLED = "evermind_disk_stalled" Gauge [] "1 if a write to the data directory has been pending for 3 s or longer; the node is then not ready and gives up leadership",

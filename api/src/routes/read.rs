@@ -214,6 +214,7 @@ pub(super) async fn cluster_status<B: Backend>(
         gauges.disk_free(),
     );
     info.committed = committed;
+    info.refused_script_age_ms = state.http_metrics.refused_script_age_ms();
     let failing = state.tokens.failing_rules();
     info.failing_trust_rules = failing.len() as u64;
     // An issuer's URL can identify another tenant.

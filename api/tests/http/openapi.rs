@@ -142,6 +142,7 @@ async fn successful_responses_have_every_documented_property() {
     }
     server.fake.advance(2);
     add_failing_issuer(&server).await;
+    server.gateway.count_refused_script();
     let mut seen: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for (request, body, name) in [
         (

@@ -136,6 +136,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} cannot fetch the signing keys of a token issuer'
 
+      - alert: EvermindRedisScriptRefused
+        # One refusal is enough: a client that cannot renew its lock may not notice that.
+        expr: increase(evermind_redis_refused_scripts_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has refused a Lua script of a Redis client'
+
       - alert: EvermindBackupFailed
         expr: evermind_backup_failing == 1
         for: 5m

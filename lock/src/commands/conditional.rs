@@ -1,22 +1,27 @@
-//! Compares the values of locks, and grants, extends or releases them.
+//! Compares the states of locks and receipts, and changes all of them or none.
 
-mod put;
-mod target;
+mod write;
 
-use self::put::PutRequest;
-use self::target::{Case, Target, summary};
-use super::extend::{new_left_ms, set_lease};
+use self::write::Writer;
+use super::extend::new_left_ms;
 use super::idempotency::authorize;
-use crate::claim::{Claim, NO_OPTIONS};
+use crate::claim::Claim;
 use crate::command::LeaseChange;
-use crate::conditional::{Conditional, Effect};
+use crate::conditional::{Compared, Conditional, Effect, Step, TargetState};
 use crate::ids::OpId;
-use crate::limits::NO_EXPIRY;
-use crate::lock_event::LockChange;
-use crate::names::{Holder, Resource};
+use crate::metering::Bill;
+use crate::names::Resource;
 use crate::outcome::{Outcome, Refusal};
+use crate::state::State;
 use crate::state::accounts::Caller;
 use crate::transition::Transition;
+
+/// A step, with its lock and the state of its target before the effects.
+struct Found<'a> {
+    step: &'a Step,
+    resource: Resource,
+    state: TargetState,
+}
 
 #[inline(never)]
 pub(super) fn run(
@@ -24,106 +29,132 @@ pub(super) fn run(
     operation: OpId,
     action: &Conditional,
 ) -> Result<Outcome, Refusal> {
-    // 1. Remove what has expired: the outcome must not depend on whether an earlier entry has.
-    let caller = &authorize(t, action.caller, action.keys.first(), action.keys.set())?;
-    let lead = Resource {
+    // 1. Check the permissions.
+    let steps = action.steps.as_slice();
+    let caller = &authorize(t, action.caller, &steps[0].target.key, None)?;
+    for step in steps {
+        caller.check_key(&step.target.key)?;
+    }
+    let resource_of = |step: &Step| Resource {
         identity: caller.identity.clone(),
-        key: action.keys.first().clone(),
+        key: step.target.key.clone(),
     };
-    let keys = action.keys.set();
+    let lock_steps = || steps.iter().filter(|step| step.target.receipt.is_none());
+    for step in lock_steps() {
+        for lease_ms in step.effect.lease_ms().into_iter().chain(step.try_lease_ms) {
+            new_left_ms(
+                0,
+                LeaseChange::Set(lease_ms),
+                true,
+                caller.allows_long_leases,
+            )?;
+        }
+    }
+
+    // 2. Remove what has expired: the outcome must not depend on whether an earlier entry has.
     if t.state.is_behind() {
-        for resource in lead.each(keys) {
-            t.expire_due_grants(&resource);
+        for step in lock_steps() {
+            t.expire_due_grants(&resource_of(step));
         }
         t.check_cleanup()?;
-        t.check_queues(&lead, &Claim::exclusive(action.keys.clone(), 1))?;
+        for step in lock_steps() {
+            let claim = Claim::exclusive(step.target.key.clone(), 1);
+            t.check_queues(&resource_of(step), &claim)?;
+        }
     }
 
-    // 2. Compare.
-    let targets: Vec<_> = lead
-        .each(keys)
-        .map(|resource| Target::compare(t.state, resource.into_owned(), &action.expected))
-        .collect();
-    let targets = targets.as_slice();
-    let mut compared = summary(targets);
-
-    // 3. Apply the effect. Every refusal comes before the first change.
-    compared.changed = match &action.effect {
-        Effect::Read => {
-            if let Case::Equal { value, .. } = &targets[0].case {
-                compared.value = Some(value.clone());
-            }
-            0
-        }
-        Effect::Put(put) => {
-            let request = PutRequest {
-                operation,
-                action,
-                put,
-                caller,
-                targets,
-                found: &compared,
-            };
-            request.apply(t)?
-        }
-        Effect::ResetLease(_) | Effect::AddToLease(_) if targets.iter().any(has_no_expiry) => 0,
-        Effect::SetLease(ms) | Effect::ResetLease(ms) => {
-            extend(t, caller, targets, LeaseChange::Set(*ms))?
-        }
-        Effect::AddToLease(ms) => extend(t, caller, targets, LeaseChange::Add(*ms))?,
-        Effect::Release => {
-            crate::mutant!(DeleteEndsNativeGrant: end_native_grant(t, action, &lead));
-            for target in targets {
-                if let Case::Equal { token, .. } = target.case {
-                    t.end_grant(&target.resource, token, LockChange::Released);
-                }
-            }
-            compared.equal
+    // 3. Compare.
+    let find = |step| {
+        let resource = resource_of(step);
+        let state = t.state.target_state(&resource, step.target.receipt);
+        Found {
+            step,
+            resource,
+            state,
         }
     };
-    Ok(Outcome::Compared(compared))
+    let found: Vec<_> = steps.iter().map(find).collect();
+    let is_applied = found.iter().all(|found| found.matches(t.state));
+
+    // 4. Every refusal comes before the first change.
+    if action.steps.may_grant() {
+        // After a restore, a client may have released a stored lock since the backup. Spring uses
+        // one value for all its locks, so its next acquire would look like a renewal.
+        t.state.hold_off.check(t.now_ms())?;
+    }
+    let attempt = attempt(caller, steps, is_applied);
+    let bill = attempt.filter(|_| !action.is_paid);
+    if let Some(bill) = bill {
+        t.state.accounts.check_quota(bill, t.state.wall_ms)?;
+    }
+    let writer = Writer::new(operation, action, caller);
+    if is_applied {
+        writer.check_limits(t.state, &found)?;
+    }
+
+    // 5. Apply the effects.
+    if let Some(bill) = bill {
+        t.charge_first(bill);
+    }
+    if is_applied {
+        writer.apply(t, &found);
+    }
+    if attempt.is_some() && !(is_applied && action.steps.has_writes()) {
+        writer.note_failed_try(t, &found);
+    }
+    Ok(Outcome::Compared(Compared {
+        is_applied,
+        now_ms: t.now_ms(),
+        states: found.into_iter().map(|found| found.state).collect(),
+    }))
 }
 
-fn has_no_expiry(target: &Target) -> bool {
-    target.left_ms == NO_EXPIRY
+/// Returns the bill of an acquisition attempt. Like an extend, a renewal is none.
+fn attempt(caller: &Caller, steps: &[Step], is_applied: bool) -> Option<Bill> {
+    let mut key_count = 0;
+    let mut is_renewal = is_applied;
+    for step in steps.iter().filter(|step| step.may_grant()) {
+        key_count += 1;
+        is_renewal &= matches!(step.effect, Effect::Update { .. } | Effect::Release);
+    }
+    (key_count > 0 && !is_renewal).then_some(Bill {
+        licence: caller.licence,
+        key_count,
+        paid: 0,
+    })
 }
 
-/// Changes the leases if all keys are equal. Returns the number of changed keys.
-fn extend(
-    t: &mut Transition<'_>,
-    caller: &Caller,
-    targets: &[Target],
-    change: LeaseChange,
-) -> Result<u32, Refusal> {
-    let mut tokens = Vec::new();
-    for target in targets {
-        let Case::Equal { token, .. } = target.case else {
-            t.state.note_if_late(&target.resource, &Refusal::NotOwner);
-            return Ok(0);
+impl Found<'_> {
+    /// Returns `true` if the target is as expected, and allows the effect.
+    fn matches(&self, state: &State) -> bool {
+        let is_allowed = match (&self.step.effect, &self.state) {
+            (Effect::Create { .. }, TargetState::Stored { .. }) => {
+                self.step.target.receipt.is_some() || self.is_free_after_release(state)
+            }
+            (Effect::Read, _)
+            | (Effect::Create { .. }, TargetState::Free)
+            | (Effect::Update { .. } | Effect::Release, TargetState::Stored { .. }) => true,
+            (
+                Effect::Prolong {
+                    fencing_token,
+                    expires_at_ms,
+                    ..
+                },
+                found,
+            ) => {
+                found.fencing_token() == Some(*fencing_token)
+                    || state.now_ms <= *expires_at_ms
+                    || crate::mutant!(ProlongAfterExpiry)
+            }
+            (Effect::Release, TargetState::Foreign { .. }) => crate::mutant!(DeleteEndsNativeGrant),
+            _ => false,
         };
-        tokens.push(token);
+        is_allowed && self.step.expected.matches(&self.state)
     }
-    let leases = targets
-        .iter()
-        .map(|target| new_left_ms(target.left_ms, change, true, caller.allows_long_leases))
-        .collect::<Result<Vec<_>, _>>()?;
-    let mut changed = 0;
-    for ((target, token), left_ms) in targets.iter().zip(tokens).zip(leases) {
-        let holder = Holder::of_value(token);
-        set_lease(t, &target.resource, &holder, token, &NO_OPTIONS, left_ms);
-        changed += 1;
-    }
-    Ok(changed)
-}
 
-/// Seeded bug: a release of any value also ends a grant that has none.
-#[cfg(evermind_mutants)]
-fn end_native_grant(t: &mut Transition<'_>, action: &Conditional, resource: &Resource) {
-    let lock = t.state.locks.get(resource);
-    let native = lock.filter(|lock| lock.grants.value().is_none());
-    if action.expected == crate::conditional::Expected::Any
-        && let Some((token, _)) = native.and_then(|lock| t.state.shown(lock))
-    {
-        t.end_grant(resource, token, LockChange::Released);
+    fn is_free_after_release(&self, state: &State) -> bool {
+        let lock = state.locks.get(&self.resource);
+        lock.is_none_or(|lock| lock.queue.first_attached().is_none())
+            && !state.freezes.is_frozen(&self.resource)
     }
 }

@@ -27,6 +27,7 @@ pub use crate::state::locks::forced_releases::ForcedRelease;
 use crate::state::locks::hold_off::HoldOff;
 pub use crate::state::locks::lock::Lock;
 pub use crate::state::locks::pinned_limits::PinnedLimit;
+pub use crate::state::receipts::{Receipt, ReceiptKey};
 pub use crate::state::roster::Roster;
 use crate::trust_rule::TrustRule;
 
@@ -71,6 +72,8 @@ pub enum RecordKey {
     TrustRule(KeyId),
     /// A freeze, or the remaining work of one that has ended.
     Freeze(FreezeId),
+    /// A receipt of a conditional action.
+    Receipt(ReceiptKey),
 }
 
 impl RecordKey {
@@ -95,7 +98,8 @@ impl RecordKey {
             | Self::Lineage
             | Self::Logouts(_)
             | Self::TrustRule(_)
-            | Self::Freeze(_) => CLUSTER_VERSION_5,
+            | Self::Freeze(_)
+            | Self::Receipt(_) => CLUSTER_VERSION_5,
         }
     }
 }
@@ -123,6 +127,7 @@ pub enum Record {
     Logouts(Logouts),
     TrustRule(Arc<TrustRule>),
     Freeze(FreezeRecord),
+    Receipt(Receipt),
 }
 
 impl Record {
@@ -147,7 +152,8 @@ impl Record {
             | Self::Lineage(_)
             | Self::Logouts(_)
             | Self::TrustRule(_)
-            | Self::Freeze(_) => CLUSTER_VERSION_5,
+            | Self::Freeze(_)
+            | Self::Receipt(_) => CLUSTER_VERSION_5,
         }
     }
 }

@@ -1,130 +1,210 @@
-//! Conditional updates of locks that have a value, as the clients of Redis make them.
+//! The compare-and-set on locks that have a value, which serves the clients of Redis.
+
+mod steps;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::steps::{InvalidSteps, Steps};
 use crate::ids::KeyId;
-use crate::key_set::LockKeys;
-use crate::names::{LockValue, Owner};
+use crate::names::{Key, LockValue, Owner};
 
-/// A compare-and-set on 1 to 64 locks. Needs the permission to acquire.
+/// A compare-and-set on locks and receipts: if every step matches, all effects are applied, and
+/// otherwise none. Needs the permission to acquire.
 ///
-/// Each key is in one of three cases:
-///
-/// - *absent*: an exclusive acquire would be granted;
-/// - *equal*: its grant has a value that matches `expected`;
-/// - *different*: anything else. A grant from an [`crate::command::Acquire`] has no value, so it is
-///   always different, as is a lock that is delayed or reserved for a waiter.
-///
-/// A key that is different never changes. Each key has a grant of its own.
+/// An action with a step that [may grant](Step::may_grant) is refused in the hold-off after a
+/// restore. It is also an acquisition attempt for each such step, unless it is applied, and all of
+/// these steps update or release a grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conditional {
     /// The id of the caller's API key, which determines the tenant namespace of the locks.
     pub caller: KeyId,
-    /// The locks to compare.
-    pub keys: LockKeys,
-    /// The values that count as equal.
+    /// The condition and the effect for each target.
+    pub steps: Steps,
+    /// The owner label of new grants.
+    pub owner: Option<Owner>,
+    /// True if an earlier action has paid for the attempt, which this one continues.
+    pub is_paid: bool,
+}
+
+/// The part of a [`Conditional`] that concerns one target.
+///
+/// A step matches if the target's state is as expected, and allows the effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Step {
+    /// The lock or the receipt.
+    pub target: Target,
+    /// The states that match.
     pub expected: Expected,
     /// The change to make.
     pub effect: Effect,
+    /// The lease, in ms, with which the client would acquire this lock if all its targets were
+    /// free. Neither a try on a held lock nor a re-entry shows that in its effect.
+    pub try_lease_ms: Option<u64>,
 }
 
-/// The values that a [`Conditional`] counts as equal. Only append variants: they are on disk.
+impl Step {
+    /// Returns `true` if the step belongs to an attempt to acquire a lock.
+    pub fn may_grant(&self) -> bool {
+        self.target.receipt.is_none()
+            && (self.try_lease_ms.is_some() || matches!(self.effect, Effect::Create { .. }))
+    }
+}
+
+/// A lock, or one of its receipts.
+///
+/// A receipt is a short value that records a change of a lock, so that a client can recognise a
+/// command that it has sent twice. It has no fencing token, history or queue, and neither a quota
+/// nor a freeze applies to it. It lasts at most [`crate::limits::RECEIPT_MS_MAX`], and beyond
+/// [`crate::limits::RECEIPTS_PER_IDENTITY_MAX`] the tenant's receipt that expires first is dropped.
+/// A new receipt also drops that one if it has expired. Beyond [`crate::limits::RECEIPTS_MAX`], the
+/// tenant that has the most receipts loses its first.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Target {
+    /// The key of the lock. The caller's API key must allow it, also for a receipt.
+    pub key: Key,
+    /// The id of the receipt; `None` for the lock itself.
+    pub receipt: Option<ReceiptId>,
+}
+
+impl From<Key> for Target {
+    fn from(key: Key) -> Self {
+        Self { key, receipt: None }
+    }
+}
+
+/// The id of a receipt among those of its lock. The client chooses it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ReceiptId(pub [u8; 16]);
+
+/// The state of a [`Target`]. Expiries are in cluster time, or [`crate::limits::NO_EXPIRY`]. Only
+/// append variants: they are on disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Expected {
-    /// Every value.
-    Any,
-    /// Exactly this value.
-    Value(LockValue),
-    /// Every value that starts with these bytes.
-    Prefix(LockValue),
+pub enum TargetState {
+    /// An exclusive acquire would be granted, or the receipt does not exist.
+    Free,
+    /// A conditional action has made the grant or the receipt.
+    Stored {
+        /// The fencing token of the grant; 0 for a receipt.
+        fencing_token: u64,
+        /// The value.
+        value: LockValue,
+        /// The last ms of the grant or the receipt.
+        expires_at_ms: u64,
+    },
+    /// The lock is held through an [`crate::command::Acquire`], delayed, reserved for a waiter, or
+    /// frozen. No conditional action changes it.
+    Foreign {
+        /// The last ms of the oldest grant or of the delay; `None` if the lock has neither.
+        expires_at_ms: Option<u64>,
+    },
 }
 
-impl Expected {
-    /// Returns `true` if a grant with `value` is equal.
-    pub fn matches(&self, value: &LockValue) -> bool {
+impl TargetState {
+    /// Returns the fencing token, if the target is stored.
+    pub fn fencing_token(&self) -> Option<u64> {
         match self {
-            Self::Any => true,
-            Self::Value(expected) => value == expected,
-            Self::Prefix(prefix) => value.as_bytes().starts_with(prefix.as_bytes()),
+            Self::Stored { fencing_token, .. } => Some(*fencing_token),
+            Self::Free | Self::Foreign { .. } => None,
         }
     }
 }
 
-/// The change that a [`Conditional`] makes. Only append variants: they are on disk.
+/// The states that a [`Step`] expects. Only append variants: they are on disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Expected {
+    /// Every state.
+    Any,
+    /// Every state but [`TargetState::Free`].
+    Taken,
+    /// [`TargetState::Foreign`] with any expiry.
+    Foreign,
+    /// [`TargetState::Stored`] with this value.
+    Value(LockValue),
+    /// Exactly this state.
+    State(TargetState),
+}
+
+impl Expected {
+    /// Returns `true` if `state` is as expected.
+    pub fn matches(&self, state: &TargetState) -> bool {
+        match (self, state) {
+            (Self::Any, _) | (Self::Foreign, TargetState::Foreign { .. }) => true,
+            (Self::Taken, _) => *state != TargetState::Free,
+            (Self::Value(expected), TargetState::Stored { value, .. }) => value == expected,
+            (Self::State(expected), _) => state == expected,
+            (Self::Foreign | Self::Value(_), _) => false,
+        }
+    }
+}
+
+/// The change that a [`Step`] makes. Only append variants: they are on disk.
 ///
-/// A lease is in ms, and 0 counts as 1. One above [`crate::limits::LEASE_MS_MAX`], or
-/// [`crate::limits::NO_EXPIRY`], needs the permission for long locks. A finite one above
-/// [`crate::limits::LONG_LEASE_MS_MAX`] is refused, not capped.
+/// A lease is in ms from the entry's time, and 0 counts as 1. A lock's lease above
+/// [`crate::limits::LEASE_MS_MAX`], or [`crate::limits::NO_EXPIRY`], needs the permission for long
+/// locks. A finite one above [`crate::limits::LONG_LEASE_MS_MAX`] is refused, not capped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Effect {
-    /// Changes nothing, and returns the value of the first key if it is equal.
+    /// Changes nothing.
     Read,
-    /// Gives every key a value and a lease, or changes none.
-    Put(Put),
-    /// Sets the remaining time, if all keys are equal.
-    SetLease(u64),
-    /// Sets the remaining time, if all keys are equal and have an expiry.
-    ResetLease(u64),
-    /// Adds to the remaining time, if all keys are equal and have an expiry.
-    AddToLease(u64),
-    /// Releases each key that is equal.
+    /// Makes a new grant, with a new fencing token, or a new receipt. The target must be free or
+    /// stored. A stored lock is released first, and must have no connected waiter and no freeze.
+    Create {
+        /// The value.
+        value: LockValue,
+        /// The remaining time.
+        lease_ms: u64,
+    },
+    /// Changes a stored target. A grant keeps its fencing token and its owner.
+    Update {
+        /// The new value; `None` to keep it.
+        value: Option<LockValue>,
+        /// The new remaining time; `None` to keep the expiry.
+        lease_ms: Option<u64>,
+    },
+    /// Releases a stored lock, or deletes a receipt that exists.
     Release,
+    /// Renews a grant that the client has read earlier, as if at that time. If the lock still has
+    /// the grant, its remaining time becomes at least `lease_ms`. Otherwise nothing changes, and the
+    /// step matches only until `expires_at_ms`, because the grant must then have been released.
+    /// Changes no receipt.
+    Prolong {
+        /// The fencing token of the grant.
+        fencing_token: u64,
+        /// The expiry that the client has read.
+        expires_at_ms: u64,
+        /// The least remaining time.
+        lease_ms: u64,
+    },
 }
 
 impl Effect {
-    /// Returns `true` if the effect can grant a lock.
-    pub fn may_grant(&self) -> bool {
-        matches!(self, Self::Put(put) if put.when != When::Equal)
+    /// Returns the value that the effect stores, if any.
+    pub fn value(&self) -> Option<&LockValue> {
+        match self {
+            Self::Create { value, .. } => Some(value),
+            Self::Update { value, .. } => value.as_ref(),
+            Self::Read | Self::Release | Self::Prolong { .. } => None,
+        }
     }
 
-    /// Returns `true` if the effect only extends or releases grants.
-    pub fn is_by_holder(&self) -> bool {
-        !self.may_grant() && *self != Self::Read
+    /// Returns the remaining time that the effect sets, if any, in ms.
+    pub fn lease_ms(&self) -> Option<u64> {
+        match self {
+            Self::Create { lease_ms, .. } | Self::Prolong { lease_ms, .. } => Some(*lease_ms),
+            Self::Update { lease_ms, .. } => *lease_ms,
+            Self::Read | Self::Release => None,
+        }
     }
-}
-
-/// The new value and lease of [`Effect::Put`]. An absent key is granted. An equal key keeps its
-/// grant, fencing token and owner.
-///
-/// A put that may grant is an acquisition attempt for each key, unless it only renews equal keys.
-/// It is always refused in the hold-off after a restore.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Put {
-    /// The case that every key must be in.
-    pub when: When,
-    /// The new value.
-    pub value: LockValue,
-    /// The new remaining time, in ms.
-    pub lease_ms: u64,
-    /// The owner label of new grants.
-    pub owner: Option<Owner>,
-}
-
-/// The condition of a [`Put`]. Only append variants: they are on disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum When {
-    /// Every key is absent.
-    Absent,
-    /// Every key is equal.
-    Equal,
-    /// No key is different.
-    AbsentOrEqual,
 }
 
 /// The outcome of a [`Conditional`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compared {
-    /// The number of keys that were absent.
-    pub absent: u32,
-    /// The number of keys that were equal.
-    pub equal: u32,
-    /// The number of keys that were different.
-    pub different: u32,
-    /// The number of keys that the effect was applied to.
-    pub changed: u32,
-    /// The least remaining time of the keys before the effect, in ms, or
-    /// [`crate::limits::NO_EXPIRY`]. A key without a grant or a lock delay has 0.
-    pub left_ms: u64,
-    /// For [`Effect::Read`], the value of the first key if it is equal.
-    pub value: Option<LockValue>,
+    /// True if every step matched, so that the effects were applied.
+    pub is_applied: bool,
+    /// The cluster time of the entry, in ms.
+    pub now_ms: u64,
+    /// The state of each step's target before the effects. Empty in the outcome of a duplicate,
+    /// because the table would have to store up to 128 values for each open operation.
+    pub states: Vec<TargetState>,
 }

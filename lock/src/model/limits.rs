@@ -116,9 +116,6 @@ pub const FREEZES_MAX: usize = 16_384;
 pub const FREEZES_PER_IDENTITY_MAX: usize = 1_024;
 /// Maximum freezes of prefixes per tenant. Each of its grants is compared with all of them.
 pub const PREFIX_FREEZES_PER_IDENTITY_MAX: usize = 128;
-/// The remaining time in ms that a conditional action reports for a frozen key without a holder.
-/// Redis clients sleep for this time before they try again.
-pub const FROZEN_LEFT_MS: u64 = 1_000;
 /// Maximum holders of a shared lock or semaphore. Further requests wait even if permits are free.
 /// This bounds the work when all holders expire at once.
 pub const HOLDERS_PER_RESOURCE_MAX: usize = 2_048;
@@ -175,8 +172,21 @@ pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
 pub const OWNER_BYTES_MAX: usize = 128;
 /// Maximum bytes in the metadata of a holder or a waiter.
 pub const METADATA_BYTES_MAX: usize = 1_024;
-/// Maximum bytes in the value of a grant. The value counts towards [`CLAIM_BYTES_MAX`].
-pub const VALUE_BYTES_MAX: usize = 1_024;
+/// Maximum bytes in the value of a grant: 1 KiB, and 3 bytes in which the Redis listener notes its
+/// type. The value counts towards [`CLAIM_BYTES_MAX`].
+pub const VALUE_BYTES_MAX: usize = 1_027;
+/// Maximum steps of a conditional action. Redisson renews 100 locks with one command.
+pub const STEPS_MAX: usize = 128;
+/// Maximum bytes in the keys and values of a conditional action.
+pub const STEP_BYTES_MAX: usize = 64 << 10;
+/// Maximum bytes in the value of a receipt.
+pub const RECEIPT_BYTES_MAX: usize = 16;
+/// Maximum lifetime of a receipt, in ms (10 min). A longer one is shortened to this.
+pub const RECEIPT_MS_MAX: u64 = 600_000;
+/// Maximum receipts in total. At the limit, the tenant that has the most loses one.
+pub const RECEIPTS_MAX: usize = 65_536;
+/// Maximum receipts per tenant. Redisson deletes a receipt once it has the reply to its unlock.
+pub const RECEIPTS_PER_IDENTITY_MAX: usize = 16_384;
 /// Bytes of memory overhead counted for each holder's or waiter's owner label and metadata.
 pub const DESCRIPTION_OVERHEAD_BYTES: usize = 128;
 /// Maximum bytes in the owner labels and metadata of all holders and waiters: 256 MiB.

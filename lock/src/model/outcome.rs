@@ -15,6 +15,21 @@ pub struct Decision {
     pub outcome: Outcome,
 }
 
+impl Decision {
+    /// Returns the decision that the table stores for the duplicates of the command.
+    #[inline]
+    pub fn for_duplicates(&self) -> Self {
+        let outcome = match &self.outcome {
+            Outcome::Compared(compared) => Outcome::Compared(Compared {
+                states: Vec::new(),
+                ..*compared
+            }),
+            other => other.clone(),
+        };
+        Self { outcome, ..*self }
+    }
+}
+
 /// The outcome of a command. A refusal is an outcome, not an error.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {

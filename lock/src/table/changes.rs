@@ -28,6 +28,7 @@ impl LockTable {
             pinned_limits: take(&mut state.pinned_limits.changed),
             logouts: take(&mut state.logouts.changed),
             freezes: take(&mut state.freezes.changed),
+            receipts: take(&mut state.receipts.changed),
             licences: take(&mut state.accounts.changed_licences),
         }
     }
@@ -38,6 +39,7 @@ impl LockTable {
         state.locks.changed.len()
             + state.sessions.changed.len()
             + state.descriptions.changed.len()
+            + state.receipts.changed.len()
             + state.requests.keys.changed.len()
             + state.requests.clients.changed.len()
     }

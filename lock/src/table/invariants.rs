@@ -78,7 +78,8 @@ impl LockTable {
         ensure!(
             state.descriptions.is_index_consistent()
                 && state.forced_releases.is_index_consistent()
-                && state.pinned_limits.is_index_consistent(),
+                && state.pinned_limits.is_index_consistent()
+                && state.receipts.is_index_consistent(),
             "an index does not match the descriptions, forced releases or pinned limits"
         );
         Ok(())
@@ -99,6 +100,7 @@ impl LockTable {
         );
         state.audit_log.check()?;
         state.logouts.check(state.accounts.licences().len())?;
+        state.receipts.check()?;
         state.descriptions.check()?;
         state.forced_releases.check()?;
         state.sessions.check()?;

@@ -6,6 +6,7 @@ use super::LockTable;
 use super::listing::view;
 use crate::audit::AuditEvent;
 use crate::claim::LockMode;
+use crate::conditional::{Target, TargetState};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, OpId};
 use crate::licence::{ApiKeyView, FoundKey, FoundLicence, LicenceView};
 use crate::logout::{Login, LoginGroup};
@@ -137,6 +138,16 @@ impl LockTable {
     pub fn is_refused(&self, hash: &KeyHash, identity: &TenantId) -> bool {
         let accounts = &self.state.accounts;
         accounts.is_refused(hash, identity, self.wall_ms())
+    }
+
+    /// Returns the state of a tenant's lock or receipt, as a conditional action would find it now.
+    /// If the removal of an expired grant is overdue, its lock counts as foreign.
+    pub fn target_state(&self, identity: &TenantId, target: &Target) -> TargetState {
+        let resource = Resource {
+            identity: identity.clone(),
+            key: target.key.clone(),
+        };
+        self.state.target_state(&resource, target.receipt)
     }
 
     /// Returns `true` if a login to the console was ended before its expiry.

@@ -209,6 +209,7 @@ impl TableView {
                 | Record::TrustRule(_)
                 | Record::Audit(_)
                 | Record::PinnedLimit(_)
+                | Record::Receipt(_)
                 | Record::Lineage(_)
                 | Record::Licence(_) => record,
             };

@@ -17,7 +17,7 @@ use crate::member::Member;
 use crate::names::{Resource, TenantId};
 use crate::record::{
     ClaimId, ClientKey, ClientRecord, Description, ForcedRelease, IdempotencyRecord, Lock, Meta,
-    NodeRecord, PinnedLimit, Record, RecordKey, Roster, Session,
+    NodeRecord, PinnedLimit, Receipt, ReceiptKey, Record, RecordKey, Roster, Session,
 };
 use crate::request::IdempotencyId;
 use crate::state::State;
@@ -37,6 +37,7 @@ use crate::state::locks::lock::SharedLock;
 use crate::state::locks::multi_key::add_copies;
 use crate::state::locks::pinned_limits::PinnedLimits;
 use crate::state::logouts::LogoutLists;
+use crate::state::receipts::Receipts;
 use crate::state::sessions::Sessions;
 use crate::trust_rule::TrustRules;
 
@@ -88,6 +89,7 @@ pub struct TableView {
     pinned_limits: CowMap<Resource, PinnedLimit>,
     logouts: CowMap<LoginGroup, Logouts>,
     pub(super) freezes: FreezeRecords,
+    receipts: CowMap<ReceiptKey, Receipt>,
     pub(super) roster: Arc<Roster>,
     pub(super) lineage: Lineage,
 }
@@ -140,6 +142,7 @@ impl TableView {
             .chain(wrap(self.logouts.into_entries(), K::Logouts, R::Logouts))
             .chain(wrap(rules, K::TrustRule, R::TrustRule))
             .chain(wrap(freezes, K::Freeze, R::Freeze))
+            .chain(wrap(self.receipts.into_entries(), K::Receipt, R::Receipt))
     }
 
     /// Returns the record with this key, if there is one.
@@ -171,6 +174,7 @@ impl TableView {
             RecordKey::TrustRule(id) => self.trust_rules.get(id).cloned().map(Record::TrustRule),
             RecordKey::Logouts(group) => self.logouts.get(group).cloned().map(Record::Logouts),
             RecordKey::Freeze(id) => self.freezes.get(id).cloned().map(Record::Freeze),
+            RecordKey::Receipt(key) => self.receipts.get(key).cloned().map(Record::Receipt),
             RecordKey::Audit(id) => self.audit.get(id).cloned().map(Record::Audit),
             RecordKey::Description(id) => {
                 let description = self.descriptions.get(id).cloned();
@@ -206,6 +210,7 @@ impl TableView {
             + self.pinned_limits.len()
             + self.logouts.len()
             + self.freezes.len()
+            + self.receipts.len()
             + usize::from(!self.roster.is_empty())
             + usize::from(!self.lineage.is_empty())
     }
@@ -262,6 +267,7 @@ impl LockTable {
             pinned_limits: state.pinned_limits.records().clone(),
             logouts: state.logouts.records().clone(),
             freezes: Arc::clone(state.freezes.records()),
+            receipts: state.receipts.records().clone(),
         }
     }
 
@@ -373,6 +379,10 @@ impl TableView {
                     .insert(id, record)
                     .is_some()
             }
+            (RecordKey::Receipt(key), Record::Receipt(receipt)) => {
+                crate::mutant!(ReceiptLostOverSnapshot: return Ok(()));
+                self.receipts.insert(key, receipt).is_some()
+            }
             (RecordKey::Logouts(group), Record::Logouts(logouts)) => {
                 self.logouts.insert(group, logouts).is_some()
             }
@@ -466,6 +476,7 @@ impl TableView {
             pinned_limits: PinnedLimits::restore(self.pinned_limits),
             logouts: LogoutLists::restore(self.logouts),
             freezes: Freezes::restore(self.freezes),
+            receipts: Receipts::restore(self.receipts),
             lock_events: Vec::new(),
         }
     }

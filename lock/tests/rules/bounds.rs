@@ -278,15 +278,15 @@ fn owners_of_values_count_for_each_key() {
     }
     let owner = "o".repeat(limits::OWNER_BYTES_MAX);
     let put = |effect: &str, number: usize| {
-        let keys = [1, 2, 3, 4, 5, 6, 7, 8].map(|nth| format!("{nth}{number:x<511}"));
-        format!("if k {effect} v owner={owner} keys={}", keys.join(","))
+        let steps = [1, 2, 3, 4, 5, 6, 7, 8].map(|nth| format!("{nth}{number:x<511}:any:{effect}"));
+        format!("if {} owner={owner}", steps.join(" "))
     };
-    let (count, refused) = log.fill(|number| put("put-absent", number));
+    let (count, refused) = log.fill(|number| put("create,v,10000", number));
     let each_bytes = limits::DESCRIPTION_OVERHEAD_BYTES + limits::KEY_BYTES_MAX + owner.len();
     let fitting = limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX / (8 * each_bytes);
     assert_eq!((count, refused), (fitting, limit(Limit::Descriptions)));
     // The refusal has granted no key, and a renewal needs no room.
     assert_eq!(log.table.live_leases(), 1_000 + 8 * count);
-    let renewed = log.run(&put("put-either", 0));
-    assert!(matches!(renewed, Outcome::Compared(found) if found.changed == 8));
+    let renewed = log.run(&put("update,v,10000", 0));
+    assert!(matches!(renewed, Outcome::Compared(found) if found.is_applied));
 }

@@ -14,6 +14,7 @@ mod log;
 mod long_locks;
 mod masses;
 mod pools;
+mod receipts;
 mod resumed;
 mod script;
 mod scripts;

@@ -143,6 +143,16 @@ pub const SUBSCRIBERS: FairShareLimit = FairShareLimit {
     ),
 };
 
+/// The locks that Redisson clients wait for. Each takes up to about 1.5 KiB.
+pub const WATCHED_LOCKS: FairShareLimit = FairShareLimit {
+    name: "locks whose channels Redis connections subscribe to; a channel usually counts as 2",
+    key: "tenant",
+    capacity: fair(65_536, 16),
+    refusal: Refusal::LimitReached(
+        "this identity subscribes to too many locks on this node: wait for fewer locks at once, or use another node",
+    ),
+};
+
 /// The queue of the task that batches keep-alives.
 pub const QUEUED_KEEP_ALIVES: FairShareLimit = FairShareLimit {
     name: "keep-alives that wait for a log entry",

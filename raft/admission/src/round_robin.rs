@@ -8,7 +8,8 @@ use tokio::sync::Semaphore;
 use crate::permit::{Permit, Source};
 use crate::semaphores::{Semaphores, wait};
 
-/// Admits one job at a time. A tenant's next job waits for at most one job of each other tenant.
+/// Admits one job at a time by default. A tenant's next job waits for at most one job of each other
+/// tenant.
 ///
 /// A job passes two FIFO queues: its tenant's, and then the node's. A tenant therefore has at most
 /// one job in the node's queue. The tenant `None` stands for all operators.
@@ -19,14 +20,19 @@ pub struct RoundRobin {
 
 impl Default for RoundRobin {
     fn default() -> Self {
-        Self {
-            tenants: Semaphores::new(1),
-            node: Arc::new(Semaphore::new(1)),
-        }
+        Self::new(1)
     }
 }
 
 impl RoundRobin {
+    /// Creates a queue that admits one job each of up to `tenant_count` tenants at a time.
+    pub fn new(tenant_count: usize) -> Self {
+        Self {
+            tenants: Semaphores::new(1),
+            node: Arc::new(Semaphore::new(tenant_count)),
+        }
+    }
+
     /// Waits until a job of `tenant` may run. Dropping the future leaves the queue.
     pub async fn acquire(&self, tenant: Option<&TenantId>) -> Permit {
         self.acquire_after(tenant, async {}).await.0

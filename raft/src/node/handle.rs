@@ -6,6 +6,7 @@ mod lock_snapshot;
 pub(super) mod metrics;
 pub(super) mod remembered;
 pub(super) mod resources;
+mod scripts;
 mod status;
 mod transfer;
 

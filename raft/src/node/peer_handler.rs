@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use evermind_advice::history::Coverage;
 use evermind_lock::command::{Command, NodeId};
+use evermind_lock::names::TenantId;
 use evermind_storage::data_dir::LocalMember;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::log::VoteWrite;
@@ -37,7 +38,7 @@ use super::writes::writer::Forwarded;
 use crate::peer::auth::origin::is_plausible;
 use crate::peer::{
     AppendReplies, AppendRequests, Contact, EnrolReply, EnrolRequest, ForwardReply, HandlerError,
-    HealthReport, NotLeader, PeerEndpoint, PeerHandler, SnapshotSink, SnapshotSource,
+    HealthReport, NotLeader, PeerEndpoint, PeerHandler, Script, SnapshotSink, SnapshotSource,
 };
 
 pub(crate) struct Handler {
@@ -320,6 +321,15 @@ impl PeerHandler for Handler {
             self.history_at(log_index).await?;
             Ok(self.state.history.image().await)
         })
+    }
+
+    fn keep_script(&self, tenant: &TenantId, sha1: [u8; 20], script: Script) {
+        let scripts = &self.state.scripts;
+        scripts.keep(tenant, sha1, script.source.into(), script.is_loaded);
+    }
+
+    fn find_script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Script> {
+        self.state.scripts.export(tenant, sha1)
     }
 
     fn enrol(&self, from: &Contact, request: EnrolRequest) -> BoxFuture<'_, EnrolReply> {

@@ -10,6 +10,7 @@ mod leadership;
 mod peer_directory;
 mod preferences;
 mod replica;
+mod script_cache;
 mod shutdown;
 mod sync;
 
@@ -21,5 +22,6 @@ pub(super) use self::leadership::{Abstention, Leadership};
 pub(super) use self::peer_directory::PeerDirectory;
 pub(super) use self::preferences::{Preferences, TransferBackoff};
 pub(super) use self::replica::{Replica, applied_index};
+pub use self::script_cache::ScriptCache;
 pub use self::shutdown::StopReason;
 pub(super) use self::shutdown::{Shutdown, with_cause};

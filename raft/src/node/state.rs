@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::lock_history::LockHistory;
 use super::shared::{
-    Counters, DeadlineWaker, LeaderHint, Leadership, PeerDirectory, Replica, Shutdown,
+    Counters, DeadlineWaker, LeaderHint, Leadership, PeerDirectory, Replica, ScriptCache, Shutdown,
     applied_index,
 };
 use super::time::clock::Clocks;
@@ -33,6 +33,7 @@ pub(crate) struct NodeState {
     pub(crate) lock_events: Arc<LockEventLog>,
     pub(crate) history: Arc<LockHistory>,
     pub(crate) counters: Counters,
+    pub(crate) scripts: ScriptCache,
 }
 
 impl NodeState {
@@ -74,6 +75,7 @@ impl NodeState {
             lock_events: Arc::new(LockEventLog::new(applied_index(&progress))),
             history: Arc::new(history),
             counters: Counters::default(),
+            scripts: ScriptCache::default(),
         };
         (Arc::new(state), queue)
     }

@@ -4,6 +4,7 @@
 //! client can resume on another node without a gap. The log starts after the last checkpoint, and
 //! is cleared when a snapshot replaces the table.
 
+mod releases;
 mod ring;
 mod subscribers;
 mod subscription;
@@ -12,6 +13,8 @@ use evermind_admission::{FairShare, limits};
 use evermind_lock::lock_event::{LockChange, LockEvent};
 use parking_lot::Mutex;
 
+pub use self::releases::ReleaseWatch;
+use self::releases::ReleaseWatchers;
 pub use self::ring::EventPosition;
 use self::ring::Ring;
 use self::subscribers::Subscribers;
@@ -31,6 +34,8 @@ struct State {
     upto: u64,
     subscribers: Subscribers,
     subscriber_shares: FairShare,
+    release_watchers: ReleaseWatchers,
+    watched_lock_shares: FairShare,
 }
 
 impl LockEventLog {
@@ -42,6 +47,8 @@ impl LockEventLog {
             upto,
             subscribers: Subscribers::default(),
             subscriber_shares: FairShare::new(limits::SUBSCRIBERS),
+            release_watchers: ReleaseWatchers::default(),
+            watched_lock_shares: FairShare::new(limits::WATCHED_LOCKS),
         }))
     }
 
@@ -73,6 +80,7 @@ impl LockEventLog {
                 LockChange::Extended(_) | LockChange::SessionEnded(_)
             );
             state.subscribers.wake(&event, is_optional, before);
+            state.release_watchers.wake(&event);
             let ring = if is_optional {
                 &mut state.optional
             } else {
@@ -90,6 +98,7 @@ impl LockEventLog {
         state.optional = Ring::new(upto);
         state.upto = upto;
         state.subscribers.wake_all(EventPosition::default());
+        state.release_watchers.wake_all();
     }
 }
 

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::member::NodeInfo;
+use evermind_lock::names::TenantId;
 use evermind_storage::codec;
 use evermind_storage::data_dir::DiskHistory;
 use openraft::raft::{StreamAppendResult, TransferLeaderResponse, VoteRequest};
@@ -23,8 +24,9 @@ use super::codec::messages::{
 pub use super::handshake::fuzzing::{Completed, STEPS, relayed};
 use super::handshake::{HandshakeMessage, Hello};
 use super::inbound::{Piece, read_piece};
-use super::limits::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX};
+use super::limits::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX, SCRIPT_BYTES_MAX};
 use super::purpose::Purpose;
+use super::script::Script;
 
 /// The reason why reading frames from a stream stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,6 +159,11 @@ fn call(call: Call) -> Call {
         Call::TransferLeader { from, to, last } => {
             let last = last.map(Into::into);
             openraft::raft::TransferLeaderRequest::new(from.into(), to, last).into()
+        }
+        Call::KeepScript(tenant, script) => {
+            let is_short = script.source.len() <= SCRIPT_BYTES_MAX;
+            assert_eq!(script.sha1().is_some(), is_short);
+            Call::KeepScript(tenant, script)
         }
         other => other,
     }
@@ -357,6 +364,7 @@ pub fn samples() -> Vec<Vec<u8>> {
     frames.extend((1..).zip(call_replies).map(reply));
     let reply = |result| Kind::AppendReply.with(&AppendReply { stream: 5, result });
     frames.extend(replies.map(reply));
+    frames.extend(sample_script_frames());
     for command in sample_commands() {
         frames.push(Kind::Forward.with(&ForwardRef {
             id: 1,
@@ -385,6 +393,21 @@ pub fn forwarding(action: &[u8]) -> Vec<u8> {
     });
     // The action comes last, and `Expire` is one byte.
     [&frame[4..frame.len() - 1], action].concat()
+}
+
+fn sample_script_frames() -> [Vec<u8>; 3] {
+    let tenant = TenantId::new("t").expect("the sample tenant is valid");
+    let script = Script {
+        source: b"return 1".to_vec(),
+        is_loaded: true,
+    };
+    let call = |call| Kind::Call.with(&CallFrame { id: 1, call });
+    let reply = Reply::Script(Some(script.clone()));
+    [
+        call(Call::FindScript(tenant.clone(), [7; 20])),
+        call(Call::KeepScript(tenant, script)),
+        Kind::Reply.with(&ReplyFrame { id: 1, reply }),
+    ]
 }
 
 fn sample_commands() -> Vec<evermind_lock::command::Command> {

@@ -5,6 +5,7 @@ use std::io;
 use bytes::Bytes;
 use evermind_advice::history::Coverage;
 use evermind_lock::command::{Command, NodeId};
+use evermind_lock::names::TenantId;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 use openraft::base::{BoxFuture, BoxStream};
@@ -15,6 +16,7 @@ use openraft::raft::{
 
 use super::auth::identity::Contact;
 use super::enrolment::messages::{EnrolReply, EnrolRequest};
+use super::script::Script;
 use crate::api::MemberState;
 
 /// A stream of append requests from the leader, in order.
@@ -130,6 +132,14 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Encodes this node's history of locks. Fails like [`PeerHandler::compare_history`].
     fn history_image(&self, _log_index: u64) -> BoxFuture<'_, Result<Vec<u8>, HandlerError>> {
         Box::pin(std::future::ready(Err(HandlerError("no history".into()))))
+    }
+
+    /// Called when a peer shares a tenant's script, whose size and SHA-1 are verified.
+    fn keep_script(&self, _tenant: &TenantId, _sha1: [u8; 20], _script: Script) {}
+
+    /// Returns the tenant's script with this SHA-1, if this node has it.
+    fn find_script(&self, _tenant: &TenantId, _sha1: [u8; 20]) -> Option<Script> {
+        None
     }
 
     /// Handles a bootstrap or join request.

@@ -11,6 +11,7 @@ mod history;
 mod in_flight;
 pub(super) mod openraft_network;
 mod reconnect;
+mod scripts;
 mod snapshot;
 
 pub use self::client::{PeerClient, ReadIndexError};

@@ -9,6 +9,7 @@ mod forged;
 mod forwards;
 mod garbage;
 mod handshakes;
+mod scripts;
 mod silence;
 mod snapshots;
 mod support;

@@ -10,10 +10,12 @@ use bytes::Bytes;
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{Action, Command, LicenceId, NodeId, OpId, Operation};
 use evermind_lock::member::NodeInfo;
+use evermind_lock::names::TenantId;
 use evermind_raft::peer::{
     AddressBook, Admission, AppendReplies, AppendRequests, Contact, ForwardReply, HandlerError,
     Identity, NotLeader, PeerClient, PeerConfig, PeerEndpoint, PeerHandler, PeerNetwork,
-    PeerNetworkFactory, PeerRejection, PeerServer, Secret, SnapshotSink, SnapshotSource, serve,
+    PeerNetworkFactory, PeerRejection, PeerServer, Script, Secret, SnapshotSink, SnapshotSource,
+    serve,
 };
 use evermind_storage::data_dir::DiskHistory;
 use evermind_storage::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote};
@@ -84,6 +86,9 @@ pub(crate) struct FakeNode {
     pub(crate) installed: Mutex<Option<(Vote, SnapshotMeta)>>,
     pub(crate) snapshots_dropped: AtomicU64,
     pub(crate) snapshot_stuck: AtomicBool,
+    /// The last script that was shared, and the answer to every lookup.
+    pub(crate) script: Mutex<Option<Script>>,
+    pub(crate) script_lookups: AtomicU64,
 }
 
 impl FakeNode {
@@ -101,6 +106,8 @@ impl FakeNode {
             installed: Mutex::default(),
             snapshots_dropped: AtomicU64::new(0),
             snapshot_stuck: AtomicBool::new(false),
+            script: Mutex::default(),
+            script_lookups: AtomicU64::new(0),
         }
     }
 
@@ -198,6 +205,15 @@ impl PeerHandler for Shared {
     fn leader_preference(&self, from: NodeId, preference: u8) {
         let mut preferences = self.0.preferences.lock().unwrap();
         preferences.push((from, preference));
+    }
+
+    fn keep_script(&self, _tenant: &TenantId, _sha1: [u8; 20], script: Script) {
+        *self.0.script.lock().unwrap() = Some(script);
+    }
+
+    fn find_script(&self, _tenant: &TenantId, _sha1: [u8; 20]) -> Option<Script> {
+        self.0.script_lookups.fetch_add(1, Ordering::Relaxed);
+        self.0.script.lock().unwrap().clone()
     }
 
     fn read_index(&self, _from: NodeId) -> BoxFuture<'_, Result<LogId, NotLeader>> {

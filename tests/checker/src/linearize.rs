@@ -22,7 +22,6 @@ use evermind_lock::claim::LockMode;
 
 use crate::history::clocks::ClockBound;
 use crate::history::freezes::periods;
-use crate::history::redis::RedisOp;
 use crate::history::sessions::sessions;
 use crate::history::{History, Record};
 use crate::rules::counts;
@@ -84,7 +83,7 @@ pub fn check_linearizability(
             frozen.iter().any(|period| period.touches(key, span))
         });
         for call in history.redis.iter().flatten() {
-            if call.key == key && matches!(call.op, RedisOp::Try(..)) {
+            if call.uses(key) && call.op.tried().is_some() {
                 observations.unknown.add_stranger(call.invoked);
             }
         }

@@ -16,7 +16,7 @@ use evermind_lock::command::{Description, KeyHash, KeyId, LicenceId, NodeId, Ses
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::licence::Period;
 use evermind_lock::member::{Member, Role};
-use evermind_lock::names::{LicenceName, NodeName, Owner, Reason, TenantId};
+use evermind_lock::names::{LicenceName, LockValue, NodeName, Owner, Reason, TenantId};
 use evermind_lock::outcome::RevokeReason;
 use evermind_lock::record::RecordKey;
 use evermind_lock::table::LockTable;
@@ -78,6 +78,8 @@ pub enum TableRecord {
     TrustRule(TrustRuleRecord),
     /// The freeze of a target, or the work that remains after its end.
     Freeze(TargetRecord),
+    /// The value of a receipt, and its last ms of cluster time.
+    Receipt(LockValue, u64),
 }
 
 /// The names of the nodes, and the first fencing token. An empty roster is not stored.

@@ -20,6 +20,7 @@ mod long_locks;
 mod members;
 mod multi_key;
 mod pools;
+mod receipts;
 mod sessions;
 mod views;
 mod wait_queue;
@@ -35,9 +36,9 @@ use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::logout::LoginGroup;
 use evermind_lock::member::Member;
-use evermind_lock::names::{Holder, Resource, TenantId};
+use evermind_lock::names::{Holder, LockValue, Resource, TenantId};
 use evermind_lock::outcome::{Decision, Event, Outcome, Refusal, RevokeReason};
-use evermind_lock::record::{ClientKey, RecordKey};
+use evermind_lock::record::{ClientKey, ReceiptKey, RecordKey};
 use evermind_lock::table::EntryContext;
 
 use self::holders::Holding;
@@ -179,6 +180,8 @@ pub struct Model {
     forced: BTreeMap<(Resource, Holder), ForcedReleaseRecord>,
     /// The pinned limits of semaphores, with their expiry.
     pinned: BTreeMap<Resource, (u32, u64)>,
+    /// The value and the expiry of each receipt.
+    receipts: BTreeMap<ReceiptKey, (LockValue, u64)>,
     audit: BTreeMap<AuditId, AuditEvent>,
     global_prefix: Option<String>,
     /// The id of the next node to join; 0 before the cluster is bootstrapped.
@@ -272,7 +275,11 @@ impl Model {
         let outcome = self.act(id, command.action);
         let decision = Decision { log_index, outcome };
         if let Some(id) = id {
-            self.remember_operation(id, decision.clone());
+            let mut kept = decision.clone();
+            if let Outcome::Compared(compared) = &mut kept.outcome {
+                compared.states.clear();
+            }
+            self.remember_operation(id, kept);
         }
         decision
     }

@@ -8,6 +8,7 @@
 mod flood;
 mod honest;
 mod redis;
+mod scripts;
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +28,7 @@ const SOON: Duration = Duration::from_mins(1);
 type Attack = fn(&[Client]) -> Statuses;
 
 /// The attacks, each with a status that the hostile tenant must get if its load is as intended.
-const PHASES: [(&str, Attack, u16); 14] = [
+const PHASES: [(&str, Attack, u16); 20] = [
     ("multi-key-cycles", multi_key_cycles, 200),
     ("huge-session", huge_session, 200),
     ("waits-time-out", waits_time_out, 423),
@@ -38,7 +39,13 @@ const PHASES: [(&str, Attack, u16); 14] = [
     ("limit-changes", limit_changes, 200),
     ("redis-tries", redis::tries, 423),
     ("redis-many-keys", redis::many_keys, 200),
-    ("redis-unknown-scripts", redis::unknown_scripts, 404),
+    ("redis-transactions", redis::transactions, 200),
+    ("redis-unknown-scripts", scripts::unknown, 404),
+    ("redis-compiles", scripts::compiles, 404),
+    ("redis-endless-scripts", scripts::endless, 404),
+    ("redis-slow-instructions", scripts::slow_instructions, 404),
+    ("redis-new-interpreters", scripts::new_interpreters, 200),
+    ("redis-scripts-of-many-keys", scripts::many_keys, 200),
     ("redis-pings", redis::pings_and_sentinels, 200),
     ("redis-unread-replies", redis::unread_replies, 200),
     ("redis-without-a-key", redis::without_a_key, 401),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::sources::{ACQUIRE_OR_RENEW, ENTER, RELEASE};
 use crate::harness::TestCluster;
 use crate::harness::http::Request;
 use crate::harness::licence::Licence;
@@ -16,7 +17,9 @@ fn the_terms_of_an_api_key_apply_and_misuse_is_logged() {
     let cluster = &TestCluster::start_with_redis(&[]);
     nothing_works_without_a_key(cluster);
     each_try_is_an_attempt(cluster);
+    a_script_is_a_try_unless_it_renews(cluster);
     permissions_and_prefixes_apply(cluster);
+    a_script_has_the_terms_of_its_api_key(cluster);
     a_frozen_key_looks_held_and_its_holder_finishes(cluster);
     a_deleted_key_stops_working_on_an_open_connection(cluster);
     an_unknown_script_is_logged_and_counted(cluster);
@@ -24,7 +27,7 @@ fn the_terms_of_an_api_key_apply_and_misuse_is_logged() {
 }
 
 /// Connects to node 2 with a new API key that has these terms.
-fn connect(cluster: &TestCluster, licence: &Licence, mut terms: Value) -> Connection {
+pub(super) fn connect(cluster: &TestCluster, licence: &Licence, mut terms: Value) -> Connection {
     terms["licenceKey"] = json!(licence.key);
     let created = cluster.client(1).send(&Request::json("/api-key", &terms));
     cluster.redis_with(2, &created.text("apiKey"))
@@ -60,6 +63,61 @@ fn each_try_is_an_attempt(cluster: &TestCluster) {
     assert_eq!(redis.call("DELEX k IFEQ a"), Reply::Integer(1));
     assert_eq!(redis.call("EXISTS free"), Reply::Integer(0));
     assert_eq!(cluster.used(1, &licence), 3);
+}
+
+fn a_script_is_a_try_unless_it_renews(cluster: &TestCluster) {
+    let licence = cluster.licence("scripted", &json!({ "limit": 3 }));
+    let mut redis = connect(cluster, &licence, json!({}));
+    for (source, key, holder, expected, used) in [
+        (ACQUIRE_OR_RENEW, "k", "a", 1, 1),
+        (ACQUIRE_OR_RENEW, "k", "a", 1, 1),
+        (ACQUIRE_OR_RENEW, "k", "b", 0, 2),
+        (ENTER, "h", "a", 1, 3),
+        // The quota is used up, and the holders can still finish their work.
+        (ENTER, "h", "a", 2, 3),
+        (ACQUIRE_OR_RENEW, "k", "a", 1, 3),
+        (RELEASE, "k", "a", 1, 3),
+    ] {
+        let reply = redis.eval(source, key, holder);
+        assert_eq!(reply, Reply::Integer(expected), "{source}");
+        assert_eq!(cluster.used(1, &licence), used, "{source}");
+    }
+    assert_error(&redis.eval(ACQUIRE_OR_RENEW, "k", "a"), "NOPERM", "quota");
+}
+
+fn a_script_has_the_terms_of_its_api_key(cluster: &TestCluster) {
+    let licence = cluster.licence("teams", &json!({}));
+    let mut usual = connect(cluster, &licence, json!({}));
+    let mut team = connect(cluster, &licence, json!({ "prefix": "team/" }));
+    let mut stranger = cluster.redis(2);
+    assert_eq!(usual.call("SET vault sesame NX PX 600000"), Reply::ok());
+    // No way in which a script ends may reveal what the node's own copy has shown it.
+    for end in [
+        "return value",
+        "error(value)",
+        "redis.pcall(value)",
+        "return _ENV[value]",
+        "while value == 'sesame' do end",
+    ] {
+        let source = format!("local value = redis.pcall('get', ARGV[1]) or 'free' {end}");
+        for key in ["vault", "unused"] {
+            assert_error(&team.eval(&source, "team/a", key), "NOPERM", "prefix");
+        }
+        let held = stranger.eval(&source, "", "vault");
+        assert_eq!(held, stranger.eval(&source, "", "unused"), "{end}");
+    }
+    let elsewhere = "redis.call('select', 1) return redis.call('get', KEYS[1])";
+    assert_error(&team.eval(elsewhere, "team/a", ""), "NOPERM", "prefix");
+    assert_error(&team.call("WATCH vault"), "NOPERM", "prefix");
+    assert_error(&team.exec(&["GET vault"]), "NOPERM", "prefix");
+    assert_error(
+        &team.call("EVERMIND.TOKEN vault sesame"),
+        "NOPERM",
+        "prefix",
+    );
+
+    let persist = "return redis.call('persist', KEYS[1])";
+    assert_error(&usual.eval(persist, "vault", ""), "LIMIT", "`long_lease`");
 }
 
 fn permissions_and_prefixes_apply(cluster: &TestCluster) {

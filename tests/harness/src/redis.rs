@@ -112,6 +112,28 @@ impl Connection {
         }
     }
 
+    /// Runs a script. `keys` and `args` are space-separated. Panics if there is no reply.
+    #[track_caller]
+    pub fn eval(&mut self, source: &str, keys: &str, args: &str) -> Reply {
+        let count = keys.split_whitespace().count().to_string();
+        let mut words = vec!["EVAL", source, &count];
+        words.extend(keys.split_whitespace().chain(args.split_whitespace()));
+        match self.try_call(&words) {
+            Ok(reply) => reply,
+            Err(error) => panic!("no reply to {source}: {error}"),
+        }
+    }
+
+    /// Queues `lines` in a transaction, and returns the reply to `EXEC`.
+    #[track_caller]
+    pub fn exec(&mut self, lines: &[&str]) -> Reply {
+        assert_eq!(self.call("MULTI"), Reply::ok());
+        for line in lines {
+            self.call(line);
+        }
+        self.call("EXEC")
+    }
+
     /// Returns `true` if the server closes the connection in time without sending more.
     pub fn is_over(&mut self) -> bool {
         self.socket.is_over_by(Instant::now() + self.within)
@@ -126,7 +148,7 @@ impl Connection {
             "+" => Reply::text(rest),
             "-" => Reply::Error(rest.to_owned()),
             ":" => Reply::Integer(rest.parse().map_err(|_| malformed())?),
-            "$" if rest == "-1" => Reply::Null,
+            "$" | "*" if rest == "-1" => Reply::Null,
             "$" => {
                 let bytes = self.socket.receive_bytes(length()? + 2, deadline)?;
                 let text = bytes.strip_suffix(b"\r\n").ok_or_else(malformed)?;

@@ -7,44 +7,53 @@ use super::output::Close;
 use super::session::{Session, close_if_unfit};
 use super::subscriptions::Kind;
 use crate::error::{Error, quoted};
-use crate::lock_command::database;
+use crate::multi::{Queue, Watched};
+use crate::names::database;
 use crate::resp::{Protocol, Reply, integer, is};
 
 /// The version of Redis whose lock commands this listener has. Clients choose commands by it.
 const REDIS_VERSION: &str = "8.4.0";
 
-const TRANSACTION: Error = Error::NotALock(
-    "transactions are not supported; send each command alone, or in a pipeline without MULTI",
-);
-
 impl<B: Backend, S: Socket> Session<B, S> {
     /// Executes a command that [`Session::translate`] has not taken, and sends its replies.
     pub(super) async fn control(&mut self, name: &[u8], args: &[&[u8]]) -> Result<(), Close> {
         let one = |reply: Result<Reply, Error>| reply.map(|reply| vec![reply]);
-        let subscriptions = &mut self.subscriptions;
         let replies = match name.to_ascii_lowercase().as_slice() {
             b"quit" => return Err(self.output.close_with(&Reply::OK)),
-            b"exec" | b"discard" if self.is_in_transaction => {
-                self.is_in_transaction = false;
-                let is_discarded = is(name, "DISCARD");
-                one(is_discarded
-                    .then_some(Reply::OK)
-                    .ok_or(Error::TransactionAborted))
-            }
-            _ if self.is_in_transaction => Err(TRANSACTION),
+            name if self.queue.is_some() => one(self.answer_in_transaction(name, args)),
             b"auth" => one(self.auth(args).await?),
             b"hello" => one(self.hello(args).await?),
             _ if self.client.tenant().is_none() => Err(Error::NoAuth),
-            b"subscribe" => subscriptions.add(&self.listener, Kind::Channel, args),
-            b"psubscribe" => subscriptions.add(&self.listener, Kind::Pattern, args),
-            b"unsubscribe" => Ok(subscriptions.remove(Kind::Channel, args)),
-            b"punsubscribe" => Ok(subscriptions.remove(Kind::Pattern, args)),
+            b"subscribe" => self.subscribe(Kind::Channel, args),
+            b"psubscribe" => self.subscribe(Kind::Pattern, args),
+            b"unsubscribe" => Ok(self.subscriptions.remove(Kind::Channel, args)),
+            b"punsubscribe" => Ok(self.subscriptions.remove(Kind::Pattern, args)),
+            b"script" => one(self.script_command(args).await),
             name => one(self.answer(name, args)),
         };
         for reply in replies.unwrap_or_else(|error| vec![Reply::Error(error)]) {
             self.output.send(reply).await?;
         }
         Ok(())
+    }
+
+    fn subscribe(&mut self, kind: Kind, names: &[&[u8]]) -> Result<Vec<Reply>, Error> {
+        let subscriptions = &mut self.subscriptions;
+        subscriptions.add(&self.listener, &self.client, self.database, kind, names)
+    }
+
+    /// Answers a command between `MULTI` and `EXEC`. `name` is in lower case.
+    fn answer_in_transaction(&mut self, name: &[u8], args: &[&[u8]]) -> Result<Reply, Error> {
+        match name {
+            b"discard" => {
+                self.queue = None;
+                self.watched = Watched::default();
+                Ok(Reply::OK)
+            }
+            b"multi" => Err(Error::invalid("MULTI calls can not be nested")),
+            b"watch" => Err(Error::invalid("WATCH inside MULTI is not allowed")),
+            _ => self.queue.get_or_insert_default().push(name, args),
+        }
     }
 
     /// Answers a command that needs no waiting. `name` is in lower case.
@@ -55,19 +64,17 @@ impl<B: Backend, S: Socket> Session<B, S> {
             (b"ping", [] | [_]) if is_subscriber => {
                 Reply::Array(vec![Reply::text("pong"), Reply::Bulk(args.concat())])
             }
-            (b"ping", []) => Reply::Status("PONG"),
+            (b"ping", []) => Reply::status("PONG"),
             (b"ping" | b"echo", [text]) => Reply::Bulk(text.to_vec()),
             (b"ping", _) => return Err(Error::Arity("ping")),
             (b"echo", _) => return Err(Error::Arity("echo")),
             (b"select", [number]) => {
-                self.scope.database = database(number)?;
+                self.database = database(number)?;
                 Reply::OK
             }
             (b"select", _) => return Err(Error::Arity("select")),
             (b"client", [subcommand, args @ ..]) => self.client_command(subcommand, args)?,
             (b"client", []) => return Err(Error::Arity("client")),
-            (b"script", [subcommand, args @ ..]) => self.script_command(subcommand, args)?,
-            (b"script", []) => return Err(Error::Arity("script")),
             (b"sentinel", _) => self.listener.topology().answer(args)?,
             (b"info", _) => Reply::text(info(self.listener.port)),
             (b"role", _) => Reply::Array(vec![
@@ -75,18 +82,19 @@ impl<B: Backend, S: Socket> Session<B, S> {
                 Reply::Integer(0),
                 Reply::Array(Vec::new()),
             ]),
-            (b"time", _) => {
-                let wall_ms = self.listener.gateway.wall_ms();
-                let parts = [wall_ms / 1_000, wall_ms % 1_000 * 1_000];
-                Reply::Array(parts.map(Reply::text).into())
-            }
+            // A reply is on the disks of a majority anyway, and `INFO` reports no replicas.
+            (b"wait", [_, _]) => Reply::Integer(0),
+            (b"wait", _) => return Err(Error::Arity("wait")),
             (b"multi", _) => {
-                self.is_in_transaction = true;
+                self.queue = Some(Queue::default());
+                Reply::OK
+            }
+            (b"unwatch", _) => {
+                self.watched = Watched::default();
                 Reply::OK
             }
             (b"exec", _) => return Err(Error::invalid("EXEC without MULTI")),
             (b"discard", _) => return Err(Error::invalid("DISCARD without MULTI")),
-            (b"watch", _) => return Err(TRANSACTION),
             (b"cluster", _) => {
                 return Err(Error::invalid("This instance has cluster support disabled"));
             }
@@ -118,7 +126,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
             Some(_) => return Ok(Err(Error::NoProtocol)),
         };
         let mut login = None;
-        let mut owner = Ok(self.scope.owner.clone());
+        let mut owner = Ok(self.owner.clone());
         let mut options = args.get(1..).unwrap_or_default();
         loop {
             options = match options {
@@ -146,7 +154,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
         if self.client.tenant().is_none() {
             return Ok(Err(Error::NoAuth));
         }
-        self.scope.owner = owner;
+        self.owner = owner;
         self.output.protocol = protocol;
         Ok(Ok(Reply::Map(vec![
             ("server", Reply::text("redis")),
@@ -163,26 +171,14 @@ impl<B: Backend, S: Socket> Session<B, S> {
         Ok(match (subcommand.to_ascii_lowercase().as_slice(), args) {
             (b"setinfo", [_, _]) => Reply::OK,
             (b"setname", [name]) => {
-                self.scope.owner = owner_of(name)?;
+                self.owner = owner_of(name)?;
                 Reply::OK
             }
-            (b"getname", []) => self.scope.owner.as_ref().map_or(Reply::Null, Reply::text),
+            (b"getname", []) => self.owner.as_ref().map_or(Reply::Null, Reply::text),
             (b"id", []) => Reply::Integer(self.id),
             (b"setinfo" | b"setname" | b"getname" | b"id", _) => {
                 return Err(Error::Arity("client"));
             }
-            _ => return Err(Error::UnknownSubcommand(quoted(subcommand))),
-        })
-    }
-
-    fn script_command(&self, subcommand: &[u8], args: &[&[u8]]) -> Result<Reply, Error> {
-        Ok(match (subcommand.to_ascii_lowercase().as_slice(), args) {
-            (b"load", [source]) => Reply::text(self.load_script(source)?.0),
-            (b"exists", [_, ..]) => {
-                let found = args.iter().map(|sha1| self.find_script(sha1).is_some());
-                Reply::Array(found.map(|found| Reply::Integer(found.into())).collect())
-            }
-            (b"load" | b"exists", _) => return Err(Error::Arity("script")),
             _ => return Err(Error::UnknownSubcommand(quoted(subcommand))),
         })
     }

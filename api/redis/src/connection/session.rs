@@ -1,20 +1,22 @@
-//! The state of a connection, and the execution of its commands.
+//! The state of a connection, and the execution of its calls.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
-use evermind_api::{Backend, GatewayClient, Operation, Problem, Socket};
-use evermind_lock::conditional::{Compared, Effect, Expected, When};
+use evermind_api::{Backend, GatewayClient, Intent, Problem, Socket};
+use evermind_lock::conditional::TargetState;
+use evermind_lock::names::Owner;
 use evermind_protocol::Code;
 
 use super::listener::Listener;
 use super::output::{Close, Output};
 use super::subscriptions::Subscriptions;
-use crate::commands;
-use crate::error::Error;
-use crate::lock_command::{LockCommand, Scope};
-use crate::resp::{Reply, integer, is};
-use crate::scripts::Script;
+use crate::call::{Body, Call};
+use crate::data::Data;
+use crate::multi::{Queue, Watched};
+use crate::resp::Reply;
+use crate::rounds::{Progress, Rounds};
 
 /// A value of this many bytes is taken for a random token, which no second client has.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -24,11 +26,14 @@ pub(super) struct Session<B, S> {
     pub(super) client: GatewayClient<B>,
     pub(super) output: Output<S>,
     pub(super) id: i64,
-    pub(super) scope: Scope,
+    /// The database from `SELECT`.
+    pub(super) database: u16,
+    /// The name from `CLIENT SETNAME`.
+    pub(super) owner: Option<Owner>,
     pub(super) subscriptions: Subscriptions,
-    /// True from `MULTI` until `EXEC` or `DISCARD`. Refusing `MULTI` itself would let the commands
-    /// that are pipelined behind it run.
-    pub(super) is_in_transaction: bool,
+    pub(super) watched: Watched,
+    /// The transaction, from `MULTI` until `EXEC` or `DISCARD`.
+    pub(super) queue: Option<Queue>,
 }
 
 impl<B: Backend, S: Socket> Session<B, S> {
@@ -38,102 +43,48 @@ impl<B: Backend, S: Socket> Session<B, S> {
             id: 1 + listener.last_id.fetch_add(1, Ordering::Relaxed),
             listener,
             client,
-            scope: Scope::default(),
+            database: 0,
+            owner: None,
             subscriptions: Subscriptions::default(),
-            is_in_transaction: false,
+            watched: Watched::default(),
+            queue: None,
         }
     }
 
-    /// Translates a command on keys or the call of a script. Returns `None` for other commands, and
-    /// if the connection may not send such commands now.
-    pub(super) fn translate(
-        &self,
-        name: &[u8],
-        args: &[&[u8]],
-    ) -> Option<Result<LockCommand, Error>> {
-        if self.is_in_transaction || self.client.tenant().is_none() {
-            None
-        } else if is(name, "EVALSHA") {
-            let find = |sha1| self.find_script(sha1).ok_or(Error::NoScript);
-            Some(self.call_script("evalsha", args, find))
-        } else if is(name, "EVAL") {
-            Some(self.call_script("eval", args, |source| Ok(self.load_script(source)?.1)))
-        } else {
-            commands::translate(&self.scope, name, args)
-        }
-    }
-
-    /// `EVAL script count key… arg…`
-    fn call_script<'a>(
-        &self,
-        command: &'static str,
-        args: &[&'a [u8]],
-        find: impl FnOnce(&'a [u8]) -> Result<&'static Script, Error>,
-    ) -> Result<LockCommand, Error> {
-        let [script, count, rest @ ..] = args else {
-            return Err(Error::Arity(command));
-        };
-        let count = usize::try_from(integer(count)?)
-            .map_err(|_| Error::invalid("Number of keys can't be negative"))?;
-        let (keys, args) = rest.split_at_checked(count).ok_or(Error::invalid(
-            "Number of keys can't be greater than number of args",
-        ))?;
-        find(script)?.call(&self.scope, keys, args)
-    }
-
-    pub(super) fn find_script(&self, sha1: &[u8]) -> Option<&'static Script> {
-        self.listener.scripts.find(self.client.tenant()?, sha1)
-    }
-
-    /// Recognises a script, and returns it with its SHA-1.
-    pub(super) fn load_script(&self, source: &[u8]) -> Result<(String, &'static Script), Error> {
-        let tenant = self.client.tenant().ok_or(Error::NoAuth)?;
-        let listener = &self.listener;
-        listener.scripts.load(tenant, source).map_err(|unknown| {
-            listener.gateway.count_unknown_script();
-            if let Some(times) = listener.warnings.due((tenant.clone(), "script")) {
-                tracing::warn!(
-                    %tenant,
-                    client = %self.client.address(),
-                    sha1 = unknown.sha1,
-                    times,
-                    "a Redis client sent a script that is not a known lock script; logged at most once a minute for each tenant"
-                );
-            }
-            unknown.error
-        })
-    }
-
-    /// Decides `commands`, which it empties, and sends their replies.
-    pub(super) async fn run(&mut self, commands: &mut Vec<LockCommand>) -> Result<(), Close> {
-        if commands.is_empty() {
+    /// Decides `calls`, which it empties, and sends their replies.
+    pub(super) async fn run(&mut self, calls: &mut Vec<Call<'_>>) -> Result<(), Close> {
+        if calls.is_empty() {
             return Ok(());
         }
-        let (operations, renderers): (Vec<_>, Vec<_>) = commands
-            .drain(..)
-            .map(|LockCommand { operation, render }| {
-                let is_try = is_try_with_token(&operation);
-                (operation, (render, is_try))
-            })
-            .unzip();
-        let outcomes = match self.client.run(operations).await {
-            Ok(outcomes) => outcomes,
+        let began = Instant::now();
+        let mut calls: Vec<_> = calls.drain(..).map(Progress::new).collect();
+        let _permits = match self.client.begin(calls.len()).await {
+            Ok(mut pipeline) => {
+                let mut rounds = Rounds {
+                    pipeline: &mut pipeline,
+                    interpreters: &self.listener.interpreters,
+                    owner: self.owner.as_ref(),
+                    began: tokio::time::Instant::now(),
+                };
+                rounds.run(&mut calls).await;
+                Some(pipeline.finish())
+            }
             Err(problem) => {
-                for _ in renderers {
-                    self.output.send(Reply::Error((&problem).into())).await?;
+                for progress in &mut calls {
+                    progress.intent = Some(progress.call.intent(None));
+                    progress.reply = Some(Err(problem.clone()));
                 }
-                return close_if_unfit(&problem);
+                None
             }
         };
+        let duration = began.elapsed();
+        for progress in &calls {
+            self.count(progress, duration);
+        }
         let mut after = Ok(());
-        for (outcome, (render, is_try)) in outcomes.each.iter().zip(renderers) {
-            let reply = match outcome {
-                Ok(compared) => {
-                    if is_try {
-                        self.warn_if_own_lock(compared);
-                    }
-                    render(compared)
-                }
+        for mut progress in calls {
+            let reply = match progress.reply.take().expect("every call is finished") {
+                Ok(reply) => reply,
                 Err(problem)
                     if evermind_lock::mutant!(UnknownOutcomeAsNull)
                         && problem.code() == Code::OutcomeUnknown =>
@@ -143,18 +94,64 @@ impl<B: Backend, S: Socket> Session<B, S> {
                 // Any reply would be taken for a refusal. Clients know that a lost connection is not.
                 Err(problem) if problem.code() == Code::OutcomeUnknown => return Err(Close),
                 Err(problem) => {
-                    after = after.and(close_if_unfit(problem));
-                    Reply::Error(problem.into())
+                    after = after.and(close_if_unfit(&problem));
+                    Reply::Error((&problem).into())
                 }
             };
+            let reply = self.note_states(&progress, reply);
             self.output.send(reply).await?;
         }
         after
     }
 
+    /// Updates the watched keys after a call, and returns its reply.
+    fn note_states(&mut self, progress: &Progress<'_>, reply: Reply) -> Reply {
+        let is_watch = matches!(progress.call.body, Body::Watch(_));
+        let found = progress.call.targets().keys().zip(&progress.states);
+        let observed = self.watched.observe(found, is_watch);
+        let reply = observed.map_or_else(Reply::Error, |()| reply);
+        if is_watch && reply != Reply::OK {
+            self.watched.spoil();
+        }
+        reply
+    }
+
+    /// Counts a finished call with the outcome that the same request has over HTTP.
+    fn count(&self, progress: &Progress<'_>, duration: Duration) {
+        if let (Body::Script { script, .. }, Some(Ok(Reply::Error(error)))) =
+            (&progress.call.body, &progress.reply)
+        {
+            self.listener.report_if_refused(&self.client, script, error);
+        }
+        let Some(intent) = progress.intent else {
+            return;
+        };
+        let is_watch = matches!(progress.call.body, Body::Watch(_));
+        let intent = if is_watch { Intent::Read } else { intent };
+        let failure = match (&progress.reply, intent) {
+            (Some(Err(problem)), _) => Some(problem.code()),
+            _ if progress.has_written => None,
+            (_, Intent::Read) => None,
+            (_, Intent::Acquire) => {
+                self.warn_if_own_lock(progress);
+                Some(Code::LockHeld)
+            }
+            _ if progress.states.contains(&TargetState::Free) => Some(Code::LockNotFound),
+            _ => Some(Code::NotOwner),
+        };
+        self.client.count(intent, failure, duration);
+    }
+
     /// Logs the pattern of a Redlock client that takes the nodes for independent servers.
-    fn warn_if_own_lock(&self, compared: &Compared) {
-        if compared.equal > 0
+    fn warn_if_own_lock(&self, failed: &Progress<'_>) {
+        let mut tries = failed.call.targets().values().zip(&failed.states);
+        let is_own = tries.any(|pair| match pair {
+            (Some(tried), TargetState::Stored { value, .. }) => {
+                tried.value == *value && Data::decode(value).holder().len() >= TOKEN_BYTES_MIN
+            }
+            _ => false,
+        });
+        if is_own
             && let Some(tenant) = self.client.tenant()
             && let Some(times) = self.listener.warnings.due((tenant.clone(), "redlock"))
         {
@@ -174,12 +171,4 @@ pub(super) fn close_if_unfit(problem: &Problem) -> Result<(), Close> {
         return Err(Close);
     }
     Ok(())
-}
-
-fn is_try_with_token(operation: &Operation) -> bool {
-    matches!(
-        (&operation.expected, &operation.effect),
-        (Expected::Value(value), Effect::Put(put))
-            if put.when == When::Absent && value.as_bytes().len() >= TOKEN_BYTES_MIN
-    )
 }

@@ -1,46 +1,58 @@
-//! Subscriptions to the channels of a Sentinel. Only `+switch-master` has messages.
+//! Subscriptions. The only channels are those of a Sentinel, and those of Redisson's locks.
+
+mod lock_channels;
+mod sentinel_channels;
 
 use std::collections::BTreeSet;
 
-use evermind_api::Backend;
+use evermind_api::{Backend, GatewayClient};
 
+use self::lock_channels::LockChannels;
+use self::sentinel_channels::SentinelChannels;
 use super::listener::Listener;
 use crate::error::Error;
+use crate::names::LOCK_CHANNEL;
 use crate::resp::Reply;
-use crate::sentinel::{Address, switch_message};
-
-const SWITCH_MASTER: &[u8] = b"+switch-master";
-const SUBSCRIPTIONS_MAX: usize = 32;
-const CHANNEL_BYTES_MAX: usize = 64;
-
-const NOT_A_SENTINEL_CHANNEL: Error = Error::NotALock(
-    "only the channels of a Sentinel exist; use a lock that polls, or an Evermind client, which waits in a queue",
-);
 
 /// The two kinds of subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Channel,
-    /// Only the pattern `*` is allowed.
+    /// Only the pattern `*` is allowed, and it matches only the channels of a Sentinel.
     Pattern,
+}
+
+/// A reason to write to a connection that has sent no command.
+pub(super) enum Notice {
+    /// These messages announce another leader.
+    Leader(Vec<Reply>),
+    /// This many locks may have become free. The connection waits for its tenant's turn, checks its
+    /// API key and the node, and sends [`Subscriptions::take_wake_ups`].
+    Locks(usize),
 }
 
 #[derive(Default)]
 pub(super) struct Subscriptions {
-    names: BTreeSet<(Kind, Vec<u8>)>,
-    /// The master that the client is assumed to know.
-    master: Option<Address>,
+    sentinel: SentinelChannels,
+    locks: LockChannels,
 }
 
 impl Subscriptions {
     pub(super) fn is_empty(&self) -> bool {
-        self.names.is_empty()
+        self.len() == 0
     }
 
-    /// Subscribes to all of `names` or none, and returns a confirmation for each.
+    fn len(&self) -> usize {
+        self.sentinel.names.len() + self.locks.names().len()
+    }
+
+    /// Subscribes to all of `names` or none, and returns a confirmation for each, followed by the
+    /// first messages. The channel of a lock refers to a key in `database`.
     pub(super) fn add<B: Backend>(
         &mut self,
         listener: &Listener<B>,
+        client: &GatewayClient<B>,
+        database: u16,
         kind: Kind,
         names: &[&[u8]],
     ) -> Result<Vec<Reply>, Error> {
@@ -48,24 +60,32 @@ impl Subscriptions {
             Kind::Channel => "subscribe",
             Kind::Pattern => "psubscribe",
         };
-        let is_allowed = |name: &&[u8]| match kind {
-            Kind::Channel => is_sentinel_channel(name),
-            Kind::Pattern => *name == b"*",
-        };
         if names.is_empty() {
             return Err(Error::Arity(command));
         }
-        if !names.iter().all(is_allowed) || self.names.len() + names.len() > SUBSCRIPTIONS_MAX {
-            return Err(NOT_A_SENTINEL_CHANNEL);
+        let is_of_lock = |name: &[u8]| kind == Kind::Channel && name.starts_with(LOCK_CHANNEL);
+        let (of_locks, others): (Vec<&[u8]>, Vec<&[u8]>) =
+            names.iter().copied().partition(|name| is_of_lock(name));
+        let mut new_locks: BTreeSet<&[u8]> = of_locks.iter().copied().collect();
+        new_locks.retain(|name| !self.locks.contains(name));
+        let mut count = self.len();
+
+        self.sentinel.prepare(listener, kind, &others)?;
+        let messages = self
+            .locks
+            .add(&listener.gateway, client, database, &new_locks)?;
+        let mut replies = Vec::new();
+        for &name in names {
+            let is_new = if is_of_lock(name) {
+                new_locks.remove(name)
+            } else {
+                self.sentinel.names.insert((kind, name.to_vec()))
+            };
+            count += usize::from(is_new);
+            replies.push(confirmation(command, Reply::Bulk(name.to_vec()), count));
         }
-        if self.is_empty() {
-            self.master = Some(listener.topology().master()?.clone());
-        }
-        let confirmations = names.iter().map(|name| {
-            self.names.insert((kind, name.to_vec()));
-            self.confirmation(command, Reply::Bulk(name.to_vec()))
-        });
-        Ok(confirmations.collect())
+        replies.extend(messages);
+        Ok(replies)
     }
 
     /// Ends the subscriptions to `names`, or all of `kind`, and returns a confirmation for each.
@@ -76,57 +96,45 @@ impl Subscriptions {
         };
         let mut names: Vec<_> = names.iter().map(|name| name.to_vec()).collect();
         if names.is_empty() {
-            let own = self.names.iter().filter(|(of, _)| *of == kind);
+            let own = self.sentinel.names.iter().filter(|(of, _)| *of == kind);
             names.extend(own.map(|(_, name)| name.clone()));
+            if kind == Kind::Channel {
+                names.extend(self.locks.names().cloned());
+            }
         }
         if names.is_empty() {
-            return vec![self.confirmation(command, Reply::Null)];
+            return vec![confirmation(command, Reply::Null, self.len())];
         }
         let confirmations = names.into_iter().map(|name| {
-            self.names.remove(&(kind, name.clone()));
-            self.confirmation(command, Reply::Bulk(name))
+            self.sentinel.names.remove(&(kind, name.clone()));
+            if kind == Kind::Channel {
+                self.locks.remove(&name);
+            }
+            confirmation(command, Reply::Bulk(name), self.len())
         });
         confirmations.collect()
     }
 
-    fn confirmation(&self, command: &str, name: Reply) -> Reply {
-        let count = i64::try_from(self.names.len()).expect("there are few subscriptions");
-        Reply::Push(vec![Reply::text(command), name, Reply::Integer(count)])
+    /// Waits for the next notice. Cancel-safe.
+    pub(super) async fn next_notice<B: Backend>(&mut self, listener: &Listener<B>) -> Notice {
+        tokio::select! {
+            biased;
+            messages = self.sentinel.next_messages(listener) => Notice::Leader(messages),
+            due_count = self.locks.changed() => Notice::Locks(due_count),
+        }
     }
 
-    /// Waits for another leader, and returns the messages that announce it. Cancel-safe.
-    pub(super) async fn next_messages<B: Backend>(&mut self, listener: &Listener<B>) -> Vec<Reply> {
-        let Some(old) = self.master.as_mut().filter(|_| !self.names.is_empty()) else {
-            return std::future::pending().await;
-        };
-        let leader = listener.gateway.next_leader(Some(old.node)).await;
-        let topology = listener.topology();
-        let Some(new) = topology.address(leader) else {
-            old.node = leader;
-            return Vec::new();
-        };
-        let channel = Reply::Bulk(SWITCH_MASTER.to_vec());
-        let text = Reply::text(switch_message(old, new));
-        old.clone_from(new);
-        let messages = self.names.iter().filter_map(|(kind, name)| {
-            let mut message = match kind {
-                Kind::Channel if name == SWITCH_MASTER => vec![Reply::text("message")],
-                Kind::Channel => return None,
-                Kind::Pattern => vec![Reply::text("pmessage"), Reply::Bulk(name.clone())],
-            };
-            message.extend([channel.clone(), text.clone()]);
-            Some(Reply::Push(message))
-        });
-        messages.collect()
+    /// Returns the messages for the locks that have become free. After an error, the connection
+    /// must be closed.
+    pub(super) fn take_wake_ups<B: Backend>(
+        &mut self,
+        client: &GatewayClient<B>,
+    ) -> Result<Vec<Reply>, Error> {
+        self.locks.take_messages(client)
     }
 }
 
-/// Returns `true` for the name of an event of Redis Sentinel. Lettuce subscribes to the three that
-/// have no sign.
-fn is_sentinel_channel(name: &[u8]) -> bool {
-    match name {
-        [b'+' | b'-', ..] => name.len() <= CHANNEL_BYTES_MAX,
-        b"failover-end" | b"failover-end-for-timeout" | b"fix-slave-config" => true,
-        _ => false,
-    }
+fn confirmation(command: &str, name: Reply, count: usize) -> Reply {
+    let count = i64::try_from(count).expect("there are few subscriptions");
+    Reply::Push(vec![Reply::text(command), name, Reply::Integer(count)])
 }

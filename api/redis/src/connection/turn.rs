@@ -6,7 +6,7 @@ use crate::resp::{self, Frame, ProtocolError, is};
 
 /// Parsing this many bytes takes about as long as starting one operation.
 const BYTES_PER_OPERATION: usize = 512;
-/// Recognising this many bytes of a script does too.
+/// Hashing and compiling this many bytes of a script does too.
 const SCRIPT_BYTES_PER_OPERATION: usize = 64;
 /// The cost of a command that reads the status of the cluster, in operations.
 const SENTINEL_COST: usize = 16;

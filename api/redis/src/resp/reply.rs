@@ -1,5 +1,6 @@
 //! Encodes replies.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::Write as _;
 
@@ -15,11 +16,13 @@ pub(crate) enum Protocol {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Reply {
-    Status(&'static str),
+    Status(Cow<'static, str>),
     Error(Error),
     Integer(i64),
     Bulk(Vec<u8>),
     Null,
+    /// The reply of a transaction whose watched keys have changed.
+    NullArray,
     Array(Vec<Reply>),
     /// In RESP2, an array of names and values.
     Map(Vec<(&'static str, Reply)>),
@@ -28,7 +31,11 @@ pub(crate) enum Reply {
 }
 
 impl Reply {
-    pub(crate) const OK: Self = Self::Status("OK");
+    pub(crate) const OK: Self = Self::status("OK");
+
+    pub(crate) const fn status(text: &'static str) -> Self {
+        Self::Status(Cow::Borrowed(text))
+    }
 
     /// Returns a bulk string.
     pub(crate) fn text(text: impl Display) -> Self {
@@ -38,12 +45,13 @@ impl Reply {
     pub(crate) fn encode(&self, protocol: Protocol, output: &mut Vec<u8>) {
         let is_resp3 = protocol == Protocol::Resp3;
         match self {
-            Self::Status(status) => line(output, '+', status),
+            Self::Status(status) => line(output, '+', status.replace(['\r', '\n'], " ")),
             Self::Error(error) => line(output, '-', error.to_string().replace(['\r', '\n'], " ")),
             Self::Integer(number) => line(output, ':', number),
             Self::Bulk(bytes) => bulk(output, bytes),
-            Self::Null if is_resp3 => line(output, '_', ""),
+            Self::Null | Self::NullArray if is_resp3 => line(output, '_', ""),
             Self::Null => line(output, '$', -1),
+            Self::NullArray => line(output, '*', -1),
             Self::Array(items) | Self::Push(items) => {
                 let is_push = is_resp3 && matches!(self, Self::Push(_));
                 line(output, if is_push { '>' } else { '*' }, items.len());

@@ -5,10 +5,10 @@
 
 use crate::error::Error;
 
-/// Maximum bytes in one command: as many as in the head of an HTTP request.
-const COMMAND_BYTES_MAX: usize = 32 * 1024;
-/// Maximum words in one command. A script with 64 keys has about 70.
-const WORDS_MAX: usize = 256;
+/// Maximum bytes in one command: enough for Redisson to renew 100 locks with the longest keys.
+pub(crate) const COMMAND_BYTES_MAX: usize = 64 * 1024;
+/// Maximum words in one command. A script with 128 keys has about 260.
+pub(crate) const WORDS_MAX: usize = 512;
 /// Maximum bytes in an inline command, as health checks and people send it.
 const INLINE_BYTES_MAX: usize = 1024;
 /// Maximum bytes in a line that has a count or a length.

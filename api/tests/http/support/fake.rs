@@ -22,7 +22,7 @@ use evermind_lock::view::{LocksPage, PageSize};
 use evermind_raft::api::{
     AcceptedAt, ClusterStatus, Consistency, MemberState, MemberStatus, NodeError, Role, WantedRole,
 };
-use evermind_raft::node::{EventPosition, LockEventLog, NodeMetrics};
+use evermind_raft::node::{EventPosition, LockEventLog, NodeMetrics, ScriptCache};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::watch;
 
@@ -82,6 +82,7 @@ pub(crate) struct Fake {
     pub(crate) state: watch::Sender<State>,
     pub(crate) events: Events,
     pub(crate) history: Arc<SharedHistory>,
+    scripts: Arc<ScriptCache>,
 }
 
 impl Fake {
@@ -107,6 +108,7 @@ impl Fake {
             state: watch::Sender::new(state),
             events,
             history: Arc::default(),
+            scripts: Arc::default(),
         }
     }
 
@@ -401,6 +403,18 @@ impl Backend for Fake {
         } else {
             MemberState::Unreachable
         }
+    }
+
+    fn scripts(&self) -> &ScriptCache {
+        &self.scripts
+    }
+
+    async fn share_script(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>) {
+        self.scripts.keep(tenant, sha1, source, true);
+    }
+
+    async fn find_script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
+        self.scripts.get(tenant, sha1)
     }
 
     async fn backup(&self) -> Result<BoxStream<'static, Bytes>, NodeError> {

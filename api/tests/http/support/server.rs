@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_api::{Access, AdminTokens, App, AuditFile, Limits, MetricsAccess, serve};
+use evermind_api::{Access, AdminTokens, App, AuditFile, Gateway, Limits, MetricsAccess, serve};
 use evermind_lock::outcome::{Outcome, Refusal};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -34,6 +34,7 @@ fn admin_tokens() -> Option<AdminTokens> {
 pub(crate) struct Server {
     pub(crate) address: SocketAddr,
     pub(crate) fake: Fake,
+    pub(crate) gateway: Gateway<Fake>,
     app: App,
     shutdown: Option<oneshot::Sender<()>>,
     serving: JoinHandle<()>,
@@ -109,7 +110,7 @@ impl Server {
         rustix::net::sockopt::set_socket_send_buffer_size(&listener, 4 * 1024).unwrap();
         let address = listener.local_addr().unwrap();
         let (shutdown, wanted) = oneshot::channel();
-        let app = App::new(fake.clone(), limits, access);
+        let (app, gateway) = App::with_gateway(fake.clone(), limits, access);
         app.reload(admin_tokens(), MetricsAccess::Off, None);
         let serving = tokio::spawn(serve(listener, app.clone(), async move {
             let _ = wanted.await;
@@ -117,6 +118,7 @@ impl Server {
         Self {
             address,
             fake,
+            gateway,
             app,
             shutdown: Some(shutdown),
             serving,

@@ -56,7 +56,7 @@ pub enum NameError {
         "must be a DNS name or an IP address of up to {NODE_NAME_BYTES_MAX} bytes, without a port"
     )]
     NodeName,
-    /// The value of a grant is up to 1024 bytes.
+    /// The value of a grant is up to 1027 bytes.
     #[error("must be at most {VALUE_BYTES_MAX} bytes")]
     Value,
 }

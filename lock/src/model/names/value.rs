@@ -9,7 +9,7 @@ use triomphe::ThinArc;
 use super::error::NameError;
 use crate::limits::{VALUE_BYTES_MAX, text_bytes};
 
-/// The value of a grant from a [`crate::conditional::Conditional`]: 0 to 1,024 bytes of any kind.
+/// The value of a grant from a [`crate::conditional::Conditional`]: 0 to 1,027 bytes of any kind.
 /// Several grants may have the same value. Cheap to clone, and one word in size.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LockValue(ThinArc<(), u8>);

@@ -76,6 +76,7 @@ fn tables() -> String {
         LIST_RESPONSES,
         QUEUED_LISTINGS,
         SUBSCRIBERS,
+        WATCHED_LOCKS,
         QUEUED_KEEP_ALIVES,
     ];
     let semaphores = [

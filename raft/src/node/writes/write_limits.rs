@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use evermind_admission::limits::{ACQUIRES, FORCED_CHANGES, KEEP_ALIVES, RELEASES};
 use evermind_admission::{KeyedSemaphore, Permit, Refusal, SemaphoreLimit};
-use evermind_lock::command::{Action, SessionStep};
+use evermind_lock::command::{Action, Conditional, SessionStep};
 use evermind_lock::names::TenantId;
 
 /// A class of operations, and the index of its semaphore in [`WriteLimits`].
@@ -67,10 +67,15 @@ impl WriteLimits {
             Action::Extend(extend) => (Class::Release, extend.keys.count() as usize),
             Action::Release(release) => (Class::Release, release.keys.count() as usize),
             // Clients poll with tries and reads, which must not delay releases.
-            Action::Conditional(action) if action.effect.is_by_holder() => {
-                (Class::Release, action.keys.count() as usize)
+            Action::Conditional(Conditional { steps, .. }) => {
+                let is_by_holder = steps.has_writes() && !steps.may_grant();
+                let class = if is_by_holder {
+                    Class::Release
+                } else {
+                    Class::Acquire
+                };
+                (class, steps.as_slice().len())
             }
-            Action::Conditional(action) => (Class::Acquire, action.keys.count() as usize),
             Action::Session(command) if command.step == SessionStep::KeepAlive => {
                 (Class::KeepAlive, 1)
             }

@@ -8,6 +8,7 @@
 use bytes::{Buf, Bytes};
 use evermind_advice::history::Coverage;
 use evermind_lock::command::{Command, NodeId};
+use evermind_lock::names::TenantId;
 use evermind_storage::codec::{self, CodecError};
 use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
 use evermind_storage::types::{SnapshotMeta, TypeConfig, Vote};
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::frame::frame;
 use crate::peer::handler::{HandlerError, HealthReport};
+use crate::peer::script::Script;
 
 const REASON_BYTES_MAX: usize = 256;
 
@@ -118,6 +120,10 @@ pub(crate) enum Call {
     History(HistoryCall),
     /// Reports the sender's state, and requests the receiver's.
     Health(HealthReport),
+    /// Asks the receiver to keep a tenant's script.
+    KeepScript(TenantId, Script),
+    /// Requests the tenant's script with this SHA-1.
+    FindScript(TenantId, [u8; 20]),
 }
 
 /// A request for the receiver's history of locks, which must have reached `log_index`.
@@ -191,6 +197,7 @@ pub(crate) enum Reply {
         is_last: bool,
     },
     Health(HealthReport),
+    Script(Option<Script>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

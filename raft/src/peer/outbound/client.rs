@@ -158,10 +158,16 @@ impl PeerClient {
 
     /// Notifies the connected peers, without waiting, that a committed entry is synced to disk.
     pub(crate) fn tell_synced(&self, entry: LogIdRecord) {
-        let peers: Vec<_> = self.0.peers.lock().values().map(Arc::clone).collect();
-        for connection in peers.iter().filter_map(|peer| peer.control.current()) {
+        for connection in self.control_connections() {
             connection.tell(Call::Synced(entry));
         }
+    }
+
+    /// Returns the control connections that are up, in the order of the peers' ids.
+    pub(super) fn control_connections(&self) -> Vec<Arc<Control>> {
+        let peers = self.0.peers.lock();
+        let connections = peers.values().filter_map(|peer| peer.control.current());
+        connections.collect()
     }
 
     /// Returns `true` if the connections are up on which reads and writes are sent to `node`.

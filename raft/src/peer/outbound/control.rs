@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use evermind_admission::RoundRobin;
+use evermind_lock::names::TenantId;
 use tokio::time::timeout;
 
 use super::connection::{OutboundProtocol, RequestSender};
@@ -12,12 +14,13 @@ use crate::peer::codec::messages::{
     Call, CallFrame, Kind, MessageError, Reply, ReplyFrame, decode,
 };
 use crate::peer::endpoint::PeerEndpoint;
-use crate::peer::limits::CALLS_IN_FLIGHT_MAX;
+use crate::peer::limits::{CALLS_IN_FLIGHT_MAX, TENANT_CALLS_IN_FLIGHT_MAX};
 use crate::peer::purpose::Purpose;
 
 pub(in crate::peer) struct Control {
     requests: RequestSender,
     in_flight: InFlight<Reply>,
+    tenant_turns: RoundRobin,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -41,6 +44,24 @@ impl Control {
             Ok(reply) => reply.ok_or(CallError::Lost),
             Err(_) => Err(CallError::TooSlow),
         }
+    }
+
+    /// Waits for the turn of `tenant`, and then makes the RPC that `call` returns, if any. A tenant
+    /// has one RPC in flight, so clients cannot crowd out consensus or each other.
+    pub(super) async fn call_in_turn(
+        &self,
+        tenant: &TenantId,
+        call: impl FnOnce() -> Option<Call>,
+    ) -> Option<Reply> {
+        let turn = self.tenant_turns.acquire(Some(tenant)).await;
+        let request = self.send(call()?).ok()?;
+        // The turn must last until the reply or the close, even if the caller gives up.
+        let replied = tokio::spawn(async move {
+            let reply = request.reply().await;
+            drop(turn);
+            reply
+        });
+        replied.await.ok().flatten()
     }
 
     /// Sends a best-effort RPC, without waiting for the reply or reporting errors.
@@ -72,6 +93,7 @@ impl OutboundProtocol for Control {
         Self {
             requests,
             in_flight: InFlight::new(CALLS_IN_FLIGHT_MAX),
+            tenant_turns: RoundRobin::new(TENANT_CALLS_IN_FLIGHT_MAX),
         }
     }
 

@@ -209,6 +209,9 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
             let sweep = (1_u8, Some(text(KEY_BYTES_MAX)));
             FREEZES_MAX * record(key, (18_u8, Some(freeze), Some(sweep)))
         },
+        RecordKey::Receipt(_) => {
+            RECEIPTS_MAX * record((19_u8, long(), ID), (19_u8, text(RECEIPT_BYTES_MAX), N))
+        },
         RecordKey::Logouts(_) => {
             let logins = vec![(N, [0_u8; 12]); LOGOUTS_PER_GROUP_MAX];
             (LICENCES_MAX + 1) * record((16_u8, [0_u8; 8]), (16_u8, logins))

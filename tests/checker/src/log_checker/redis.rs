@@ -1,161 +1,193 @@
 //! W0, W1, W3 and W4 for Redis clients, whose replies name no log entry.
 //!
-//! Each reply needs an entry of its own that has its command and its result, and was applied between
-//! the command and the reply. Each entry that was not refused needs a command of its own, with that
-//! reply or without any. So an error means no effect, and a lost connection at most one.
+//! A call can have several entries. Each reply needs an entry of its own between the command and
+//! the reply, which has made exactly the writes that the command makes on that entry's states. Each
+//! entry that has written needs a command of its own, with that reply or without any. So an error
+//! means no effect, and a lost connection at most one. Only a prolongation takes its reply and its
+//! writes from the states of an earlier entry.
 
+mod commands;
+mod entry;
 pub(super) mod matching;
+mod situations;
 
 use std::collections::BTreeMap;
 
-use evermind_lock::conditional::{Compared, Conditional, Effect, Expected, Put, When};
-use evermind_lock::names::Owner;
-
+pub(super) use self::entry::Entry;
 use self::matching::unmatched;
 use super::broken;
 use crate::check::Check;
-use crate::history::redis::{RedisCall, RedisOp, RedisReply};
-use crate::history::{History, NO_EXPIRY};
+use crate::history::History;
+use crate::history::redis::{RedisCall, RedisOp};
 use crate::rules::describe;
 use crate::verdict::Verdict;
 
-/// The value that `GET` shows for a lock that has none.
-const NATIVE_VALUE: &str = "(held through the Evermind API)";
-
-/// A conditional action that the reference model has not refused, at its first entry.
-#[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) index: u64,
-    pub(super) action: Conditional,
-    pub(super) compared: Compared,
-}
-
-impl Entry {
-    /// Returns `true` if the entry has the command of `call`, and was applied while that could.
-    fn is_of(&self, call: &RedisCall) -> bool {
-        let (before, after) = call.applied;
-        let is_in_time = self.index > before && (self.index <= after || call.reply.is_unknown());
-        is_in_time
-            && matches!(self.action.keys.as_slice(), [key] if key.as_str() == call.key)
-            && self.has_command(call)
-    }
-
-    fn has_command(&self, call: &RedisCall) -> bool {
-        let Conditional {
-            expected, effect, ..
-        } = &self.action;
-        let expects = |value: &str| match expected {
-            Expected::Value(whole) => whole.as_bytes() == value.as_bytes(),
-            Expected::Any | Expected::Prefix(_) => false,
-        };
-        let stores = |put: &Put, value: &str, lease_ms: u64| {
-            (put.value.as_bytes(), put.lease_ms) == (value.as_bytes(), lease_ms)
-                && put.owner.as_ref().map(Owner::as_str) == Some(&call.client)
-        };
-        match (&call.op, effect) {
-            (RedisOp::Try(value, ms), Effect::Put(put)) => {
-                put.when == When::Absent && stores(put, value, *ms)
-            }
-            (RedisOp::Renew(value, ms), Effect::Put(put)) => {
-                put.when == When::Equal && expects(value) && stores(put, value, *ms)
-            }
-            (RedisOp::Release(value), Effect::Release) => expects(value),
-            (RedisOp::Delete, Effect::Release) | (RedisOp::Get | RedisOp::Pttl, Effect::Read) => {
-                *expected == Expected::Any
-            }
-            _ => false,
-        }
-    }
-
-    /// The reply that `docs/reference/redis.md` specifies.
-    fn reply(&self, op: &RedisOp) -> RedisReply {
-        let found = &self.compared;
-        match op {
-            RedisOp::Try(..) | RedisOp::Renew(..) if found.changed > 0 => RedisReply::Ok,
-            RedisOp::Try(..) | RedisOp::Renew(..) => RedisReply::Null,
-            RedisOp::Release(_) | RedisOp::Delete => RedisReply::Integer(found.changed.into()),
-            RedisOp::Get if found.absent > 0 => RedisReply::Null,
-            RedisOp::Get => RedisReply::Text(match &found.value {
-                Some(value) => String::from_utf8_lossy(value.as_bytes()).into_owned(),
-                None => NATIVE_VALUE.to_owned(),
-            }),
-            RedisOp::Pttl if found.absent > 0 => RedisReply::Integer(-2),
-            RedisOp::Pttl if found.left_ms == NO_EXPIRY => RedisReply::Integer(-1),
-            RedisOp::Pttl => RedisReply::Integer(found.left_ms.cast_signed()),
-        }
-    }
-
-    fn fits(&self, call: &RedisCall) -> bool {
-        self.is_of(call) && (call.reply.is_unknown() || call.reply == self.reply(&call.op))
-    }
-}
-
-fn is_decided(call: &RedisCall) -> bool {
-    !call.reply.is_unknown() && !matches!(call.reply, RedisReply::Error(_))
+/// A call, and the positions of its possible entries.
+struct Linked<'a> {
+    call: &'a RedisCall,
+    /// The entries that the call may have proposed.
+    proposed: Vec<usize>,
+    /// The entries among these that may have been its last.
+    deciding: Vec<usize>,
 }
 
 pub(super) fn check(history: &History, entries: &[Entry], verdict: &mut Verdict) {
-    let calls: Vec<_> = history.redis.iter().flatten().collect();
-    let mut entries_of = vec![Vec::new(); calls.len()];
-    let mut calls_of = vec![Vec::new(); entries.len()];
-    for (number, call) in calls.iter().enumerate() {
-        for (at, _) in entries.iter().enumerate().filter(|(_, e)| e.fits(call)) {
-            entries_of[number].push(at);
-            calls_of[at].push(number);
-        }
-    }
-
+    let calls = link(history, entries);
+    check_replies(&calls, entries, verdict);
+    check_charges(&calls, entries, verdict);
+    let calls_of = invert(calls.iter().map(|linked| &linked.deciding), entries.len());
     // If each side has a matching, one matching serves both (Mendelsohn and Dulmage, 1958).
-    let decided = (0..calls.len()).filter(|number| is_decided(calls[*number]));
-    for number in unmatched(decided, &entries_of) {
-        let call = calls[number];
-        let (check, why) = match entries.iter().find(|entry| entry.is_of(call)) {
-            None => (Check::Durability, "no entry has this command".to_owned()),
-            Some(entry) if entries_of[number].is_empty() => (
-                Check::SpecifiedResult,
-                format!("entry {} gives {:?}", entry.index, entry.reply(&call.op)),
-            ),
-            Some(_) => (Check::ExactlyOnce, "its entry answered another".to_owned()),
-        };
-        let what = format!("{why}: {}", describe::redis_call(call));
-        broken(verdict, check, what);
-    }
-    for at in unmatched(0..entries.len(), &calls_of) {
-        let what = format!("no command with this reply, or none, has {:?}", entries[at]);
+    let written = (0..entries.len()).filter(|at| entries[*at].has_written());
+    for at in unmatched(written, &calls_of) {
+        let what = format!(
+            "no command with this reply, or none, writes {:?}",
+            entries[at]
+        );
         broken(verdict, Check::ExactlyOnce, what);
     }
 
-    // The entry of each call, where it is certain.
-    let mut own = BTreeMap::new();
-    for (number, call) in calls.iter().enumerate() {
-        let mut candidates = entries_of[number].iter().copied();
-        let certain = match entries_of[number][..] {
-            [only] if is_decided(call) => Some(only),
-            _ => candidates.find(|at| calls_of[*at].len() == 1),
-        };
-        own.extend(certain.map(|at| (number, &entries[at])));
-        count(call, own.get(&number).copied(), verdict);
-    }
-    let mut numbers = 0..;
+    let mut rest = calls.iter();
     for pipeline in &history.redis {
-        let numbered = pipeline.iter().zip(&mut numbers);
-        let known = numbered.filter_map(|(call, number)| Some((call, own.get(&number)?.index)));
-        check_order(&known.collect::<Vec<_>>(), verdict);
+        let placed = rest.by_ref().take(pipeline.len()).map(|linked| {
+            // A call without a reply may have no entry, unless no other call explains a write.
+            let is_possible = |at: &&usize| {
+                linked.call.reply.is_decided()
+                    || entries[**at].has_written() && calls_of[**at].len() == 1
+            };
+            let own = linked.deciding.iter().filter(is_possible);
+            (linked.call, own.map(|at| &entries[*at]).collect())
+        });
+        check_order(&placed.collect::<Vec<_>>(), verdict);
+    }
+    situations::count(&calls, entries, verdict);
+}
+
+fn link<'a>(history: &'a History, entries: &[Entry]) -> Vec<Linked<'a>> {
+    let mut calls = Vec::new();
+    // For each connection, the states that its calls may have seen since its last `WATCH`.
+    let mut watches = BTreeMap::<&str, Vec<Vec<_>>>::new();
+    for call in history.redis.iter().flatten() {
+        let targets = commands::targets(call);
+        let watched = watches.entry(&call.client).or_default();
+        let all = 0..entries.len();
+        let proposed: Vec<_> = all
+            .filter(|at| entries[*at].is_of(call, &targets))
+            .collect();
+        let mut deciding = proposed.clone();
+        deciding.retain(|at| {
+            let entry = &entries[*at];
+            let prolongs = |earlier: &usize| entry.prolongs(call, &entries[*earlier]);
+            entry.decides(call, watched) || entry.has_prolonged() && proposed.iter().any(prolongs)
+        });
+        if call.op != RedisOp::Get {
+            watched.clear();
+        }
+        if matches!(call.op, RedisOp::Watch | RedisOp::Get) {
+            let seen = deciding
+                .iter()
+                .filter_map(|at| entries[*at].state(&targets[0]));
+            watched.push(seen.collect());
+        }
+        calls.push(Linked {
+            call,
+            proposed,
+            deciding,
+        });
+    }
+    calls
+}
+
+/// Turns the entries of each call into the calls of each entry.
+fn invert<'a>(
+    entries_of: impl Iterator<Item = &'a Vec<usize>>,
+    entry_count: usize,
+) -> Vec<Vec<usize>> {
+    let mut calls_of = vec![Vec::new(); entry_count];
+    for (number, own) in entries_of.enumerate() {
+        for at in own {
+            calls_of[*at].push(number);
+        }
+    }
+    calls_of
+}
+
+fn check_replies(calls: &[Linked<'_>], entries: &[Entry], verdict: &mut Verdict) {
+    let entries_of: Vec<_> = calls.iter().map(|linked| linked.deciding.clone()).collect();
+    let decided = (0..calls.len()).filter(|number| calls[*number].call.reply.is_decided());
+    for number in unmatched(decided, &entries_of) {
+        let Linked {
+            call,
+            proposed,
+            deciding,
+        } = &calls[number];
+        let (check, why) = match proposed.last().map(|at| &entries[*at]) {
+            None => (Check::Durability, "no entry has this command".to_owned()),
+            Some(entry) if deciding.is_empty() => (
+                Check::SpecifiedResult,
+                format!("{entry:?} gives {:?}", commands::run(call, entry)),
+            ),
+            Some(_) => (Check::ExactlyOnce, "its entry answered another".to_owned()),
+        };
+        broken(
+            verdict,
+            check,
+            format!("{why}: {}", describe::redis_call(call)),
+        );
     }
 }
 
-/// W1: the commands of a pipeline on one key take effect in order, unless two holders send them.
-fn check_order(pipeline: &[(&RedisCall, u64)], verdict: &mut Verdict) {
-    for (at, (later, later_index)) in pipeline.iter().enumerate() {
-        for (earlier, earlier_index) in &pipeline[..at] {
-            let values = earlier.op.value().zip(later.op.value());
-            if earlier.key != later.key || values.is_some_and(|(one, other)| one != other) {
+/// W4: every entry has a call, and a try is charged once, however many entries it has. A try that
+/// renews may be free.
+fn check_charges(calls: &[Linked<'_>], entries: &[Entry], verdict: &mut Verdict) {
+    let calls_of = invert(calls.iter().map(|linked| &linked.proposed), entries.len());
+    let (charged, free): (Vec<_>, Vec<_>) =
+        (0..entries.len()).partition(|at| entries[*at].is_charged());
+    let stray = free.into_iter().filter(|at| calls_of[*at].is_empty());
+    for at in stray.chain(unmatched(charged.into_iter(), &calls_of)) {
+        let what = format!("no command is left for {:?}", entries[at]);
+        broken(verdict, Check::ExactlyOnce, what);
+    }
+
+    let charges = |linked: &Linked<'_>| {
+        let own = linked.proposed.iter().copied();
+        own.filter(|at| entries[*at].is_charged())
+            .collect::<Vec<_>>()
+    };
+    let charges_of: Vec<_> = calls.iter().map(charges).collect();
+    let attempts = (0..calls.len()).filter(|number| {
+        let Linked { call, deciding, .. } = &calls[*number];
+        let is_attempt =
+            !deciding.is_empty() && deciding.iter().all(|at| !entries[*at].has_renewed());
+        call.op.tried().is_some() && call.reply.is_decided() && is_attempt
+    });
+    for number in unmatched(attempts, &charges_of) {
+        let what = format!(
+            "a try was not charged: {}",
+            describe::redis_call(calls[number].call)
+        );
+        broken(verdict, Check::ExactlyOnce, what);
+    }
+}
+
+/// W1: the commands of a pipeline on one key take effect in order, unless neither changes anything.
+/// Each call comes with the entries that may have decided it, in the order of the log.
+fn check_order(pipeline: &[(&RedisCall, Vec<&Entry>)], verdict: &mut Verdict) {
+    let has_written = |own: &[&Entry]| own.iter().all(|entry| entry.has_written());
+    for (at, (later, of_later)) in pipeline.iter().enumerate() {
+        for (earlier, of_earlier) in &pipeline[..at] {
+            let (Some(first), Some(last)) = (of_earlier.first(), of_later.last()) else {
+                continue;
+            };
+            let is_ordered = has_written(of_earlier) || has_written(of_later);
+            if !is_ordered || !earlier.keys().any(|key| later.uses(key)) {
                 continue;
             }
             verdict.count_reached("redis commands in order");
-            if earlier_index > later_index {
+            if first.index > last.index {
                 let what = format!(
-                    "a pipeline took effect in entries {earlier_index} and {later_index}: {}, {}",
+                    "a pipeline took effect in entries {} and {}: {}, {}",
+                    first.index,
+                    last.index,
                     describe::redis_call(earlier),
                     describe::redis_call(later)
                 );
@@ -163,24 +195,4 @@ fn check_order(pipeline: &[(&RedisCall, u64)], verdict: &mut Verdict) {
             }
         }
     }
-}
-
-/// Counts the situation of a call, for the coverage.
-fn count(call: &RedisCall, entry: Option<&Entry>, verdict: &mut Verdict) {
-    let found = entry.map(|entry| &entry.compared);
-    let situation = match (&call.op, &call.reply, found) {
-        (_, RedisReply::Error(_), _) => "error",
-        (_, RedisReply::Closed, Some(Compared { changed: 1, .. })) => "closed with an effect",
-        (_, RedisReply::Closed, None) => "closed without an entry",
-        (RedisOp::Try(..), RedisReply::Ok, _) => "grant",
-        (RedisOp::Try(..), RedisReply::Null, Some(Compared { equal: 1, .. })) => "equal value",
-        (RedisOp::Renew(..), RedisReply::Ok, _) => "renewal",
-        (RedisOp::Release(_), RedisReply::Integer(1), _) => "release",
-        (RedisOp::Release(_), _, Some(Compared { different: 1, .. })) => "late release",
-        (RedisOp::Delete, _, Some(Compared { different: 1, .. })) => "DEL of a native lock",
-        (RedisOp::Get, RedisReply::Text(text), _) if text != NATIVE_VALUE => "value read",
-        (RedisOp::Pttl, RedisReply::Integer(1..), _) => "remaining time",
-        _ => "other command",
-    };
-    verdict.count_reached(&format!("redis {situation}"));
 }

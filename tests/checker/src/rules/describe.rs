@@ -43,10 +43,11 @@ pub(crate) fn record(record: &Record) -> String {
 
 pub(crate) fn redis_call(call: &RedisCall) -> String {
     format!(
-        "[{} to node {}: {} at {} -> {:?} at {}, between entries {:?}]",
+        "[{} to node {}: {} {:?} at {} -> {:?} at {}, between entries {:?}]",
         call.client,
         call.node,
-        call.op.words(&call.key).join(" "),
+        call.key,
+        call.op,
         at(call.invoked),
         call.reply,
         at(call.returned),

@@ -7,7 +7,6 @@ use crate::check::Check;
 use crate::history::clocks::ClockBound;
 use crate::history::freezes::periods::{Period, is_frozen};
 use crate::history::grants::Grant;
-use crate::history::redis::{RedisOp, RedisReply};
 use crate::history::{History, Moment, Op, Record, Reply};
 use crate::verdict::{Verdict, Violation};
 
@@ -32,14 +31,14 @@ pub(super) fn check(
         }
     }
     for call in history.redis.iter().flatten() {
-        let is_try = matches!(call.op, RedisOp::Try(..));
-        if !is_try || !is_frozen(certain, &call.key, (call.invoked, call.returned)) {
+        let span = (call.invoked, call.returned);
+        if call.op.tried().is_none() || !call.keys().any(|key| is_frozen(certain, key, span)) {
             continue;
         }
-        match call.reply {
-            RedisReply::Ok => found.push(describe::redis_call(call)),
-            RedisReply::Null => verdict.count_reached("freeze refuses a Redis client"),
-            _ => {}
+        if call.is_new_grant() {
+            found.push(describe::redis_call(call));
+        } else if call.reply.is_decided() && !call.is_acquired() {
+            verdict.count_reached("freeze refuses a Redis client");
         }
     }
     for grant in found {

@@ -8,65 +8,105 @@ use crate::history::redis::{RedisCall, RedisOp, RedisReply};
 use crate::history::{History, Moment};
 use crate::verdict::Violation;
 
+/// The time from the reply to a successful try until `until`, for one of its locks.
+struct Belief<'a> {
+    acquire: &'a RedisCall,
+    key: &'a str,
+    until: Moment,
+}
+
 pub(super) fn check(
     grants: &[Grant<'_>],
     history: &History,
     clocks: ClockBound<'_>,
 ) -> Vec<Violation> {
-    let calls = history.redis.iter().flatten();
-    let beliefs = calls.filter_map(|call| Some((call, believed_until(call, history, clocks)?)));
-    let beliefs: Vec<_> = beliefs.collect();
+    let mut beliefs = Vec::new();
+    for acquire in history.redis.iter().flatten() {
+        beliefs.extend(
+            acquire
+                .keys()
+                .filter_map(|key| Belief::of(acquire, key, history, clocks)),
+        );
+    }
     let mut violations = Vec::new();
-    for (at, (call, until)) in beliefs.iter().enumerate() {
-        let overlaps = |key: &str, other_from: Moment, other_until: Moment| {
-            key == call.key && call.returned.max(other_from) < other_until.min(*until)
+    for (at, belief) in beliefs.iter().enumerate() {
+        let overlaps = |key: &str, from: Moment, until: Moment| {
+            key == belief.key && belief.acquire.returned.max(from) < until.min(belief.until)
         };
         let mut native = grants.iter();
         let native = native.find(|grant| overlaps(grant.key, grant.acked, grant.until));
-        let mut earlier = beliefs[..at].iter();
-        let redis = earlier.find(|(other, until)| overlaps(&other.key, other.returned, *until));
-        let redis = redis.map(|(other, until)| holder(other, *until));
-        if let Some(other) = native.map(describe::grant).or(redis) {
-            let what = format!(
-                "two clients hold one lock: {other}; {}",
-                holder(call, *until)
-            );
+        let redis = beliefs[..at].iter().find(|other| {
+            overlaps(other.key, other.acquire.returned, other.until) && !belief.is_reentry_of(other)
+        });
+        if let Some(other) = native.map(describe::grant).or(redis.map(Belief::text)) {
+            let what = format!("two clients hold one lock: {other}; {}", belief.text());
             violations.push(Violation::new(Check::MutualExclusion, what));
         }
     }
     violations
 }
 
-fn holder(acquire: &RedisCall, until: Moment) -> String {
-    let call = describe::redis_call(acquire);
-    format!("{call}, believed until {}", describe::at(until))
-}
-
-/// The end of the time in which a client may rely on a successful try; `None` for other calls.
-fn believed_until(
-    acquire: &RedisCall,
-    history: &History,
-    clocks: ClockBound<'_>,
-) -> Option<Moment> {
-    let (RedisOp::Try(value, lease_ms), RedisReply::Ok) = (&acquire.op, &acquire.reply) else {
-        return None;
-    };
-    let mut deadline = clocks.deadline(acquire.invoked, *lease_ms);
-    // An operator names a token, so a forced release cannot end a grant that is requested later.
-    let forced = history.forced.iter().filter(|one| one.key == acquire.key);
-    let forced = forced.map(|forced| forced.at);
-    let mut ends: Vec<_> = forced.filter(|at| *at >= acquire.invoked).collect();
-    let calls = history.redis.iter().flatten();
-    for call in calls.filter(|call| call.key == acquire.key) {
-        let may_follow = call.reply.is_unknown() || call.returned >= acquire.invoked;
-        match &call.op {
-            RedisOp::Renew(own, ms) if own == value && call.reply == RedisReply::Ok => {
-                deadline = deadline.max(clocks.deadline(call.invoked, *ms));
+impl<'a> Belief<'a> {
+    /// Returns `None` unless the call is a successful try.
+    fn of(
+        acquire: &'a RedisCall,
+        key: &'a str,
+        history: &History,
+        clocks: ClockBound<'_>,
+    ) -> Option<Self> {
+        let (value, mut lease_ms) = acquire.op.tried().filter(|_| acquire.is_acquired())?;
+        let mut renewed = Moment::default();
+        // An operator names a token, so a forced release cannot end a grant that is requested later.
+        // It can end a grant that the client has only entered again.
+        let forced = history.forced.iter().filter(|one| one.key == key);
+        let forced = forced.map(|forced| forced.at);
+        let may_end = |at: &Moment| *at >= acquire.invoked || !acquire.is_new_grant();
+        let mut ends: Vec<_> = forced.filter(may_end).collect();
+        let calls = history.redis.iter().flatten();
+        for call in calls.filter(|call| call.key == key) {
+            let may_follow = call.reply.is_unknown() || call.returned >= acquire.invoked;
+            match (&call.op, &call.reply) {
+                (RedisOp::Renew(own, ms), RedisReply::Ok)
+                | (
+                    RedisOp::RenewBoth {
+                        value: own,
+                        lease_ms: ms,
+                        ..
+                    },
+                    RedisReply::Integer(1 | 3),
+                ) if own == value => {
+                    renewed = renewed.max(clocks.deadline(call.invoked, *ms));
+                }
+                // A client that adds to a lease never sets it.
+                (RedisOp::AddToLease(own, ms), RedisReply::Integer(1)) if own == value => {
+                    lease_ms += ms
+                }
+                (
+                    RedisOp::Release(own) | RedisOp::Exec(own) | RedisOp::Leave { field: own, .. },
+                    _,
+                ) if own == value && may_follow => {
+                    ends.push(call.invoked);
+                }
+                (RedisOp::Delete, _) if may_follow => ends.push(call.invoked),
+                _ => {}
             }
-            RedisOp::Release(own) if own == value => ends.push(call.invoked),
-            RedisOp::Delete if may_follow => ends.push(call.invoked),
-            _ => {}
         }
+        let deadline = renewed.max(clocks.deadline(acquire.invoked, lease_ms));
+        let until = ends.into_iter().fold(deadline, Ord::min);
+        Some(Self {
+            acquire,
+            key,
+            until,
+        })
     }
-    Some(ends.into_iter().fold(deadline, Ord::min))
+
+    fn is_reentry_of(&self, other: &Self) -> bool {
+        let op = &self.acquire.op;
+        matches!(op, RedisOp::TryOrRenew(..) | RedisOp::Enter(..)) && *op == other.acquire.op
+    }
+
+    fn text(&self) -> String {
+        let call = describe::redis_call(self.acquire);
+        format!("{call}, believed until {}", describe::at(self.until))
+    }
 }

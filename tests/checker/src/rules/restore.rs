@@ -4,12 +4,16 @@
 //! rules of [`super::check_history`] do not: the restored cluster has lost every operation after
 //! the backup. See `docs/concepts/durability.md`.
 
-use super::{counts, describe, fenced_store, freezes, mutual_exclusion, token_order, token_unique};
+use super::{
+    counts, describe, fenced_store, freezes, mutual_exclusion, redis_exclusion, token_order,
+    token_unique,
+};
 use crate::check::Check;
 use crate::health::{is_answered, later};
 use crate::history::clocks::ClockBound;
 use crate::history::freezes::periods;
 use crate::history::grants::{Grant, grants};
+use crate::history::redis::RedisReply;
 use crate::history::sessions::{SessionOp, says_ended, sessions};
 use crate::history::{History, LONGEST_LEASE_MS, Moment, Op, Record, Reply};
 use crate::verdict::{Verdict, Violation};
@@ -57,7 +61,9 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
     violations.extend(token_unique::check(&grants, records));
     violations.extend(token_order::check(&grants, records));
     violations.extend(fenced_store::check(&grants, &resolved.writes));
+    violations.extend(redis_exclusion::check(&grants, history, ClockBound::EXACT));
     check_freezes(&grants, &resolved, restore, &mut verdict);
+    check_redis_tries(history, restore, &mut verdict);
 
     let sessions = sessions(records, ClockBound::EXACT);
     for record in records.iter().filter(|r| r.returned > restore.started) {
@@ -120,6 +126,27 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
         }
     }
     verdict
+}
+
+/// Checks that the hold-off refuses each try of a Redis client, also one that would renew a lock.
+fn check_redis_tries(history: &History, restore: &Restore, verdict: &mut Verdict) {
+    for call in history.redis.iter().flatten() {
+        let is_held_off = call.invoked > restore.started && call.returned < restore.hold_off_ends();
+        if !is_held_off || call.op.tried().is_none() {
+            continue;
+        }
+        if call.reply.is_decided() {
+            let what = format!(
+                "the hold-off let a try pass: {}",
+                describe::redis_call(call)
+            );
+            verdict
+                .violations
+                .push(Violation::new(Check::Restore, what));
+        } else if matches!(&call.reply, RedisReply::Error(text) if text.contains("hold-off")) {
+            verdict.count_reached("redis refusal in the hold-off");
+        }
+    }
 }
 
 /// Checks Z. A freeze of the old cluster is lost with it, unless it is in the backup.

@@ -1,17 +1,21 @@
-//! Conditional updates of locks that have a value.
+//! The compare-and-set on locks that have a value, and on their receipts.
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Description, LeaseChange, OpId};
-use evermind_lock::conditional::{Compared, Conditional, Effect, Expected, Put, When};
+use evermind_lock::conditional::{Compared, Conditional, Effect, Expected, Step, TargetState};
 use evermind_lock::lock_event::{LockChange, LockUse};
 use evermind_lock::names::{Holder, LockValue, Resource};
 use evermind_lock::outcome::{Missing, Refusal};
+use evermind_lock::record::ReceiptKey;
 
 use super::Model;
 use super::acquire::{Attempt, Terms};
 use super::licences::Caller;
-use super::limits::{FROZEN_LEFT_MS, LEASE_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY};
-use crate::records::{HeldRecord, OptionsRecord};
+use super::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY};
+use crate::records::OptionsRecord;
+
+/// A step, its lock, and the state of its target before the effects.
+type Found<'a> = (&'a Step, Resource, TargetState);
 
 impl Model {
     pub(super) fn conditional(
@@ -19,152 +23,189 @@ impl Model {
         operation: OpId,
         action: &Conditional,
     ) -> Result<Compared, Refusal> {
-        let caller = self.authorize(action.caller, &action.keys)?;
-        let keys = action.keys.as_slice().iter();
-        let locks: Vec<_> = keys.map(|key| caller.lock(key)).collect();
+        let steps = action.steps.as_slice();
+        let caller = self.authorize(action.caller, &steps[0].target.key.clone().into())?;
+        for step in steps {
+            caller.check_key(&step.target.key)?;
+        }
+        let of_locks = || steps.iter().filter(|step| is_lock(step));
+        for step in of_locks() {
+            check_leases(step, &caller)?;
+        }
         if self.is_behind() {
+            let locks = of_locks().map(|step| caller.lock(&step.target.key));
+            let locks: Vec<_> = locks.collect();
             for lock in &locks {
                 self.process_grant(lock);
             }
             self.check_blockers(&locks, LockMode::Exclusive)?;
         }
-        let equal: Vec<_> = locks
-            .iter()
-            .filter_map(|lock| Some((lock, self.equal(lock, &action.expected)?.clone())))
+        let found: Vec<_> = steps.iter().map(|step| self.find(step, &caller)).collect();
+        let is_applied = found.iter().all(|found| self.is_match(found));
+
+        let tries: Vec<_> = found.iter().filter(|(step, ..)| is_try(step)).collect();
+        let is_renewal =
+            |step: &Step| matches!(step.effect, Effect::Update { .. } | Effect::Release);
+        let is_attempt = (tries.iter()).any(|(step, ..)| !(is_applied && is_renewal(step)));
+        let is_charged = is_attempt && !action.is_paid;
+        let try_count = u32::try_from(tries.len()).expect("at most 128 steps");
+        if !tries.is_empty() {
+            self.check_hold_off()?;
+        }
+        if is_charged {
+            self.check_quota(caller.licence, (try_count, 0))?;
+        }
+        let says = Description {
+            owner: action.owner.clone(),
+            metadata: None,
+        };
+        let effects = found.iter().filter(|(step, ..)| is_lock(step));
+        let effects: Vec<_> = effects
+            .map(|(step, lock, _)| (lock, &step.effect))
             .collect();
-        let absent = locks.iter().filter(|lock| self.is_absent(lock)).count();
-        let left_ms = |lock| match self.seen_by_others(lock) {
-            Some((_, end_ms)) => self.until(end_ms),
-            None if self.is_frozen(lock) => FROZEN_LEFT_MS,
-            None => 0,
-        };
-        let mut found = Compared {
-            absent: count(absent),
-            equal: count(equal.len()),
-            different: count(locks.len() - absent - equal.len()),
-            left_ms: locks.iter().map(left_ms).min().unwrap_or_default(),
-            ..Compared::default()
-        };
-        let all_equal = equal.len() == locks.len();
-        let all_expire = (equal.iter()).all(|(_, held)| held.grant.expires_ms != NO_EXPIRY);
-        let change = match action.effect {
-            Effect::Read => {
-                let first = self.equal(&locks[0], &action.expected);
-                found.value = first.and_then(|held| held.terms.value.clone());
-                return Ok(found);
-            }
-            Effect::Put(ref put) => {
-                found.changed = self.put(operation, &caller, &locks, put, &found)?;
-                return Ok(found);
-            }
-            Effect::Release => {
-                for (lock, held) in equal {
-                    self.end_grant(lock, held.grant.token, LockChange::Released);
-                }
-                found.changed = found.equal;
-                return Ok(found);
-            }
-            Effect::SetLease(ms) if all_equal => LeaseChange::Set(ms),
-            Effect::ResetLease(ms) if all_equal && all_expire => LeaseChange::Set(ms),
-            Effect::AddToLease(ms) if all_equal && all_expire => LeaseChange::Add(ms),
-            Effect::SetLease(_) | Effect::ResetLease(_) | Effect::AddToLease(_) => {
-                return Ok(found);
-            }
-        };
-        // No lease changes if one is refused.
-        for (_, held) in &equal {
-            self.changed_ms(held, change, caller.may_lease_long)?;
+        if is_applied && let Some(limit) = self.write_limit(&effects, &says) {
+            return Err(Refusal::LimitReached(limit));
         }
-        for (lock, held) in &equal {
-            self.extend_lease(lock, &held.grant.holder, change, caller.may_lease_long)?;
+
+        if is_charged {
+            self.charge(caller.licence, try_count);
         }
-        found.changed = found.equal;
-        Ok(found)
+        if is_applied {
+            self.write_all(operation, &caller, &found, &says)?;
+        }
+        let has_changed = is_applied && steps.iter().any(|step| step.effect != Effect::Read);
+        let is_taken = tries.iter().any(|(.., state)| *state != TargetState::Free);
+        if is_attempt && is_taken && !has_changed {
+            for (_, lock, _) in tries {
+                self.tell_of(lock.clone(), LockChange::Used(LockUse::RefusedAtOnce), None);
+            }
+        }
+        Ok(Compared {
+            is_applied,
+            now_ms: self.now_ms,
+            states: found.into_iter().map(|(.., state)| state).collect(),
+        })
     }
 
-    /// The grant of a lock, if it has one of the expected values.
-    fn equal(&self, lock: &Resource, expected: &Expected) -> Option<&HeldRecord> {
-        let held = self.live_holder(lock)?;
-        let value = held.terms.value.as_ref()?.as_bytes();
-        let is_equal = match expected {
-            Expected::Any => true,
-            Expected::Value(whole) => value == whole.as_bytes(),
-            Expected::Prefix(start) => value.starts_with(start.as_bytes()),
+    fn find<'a>(&self, step: &'a Step, caller: &Caller) -> Found<'a> {
+        let lock = caller.lock(&step.target.key);
+        let state = match receipt_key(step, &lock) {
+            Some(key) => self.receipt_state(&key),
+            None => self.target_state(&lock),
         };
-        is_equal.then_some(held)
+        (step, lock, state)
     }
 
-    /// Returns `true` if an exclusive acquire would be granted.
-    fn is_absent(&self, lock: &Resource) -> bool {
-        self.is_available(lock, LockMode::Exclusive)
+    fn target_state(&self, lock: &Resource) -> TargetState {
+        if let Some(held) = self.live_holder(lock)
+            && let Some(value) = &held.terms.value
+        {
+            return TargetState::Stored {
+                fencing_token: held.grant.token,
+                value: value.clone(),
+                expires_at_ms: held.grant.expires_ms,
+            };
+        }
+        if self.is_available(lock, LockMode::Exclusive)
             && self.check_kind(lock, LockMode::Exclusive).is_ok()
+        {
+            return TargetState::Free;
+        }
+        TargetState::Foreign {
+            expires_at_ms: self.seen_by_others(lock).map(|(_, end_ms)| end_ms),
+        }
     }
 
-    /// Returns the number of keys that it has changed.
-    fn put(
+    fn is_match(&self, (step, lock, state): &Found<'_>) -> bool {
+        let is_free = *state == TargetState::Free;
+        let stored = match state {
+            TargetState::Stored { value, .. } => Some(value),
+            TargetState::Free | TargetState::Foreign { .. } => None,
+        };
+        let is_expected = match &step.expected {
+            Expected::Any => true,
+            Expected::Taken => !is_free,
+            Expected::Foreign => !is_free && stored.is_none(),
+            Expected::Value(value) => stored == Some(value),
+            Expected::State(expected) => expected == state,
+        };
+        let is_wanted =
+            is_lock(step) && (self.connected.contains_key(lock) || self.is_frozen(lock));
+        let is_allowed = match step.effect {
+            Effect::Read => true,
+            Effect::Create { .. } => is_free || stored.is_some() && !is_wanted,
+            Effect::Update { .. } | Effect::Release => stored.is_some(),
+            Effect::Prolong {
+                fencing_token,
+                expires_at_ms,
+                ..
+            } => token_of(state) == Some(fencing_token) || self.now_ms <= expires_at_ms,
+        };
+        is_expected && is_allowed
+    }
+
+    /// Releases come last, so that no waiter gets a lock that a later step writes.
+    fn write_all(
         &mut self,
         operation: OpId,
         caller: &Caller,
-        locks: &[Resource],
-        put: &Put,
-        found: &Compared,
-    ) -> Result<u32, Refusal> {
-        let lease_ms = put.lease_ms.max(1);
-        if lease_ms > LONG_LEASE_MS_MAX && lease_ms != NO_EXPIRY {
-            return Err(Refusal::ExtendPastLimit { left_ms: 0 });
-        }
-        if lease_ms > LEASE_MS_MAX && !caller.may_lease_long {
-            return Err(Refusal::Forbidden(Missing::LongLease));
-        }
-        let key_count = count(locks.len());
-        let (fitting, is_attempt) = match put.when {
-            When::Absent => (found.absent, true),
-            When::Equal => (found.equal, false),
-            When::AbsentOrEqual => (found.absent + found.equal, found.equal < key_count),
-        };
-        if put.when != When::Equal {
-            self.check_hold_off()?;
-        }
-        if is_attempt {
-            self.check_quota(caller.licence, (key_count, 0))?;
-        }
-        let says = Description {
-            owner: put.owner.clone(),
-            metadata: None,
-        };
-        let applies = fitting == key_count;
-        if applies && let Some(limit) = self.put_limit(locks, &put.value, &says) {
-            return Err(Refusal::LimitReached(limit));
-        }
-        if is_attempt {
-            self.charge(caller.licence, key_count);
-        }
-        if !applies {
-            for lock in locks.iter().filter(|_| is_attempt) {
-                self.tell_of(lock.clone(), LockChange::Used(LockUse::RefusedAtOnce), None);
+        found: &[Found<'_>],
+        says: &Description,
+    ) -> Result<(), Refusal> {
+        let mut released = Vec::new();
+        for (step, lock, state) in found {
+            if let Some(key) = receipt_key(step, lock) {
+                self.write_receipt(key, &step.effect);
+                continue;
             }
-            return Ok(0);
-        }
-        for lock in locks {
-            if let Some(holder) = self.replace_value(lock, &put.value) {
-                self.extend_lease(
-                    lock,
-                    &holder,
-                    LeaseChange::Set(lease_ms),
-                    caller.may_lease_long,
-                )?;
-            } else {
-                self.grant_value(operation, caller, lock, put, &says);
+            let token = token_of(state);
+            match (&step.effect, token) {
+                (Effect::Create { value, lease_ms }, _) => {
+                    if let Some(token) = token {
+                        self.end_grant(lock, token, LockChange::Released);
+                    }
+                    self.grant_value(operation, caller, lock, (value, *lease_ms), says);
+                }
+                (Effect::Update { value, lease_ms }, Some(token)) => {
+                    if let Some(value) = value {
+                        self.replace_value(lock, value);
+                    }
+                    if let Some(lease_ms) = lease_ms {
+                        let (holder, change) =
+                            (Holder::of_value(token), LeaseChange::Set(*lease_ms));
+                        self.extend_lease(lock, &holder, change, caller.may_lease_long)?;
+                    }
+                }
+                (
+                    &Effect::Prolong {
+                        fencing_token,
+                        lease_ms,
+                        ..
+                    },
+                    Some(token),
+                ) if token == fencing_token => {
+                    let held = self.live_holder(lock).expect("a stored lock");
+                    if self.until(held.grant.expires_ms) < lease_ms {
+                        let (holder, change) =
+                            (Holder::of_value(token), LeaseChange::Set(lease_ms));
+                        self.extend_lease(lock, &holder, change, caller.may_lease_long)?;
+                    }
+                }
+                (Effect::Release, Some(token)) => released.push((lock, token)),
+                _ => {}
             }
         }
-        Ok(key_count)
+        for (lock, token) in released {
+            self.end_grant(lock, token, LockChange::Released);
+        }
+        Ok(())
     }
 
-    /// Gives a lock's grant a new value, and returns its holder; `None` if the lock is free.
-    fn replace_value(&mut self, lock: &Resource, value: &LockValue) -> Option<Holder> {
-        let held = self.holdings.get_mut(lock)?.held.values_mut().next()?;
-        held.terms.value = Some(value.clone());
-        Some(held.grant.holder.clone())
+    fn replace_value(&mut self, lock: &Resource, value: &LockValue) {
+        let holding = self.holdings.get_mut(lock).expect("a stored lock");
+        for held in holding.held.values_mut() {
+            held.terms.value = Some(value.clone());
+        }
     }
 
     /// Grants a free lock as an acquire does, to a holder that no client can name.
@@ -173,11 +214,11 @@ impl Model {
         operation: OpId,
         caller: &Caller,
         lock: &Resource,
-        put: &Put,
+        (value, lease_ms): (&LockValue, u64),
         says: &Description,
     ) {
         let terms = Terms {
-            lease_ms: put.lease_ms.max(1),
+            lease_ms: lease_ms.max(1),
             window_ms: 0,
             retry_attempts: 0,
             fifo: false,
@@ -191,7 +232,7 @@ impl Model {
             terms: Some(terms),
             resumed: None,
             options: OptionsRecord {
-                value: Some(put.value.clone()),
+                value: Some(value.clone()),
                 ..OptionsRecord::default()
             },
             description: says.clone(),
@@ -203,6 +244,39 @@ impl Model {
     }
 }
 
-fn count(keys: usize) -> u32 {
-    u32::try_from(keys).expect("at most 64 keys")
+fn token_of(state: &TargetState) -> Option<u64> {
+    match state {
+        TargetState::Stored { fencing_token, .. } => Some(*fencing_token),
+        TargetState::Free | TargetState::Foreign { .. } => None,
+    }
+}
+
+fn is_lock(step: &Step) -> bool {
+    step.target.receipt.is_none()
+}
+
+fn is_try(step: &Step) -> bool {
+    is_lock(step) && (step.try_lease_ms.is_some() || matches!(step.effect, Effect::Create { .. }))
+}
+
+fn receipt_key(step: &Step, lock: &Resource) -> Option<ReceiptKey> {
+    let id = step.target.receipt?;
+    let resource = lock.clone();
+    Some(ReceiptKey { resource, id })
+}
+
+/// A try needs the permission for its lease, also if the lock is held.
+fn check_leases(step: &Step, caller: &Caller) -> Result<(), Refusal> {
+    for lease_ms in [step.effect.lease_ms(), step.try_lease_ms]
+        .into_iter()
+        .flatten()
+    {
+        if lease_ms > LONG_LEASE_MS_MAX && lease_ms != NO_EXPIRY {
+            return Err(Refusal::ExtendPastLimit { left_ms: 0 });
+        }
+        if lease_ms > LEASE_MS_MAX && !caller.may_lease_long {
+            return Err(Refusal::Forbidden(Missing::LongLease));
+        }
+    }
+    Ok(())
 }

@@ -68,8 +68,9 @@ pub(super) const FREEZE_MS_MAX: u64 = 366 * LEASE_MS_MAX;
 pub(super) const FREEZES_MAX: usize = 16_384;
 pub(super) const FREEZES_PER_IDENTITY_MAX: usize = 1_024;
 pub(super) const PREFIX_FREEZES_PER_IDENTITY_MAX: usize = 128;
-/// The remaining time that a Redis client sees for a frozen key without a holder.
-pub(super) const FROZEN_LEFT_MS: u64 = 1_000;
+pub(super) const RECEIPT_MS_MAX: u64 = 10 * 60 * 1_000;
+pub(super) const RECEIPTS_MAX: usize = 65_536;
+pub(super) const RECEIPTS_PER_IDENTITY_MAX: usize = 16_384;
 pub(super) const LOCK_DELAY_MS_MAX: u64 = 60_000;
 /// Default maximum hold time of readers that block a writer, in leases.
 pub(super) const MAX_HOLD_LEASES: u64 = 10;

@@ -236,6 +236,10 @@ impl Model {
             let record = TableRecord::Freeze(target.clone());
             (RecordKey::Freeze(id.clone()), record)
         }));
+        records.extend(self.receipts.iter().map(|(key, (value, expires_at_ms))| {
+            let record = TableRecord::Receipt(value.clone(), *expires_at_ms);
+            (RecordKey::Receipt(key.clone()), record)
+        }));
         records.extend(self.pinned.iter().map(|(resource, (limit, until_ms))| {
             let record = TableRecord::PinnedLimit(*limit, *until_ms);
             (RecordKey::PinnedLimit(resource.clone()), record)

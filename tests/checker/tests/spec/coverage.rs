@@ -7,7 +7,8 @@ use evermind_checker::records::TableRecord;
 use evermind_checker::spec::{Model, Step};
 use evermind_histories::Mix;
 use evermind_lock::command::{Action, LeaseChange};
-use evermind_lock::conditional::Effect;
+use evermind_lock::conditional::{Compared, Conditional};
+use evermind_lock::limits::STEPS_MAX;
 use evermind_lock::outcome::{Event, Outcome};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -69,19 +70,7 @@ impl Missing {
             self.reach(&(kind, "GrantedMember"));
         }
         if let (Action::Conditional(action), Outcome::Compared(found)) = (action, outcome) {
-            let result = match found.changed {
-                0 if found.value.is_some() => "Found",
-                0 if found.equal == action.keys.count() => "Ignored",
-                0 => "Unchanged",
-                _ if found.equal > 0 && found.equal < action.keys.count() => "Mixed",
-                1 => "Changed",
-                64 => "Most",
-                _ => "Several",
-            };
-            match &action.effect {
-                Effect::Put(put) => self.reach(&("Put", put.when, result)),
-                effect => self.reach(&(effect, result)),
-            }
+            self.reach_steps(action, found);
         }
         if let (Action::CreateTrustRule(create), Outcome::ApiKeyCreated(key)) = (action, outcome) {
             let change = match create.replaces {
@@ -120,6 +109,32 @@ impl Missing {
         }
     }
 
+    /// Notes the effect and the expectation of each step, with the state that it has met.
+    fn reach_steps(&mut self, action: &Conditional, found: &Compared) {
+        let steps = action.steps.as_slice();
+        let result = if found.is_applied {
+            "Applied"
+        } else {
+            "Conflict"
+        };
+        for (step, state) in steps.iter().zip(&found.states) {
+            let kind = step.target.receipt.map_or("Lock", |_| "Receipt");
+            let (effect, expected) = (variant(&step.effect), variant(&step.expected));
+            if found.is_applied || steps.len() == 1 && step.expected.matches(state) {
+                self.reach(&(result, kind, effect, state));
+            }
+            if found.is_applied || steps.len() == 1 && !step.expected.matches(state) {
+                self.reach(&(result, "Expected", expected, state));
+            }
+        }
+        if steps.len() == STEPS_MAX {
+            self.reach(&(result, "Most"));
+        }
+        if action.is_paid && action.steps.may_grant() {
+            self.reach(&(result, "Paid"));
+        }
+    }
+
     /// Notes the states that only a freeze causes.
     fn reach_records(&mut self, model: &Model) {
         for record in model.records().into_values() {
@@ -149,6 +164,10 @@ fn is_member(outcome: &Outcome) -> bool {
         .is_some_and(|granted| granted.member.is_some())
 }
 
+fn variant(value: &impl Debug) -> String {
+    names(&format!("{value:?}")).next().unwrap().to_owned()
+}
+
 /// Returns the names of the types and variants in the debug output of a value.
 fn names(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|c: char| !c.is_alphanumeric());
@@ -157,23 +176,39 @@ fn names(text: &str) -> impl Iterator<Item = &str> {
 
 /// The events, and the particular cases of outcomes, that the histories must reach.
 const WANTED: &[&str] = &[
-    "Read Found",
-    "Read Unchanged",
-    "Put Absent Changed",
-    "Put Absent Most",
-    "Put Absent Ignored",
-    "Put Equal Changed",
-    "Put Equal Several",
-    "Put Equal Unchanged",
-    "Put AbsentOrEqual Mixed",
-    "Put AbsentOrEqual Unchanged",
-    "SetLease Several",
-    "ResetLease Changed",
-    "ResetLease Ignored",
-    "AddToLease Changed",
-    "AddToLease Ignored",
-    "Release Mixed",
-    "Release Most",
+    "Applied Lock Read Foreign",
+    "Applied Lock Create Free",
+    "Applied Lock Create Stored",
+    "Applied Lock Update Stored",
+    "Applied Lock Release Stored",
+    "Applied Lock Prolong Stored",
+    "Applied Lock Prolong Free",
+    "Applied Lock Prolong Foreign",
+    "Applied Receipt Prolong Stored",
+    "Conflict Lock Prolong Free",
+    "Conflict Lock Prolong Stored",
+    "Applied Receipt Read Stored",
+    "Applied Receipt Create Free",
+    "Applied Receipt Create Stored",
+    "Applied Receipt Update Stored",
+    "Applied Receipt Release Stored",
+    "Applied Expected Taken Foreign",
+    "Applied Expected Foreign Foreign",
+    "Applied Expected Value Stored",
+    "Applied Expected State Stored",
+    "Applied Expected State Foreign",
+    "Applied Most",
+    "Applied Paid",
+    "Conflict Lock Create Stored",
+    "Conflict Lock Create Foreign",
+    "Conflict Lock Update Free",
+    "Conflict Lock Release Foreign",
+    "Conflict Expected Taken Free",
+    "Conflict Expected Foreign Stored",
+    "Conflict Expected Value Stored",
+    "Conflict Expected State Stored",
+    "Conflict Most",
+    "Conflict Paid",
     "Conditional Refused ExtendPastLimit",
     "Conditional Refused Forbidden LongLease",
     "Conditional Refused Forbidden Prefix",

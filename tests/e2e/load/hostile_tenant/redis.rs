@@ -18,7 +18,7 @@ use crate::load::masses::sized;
 const SOCKET_BUFFER_BYTES: u32 = 64 * 1_024;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Manner {
+pub(super) enum Manner {
     Reads,
     /// Reads only the first reply.
     StopsReading,
@@ -45,10 +45,17 @@ pub(super) fn many_keys(clients: &[Client]) -> Statuses {
     flood(clients, Manner::Reads, &commands)
 }
 
-/// Sends scripts of almost 32 KiB, with as many tokens as fit.
-pub(super) fn unknown_scripts(clients: &[Client]) -> Statuses {
-    let script = "a=1;".repeat(8_000);
-    flood(clients, Manner::Reads, &encode(&["EVAL", &script, "0"]))
+/// Watches as many keys as possible, and fills the queue of `MULTI`.
+pub(super) fn transactions(clients: &[Client]) -> Statuses {
+    let keys: Vec<_> = (0..128).map(|key| key_name("watched", key)).collect();
+    let keys: Vec<_> = keys.iter().map(String::as_str).collect();
+    let commands = [
+        encode(&[&["WATCH"], keys.as_slice()].concat()),
+        encode(&["MULTI"]),
+        encode(&[&["EXISTS"], &keys[..20]].concat()).repeat(32),
+        encode(&["EXEC"]),
+    ];
+    flood(clients, Manner::Reads, &commands.concat())
 }
 
 pub(super) fn pings_and_sentinels(clients: &[Client]) -> Statuses {
@@ -68,7 +75,7 @@ pub(super) fn without_a_key(clients: &[Client]) -> Statuses {
 }
 
 /// Repeats `commands` on every connection, for [`lasting`] after the first reply.
-fn flood(clients: &[Client], manner: Manner, commands: &[u8]) -> Statuses {
+pub(super) fn flood(clients: &[Client], manner: Manner, commands: &[u8]) -> Statuses {
     let commands: Arc<[u8]> = commands.into();
     let statuses = Arc::new(Mutex::new(Statuses::new()));
     let answered = Arc::new(Notify::new());
@@ -121,6 +128,7 @@ fn status(line: &str) -> Option<u16> {
         "$-1" => 423,
         "-TRYAGAIN" => 429,
         "-NOAUTH" | "-WRONGPASS" => 401,
+        "-NOSCRIPT" => 404,
         "-ERR" if line.contains("script") => 404,
         error if error.starts_with('-') => 400,
         success if success.starts_with(['+', ':']) => 200,

@@ -1,8 +1,10 @@
-//! Conditional actions on locks that have a value.
+//! Conditional actions on locks that have a value, and on their receipts.
 
-use evermind_lock::command::{Action, LockKeys};
-use evermind_lock::conditional::{Conditional, Effect, Expected, Put, When};
-use evermind_lock::limits::{LEASE_MS_MAX, NO_EXPIRY, VALUE_BYTES_MAX};
+use evermind_lock::command::{Action, KeyId};
+use evermind_lock::conditional::{
+    self, Conditional, Effect, Expected, ReceiptId, Steps, Target, TargetState,
+};
+use evermind_lock::limits::{LEASE_MS_MAX, RECEIPT_BYTES_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 use evermind_lock::names::{LockValue, Owner};
 
 use super::locks::LONG_LEASES;
@@ -11,60 +13,181 @@ use crate::step::Step;
 
 /// Returns a conditional action.
 pub(crate) fn conditional(step: &mut Step<'_>) -> Action {
-    let mut action = Conditional {
-        caller: step.caller(),
-        keys: keys(step),
-        expected: match step.choices.within(0..=3) {
-            0 => Expected::Any,
-            1 => Expected::Prefix(value(step)),
-            _ => Expected::Value(value(step)),
-        },
-        effect: effect(step),
-    };
-    // Half of the actions follow up on the last put, as its client would.
+    // Half of the actions follow up on the last one, as its client would.
     let mut earlier = step.log.entries.iter().rev();
     let last = earlier.find_map(|(_, command)| match &command.action {
-        Action::Conditional(last) => match &last.effect {
-            Effect::Put(put) => Some((last, put)),
-            _ => None,
-        },
+        Action::Conditional(last) => Some(last),
         _ => None,
     });
-    if let Some((last, put)) = last.filter(|_| step.choices.percent(50)) {
-        action.caller = last.caller;
-        action.keys = last.keys.clone();
-        if step.choices.percent(70) {
-            action.expected = Expected::Value(put.value.clone());
+    let (caller, targets) = match last.filter(|_| step.choices.percent(50)) {
+        Some(last) => {
+            let steps = last.steps.as_slice().iter();
+            (last.caller, steps.map(|one| one.target.clone()).collect())
         }
-        // These effects must ignore a lock without expiry, which is rare.
-        if put.lease_ms == NO_EXPIRY && step.choices.percent(40) {
-            let effects = [Effect::AddToLease(1_000), Effect::ResetLease(1_000)];
-            action.effect = step.choices.pick(&effects);
+        None => (step.caller(), targets(step)),
+    };
+    // The share of careless steps. One of them is enough for a conflict.
+    let careless_percent = step.choices.pick(&[0, 0, 0, 30, 100]);
+    let try_lease_ms = step.choices.percent(40).then(|| lease_ms(step));
+    // One lease in several keeps a large action from being refused for a long lock.
+    let lease_ms = lease_ms(step);
+    let is_small = targets.len() <= 8;
+    let mut steps = Vec::new();
+    for target in targets {
+        let state = seen(step, caller, &target);
+        let is_careless = step.choices.percent(careless_percent);
+        let value = value(step, &target, is_small);
+        let expected = expected(step, &state, is_careless.then_some(&value));
+        let effect = if step.choices.percent(12) {
+            prolong(step, &state, is_careless, lease_ms)
+        } else {
+            effect(step, (!is_careless).then_some(&state), value, lease_ms)
+        };
+        steps.push(conditional::Step {
+            expected,
+            effect,
+            try_lease_ms: try_lease_ms.filter(|_| step.choices.percent(80)),
+            target,
+        });
+    }
+    // Only a change of a lock can write a receipt.
+    if !steps
+        .iter()
+        .any(|one| one.target.receipt.is_none() && one.effect != Effect::Read)
+    {
+        for one in steps.iter_mut().filter(|one| one.effect != Effect::Release) {
+            one.effect = Effect::Read;
         }
     }
-    Action::Conditional(action)
+    let owner = step.choices.maybe(50, 0..=1);
+    Action::Conditional(Conditional {
+        caller,
+        steps: Steps::try_from(steps).expect("valid steps"),
+        owner: owner.and_then(|number| Owner::new(&format!("owner-{number}")).ok()),
+        is_paid: step.choices.percent(15),
+    })
 }
 
-fn keys(step: &mut Step<'_>) -> LockKeys {
+fn targets(step: &mut Step<'_>) -> Vec<Target> {
     // Floods use the keys from 10.
     let first = step.choices.maybe(20, 0..=13).unwrap_or_else(|| step.key());
-    let count = step
-        .choices
-        .weighted(&[(14, 1..=1), (4, 2..=3), (1, 4..=63), (1, 64..=64)]);
+    let most = STEPS_MAX as u64;
+    let counts = [(28, 1..=1), (8, 2..=3), (1, 4..=most - 1), (1, most..=most)];
+    let count = step.choices.weighted(&counts);
     let count = step.choices.within(count);
-    names::keys((0..count).map(|offset| first.wrapping_add(offset)))
+    let keys = (0..count).map(|offset| names::key(first.wrapping_add(offset)));
+    let mut targets: Vec<Target> = keys.map(Target::from).collect();
+    for number in 0..2 {
+        if targets.len() < STEPS_MAX && step.choices.percent(20) {
+            targets.push(Target {
+                key: names::key(first),
+                receipt: Some(ReceiptId(names::bytes(number))),
+            });
+        }
+    }
+    if targets[targets.len() - 1].receipt.is_some() && step.choices.percent(20) {
+        targets.remove(0);
+    }
+    targets
 }
 
-/// Returns one of a few values, of which some are prefixes of others.
-fn value(step: &mut Step<'_>) -> LockValue {
+/// Returns the state of a target before this step, as a node would read it.
+fn seen(step: &Step<'_>, caller: KeyId, target: &Target) -> TargetState {
+    let key = step.table.api_key_by_id(caller);
+    key.map_or(TargetState::Free, |key| {
+        step.table.target_state(&key.identity, target)
+    })
+}
+
+/// Returns one of a few values. Only a small action has room for the longest.
+fn value(step: &mut Step<'_>, target: &Target, is_small: bool) -> LockValue {
+    let longest = if is_small && target.receipt.is_none() {
+        VALUE_BYTES_MAX
+    } else {
+        RECEIPT_BYTES_MAX
+    };
+    let long = [b'a'; VALUE_BYTES_MAX];
     let values: [(u64, &[u8]); 5] = [
         (6, b"a"),
         (3, b"ab"),
         (3, b"\xff\0"),
         (1, b""),
-        (1, &[b'a'; VALUE_BYTES_MAX]),
+        (1, &long[..longest]),
     ];
     LockValue::new(step.choices.weighted(&values)).expect("a value")
+}
+
+/// Returns an expectation that `state` meets. With a `guess` for the value, returns any.
+fn expected(step: &mut Step<'_>, state: &TargetState, guess: Option<&LockValue>) -> Expected {
+    let mut all = vec![Expected::Any, Expected::Taken, Expected::Foreign];
+    all.push(Expected::State(state.clone()));
+    if let TargetState::Stored {
+        fencing_token,
+        value,
+        expires_at_ms,
+    } = state
+    {
+        all.push(Expected::Value(value.clone()));
+        // The token or the expiry alone differs.
+        for (fencing_token, expires_at_ms) in [
+            (fencing_token ^ 1, *expires_at_ms),
+            (*fencing_token, expires_at_ms ^ 1),
+        ] {
+            let value = value.clone();
+            all.push(Expected::State(TargetState::Stored {
+                fencing_token,
+                value,
+                expires_at_ms,
+            }));
+        }
+    }
+    match guess {
+        Some(value) => all.extend([
+            Expected::Value(value.clone()),
+            Expected::State(TargetState::Free),
+        ]),
+        None => all.retain(|expected| expected.matches(state)),
+    }
+    step.choices.pick(&all)
+}
+
+/// Prolongs the grant in `state`, or one that has ended. A careless step may come too late for that.
+fn prolong(step: &mut Step<'_>, state: &TargetState, is_careless: bool, lease_ms: u64) -> Effect {
+    let own = state.fencing_token().filter(|_| step.choices.percent(70));
+    let late_ms = if is_careless {
+        step.choices.within(0..=2)
+    } else {
+        0
+    };
+    Effect::Prolong {
+        fencing_token: own.unwrap_or(1),
+        expires_at_ms: step.log.now.cluster_ms.saturating_sub(late_ms),
+        lease_ms,
+    }
+}
+
+/// Returns an effect that `state` allows, or any effect without a state.
+fn effect(
+    step: &mut Step<'_>,
+    state: Option<&TargetState>,
+    value: LockValue,
+    lease_ms: u64,
+) -> Effect {
+    let kinds = match state {
+        Some(TargetState::Foreign { .. }) => 0..=0,
+        Some(TargetState::Free) => 0..=3,
+        Some(TargetState::Stored { .. }) => 0..=11,
+        None => 0..=9,
+    };
+    match step.choices.within(kinds) {
+        0 => Effect::Read,
+        1..=3 => Effect::Create { value, lease_ms },
+        4..=6 => Effect::Release,
+        _ => Effect::Update {
+            value: step.choices.percent(50).then_some(value),
+            lease_ms: step.choices.percent(70).then_some(lease_ms),
+        },
+    }
 }
 
 fn lease_ms(step: &mut Step<'_>) -> u64 {
@@ -77,28 +200,4 @@ fn lease_ms(step: &mut Step<'_>) -> u64 {
         (2, 60_000..=60_000),
         (1, LEASE_MS_MAX - 1_000..=LEASE_MS_MAX),
     ])
-}
-
-fn effect(step: &mut Step<'_>) -> Effect {
-    match step.choices.within(0..=11) {
-        0 => Effect::Read,
-        1 => Effect::SetLease(lease_ms(step)),
-        2 => Effect::ResetLease(lease_ms(step)),
-        3 => Effect::AddToLease(lease_ms(step)),
-        4 | 5 => Effect::Release,
-        _ => {
-            let conditions = [
-                (3, When::Absent),
-                (1, When::Equal),
-                (2, When::AbsentOrEqual),
-            ];
-            let owner = step.choices.maybe(50, 0..=1);
-            Effect::Put(Put {
-                when: step.choices.weighted(&conditions),
-                value: value(step),
-                lease_ms: lease_ms(step),
-                owner: owner.and_then(|number| Owner::new(&format!("owner-{number}")).ok()),
-            })
-        }
-    }
 }

@@ -1,6 +1,7 @@
 //! Clients that use locks as the libraries for Redis do, and compete with the other clients.
 
 mod connection;
+mod scripts;
 
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use evermind_checker::history::redis::{RedisOp, RedisReply};
 use tokio::time::sleep;
 
 use self::connection::Connection;
+pub use self::scripts::survive;
 use super::Clients;
 use super::workload::PATIENCE;
 use crate::net::HostId;
@@ -30,6 +32,8 @@ const CONSTANT: &str = "1";
 
 struct Client {
     connection: Connection,
+    /// A second connection, for commands that race with those of the first.
+    twin: Connection,
     rng: Rng,
     number: u64,
     values_made: u64,
@@ -40,6 +44,7 @@ pub async fn work(clients: Clients, number: u64) {
     let name = format!("redis-{number}");
     let rng = clients.rng.named(&name);
     let mut client = Client {
+        twin: Connection::new(&clients, format!("{name}-twin"), clients.net.nodes()),
         connection: Connection::new(&clients, name, clients.net.nodes()),
         rng,
         number,
@@ -82,7 +87,7 @@ impl Client {
 
     async fn round(&mut self) {
         let key = self.rng.pick(&KEYS);
-        match self.rng.between(0, 19) {
+        match self.rng.between(0, 32) {
             0..3 => {
                 let op = RedisOp::Try(CONSTANT.to_owned(), self.rng.between(50, 400));
                 self.send(vec![(key, op)]).await;
@@ -96,6 +101,12 @@ impl Client {
                 self.send(vec![(DELETED, RedisOp::Delete)]).await;
             }
             6..10 => self.share_connection().await,
+            10..12 => self.try_or_renew(key).await,
+            12..14 => self.add_from_two_connections(key).await,
+            14..17 => self.reenter().await,
+            17..19 => self.try_both(key).await,
+            19..21 => self.release_in_transaction(key).await,
+            21..24 => self.renew_beside_hot_lock(key).await,
             _ => self.acquire_and_hold(key).await,
         }
     }
@@ -110,6 +121,7 @@ impl Client {
                 RedisOp::Try(value.clone(), 500),
                 RedisOp::Renew(value.clone(), 500),
                 RedisOp::Get,
+                RedisOp::Try(CONSTANT.to_owned(), 50),
                 RedisOp::Release(value),
             ];
             let chosen = ops.into_iter().filter(|_| self.rng.chance(750));

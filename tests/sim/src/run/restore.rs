@@ -33,6 +33,7 @@ use crate::clients::KnownCluster;
 use crate::clients::directed::bootstrap::Bootstrap;
 use crate::clients::directed::survivors::{self, Plan};
 use crate::clients::directed::{freezer, late_read};
+use crate::clients::redis;
 use crate::node::NODES;
 use crate::rng::Rng;
 use crate::trace;
@@ -114,7 +115,14 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         // Without a partition, the nodes alone must protect clients that name no cluster.
         world.clients.cluster = Arc::new(KnownCluster::new(is_partitioned));
     }
+    // A Redis client names no cluster, so no node of the old cluster may be left.
+    world.has_redis = seed >= super::REDIS_FROM && loss == Loss::AllDisks;
     world.start_initial_members();
+    if world.has_redis {
+        for number in 1..=2 {
+            world.add_client(move |clients| redis::survive(clients, number));
+        }
+    }
     let has_freezes = super::has_freezes(seed);
     for plan in plans(&rng, recovery, has_freezes) {
         world.add_client(move |clients| survivors::work(clients, plan));

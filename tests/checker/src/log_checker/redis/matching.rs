@@ -20,6 +20,11 @@ fn assign(
     owners: &mut BTreeMap<usize, usize>,
     tried: &mut BTreeSet<usize>,
 ) -> bool {
+    // Failed tries look alike, so a call can have hundreds of candidates.
+    if let Some(free) = candidates[one].iter().find(|at| !owners.contains_key(*at)) {
+        owners.insert(*free, one);
+        return true;
+    }
     for candidate in &candidates[one] {
         if tried.insert(*candidate)
             && (owners.get(candidate).copied())

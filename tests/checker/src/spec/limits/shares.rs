@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Description, KeySet};
-use evermind_lock::names::{Holder, LockValue, Resource, TenantId};
+use evermind_lock::conditional::Effect;
+use evermind_lock::names::{Holder, Resource, TenantId};
 use evermind_lock::outcome::Limit;
 
 use super::{
@@ -108,27 +109,36 @@ impl Model {
             .or_else(|| self.description_limit(first, says))
     }
 
-    /// The limit that a put would exceed, for locks that are free or have a value. A renewal needs
-    /// room only for a longer value.
-    pub(in crate::spec) fn put_limit(
+    /// The limit that the effects of a conditional action on its locks would exceed. An update
+    /// needs room only for a longer value.
+    pub(in crate::spec) fn write_limit(
         &self,
-        locks: &[Resource],
-        value: &LockValue,
+        effects: &[(&Resource, &Effect)],
         says: &Description,
     ) -> Option<Limit> {
-        let value_bytes = allocated(value.as_bytes().len());
-        let bytes = |lock: &Resource| match self.live_holder(lock) {
-            Some(held) => value_bytes.saturating_sub(bytes_of_value(&held.terms)),
-            None => GRANT_WITH_OPTIONS_BYTES + allocated(lock.key.as_str().len()) + value_bytes,
-        };
-        let new_bytes = locks.iter().map(bytes).sum();
-        let free = locks.iter().filter(|lock| self.holding(lock).is_none());
-        let free: Vec<_> = free.cloned().collect();
-        let grant_count = u32::try_from(free.len()).expect("at most 64 keys");
-        (free.first())
+        let (mut written, mut granted, mut new_bytes) = (Vec::new(), Vec::new(), 0);
+        for &(lock, effect) in effects {
+            let Some(value) = effect.value() else {
+                continue;
+            };
+            let value_bytes = allocated(value.as_bytes().len());
+            written.push(lock.clone());
+            if matches!(effect, Effect::Create { .. }) {
+                granted.push(lock.clone());
+                new_bytes +=
+                    GRANT_WITH_OPTIONS_BYTES + allocated(lock.key.as_str().len()) + value_bytes;
+            } else if let Some(held) = self.live_holder(lock) {
+                new_bytes += value_bytes.saturating_sub(bytes_of_value(&held.terms));
+            }
+        }
+        if new_bytes == 0 {
+            return None;
+        }
+        let grant_count = u32::try_from(granted.len()).expect("at most 128 steps");
+        (granted.first())
             .and_then(|first| self.lease_limit(first, grant_count))
-            .or_else(|| self.limit_of_bytes(locks, new_bytes))
-            .or_else(|| self.limit_of_descriptions(&free, says))
+            .or_else(|| self.limit_of_bytes(&written, new_bytes))
+            .or_else(|| self.limit_of_descriptions(&granted, says))
     }
 
     pub(in crate::spec) fn downgrade_limit(&self, resource: &Resource) -> Option<Limit> {

@@ -10,6 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::clients::Clients;
+use crate::clients::workload::PATIENCE;
 use crate::net::{CLIENTS, HostId, SimStream};
 use crate::node::{API_KEY, REDIS_PORT};
 use crate::rng::Rng;
@@ -50,22 +51,41 @@ impl Connection {
         commands: Vec<(&str, RedisOp)>,
         patience: Duration,
     ) -> Option<RedisReply> {
-        let mut open = match self.open.take().filter(|_| self.rng.chance(970)) {
+        let open = match self.open.take().filter(|_| self.rng.chance(970)) {
             Some(open) => open,
             None => timeout(LOGIN_TIMEOUT, self.log_in()).await.ok()??,
         };
+        self.exchange(open, commands, patience).await
+    }
+
+    /// Sends a command only on the connection of the last command, which has the client's watch.
+    pub(super) async fn send_in_watch(&mut self, key: &str, op: RedisOp) -> Option<RedisReply> {
+        let open = self.open.take()?;
+        self.exchange(open, vec![(key, op)], PATIENCE).await
+    }
+
+    pub(super) fn close(&mut self) {
+        self.open = None;
+    }
+
+    async fn exchange(
+        &mut self,
+        mut open: Open,
+        commands: Vec<(&str, RedisOp)>,
+        patience: Duration,
+    ) -> Option<RedisReply> {
         let clients = &self.clients;
         let applied = || clients.applied.load(Ordering::Relaxed);
         let invoked = clients.now();
         let applied_before = applied();
         let deadline = Instant::now() + patience;
-        open.write(commands.iter().map(|(key, op)| op.words(key)))
-            .await;
+        let lines = commands.iter().flat_map(|(key, op)| lines(key, op));
+        open.write(lines.collect::<Vec<_>>().into_iter()).await;
         let mut pipeline: Vec<RedisCall> = Vec::new();
         for (key, op) in commands {
             let reply = match pipeline.last() {
                 Some(last) if last.reply.is_unknown() => last.reply.clone(),
-                _ => timeout_at(deadline, open.read())
+                _ => timeout_at(deadline, open.reply_to(&op))
                     .await
                     .unwrap_or(RedisReply::Disconnected),
             };
@@ -111,7 +131,31 @@ impl Connection {
     }
 }
 
+/// Returns the words of each command that an operation consists of.
+fn lines(key: &str, op: &RedisOp) -> Vec<Vec<String>> {
+    match op {
+        RedisOp::Exec(_) => vec![
+            vec!["MULTI".to_owned()],
+            op.words(key),
+            vec!["EXEC".to_owned()],
+        ],
+        _ => vec![op.words(key)],
+    }
+}
+
 impl Open {
+    async fn reply_to(&mut self, op: &RedisOp) -> RedisReply {
+        if let RedisOp::Exec(_) = op {
+            for _ in ["MULTI", "DEL"] {
+                let reply = self.read().await;
+                if reply != RedisReply::Ok {
+                    return reply;
+                }
+            }
+        }
+        self.read().await
+    }
+
     /// Writes commands. If that fails, so does the next read.
     async fn write(&mut self, commands: impl Iterator<Item = Vec<impl AsRef<str>>>) {
         let mut text = String::new();
@@ -125,14 +169,19 @@ impl Open {
     }
 
     async fn read(&mut self) -> RedisReply {
-        let Some(line) = self.line().await else {
+        let mut line = self.line().await;
+        // The reply to a transaction is an array with one element.
+        if line.as_deref() == Some("*1") {
+            line = self.line().await;
+        }
+        let Some(line) = line else {
             return RedisReply::Closed;
         };
         match line.split_at(1) {
-            ("+", "OK") => RedisReply::Ok,
+            ("+", "OK" | "QUEUED") => RedisReply::Ok,
             ("-", error) => RedisReply::Error(error.to_owned()),
             (":", number) => RedisReply::Integer(number.parse().expect("an integer reply")),
-            ("$", "-1") => RedisReply::Null,
+            ("$" | "*", "-1") => RedisReply::Null,
             ("$", length) => self.line().await.map_or(RedisReply::Closed, |text| {
                 assert_eq!(text.len().to_string(), length, "the length of {text:?}");
                 RedisReply::Text(text)

@@ -1,0 +1,244 @@
+//! A command, a script or a transaction, and the conditional actions that decide it. Does no I/O.
+//!
+//! [`Call::plan`] runs the call on a copy of the locks that may be stale. If the planned writes are
+//! applied, the copy was right. Otherwise [`Call::verify`] runs it on the true states.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use evermind_api::Intent;
+use evermind_lock::conditional::{Compared, Effect, Expected, Step, Steps, Target, TargetState};
+use evermind_lock::names::{LockValue, TenantId};
+
+use crate::commands::Command;
+use crate::error::Error;
+use crate::multi::{Queue, Watched};
+use crate::names;
+use crate::resp::Reply;
+use crate::scripts::{Interpreters, Script};
+use crate::transaction::{BufferedKey, Transaction, View};
+
+type Words<'a> = &'a [&'a [u8]];
+
+/// The work of a [`Call`].
+pub(crate) enum Body<'a> {
+    Command(&'static Command, Words<'a>),
+    Script {
+        script: Script,
+        keys: Words<'a>,
+        args: Words<'a>,
+    },
+    Watch(Words<'a>),
+    Exec(Queue, Watched),
+    /// A command that is invalid whatever the state of the locks.
+    Invalid(Error),
+}
+
+/// The interpreters that may run a call's script.
+#[derive(Clone, Copy)]
+pub(crate) struct Host<'a> {
+    pub(crate) interpreters: &'a Interpreters,
+    pub(crate) tenant: &'a TenantId,
+}
+
+/// The result of a run on a copy of the locks.
+pub(crate) struct Plan {
+    /// The action to propose; `None` if the reply is final, because it depends on no lock.
+    pub(crate) steps: Option<Steps>,
+    /// The reply, if the action has writes and is applied.
+    pub(crate) reply: Reply,
+}
+
+/// The grant that a call makes if all its keys are free.
+pub(crate) struct Try {
+    pub(crate) value: LockValue,
+    lease_ms: u64,
+}
+
+pub(crate) struct Call<'a> {
+    pub(crate) body: Body<'a>,
+    database: u16,
+    /// The keys of all runs so far. Each action has a step for each, so that the runs converge.
+    targets: BTreeMap<Target, Option<Try>>,
+    /// The keys that a script names. A later run may use them, so they count for the order.
+    declared: Vec<Target>,
+    is_planned: bool,
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn new(body: Body<'a>, database: u16) -> Self {
+        let names = match body {
+            Body::Script { keys, .. } => keys,
+            _ => &[],
+        };
+        let declared = names.iter().map(|name| names::target(database, name));
+        Self {
+            body,
+            database,
+            declared: declared.filter_map(Result::ok).collect(),
+            targets: BTreeMap::new(),
+            is_planned: false,
+        }
+    }
+
+    /// Returns the keys of the last action, in the order of its steps.
+    pub(crate) fn targets(&self) -> &BTreeMap<Target, Option<Try>> {
+        &self.targets
+    }
+
+    /// Returns the keys on which the call keeps its order with other calls, some of them twice.
+    pub(crate) fn ordered_targets(&self) -> impl Iterator<Item = &Target> {
+        self.targets.keys().chain(&self.declared)
+    }
+
+    /// Returns the purpose of the call, given its latest `steps`.
+    pub(crate) fn intent(&self, steps: Option<&Steps>) -> Intent {
+        let steps = steps.map_or(&[][..], Steps::as_slice);
+        let has = |is_wanted: fn(&Step) -> bool| steps.iter().any(is_wanted);
+        match &self.body {
+            _ if has(Step::may_grant) => Intent::Acquire,
+            _ if has(|step| step.effect == Effect::Release) => Intent::Release,
+            _ if has(|step| step.effect != Effect::Read) => Intent::Extend,
+            Body::Command(command, _) => command.intent,
+            Body::Script { script, .. } => script.intent(),
+            // Both are part of a holder's renewal or release.
+            Body::Watch(_) | Body::Exec(..) => Intent::Extend,
+            Body::Invalid(_) => Intent::Read,
+        }
+    }
+
+    /// Runs the call on `view`.
+    pub(crate) fn plan(&mut self, host: Host<'_>, view: &View) -> Plan {
+        let (tx, reply) = self.run(host, view.clone(), false);
+        if !std::mem::replace(&mut self.is_planned, true) {
+            self.find_tries(host, view, &tx);
+        }
+        for target in tx.keys().keys() {
+            self.targets.entry(target.clone()).or_default();
+        }
+        if self.targets.is_empty() {
+            return Plan { steps: None, reply };
+        }
+        let has_writes = tx.has_writes();
+        let steps = self.targets.iter().map(|(target, tried)| {
+            let change = has_writes.then(|| tx.change(target)).flatten();
+            let (expected, effect) = change.unwrap_or((Expected::Any, Effect::Read));
+            Step {
+                target: target.clone(),
+                expected,
+                effect,
+                try_lease_ms: tried.as_ref().map(|tried| tried.lease_ms),
+            }
+        });
+        match Steps::try_from(steps.collect::<Vec<_>>()) {
+            Ok(steps) => Plan {
+                steps: Some(steps),
+                reply,
+            },
+            Err(invalid) => Plan {
+                steps: None,
+                reply: match reply {
+                    Reply::Error(error) if error.is_refusal() => Reply::Error(error),
+                    _ => Reply::Error(Error::Limit(invalid.to_string())),
+                },
+            },
+        }
+    }
+
+    /// Notes the locks that the call acquires if all keys are free. Its writes do not show that:
+    /// after a restore, the acquire of a client whose old grant is back looks like a renewal.
+    fn find_tries(&mut self, host: Host<'_>, view: &View, first: &Transaction) {
+        let probe;
+        let is_probe = first.keys().values().all(BufferedKey::was_free)
+            && !matches!(self.body, Body::Exec(..));
+        let tx = if is_probe {
+            first
+        } else {
+            evermind_lock::mutant!(AbsentRunSkipped: return);
+            let all_free = View {
+                read: Arc::new(|_| TargetState::Free),
+                ..*view
+            };
+            probe = self.run(host, all_free, true).0;
+            &probe
+        };
+        for (target, key) in tx.keys() {
+            if let (None, Effect::Create { value, lease_ms }) = (target.receipt, key.effect()) {
+                let tried = Try {
+                    value: value.clone(),
+                    lease_ms: *lease_ms,
+                };
+                self.targets.insert(target.clone(), Some(tried));
+            }
+        }
+    }
+
+    /// Runs the call on the states that its last action has found. Returns a plan without steps if
+    /// the reply is final, and `None` if the call must be planned again.
+    pub(crate) fn verify(&self, host: Host<'_>, compared: &Compared, wall_ms: u64) -> Option<Plan> {
+        // The outcome of a duplicate has no states.
+        if compared.states.len() != self.targets.len() {
+            return None;
+        }
+        let targets = self.targets.keys().cloned();
+        let states: BTreeMap<_, _> = targets.zip(compared.states.iter().cloned()).collect();
+        let view = View {
+            read: Arc::new(move |target| states.get(target).cloned().unwrap_or(TargetState::Free)),
+            now_ms: compared.now_ms,
+            wall_ms,
+        };
+        let (tx, reply) = self.run(host, view, false);
+        if !tx.keys().keys().all(|key| self.targets.contains_key(key)) {
+            return None;
+        }
+        let steps = if tx.has_writes() {
+            Some(self.prolongation(&tx)?)
+        } else {
+            None
+        };
+        Some(Plan { steps, reply })
+    }
+
+    /// Returns an action without conflicts for a run on true states that only renews several locks.
+    ///
+    /// Redisson's watchdog renews all locks of its process together. If other threads keep taking
+    /// and releasing some of them, no compare-and-set would ever match, and the rest would expire.
+    fn prolongation(&self, tx: &Transaction) -> Option<Steps> {
+        let steps = self.targets.iter().map(|(target, tried)| {
+            let key = tx.keys().get(target);
+            let is_renewal = tried.is_none() && target.receipt.is_none() && self.targets.len() > 1;
+            is_renewal.then_some(Step {
+                target: target.clone(),
+                expected: Expected::Any,
+                effect: key.map_or(Some(Effect::Read), BufferedKey::as_prolongation)?,
+                try_lease_ms: None,
+            })
+        });
+        Steps::try_from(steps.collect::<Option<Vec<_>>>()?).ok()
+    }
+
+    fn run(&self, host: Host<'_>, view: View, is_probe: bool) -> (Transaction, Reply) {
+        let mut tx = Transaction::new(view, self.database);
+        let reply = match &self.body {
+            Body::Command(command, args) => command.run(&mut tx, args),
+            Body::Script { script, keys, args } => {
+                let reply;
+                (tx, reply) = host
+                    .interpreters
+                    .with(host.tenant, |lua| lua.run(script, keys, args, tx));
+                reply
+            }
+            Body::Watch(names) => names
+                .iter()
+                .try_for_each(|name| tx.key(name).map(drop))
+                .map(|()| Reply::OK),
+            Body::Exec(queue, watched) => queue.execute(watched, &mut tx, is_probe),
+            Body::Invalid(error) => Err(error.clone()),
+        };
+        let reply = reply.unwrap_or_else(|error| {
+            tx.roll_back();
+            Reply::Error(error)
+        });
+        (tx, reply)
+    }
+}

@@ -1,0 +1,72 @@
+//! The commands on locks whose value is a hash with one field, as Redisson's `RLock` has it.
+
+use super::Args;
+use crate::data::Data;
+use crate::error::Error;
+use crate::resp::{Reply, integer};
+use crate::transaction::{BufferedKey, Transaction};
+
+const SECOND_FIELD: Error = Error::NotALock(
+    "a hash has one field, its holder; for a read-write lock or a semaphore, use an Evermind client",
+);
+
+/// Returns the value of the field `wanted`, if the key has it.
+fn field_value(key: &mut BufferedKey, wanted: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    match key.value().as_ref().map(Data::decode) {
+        Some(Data::Hash { field, value }) => Ok((field == wanted).then(|| value.to_vec())),
+        Some(Data::String(_)) => Err(Error::WrongType),
+        None => Ok(None),
+    }
+}
+
+/// Like [`field_value`], but fails if the key has another field.
+fn value_to_replace(key: &mut BufferedKey, field: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    key.check_writable()?;
+    match field_value(key, field)? {
+        None if key.exists() => Err(SECOND_FIELD),
+        value => Ok(value),
+    }
+}
+
+/// `HEXISTS key field`
+pub(super) fn exists(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let value = field_value(tx.key(args[0])?, args[1])?;
+    Ok(Reply::Integer(value.is_some().into()))
+}
+
+/// `HGET key field`
+pub(super) fn get(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let value = field_value(tx.key(args[0])?, args[1])?;
+    Ok(value.map_or(Reply::Null, Reply::Bulk))
+}
+
+/// `HSET key field value`
+pub(super) fn set(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let [name, field, value] = *args else {
+        let is_paired = args.len() % 2 == 1;
+        return Err(if is_paired {
+            SECOND_FIELD
+        } else {
+            Error::Arity("hset")
+        });
+    };
+    let key = tx.key_to_overwrite(name)?;
+    let is_new = value_to_replace(key, field)?.is_none();
+    key.put(Data::Hash { field, value }, None)?;
+    Ok(Reply::Integer(is_new.into()))
+}
+
+/// `HINCRBY key field increment`
+pub(super) fn increment(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let field = args[1];
+    let increment = integer(args[2])?;
+    let key = tx.key_to_overwrite(args[0])?;
+    let count = value_to_replace(key, field)?.map_or(Ok(0), |value| integer(&value));
+    let count = count.map_err(|_| Error::invalid("hash value is not an integer"))?;
+    let count = count.checked_add(increment);
+    let count = count.ok_or(Error::invalid("increment or decrement would overflow"))?;
+    let value = count.to_string();
+    let value = value.as_bytes();
+    key.put(Data::Hash { field, value }, None)?;
+    Ok(Reply::Integer(count))
+}

@@ -1,0 +1,187 @@
+//! The commands on locks whose value is a string.
+
+use evermind_lock::limits::NO_EXPIRY;
+
+use super::Args;
+use super::expiry::{Unit, lease_ms};
+use crate::data::Data;
+use crate::error::Error;
+use crate::resp::{Reply, integer};
+use crate::transaction::{BufferedKey, Transaction};
+
+/// The reply to `GET` for a lock that was acquired over HTTP. Clients take null for a free lock.
+const NATIVE_VALUE: &[u8] = b"(held through the Evermind API)";
+
+/// Returns the string that a Redis client has stored, if any.
+fn stored(key: &mut BufferedKey) -> Result<Option<Vec<u8>>, Error> {
+    match key.value().as_ref().map(Data::decode) {
+        Some(Data::String(text)) => Ok(Some(text.to_vec())),
+        Some(Data::Hash { .. }) => Err(Error::WrongType),
+        None => Ok(None),
+    }
+}
+
+fn shown(key: &mut BufferedKey) -> Result<Option<Vec<u8>>, Error> {
+    Ok(stored(key)?.or_else(|| key.exists().then(|| NATIVE_VALUE.to_vec())))
+}
+
+fn has_value(key: &mut BufferedKey, value: &[u8]) -> Result<bool, Error> {
+    Ok(stored(key)?.is_some_and(|text| text == value))
+}
+
+/// `GET key`
+pub(super) fn get(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    Ok(shown(tx.key(args[0])?)?.map_or(Reply::Null, Reply::Bulk))
+}
+
+/// `GETRANGE key start end`. Negative positions count from the end.
+pub(super) fn get_range(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let start = integer(args[1])?;
+    let end = integer(args[2])?;
+    let text = shown(tx.key(args[0])?)?.unwrap_or_default();
+    let position = |index: i64| {
+        let distance = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
+        match index {
+            0.. => distance,
+            _ => text.len().saturating_sub(distance),
+        }
+    };
+    let range = position(start)..position(end).saturating_add(1).min(text.len());
+    let is_reversed = start < 0 && end < start;
+    let part = text.get(range).filter(|_| !is_reversed);
+    Ok(Reply::Bulk(part.unwrap_or_default().to_vec()))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition<'a> {
+    Absent,
+    Present,
+    Equal(&'a [u8]),
+}
+
+#[derive(Clone, Copy)]
+enum Expiry<'a> {
+    In(&'a [u8], Unit),
+    Kept,
+}
+
+/// `SET key value [NX | XX | IFEQ value] [EX seconds | PX milliseconds | KEEPTTL]`
+pub(super) fn set(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let (condition, expiry) = options(&args[2..])?;
+    let lease_ms = match expiry {
+        Some(Expiry::In(word, unit)) => Some(lease_ms(word, unit, "set")?),
+        Some(Expiry::Kept) => None,
+        None => Some(NO_EXPIRY),
+    };
+    let data = Data::String(args[1]).checked()?;
+    let key = match condition {
+        Some(_) => tx.key(args[0])?,
+        None => tx.key_to_overwrite(args[0])?,
+    };
+    let applies = match condition {
+        Some(Condition::Absent) if evermind_lock::mutant!(TryTakesEqualValue) => {
+            !key.exists() || has_value(key, args[1])?
+        }
+        Some(Condition::Absent) => !key.exists(),
+        Some(Condition::Present) => key.is_stored(),
+        Some(Condition::Equal(old)) => has_value(key, old)?,
+        None => true,
+    };
+    if !applies {
+        return Ok(Reply::Null);
+    }
+    key.put(data, lease_ms)?;
+    Ok(Reply::OK)
+}
+
+fn options(words: Args<'_>) -> Result<(Option<Condition<'_>>, Option<Expiry<'_>>), Error> {
+    let unit_of = |expiry| match expiry {
+        Expiry::In(_, unit) => Some(unit),
+        Expiry::Kept => None,
+    };
+    let mut condition = None;
+    let mut expiry = None;
+    let mut words = words.iter().copied();
+    while let Some(option) = words.next() {
+        let mut operand = || words.next().ok_or(Error::Syntax);
+        let earlier_condition = condition;
+        let earlier_unit = expiry.map(unit_of);
+        match option.to_ascii_uppercase().as_slice() {
+            b"NX" => condition = Some(Condition::Absent),
+            b"XX" => condition = Some(Condition::Present),
+            b"IFEQ" => condition = Some(Condition::Equal(operand()?)),
+            b"PX" => expiry = Some(Expiry::In(operand()?, Unit::Milliseconds)),
+            b"EX" => expiry = Some(Expiry::In(operand()?, Unit::Seconds)),
+            b"KEEPTTL" => expiry = Some(Expiry::Kept),
+            b"GET" | b"EXAT" | b"PXAT" | b"IFNE" | b"IFDEQ" | b"IFDNE" => {
+                return Err(Error::NotALock(
+                    "SET takes NX, XX or IFEQ, and PX, EX or KEEPTTL",
+                ));
+            }
+            _ => return Err(Error::Syntax),
+        }
+        // As in Redis, an option may be repeated, but not contradicted.
+        if earlier_condition.is_some_and(|earlier| Some(earlier) != condition)
+            || earlier_unit.is_some_and(|earlier| Some(earlier) != expiry.map(unit_of))
+        {
+            return Err(Error::Syntax);
+        }
+    }
+    Ok((condition, expiry))
+}
+
+/// `SETEX key seconds value` and `PSETEX key ms value`
+pub(super) fn set_ex(
+    tx: &mut Transaction,
+    args: Args<'_>,
+    unit: Unit,
+    command: &'static str,
+) -> Result<Reply, Error> {
+    let lease_ms = lease_ms(args[1], unit, command)?;
+    let key = tx.key_to_overwrite(args[0])?;
+    key.put(Data::String(args[2]), Some(lease_ms))?;
+    Ok(Reply::OK)
+}
+
+/// `SETNX key value` and `MSETNX key value…`
+pub(super) fn set_if_all_free(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let mut is_free = true;
+    for [name, value] in pairs(args, "msetnx")? {
+        Data::String(value).checked()?;
+        is_free &= !tx.key(name)?.exists();
+    }
+    if is_free {
+        set_all(tx, args)?;
+    }
+    Ok(Reply::Integer(is_free.into()))
+}
+
+/// `MSET key value…`
+pub(super) fn set_all(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let pairs = pairs(args, "mset")?;
+    for [name, _] in pairs {
+        tx.key_to_overwrite(name)?.check_writable()?;
+    }
+    for [name, value] in pairs {
+        tx.key(name)?.put(Data::String(value), Some(NO_EXPIRY))?;
+    }
+    Ok(Reply::OK)
+}
+
+fn pairs<'a>(args: Args<'a>, command: &'static str) -> Result<&'a [[&'a [u8]; 2]], Error> {
+    match args.as_chunks() {
+        (pairs, []) => Ok(pairs),
+        _ => Err(Error::Arity(command)),
+    }
+}
+
+/// `DELIFEQ key value`
+pub(super) fn delete_if_equal(
+    tx: &mut Transaction,
+    name: &[u8],
+    value: &[u8],
+) -> Result<Reply, Error> {
+    let key = tx.key(name)?;
+    let is_equal = evermind_lock::mutant!(ReleaseIgnoresValue) || has_value(key, value)?;
+    Ok(Reply::Integer((is_equal && key.delete()).into()))
+}
