@@ -12,6 +12,7 @@ pub mod log_records;
 mod memory;
 mod nested_json;
 pub mod peer_frames;
+mod redis_calls;
 pub mod redis_commands;
 pub mod redis_scripts;
 pub mod request_bodies;

@@ -1,14 +1,14 @@
-//! The bytes that a Redis client sends: their division into commands, and the translation of each.
+//! The bytes that a Redis client sends: their division into commands, and the calls that they make.
 
-use evermind_api::Operation;
-use evermind_lock::conditional::{Compared, Effect};
-use evermind_lock::limits::NO_EXPIRY;
-use evermind_redis::fuzzing::{Translated, command, parse, script};
+use evermind_lock::conditional::Steps;
+use evermind_redis::fuzzing::{Request, parse};
 
 use crate::memory::Memory;
+use crate::redis_calls::{Node, contains, target};
 
-/// From `docs/reference/redis.md`.
-const COMMAND_BYTES_MAX: usize = 32 * 1024;
+/// From `docs/reference/limits.md`.
+const COMMAND_BYTES_MAX: usize = 64 * 1024;
+const WORDS_MAX: usize = 512;
 /// The most memory that the words of one command take, whatever lengths it announces.
 const PARSER_BYTES_MAX: usize = 32 * 1024;
 
@@ -27,11 +27,14 @@ pub fn run(input: &[u8]) {
         assert_eq!(receive(input.chunks(size)), whole, "in pieces of {size}");
     }
     check_endless(input);
-    for words in &whole.0 {
-        let words: Vec<_> = words.iter().map(Vec::as_slice).collect();
-        check_round_trip(&words);
-        check_translation(&words);
+    let commands: Vec<Vec<_>> = (whole.0.iter())
+        .map(|words| words.iter().map(Vec::as_slice).collect())
+        .collect();
+    let commands: Vec<_> = commands.iter().map(Vec::as_slice).collect();
+    for words in &commands {
+        check_round_trip(words);
     }
+    check_calls(&commands, input.len());
 }
 
 /// Parses after each piece, as a connection does.
@@ -68,74 +71,44 @@ fn check_round_trip(words: &[&[u8]]) {
         bytes.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
     }
     // An inline command may have more words than an array.
-    if words.len() <= 256 && bytes.len() <= COMMAND_BYTES_MAX {
+    if words.len() <= WORDS_MAX && bytes.len() <= COMMAND_BYTES_MAX {
         assert_eq!(parse(&bytes), Ok(Some((words.to_vec(), bytes.len()))));
     }
 }
 
-fn check_translation(words: &[&[u8]]) {
-    for (equal, left_ms) in [(0, 0), (1, 1_500), (1, NO_EXPIRY)] {
-        let compared = Compared {
-            absent: 1 - equal,
-            equal,
-            changed: equal,
-            left_ms,
-            ..Compared::default()
-        };
-        match translate(words, &compared) {
-            Some((Some(operation), _)) => check_operation(&operation, words),
-            Some((None, error)) => check_error(&error),
-            None => {}
+/// Decides the commands as a connection does, except that only `EXEC` notices a watched change.
+fn check_calls(commands: &[&[&[u8]]], mut choice: usize) {
+    let mut node = Node::new();
+    let mut watched = Vec::new();
+    let mut queue: Option<Vec<&[&[u8]]>> = None;
+    for &words in commands {
+        choice += 1;
+        match (words, &mut queue) {
+            ([b"EXEC"], Some(queued)) => {
+                node.call(Request::Exec(&watched, queued), choice);
+                watched.clear();
+                queue = None;
+            }
+            (_, Some(queued)) => queued.push(words),
+            ([b"MULTI"], None) => queue = Some(Vec::new()),
+            ([b"WATCH", names @ ..], None) => {
+                let targets = names.iter().filter_map(|name| target(name));
+                watched.extend(targets.map(|target| (target.clone(), node.state(&target))));
+            }
+            ([b"PING"], None) => node.advance(500),
+            ([b"EVAL", source, [count @ b'0'..=b'9'], rest @ ..], None) => {
+                if let Some((keys, args)) = rest.split_at_checked(usize::from(count - b'0')) {
+                    node.call(Request::Script(source, keys, args), choice);
+                }
+            }
+            ([name, args @ ..], None) => {
+                let planned = node.call(Request::Command(name, args), choice);
+                for step in planned.steps.iter().flat_map(Steps::as_slice) {
+                    let key = step.target.key.as_str();
+                    assert!(args.iter().any(|arg| contains(arg, key)), "{step:?}");
+                }
+            }
+            ([], None) => {}
         }
     }
-}
-
-fn translate(words: &[&[u8]], compared: &Compared) -> Option<Translated> {
-    match words {
-        [
-            b"EVAL" | b"EVALSHA",
-            source,
-            [count @ b'0'..=b'9'],
-            rest @ ..,
-        ] => {
-            let (keys, args) = rest.split_at_checked(usize::from(count - b'0'))?;
-            Some(script(source, keys, args, compared))
-        }
-        [name, args @ ..] => command(name, args, compared),
-        [] => None,
-    }
-}
-
-/// An operation has only the keys and the value that the client sent.
-fn check_operation(operation: &Operation, words: &[&[u8]]) {
-    for key in operation.keys.as_slice() {
-        // Some scripts select a database.
-        let bare = key
-            .as_str()
-            .strip_prefix("db")
-            .and_then(|rest| rest.split_once(':'));
-        let mut names = [key.as_str()].into_iter().chain(bare.map(|(_, bare)| bare));
-        assert!(
-            names.any(|name| words[1..].contains(&name.as_bytes())),
-            "{operation:?}"
-        );
-    }
-    if let Effect::Put(put) = &operation.effect {
-        assert!(words[2..].contains(&put.value.as_bytes()), "{operation:?}");
-        assert!(put.lease_ms > 0, "{operation:?}");
-    }
-}
-
-/// An error is one short line, so no input can forge a second reply.
-pub(crate) fn check_error(error: &[u8]) {
-    let line = error
-        .strip_prefix(b"-ERR ")
-        .or_else(|| error.strip_prefix(b"-LIMIT "))
-        .and_then(|rest| rest.strip_suffix(b"\r\n"));
-    let is_one_line = line.is_some_and(|line| !line.iter().any(u8::is_ascii_control));
-    assert!(
-        is_one_line && error.len() <= 512,
-        "{}",
-        error.escape_ascii()
-    );
 }
