@@ -1,4 +1,4 @@
-"""Sends random commands and known scripts to Evermind and to Redis 8, and compares the replies: see README.md."""
+"""Sends random commands, scripts and transactions to Evermind and to Redis 8: see README.md."""
 
 import random
 import sys
@@ -11,36 +11,33 @@ from .differential_commands import COMMANDS
 from .differential_comparison import Comparison
 from .differential_refusals import REFUSALS, refusal
 from .differential_round import DATABASES, Round
-from .differential_scripts import about_scripts, call, handwritten, library_scripts
-from .differential_sources import library_sources
+from .differential_scripts import LOCK_SCRIPTS, about_scripts, generated_script, lock_script
+from .differential_transactions import transaction
 from .resp import Connection
 from .servers import Evermind, Redis
 
 COMMANDS_PER_ROUND = 5_000
 # The commands that have only one kind of reply. Every other row of the report must show at least two.
-ONE_CASE = ("PING", "ECHO", "SELECT", "CLIENT SET", "ROLE", "EXEC", "DISCARD", "MULTI", "CLUSTER", "SCRIPT", "EVAL")
+ONE_CASE = tuple("PING,ECHO,SELECT,CLIENT SET,ROLE,WATCH,EXEC,DISCARD,MULTI,CLUSTER,SCRIPT,EVAL".split(","))
 ALWAYS_ERRORS = ("invalid", "wrong number", "error code only")
+# The generators of a few commands each, with their weights.
+KINDS = {
+    lambda r: [r.random.choices(list(COMMANDS), COMMANDS.values())[0](r)]: 55,
+    lock_script: 18,
+    generated_script: 18,
+    transaction: 5,
+    about_scripts: 1,
+    refusal: 3,
+}
 
 
-def next_commands(r, scripts):
-    script = r.random.choice(scripts)
-    kinds = {
-        lambda: [r.random.choices(list(COMMANDS), COMMANDS.values())[0](r)]: 52,
-        lambda: call(r, script): 38,
-        lambda: call(r, handwritten(r)): 7,
-        lambda: [about_scripts(r, script)]: 1,
-        lambda: refusal(r, script): 2,
-    }
-    return r.random.choices(list(kinds), kinds.values())[0]()
-
-
-def play_round(r, comparison, scripts, count):
+def play_round(r, comparison, count):
     while count > 0:
         is_pipelined = r.chance(0.7)
         length = r.random.choice([2, 10, 100, 300]) if is_pipelined else 20
         commands = []
         while len(commands) < min(length, count):
-            commands += next_commands(r, scripts)
+            commands += r.random.choices(list(KINDS), KINDS.values())[0](r)
         comparison.send(commands, is_pipelined)
         count -= len(commands)
         if r.expiring:
@@ -78,8 +75,8 @@ def report(comparison):
         print(f"  {count:6}  {mode}")
 
 
-def check_coverage(comparison, scripts):
-    labels = {*comparison.cases, *(f"script: {script.name}" for script in scripts)}
+def check_coverage(comparison):
+    labels = {*comparison.cases, "transaction", *(f"script: {name}" for name in [*LOCK_SCRIPTS, "generated"])}
     varied = [label for label in labels if not label.startswith(ONE_CASE)]
     varied = [label for label in varied if not any(part in label for part in ALWAYS_ERRORS)]
     gaps = [label for label in varied if len(comparison.cases[label]) < 2]
@@ -89,15 +86,11 @@ def check_coverage(comparison, scripts):
 
 
 def run(stack, count, seed):
-    scripts, missing = library_scripts(library_sources())
     evermind = Evermind(stack, nodes=1)
     redis = Redis(stack, f"requirepass {evermind.password}", 'save ""')
     admin = stack.enter_context(Connection(redis.address, evermind.password))
     version = admin.call("HELLO").fields()["version"].value.decode()
     assert not admin.call("DELEX", "a").is_error, f"Redis {version} is too old\nhint: set REDIS_SERVER to 8.4 or newer"
-    sources = [source for script in scripts for source in script.sources]
-    for source in sources:
-        assert not admin.call("SCRIPT", "LOAD", source).is_error
 
     control = Redis(stack, 'save ""')
     comparison = Comparison(redis.address, evermind.addresses[0], evermind.password, control.address)
@@ -107,19 +100,18 @@ def run(stack, count, seed):
     for number in range(rounds):
         with ExitStack() as connections:
             comparison.connect(connections, protocol=2 + number % 2)
-            play_round(Round(generator, number), comparison, scripts, -(-count // rounds))
+            play_round(Round(generator, number), comparison, -(-count // rounds))
     keys = compare_keys(admin, evermind)
-    probes, others = differential_probes.run(redis.address, evermind.addresses[0], evermind.password, scripts)
+    probes, others = differential_probes.run(redis.address, evermind.addresses[0], evermind.password)
 
     report(comparison)
     print("\nOther deliberate differences, each confirmed once", *others, sep="\n  ")
-    if missing:
-        print("\nNOT COMPARED, for lack of a source", *missing, sep="\n  ")
-    check_coverage(comparison, scripts)
+    check_coverage(comparison)
     equal = sum(cases.total() for cases in comparison.cases.values()) + probes
     refused = sum(counts.total() for counts in comparison.refusals.values())
     print(f"\nSeed {seed}: {equal} replies are the same as from Redis {version}, and {refused} commands were refused.")
-    print(f"They include {len(scripts)} library scripts in {len(sources)} sources. Both servers hold {keys} keys.")
+    scripts, transactions = (comparison.cases[label].total() for label in ("script: generated", "transaction"))
+    print(f"They include {scripts} generated scripts and {transactions} transactions. Both servers hold {keys} keys.")
 
 
 def main():

@@ -16,6 +16,8 @@ def set_with_condition(r):
     options = [[r.any_case(condition), r.value(key)] if condition == "IFEQ" else [r.any_case(condition)]]
     if unit:
         options.append([r.any_case(unit), r.lease([key], unit_ms)])
+    elif r.chance(0.5):
+        options.append([r.any_case("KEEPTTL")])
     r.random.shuffle(options)
     return r.command(f"SET {condition} {unit}".strip(), "SET", key, r.value(key), *sum(options, []))
 
@@ -24,7 +26,7 @@ def set_with_random_options(r):
     """Repeats and contradicts options, and gives them invalid operands or none."""
     key = r.key()
     conditions = [["NX"], ["XX"], ["IFEQ", r.value(key)]]
-    times = [["PX", r.long_time()], ["PX", r.long_time()], ["EX", r.long_time(1000)]]
+    times = [["PX", r.long_time()], ["PX", r.long_time()], ["EX", r.long_time(1000)], ["KEEPTTL"]]
     invalid = [["PX", r.not_positive()], ["EX", r.not_positive()], ["PX", r.not_an_integer()], ["EX", 2**63 - 1]]
     options = [r.random.choice(conditions)]
     options += r.random.choices(conditions + times + invalid + [["SOON"], [""]], k=r.random.randint(1, 3))
@@ -52,7 +54,7 @@ def delete_if_equal(r):
 def on_several_keys(r):
     name = r.random.choice(["DEL", "UNLINK", "EXISTS", "EXISTS"])
     keys = r.group() if r.chance(0.2) else r.some_keys()
-    if name != "EXISTS" and r.chance(0.1):
+    if r.chance(0.1):
         keys.append(keys[0])
     return r.command(name, name, *keys)
 
@@ -60,6 +62,17 @@ def on_several_keys(r):
 def on_one_key(r):
     name, unit_ms = r.random.choice([("GET", 0), ("GET", 0), ("PTTL", 1), ("PTTL", 1), ("TTL", 1000), ("DELEX", 0)])
     return r.command(name, name, r.key(), time_unit_ms=unit_ms)
+
+
+def on_part_of_a_key(r):
+    offsets = r.random.choices([0, 1, 5, 2_000, -1, -3, -2_000, 2**63 - 1, -(2**63), "x"], k=2)
+    field = r.random.choice(["owner", "1", ""])
+    name, *args = r.random.choice([["GETRANGE", *offsets], ["HGET", field], ["HEXISTS", field], ["PERSIST"]])
+    return r.command(name, name, r.key(), *args)
+
+
+def set_all_or_none(r):
+    return r.command("MSETNX", "MSETNX", *(word for key in r.some_keys() for word in (key, r.value(key))))
 
 
 def expire(r):
@@ -78,7 +91,9 @@ WRONG_COUNTS = {
     "SET": [0, 1], "SETNX": [0, 1, 3], "SETEX": [0, 2, 4], "PSETEX": [1, 2, 4], "GET": [0, 2], "DEL": [0],
     "UNLINK": [0], "EXISTS": [0], "DELEX": [0, 2, 4], "EXPIRE": [0, 1], "PEXPIRE": [0, 1], "TTL": [0, 2],
     "PTTL": [0, 2], "PING": [2], "ECHO": [0, 2], "SELECT": [0, 2], "EVAL": [0, 1], "EVALSHA": [0, 1], "AUTH": [0],
-    "CLIENT": [0], "SCRIPT": [0], "SUBSCRIBE": [0], "PSUBSCRIBE": [0],
+    "CLIENT": [0], "SCRIPT": [0], "SUBSCRIBE": [0], "PSUBSCRIBE": [0], "MSETNX": [0, 1, 3], "MSET": [0, 1, 3],
+    "GETRANGE": [2, 4], "HGET": [1, 3], "HEXISTS": [1, 3], "HSET": [2, 4], "HINCRBY": [2, 4], "PERSIST": [0, 2],
+    "WATCH": [0],
 }
 # fmt: on
 
@@ -131,6 +146,8 @@ COMMANDS = {
     delete_if_equal: 2,
     on_several_keys: 5,
     on_one_key: 10,
+    on_part_of_a_key: 4,
+    set_all_or_none: 1,
     expire: 4,
     wrong_arity: 1,
     on_the_connection: 3,

@@ -1,5 +1,6 @@
 """Sends commands to Evermind and to Redis, and compares the replies."""
 
+import itertools
 import time
 from collections import Counter, defaultdict, deque
 
@@ -24,24 +25,27 @@ class Comparison:
 
     def connect(self, stack, protocol):
         """Begins a round. The keys of a round are new, so no remaining time is older than this."""
-        self._redis, self._evermind = (stack.enter_context(Connection(at, self._password)) for at in self._addresses)
-        for connection in self._redis, self._evermind:
+        # The usual connections to both servers, and their rivals.
+        self._pairs = [[stack.enter_context(Connection(at, self._password)) for at in self._addresses] for _ in "ab"]
+        for connection in itertools.chain(*self._pairs):
             assert connection.call("HELLO", protocol).fields()["proto"].value == protocol
         self._protocol = protocol
         self._began = time.monotonic()
         self._history = deque(maxlen=10_000)
 
     def send(self, commands, is_pipelined):
-        for batch in [commands] if is_pipelined else ([command] for command in commands):
-            self._evermind.send(b"".join(encode(command.words) for command in batch))
-            self._redis.send(b"".join(encode(for_redis(command.words)) for command in batch if not command.refusal))
+        pipelines = (list(run) for _, run in itertools.groupby(commands, lambda command: command.is_rival))
+        for batch in pipelines if is_pipelined else ([command] for command in commands):
+            redis, evermind = self._pairs[batch[0].is_rival]
+            evermind.send(b"".join(encode(words) for command in batch for words in (*command.setup, command.words)))
+            redis.send(b"".join(encode(for_redis(command.words)) for command in batch if not command.refusal))
             for command in batch:
-                self._check(command)
+                self._check(command, redis, evermind)
         self.modes[f"RESP{self._protocol}, {'pipelined' if is_pipelined else 'single'}"] += len(commands)
 
     def await_short_leases(self):
         """Waits until each server's own clock has passed the short leases, without touching their keys."""
-        connections = (self._redis, self._evermind)
+        connections = self._pairs[0]
         for connection in connections:
             assert connection.call("SET", "clock", "", "NX", "PX", SHORT_MS_MAX + 1).value == b"OK"
         deadline = time.monotonic() + TIMEOUT_S
@@ -50,15 +54,16 @@ class Comparison:
             time.sleep(SHORT_MS_MAX / 2_000)
         self.expiries += 1
 
-    def _check(self, command):
-        got = self._evermind.read()
+    def _check(self, command, redis, evermind):
+        *_, got = (evermind.read() for _ in range(len(command.setup) + 1))
         if command.refusal:
-            expected = "an error that starts with ERR or LIMIT"
-            is_right = got.is_error and got.value.startswith((b"ERR ", b"LIMIT "))
+            expected = "an error that starts with ERR, LIMIT or EXECABORT"
+            is_right = got.is_error and got.value.startswith((b"ERR ", b"LIMIT ", b"EXECABORT "))
             with Connection(self._control) as control:
-                self.refusals[command.refusal][not control.call(*command.words).is_error] += 1
+                *_, reply = (control.call(*words) for words in (*command.setup, command.words))
+            self.refusals[command.refusal][not reply.is_error] += 1
         else:
-            expected = self._redis.read()
+            expected = redis.read()
             is_right = self._are_equal(command.view(expected), command.view(got), command.time_unit_ms)
             self.cases[command.label][case_of(expected, command.time_unit_ms)] += 1
         self._history.append((command, got))
@@ -79,8 +84,11 @@ class Comparison:
         """Returns the latest commands that share a key with `last`, and Evermind's replies."""
         keys = {word for word in last.words if word.split(b":")[0].isdigit() and b":" in word}
         related = [(command, reply) for command, reply in self._history if command is last or keys & set(command.words)]
-        lines = [f"  {command.label}: {command.words!s:.700} -> {reply!s:.100}" for command, reply in related]
-        return "\n".join(lines[-6:])
+        lines = [f"  {command.label}: {command.words!s:.300} -> {reply!s:.100}" for command, reply in related]
+        is_script = last.words[0].upper().startswith(b"EVAL")
+        sent = [command.words for command, _ in self._history][-2:]
+        source = sent[-1][1] if sent[-1][0].upper() == b"EVAL" else sent[0][-1]
+        return "\n".join(lines[-8:] + [source.decode(errors="replace"), f"  {last.words[2:]!s:.700}"] * is_script)
 
 
 def for_redis(words):

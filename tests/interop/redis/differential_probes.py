@@ -4,12 +4,12 @@ differences that the random commands avoid."""
 import time
 
 from .differential_commands import error_code
+from .differential_lua import ALIKE, DIFFERENT
 from .resp import Connection, Reply
 
 OK = Reply("+", b"OK")
 NULL = Reply("$", None)
 ERROR = Reply("-", b"ERR")
-LEASE_MS = 36_000_000
 
 
 def stable_part(name, reply):
@@ -42,17 +42,17 @@ def conversations(password):
         yield [hello, "MULTI", "SET a", "EXEC", "EXEC"]
         yield [hello, "SUBSCRIBE +switch-master", "PING", "PING a", "PSUBSCRIBE *", "UNSUBSCRIBE", "PUNSUBSCRIBE *"]
         yield [hello, "UNSUBSCRIBE", "PUNSUBSCRIBE", "UNSUBSCRIBE +sdown", "PING"]
+        yield [hello, "MULTI", "EXEC", "MULTI", "LOCK a", "SET leaked 1 NX", "MULTI", "EXEC", "EXISTS leaked"]
+        yield [hello, "MULTI", "MULTI", "WATCH a", "GET a", "EXEC", "MULTI", "SET leaked 1 NX", "QUIT"]
+        yield [hello, "EXISTS leaked", "SCRIPT EXISTS", ["SCRIPT", "LOAD", "return ("]]
+        for source in ALIKE:
+            yield [hello, ["EVAL", source, 1, "scripted", 30_000], "DEL scripted"]
 
 
-def differences(password, scripts):
+def differences(password):
     """Returns for each difference its commands, and the last reply of Redis and of Evermind."""
-
-    def source(name):
-        return next(script.sources[0] for script in scripts if script.name.startswith(name))
-
-    obtain = ["EVAL", source("bsm/redislock 0.10: obtain"), 2, "own-1", "free-1", "token", 5, LEASE_MS]
-    release = ["EVAL", source("bsm/redislock 0.10: release"), 2, "own-2", "lost-2", "token"]
-    refresh = ["EVAL", source("bsm/redislock 0.10: refresh"), 2, "own-3", "lost-3", "token", 0]
+    fails_late = ["EVAL", "redis.call('set', 'late', 1, 'nx') error('boom')", 0]
+    undone = ["WATCH undone", "SET undone 1 NX", "DEL undone", "MULTI", "EXEC"]
     return {
         "SELECT takes 0 to 65,535": (["SELECT 16"], ERROR, OK),
         "the key k of database 1 is the key db1:k of database 0": (
@@ -62,7 +62,6 @@ def differences(password, scripts):
         ),
         "the empty key is an error in database 0": ([["GET", ""]], NULL, Reply("-", b"LIMIT")),
         "DELIFEQ, from Valkey, exists; it is compared with DELEX IFEQ": (["DELIFEQ a 1"], ERROR, Reply(":", 0)),
-        "EXEC fails even for an empty transaction": (["MULTI", "EXEC"], Reply("*", []), Reply("-", b"EXECABORT")),
         "the user name is ignored": ([f"AUTH anyone {password}"], Reply("-", b"WRONGPASS"), OK),
         "TIME, ROLE, MULTI, EXEC and DISCARD ignore surplus arguments": (["MULTI now"], ERROR, OK),
         "HELLO answers NOPROTO to a version that is no number": (["HELLO three"], ERROR, Reply("-", b"NOPROTO")),
@@ -70,17 +69,9 @@ def differences(password, scripts):
         "a client's name may have spaces": ([["CLIENT", "SETNAME", "two words"]], ERROR, OK),
         "an expiry that overflows is no error for a free key": ([["PEXPIRE", "a", 2**63 - 1]], ERROR, Reply(":", 0)),
         "a subscriber in RESP2 may send any command": (["SUBSCRIBE +sdown", "GET a"], ERROR, NULL),
-        "bsm/redislock 0.10 obtains a mix of free keys and its own": (["SET own-1 token NX", obtain], NULL, OK),
-        "bsm/redislock 0.10 releases its other keys if one was lost": (
-            ["SET own-2 token NX", release, "EXISTS own-2"],
-            Reply(":", 1),
-            Reply(":", 0),
-        ),
-        "bsm/redislock 0.10 also does so in a refresh to 0 ms": (
-            ["SET own-3 token NX", refresh, "EXISTS own-3"],
-            Reply(":", 1),
-            Reply(":", 0),
-        ),
+        "WATCH does not notice a change that was undone": (undone, Reply("*", None), Reply("*", [])),
+        "a script that ends with an error changes nothing": ([fails_late, "GET late"], Reply("$", b"1"), NULL),
+        **{name: ([["EVAL", source, 0]], *replies) for name, (source, *replies) in DIFFERENT.items()},
     }
 
 
@@ -95,7 +86,7 @@ def converse(connection, commands):
                 yield "closed"
 
 
-def run(redis, evermind, password, scripts):
+def run(redis, evermind, password):
     """Returns the number of equal replies, and the names of the deliberate differences that it has confirmed."""
 
     def replies(address, commands):
@@ -103,12 +94,16 @@ def run(redis, evermind, password, scripts):
             return list(converse(connection, commands))
 
     count = 0
+    failures = []
     for commands in conversations(password):
         for nth, (expected, got) in enumerate(zip(replies(redis, commands), replies(evermind, commands), strict=True)):
-            assert expected == got, f"after {commands[: nth + 1]}\n  Redis:    {expected}\n  Evermind: {got}"
             count += 1
-    known = differences(password, scripts)
+            if expected != got:
+                failures.append(f"after {commands[: nth + 1]}\n  Redis:    {expected}\n  Evermind: {got}")
+    known = differences(password)
     for name, (commands, *expected) in known.items():
         got = [replies(address, [f"AUTH {password}", *commands])[-1] for address in (redis, evermind)]
-        assert got == expected, f"{name}: expected {expected} from Redis and Evermind, but got {got}"
+        if got != expected:
+            failures.append(f"{name}: expected {expected} from Redis and Evermind, but got {got}")
+    assert not failures, "\n".join(failures)
     return count, list(known)

@@ -1,119 +1,128 @@
 """The deliberate differences in which Redis executes a command, and Evermind refuses it.
 
-Each function gets a round, a key, a value and a library's script, and returns the commands to choose from.
+Each function gets a round, a key and a value, and returns the commands to choose from. A tuple is a
+series of commands, of which the last is refused.
 """
 
 from .differential_round import KEYS_PER_COMMAND_MAX
-from .differential_scripts import arguments
 
 DAYS_367_S = 367 * 86_400
 
 
-def stores_data(r, key, value, _):
+def stores_data(r, key, value):
     seconds = r.long_time(1000)
     plain = [["SET", key, value], ["SET", key, value, "EX", seconds]]
-    return [*plain, ["SETEX", key, seconds, value], ["PSETEX", key, r.long_time(), value]]
+    plain += [["SETEX", key, seconds, value], ["PSETEX", key, r.long_time(), value], ["MSET", key, value]]
+    plain += [["HSET", key, "owner", value], ["HINCRBY", key, "owner", 1]]
+    in_scripts = [["EVAL", "return redis.call(unpack(ARGV))", 0, *words] for words in plain]
+    return [*plain, *in_scripts, *((["MULTI"], words, ["EXEC"]) for words in plain)]
 
 
-def other_set_options(_r, key, value, _):
-    options = [["NX", "GET"], ["XX", "KEEPTTL"], ["NX", "EXAT", 2**32], ["NX", "PXAT", 2**42], ["IFNE", value]]
+def other_set_options(_r, key, value):
+    options = [["NX", "GET"], ["NX", "EXAT", 2**32], ["NX", "PXAT", 2**42], ["IFNE", value]]
     return [["SET", key, value, *words] for words in [*options, ["IFDEQ", "0" * 16], ["IFDNE", "0" * 16]]]
 
 
-def contradicting_conditions(_r, key, value, _):
+def contradicting_conditions(_r, key, value):
     return [["SET", key, value, "IFEQ", value, *second] for second in (["NX"], ["XX"], ["IFEQ", "other"])]
 
 
-def other_conditions(r, key, value, _):
+def other_conditions(r, key, value):
     deletes = [["DELEX", key, "IFNE", value], *(["DELEX", key, name, "0" * 16] for name in ("IFDEQ", "IFDNE", "IF"))]
     options = ["NX", "XX", "GT", "LT"]
     return deletes + [[name, key, r.long_time(), option] for name in ("EXPIRE", "PEXPIRE") for option in options]
 
 
-def other_commands(_r, key, value, _):
-    on_key = [[name, key] for name in ("INCR", "GETDEL", "PERSIST", "TYPE", "MGET", "KEYS", "STRLEN", "WATCH")]
-    with_value = [[name, key, value] for name in ("APPEND", "GETSET", "MSETNX", "LPUSH", "SADD", "PUBLISH")]
+def other_commands(_r, key, value):
+    on_key = [[name, key] for name in ("INCR", "GETDEL", "TYPE", "MGET", "KEYS", "STRLEN", "HGETALL")]
+    with_value = [[name, key, value] for name in ("APPEND", "GETSET", "HDEL", "LPUSH", "SADD", "PUBLISH")]
     on_server = [["FLUSHDB"], ["FLUSHALL"], ["DBSIZE"], ["SCRIPT", "FLUSH"], ["CLIENT", "LIST"], ["COMMAND", "COUNT"]]
-    return [*on_key, *with_value, *on_server, ["HSET", key, "field", value], ["PEXPIREAT", key, 1]]
+    return [*on_key, *with_value, *on_server, ["PEXPIREAT", key, 1]]
 
 
-def invalid_keys(r, key, value, _):
+def invalid_keys(r, key, value):
     invalid = r.random.choice([b"\xff" + key.encode(), f"{key}\n", f"{key}\0", key.ljust(513, "k")])
     return [["SET", invalid, value, "NX"], ["GET", invalid], ["DEL", key, invalid], ["EXISTS", invalid, key]]
 
 
-def long_values(_r, key, value, _):
+def long_values(_r, key, _value):
     long = b"v" * 1025
-    sets = [["SET", key, long, "NX"], ["SET", key, long, "XX"], ["SET", key, value, "IFEQ", long]]
-    return [*sets, ["SETNX", key, long], ["DELEX", key, "IFEQ", long]]
+    sets = [["SET", key, long, "NX"], ["SET", key, long, "XX"]]
+    return [*sets, ["SETNX", key, long], ["MSETNX", key, long]]
 
 
-def too_many_keys(_r, key, _value, _):
+def too_many_keys(_r, key, _value):
     many = [key, *(f"many:{nth}" for nth in range(KEYS_PER_COMMAND_MAX))]
-    large = [key, *(f"{nth}".ljust(500, "k") for nth in range(9))]
-    return [[name, *keys] for name in ("DEL", "UNLINK", "EXISTS") for keys in (many, large)]
+    in_script = ["EVAL", "return redis.call('del', unpack(KEYS))", len(many), *many]
+    return [in_script, *([name, *many] for name in ("DEL", "UNLINK", "EXISTS"))]
 
 
-def repeated_keys(r, key, _value, script):
-    args = [0] * script.has_database + arguments(r, script, [key])
-    return [["EXISTS", key, key], *[["EVAL", script.sources[0], 2, key, key, *args]] * script.is_multi_key]
-
-
-def long_expiries(_r, key, value, _):
+def long_expiries(_r, key, value):
     sets = [["SET", key, value, condition, "EX", DAYS_367_S] for condition in ("NX", "XX")]
     return [*sets, ["EXPIRE", key, DAYS_367_S], ["PEXPIRE", key, DAYS_367_S * 1000]]
 
 
-def unknown_scripts(_r, key, value, script):
-    # A known script with one change must not pass for the original.
-    source = script.sources[0]
-    changed = [source.replace(b"KEYS", b"ARGV"), b"redis.call('del', KEYS[1]) " + source, b"return 1"]
-    return [["SCRIPT", "LOAD", b"return 2"], *(["EVAL", text, 1, key, value, 1, 1] for text in changed)]
+def after_a_write(key, *statements):
+    """Returns scripts that change `key`, and then try to catch the refusal of a statement."""
+    write = "redis.call('del', KEYS[1]) redis.call('set', KEYS[1], 'changed', 'nx')"
+    return [["EVAL", f"{write} pcall(function() {statement} end) return 1", 1, key] for statement in statements]
 
 
-def invalid_script_calls(r, key, _value, script):
-    start = [0] * script.has_database
-    args = start + arguments(r, script, [key])
-    calls = [[0, *args]] + [[1, key, *args[:-1]]] * bool(args) + [[2, key, "other", *args]] * (not script.is_multi_key)
-    if script.action in ("Put", "Expire", "Add"):
-        calls.append([1, key, *args[:-1], r.not_an_integer()])
-    if script.action in ("Put", "Add"):
-        calls.append([1, key, *args[:-1], -1])
-    return [["EVAL", script.sources[0], *words] for words in calls]
+def other_globals(_r, key, _value):
+    names = ["cjson.encode", "string.format", "string.rep", "math.random", "table.remove", "redis.sha1hex"]
+    return after_a_write(key, *(f"return {name}('1')" for name in [*names, "setmetatable", "loadstring", "next"]))
 
 
-def other_channels(_r, _key, _value, _):
+def other_commands_in_scripts(_r, key, _value):
+    commands = ["'incr', KEYS[1]", "'lpush', 'list', 1", "'publish', 'released', 1", "'set', 'unread', 1"]
+    return after_a_write(key, *(f"redis.{call}({words})" for words in commands for call in ("call", "pcall")))
+
+
+def second_fields(_r, key, _value):
+    first = "redis.call('del', KEYS[1]) redis.call('exists', KEYS[1]) redis.call('hset', KEYS[1], 'a', 1)"
+    return after_a_write(key, *(f"{first} redis.pcall('{name}', KEYS[1], 'b', 1)" for name in ("hset", "hincrby")))
+
+
+def large_scripts(_r, key, _value):
+    work = ["for _ = 1, 100000 do end", "local s = 'x' for _ = 1, 21 do s = s .. s end", "--[[" + "x" * 8192 + "]]"]
+    replies = ["local s = 'x' for _ = 1, 14 do s = s .. s end return s", "return " + "{" * 10 + "}" * 10]
+    return after_a_write(key, *work) + [["EVAL", f"redis.call('del', KEYS[1]) {reply}", 1, key] for reply in replies]
+
+
+def other_queued_commands(_r, key, _value):
+    others = [[["EVAL", "return 1", 0]], [["SELECT", 1]], [["PING"]], [["GET", key]] * 32]
+    return [(["MULTI"], ["DEL", key], *commands, ["EXEC"]) for commands in others]
+
+
+def other_channels(_r, _key, _value):
     return [["SUBSCRIBE", "released"], ["PSUBSCRIBE", "locks:*"]]
 
 
-IN_TRANSACTION = "any command between MULTI and EXEC"
-
 REFUSALS = {
-    "SET without a condition, SETEX and PSETEX": stores_data,
-    "SET with GET, KEEPTTL, EXAT, PXAT, IFNE, IFDEQ or IFDNE": other_set_options,
+    "a write without a condition to a key that was not read": stores_data,
+    "SET with GET, EXAT, PXAT, IFNE, IFDEQ or IFDNE": other_set_options,
     "SET with IFEQ and then another condition": contradicting_conditions,
     "DELEX with a condition other than IFEQ; EXPIRE and PEXPIRE with NX, XX, GT or LT": other_conditions,
     "a command that no lock needs": other_commands,
     "a key that is longer than 512 bytes, is not UTF-8, or has a control character": invalid_keys,
     "a value of more than 1,024 bytes": long_values,
-    "more than 64 keys, or 4,096 bytes of keys, in one command": too_many_keys,
-    "one key twice in EXISTS or in a script": repeated_keys,
+    "more than 128 keys in one command or script": too_many_keys,
     "an expiry of more than 366 days": long_expiries,
-    "a script that is not a known lock script": unknown_scripts,
-    "a known script with the wrong number of keys, too few arguments or an invalid time": invalid_script_calls,
-    "a subscription to a channel that no Sentinel has": other_channels,
-    IN_TRANSACTION: lambda _r, key, value, _: [["SET", key, value, "NX"], ["DEL", key], ["GET", key], ["PING"]],
+    "a script that uses another global": other_globals,
+    "a script that calls another command": other_commands_in_scripts,
+    "a second field of a hash": second_fields,
+    "a script above a limit": large_scripts,
+    "a subscription to a channel of neither Sentinel nor Redisson": other_channels,
+    "a transaction with a command that is not on keys, or with more than 32": other_queued_commands,
 }
 
 
-def refusal(r, script):
+def refusal(r):
     """Returns a command that only Evermind gets, and the reads that show it to have changed nothing."""
     name, choices = r.random.choice(list(REFUSALS.items()))
     key = r.key()
     # Evermind checks the limit of an expiry only if it would change a key.
     before = [r.command("SETNX", "SETNX", key, r.value(key))] * (choices is long_expiries)
-    after = r.reads([key], "after a refusal")
-    if name == IN_TRANSACTION:
-        before = [r.command("MULTI", "MULTI")]
-        after.insert(0, r.command("DISCARD", "DISCARD"))
-    return [*before, r.command(name, *r.random.choice(choices(r, key, r.value(key), script)), refusal=name), *after]
+    choice = r.random.choice(choices(r, key, r.value(key)))
+    *setup, words = choice if isinstance(choice, tuple) else [choice]
+    return [*before, r.command(name, *words, refusal=name, setup=setup), *r.reads([key], "after a refusal")]

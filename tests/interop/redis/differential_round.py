@@ -4,6 +4,7 @@ Timing cannot change a reply. A long lease outlasts the run. A key that may have
 alone until both servers' clocks have passed that lease.
 """
 
+import itertools
 from dataclasses import dataclass
 from typing import Callable
 
@@ -11,7 +12,9 @@ from .resp import to_bytes
 
 DATABASES = [0, 1, 15]
 SHORT_MS_MAX = 20
-KEYS_PER_COMMAND_MAX = 64
+KEYS_PER_COMMAND_MAX = 128
+# Long leases are multiples of this. A round takes less than half of it.
+STEP_MS = 600_000
 
 
 @dataclass
@@ -25,6 +28,10 @@ class Command:
     view: Callable = lambda reply: reply
     # The deliberate difference for which Evermind must answer with an error. Redis does not get the command.
     refusal: str = ""
+    # Commands that precede a refused one. Their replies are ignored.
+    setup: tuple = ()
+    # True if the second connection sends the command.
+    is_rival: bool = False
 
 
 class Round:
@@ -42,6 +49,7 @@ class Round:
         self._values += [random.randbytes(20)]
         self._values_by_key = {key: random.sample(self._values, 2) for key in self.all_keys}
         self.expiring = set()
+        self.serial = itertools.count(1).__next__
 
     def key(self):
         return self.singles(1)[0]
@@ -50,12 +58,9 @@ class Round:
         return self.random.sample([key for key in self._singles if key not in self.expiring], count)
 
     def group(self):
-        """Returns keys that are all in the same state, in any order."""
+        """Returns the keys of a group, in any order."""
         group = self.random.choice(self._groups)
         return [self.key()] if group[0] in self.expiring else self.random.sample(group, len(group))
-
-    def are_alike(self, keys):
-        return len(keys) == 1 or keys[0] not in self._singles
 
     def some_keys(self):
         return self.singles(self.random.choice([1, 1, 1, 2, 2, 3, 8]))
@@ -65,7 +70,7 @@ class Round:
 
     def long_time(self, unit_ms=1):
         """Returns 2 to 20 h. The steps of 10 min are far larger than the tolerance for remaining times."""
-        return self.random.randrange(12, 121) * 600_000 // unit_ms
+        return self.random.randrange(12, 121) * STEP_MS // unit_ms
 
     def lease(self, keys, unit_ms=1):
         if unit_ms == 1 and self.chance(0.04) and self.may_expire(keys):

@@ -1,132 +1,99 @@
-"""Random calls of the scripts that Evermind knows: from libraries, and hand-written."""
+"""Random calls of scripts: generated ones, and the kinds that lock libraries have."""
 
-import re
-from typing import NamedTuple
+import hashlib
 
-from ..support.process import ROOT
-from .differential_round import DATABASES
-from .differential_sources import sha1
+from .differential_commands import error_code
+from .differential_grammar import Grammar
 
-TABLE = ROOT / "api/redis/src/scripts/libraries.rs"
-ROW = re.compile(r'((?: *//[^\n]*\n)+) *\(Script::new\((\w+)(.*?)\]\),', re.DOTALL)
-# RubyGems, NuGet and Packagist have the only copies of these scripts.
-NOT_DOWNLOADED = ("redlock-rb: ", "RedLock.net 2.3, ", "Laravel, ")
-# For keys in different states, these scripts have the effects that differential_probes.py shows.
-FOR_WHOLE_GROUPS = ("bsm/redislock 0.10: obtain", "bsm/redislock 0.10: release")
-
-
-class Script(NamedTuple):
-    name: str
-    # The name of the action in the table. It only selects the arguments: Redis runs the source.
-    action: str
-    sources: list
-    time_unit_ms: int = 1
-
-    @property
-    def is_multi_key(self):
-        return b"ipairs(KEYS)" in self.sources[0]
-
-    @property
-    def has_database(self):
-        return b'"SELECT"' in self.sources[0]
-
-
-def library_scripts(sources):
-    """Returns each row of Evermind's table that has a source, and the names of the other rows."""
-    table = TABLE.read_text()
-    rows = ROW.findall(table)
-    assert len(rows) == table.count("(Script::new("), f"{TABLE} has a row without a comment"
-    scripts = []
-    for comment, action, rest in rows:
-        name = " ".join(comment.replace("//", "").split()).rstrip(".")
-        found = [sources[known] for known in re.findall(r'"([0-9a-f]{40})"', rest) if known in sources]
-        assert found or name.startswith(NOT_DOWNLOADED), f"differential_sources.py lacks a release of {name}"
-        scripts.append(Script(name, action, found, 1000 if action == "ExpireOrPersist" else 1))
-    return [script for script in scripts if script.sources], [script.name for script in scripts if not script.sources]
-
-
-def handwritten(r):
-    """Returns one of the ways to write compare-and-delete or compare-and-expire."""
-    choice = r.random.choice
-
-    def call(name, *args):
-        quote = choice("'\"")
-        words = [quote + r.any_case(name) + quote, "KEYS[1]", *args]
-        return f"redis.{choice(['call', 'pcall'])}({choice([',', ', ']).join(words)})"
-
-    name = choice(["del", "unlink", "pexpire", "expire"])
-    time = [choice(["ARGV[2]", "tonumber(ARGV[2])"])] * name.endswith("expire")
-    change = call(name, *time)
-    success = choice([f"return {change}", f"{change}{choice(['', ';'])} return {choice(['1', 'true'])}"])
-    failure = f"return {choice(['0', '-1', 'false', 'nil'])}"
-    local = choice(["", "", "current", "v"])
-    operator, first, second = choice([("==", success, failure), ("~=", failure, success)])
-    test = f" {operator} ".join(r.random.sample([local or call("get"), "ARGV[1]"], 2))
-    lines = [f"local {local} = {call('get')}"] if local else []
-    lines += [f"if {choice([test, f'({test})'])} then", first]
-    lines += choice([["else", second, "end"], ["end", second], *[["end"]] * (operator == "==")])
-    source = choice([" ", "\n", "\r\n\t", " -- a comment\n", " --[[ a comment ]] "]).join(lines).encode()
-    action = "Expire" if time else "Release"
-    return Script(f"hand-written, with {name.upper()}", action, [source], 1000 if name == "expire" else 1)
+# Each script gets a holder and a time in ms. Its positive integers are remaining times if it calls `PTTL`.
+ON_ONE_KEY = {
+    "acquire in two steps": """
+        if redis.call('setnx', KEYS[1], ARGV[1]) == 0 then return false end
+        return redis.call('pexpire', KEYS[1], ARGV[2])""",
+    "acquire or renew": """
+        local holder = redis.call('get', KEYS[1])
+        if holder and holder ~= ARGV[1] then return {redis.call('pttl', KEYS[1])} end
+        return redis.call('set', KEYS[1], ARGV[1], 'px', ARGV[2])""",
+    "add to the lease": """
+        local left_ms = redis.call('pttl', KEYS[1])
+        if left_ms < 0 or redis.call('get', KEYS[1]) ~= ARGV[1] then return 'lost' end
+        redis.call('pexpire', KEYS[1], left_ms + ARGV[2])
+        return redis.call('pttl', KEYS[1])""",
+    "release": "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1])",
+    "enter": """
+        local lock, thread = KEYS[1], ARGV[1]:sub(1, 40)
+        if redis.call('exists', lock) > redis.call('hexists', lock, thread) then return 0 end
+        local count = redis.call('hincrby', lock, thread, 1)
+        redis.call('pexpire', lock, ARGV[2])
+        return count""",
+    "leave": """
+        local lock, thread = KEYS[1], ARGV[1]:sub(1, 40)
+        if not redis.call('hget', lock, thread) then return -1 end
+        local count = redis.call('hincrby', lock, thread, -1)
+        if count <= 0 then redis.call('del', lock) end
+        return count""",
+}
+ON_SEVERAL_KEYS = {
+    "acquire all or none": """
+        if redis.call('exists', unpack(KEYS)) > 0 then return 0 end
+        for _, key in ipairs(KEYS) do redis.call('set', key, ARGV[1]:sub(1, 40), 'px', ARGV[2]) end
+        return #KEYS""",
+    "renew each": """
+        local renewed = {}
+        for nth, key in ipairs(KEYS) do
+          renewed[nth] = redis.pcall('get', key) == ARGV[1]:sub(1, 40) and redis.call('pexpire', key, ARGV[2])
+        end
+        return renewed[1] and renewed or 0""",
+    "release each": """
+        local count = 0
+        for nth = 1, #KEYS do
+          if redis.pcall('get', KEYS[nth]) == ARGV[1]:sub(1, 40) then count = count + redis.call('del', KEYS[nth]) end
+        end
+        return count""",
+}
+LOCK_SCRIPTS = {**ON_ONE_KEY, **ON_SEVERAL_KEYS}
 
 
-def arguments(r, script, keys):
-    value = r.value(*keys)
-    # Only some actions accept a time that is not positive. Redis deletes such a key, or keeps it.
-    is_past = r.chance(0.1)
-    # This releases, as the script in `FOR_WHOLE_GROUPS` does.
-    if script.name.startswith("bsm/redislock 0.10: refresh") and not r.are_alike(keys):
-        is_past = False
-    match script.action:
-        case "Read":
-            return []
-        case "Compare" | "Release":
-            return [value]
-        case "Expire" | "ExpireIfPositive" | "ExpireOrPersist":
-            return [value, r.not_positive() if is_past else r.lease(keys, script.time_unit_ms)]
-        case "Add":
-            return [value, 0 if is_past else r.long_time()]
-        case "AddOrReset" | "AddOrResetIfPositive" if r.chance(0.5):
-            return [value, 0 if is_past else r.long_time(), "0"]
-        case "AddOrReset" | "AddOrResetIfPositive":
-            return [value, r.not_positive() if is_past and r.may_expire(keys) else r.lease(keys), "1"]
-        case "Put":
-            return [value, r.lease(keys)]
-        case "PutIfAsked":
-            return [value, r.lease(keys), r.random.choice(["yes", "no"])]
-        case "PutByPrefix":
-            value = value or b"token"
-            return [value, min(len(value), r.random.choice([1, 16, 1024])), r.lease(keys)]
-    raise AssertionError(f"the arguments of the action {script.action} are unknown")
+def sha1(source):
+    return hashlib.sha1(source.encode()).hexdigest()
 
 
-def call(r, script):
-    """Returns the commands that call `script`, in one of the ways in which clients do."""
-    keys = [r.key()]
-    if script.is_multi_key and r.chance(0.7):
-        keys = r.group() if script.name.startswith(FOR_WHOLE_GROUPS) or r.chance(0.6) else r.some_keys()
-    args = [r.random.choice(DATABASES)] * script.has_database + arguments(r, script, keys) + ["extra"] * r.chance(0.05)
-    source = r.random.choice(script.sources)
-    label = f"script: {script.name}"
-    time_unit_ms = int(script.action in ("Compare", "Read"))
-    if r.chance(0.3):
-        # Evermind finds a changed layout by its tokens, not by its SHA-1.
-        source += r.random.choice([b"", b"\n", b"\n-- a comment"])
-        return [r.command(label, "EVAL", source, len(keys), *keys, *args, time_unit_ms=time_unit_ms)]
-    # Redis has been given the scripts of libraries. Evermind must know those without `SCRIPT LOAD`.
-    loads = [r.command("SCRIPT LOAD", "SCRIPT", "LOAD", source)] * script.name.startswith("hand-written")
+def call(r, label, source, keys, args, **options):
+    """Returns the commands that call a script, in one of the ways in which clients do."""
+    words = [len(keys), *keys, *args]
+    # The text of an error names the script and the line.
+    options["view"] = error_code
+    if r.chance(0.7):
+        return [r.command(label, "EVAL", source, *words, **options)]
     name = r.random.choice([sha1(source), sha1(source).upper()])
-    return [*loads, r.command(label, "EVALSHA", name, len(keys), *keys, *args, time_unit_ms=time_unit_ms)]
+    return [r.command("SCRIPT LOAD", "SCRIPT", "LOAD", source), r.command(label, "EVALSHA", name, *words, **options)]
 
 
-def about_scripts(r, script):
-    source = r.random.choice(script.sources)
+def lock_script(r):
+    name, source = r.random.choice(list(LOCK_SCRIPTS.items()))
+    keys = [r.key()] if name in ON_ONE_KEY else r.random.choice([r.group, r.some_keys])()
+    # A script that adds to a lease would make a short one long, or not.
+    lease_ms = r.long_time() if "pttl" in source else r.lease(keys)
+    return call(r, f"script: {name}", source, keys, [r.value(*keys), lease_ms], time_unit_ms=int("pttl" in source))
+
+
+def generated_script(r):
+    keys = r.singles(r.random.choice([1, 1, 2, 3]))
+    keys += keys[:1] * r.chance(0.1)
+    args = [r.value(keys[0]), r.value(keys[-1]), r.random.randint(-5, 20), r.long_time()]
+    commands = call(r, "script: generated", Grammar(r).script(), keys, args)
+    return commands + r.reads(keys[:1], "after a script")
+
+
+def about_scripts(r):
+    source = f"return {r.random.randrange(10)}"
     unknown = r.random.randbytes(20).hex()
     label, *words = r.random.choice(
         [
             ["SCRIPT EXISTS", "SCRIPT", r.any_case("EXISTS"), *r.random.choices([sha1(source), unknown], k=3)],
             ["EVALSHA of an unknown script", "EVALSHA", r.random.choice([unknown, "abc"]), 1, r.key()],
+            ["EVALSHA of a script that EVAL has sent", "EVALSHA", sha1(source), 0],
             ["EVAL with an invalid key count", "EVAL", source, r.random.choice([-1, 2, r.not_an_integer()]), r.key()],
         ]
     )
-    return r.command(label, *words)
+    return [r.command("EVAL without keys", "EVAL", source, 0), r.command(label, *words)]

@@ -58,7 +58,7 @@ class Connection:
         assert line.endswith(b"\r\n"), line
         kind = chr(line[0])
         text = line[1:-2]
-        if kind in "+-_":
+        if kind in "+-_#,(":
             return Reply(kind, text)
         number = int(text)
         if kind == ":":
@@ -69,5 +69,5 @@ class Connection:
             data = self._input.read(number)
             assert self._input.read(2) == b"\r\n", data
             return Reply(kind, data)
-        assert kind in "*%>", line
+        assert kind in "*%>~", line
         return Reply(kind, [self.read() for _ in range(number * 2 if kind == "%" else number)])

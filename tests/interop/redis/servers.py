@@ -61,10 +61,13 @@ class Redis:
 
 
 def python_with_redis():
-    """Installs requirements.txt into a virtual environment, once, and returns the path of its Python."""
-    venv = TARGET / "venv"
+    """Returns the path of a Python that has only redis-py."""
+    return python_with(HERE / "requirements.txt", TARGET / "venv")
+
+
+def python_with(requirements, venv):
+    """Installs a file of requirements into a virtual environment, once, and returns the path of its Python."""
     python = str(venv / "bin" / "python")
-    requirements = HERE / "requirements.txt"
     installed = venv / "requirements.txt"
     TARGET.mkdir(parents=True, exist_ok=True)
     with open(TARGET / "venv.lock", "w") as lock:

@@ -1,4 +1,4 @@
-// This program drives redsync or bsm/redislock: see ../../README.md.
+// This program drives redsync, bsm/redislock or go-zero: see ../../README.md.
 package main
 
 import (
@@ -15,6 +15,8 @@ import (
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+	"github.com/zeromicro/go-zero/core/logx"
+	zero "github.com/zeromicro/go-zero/core/stores/redis"
 )
 
 // A holder returns false if its library reports a refusal.
@@ -81,6 +83,41 @@ func redislockResult(err error) (bool, error) {
 	return true, err
 }
 
+type zeroHolder struct {
+	store *zero.Redis
+	lock  *zero.RedisLock
+}
+
+func (h *zeroHolder) acquire(key string, lease time.Duration) (bool, error) {
+	h.lock = zero.NewRedisLock(h.store, key)
+	return h.extend(lease)
+}
+
+// A holder renews its lock by acquiring it again.
+func (h *zeroHolder) extend(lease time.Duration) (bool, error) {
+	h.lock.SetExpire(int(lease.Seconds()))
+	return h.lock.Acquire()
+}
+
+func (h *zeroHolder) release() (bool, error) {
+	return h.lock.Release()
+}
+
+func newHolder(library string, client *redis.Client) holder {
+	switch library {
+	case "redsync":
+		return &redsyncHolder{locks: redsync.New(goredis.NewPool(client))}
+	case "redislock":
+		return &redislockHolder{locks: redislock.New(client)}
+	default:
+		// By default it logs to stdout.
+		logx.SetWriter(logx.NewWriter(os.Stderr))
+		options := client.Options()
+		config := zero.RedisConf{Host: options.Addr, Type: zero.NodeType, Pass: options.Password}
+		return &zeroHolder{store: zero.MustNewRedis(config)}
+	}
+}
+
 func connect() *redis.Client {
 	options, err := redis.ParseURL(os.Getenv("REDIS_URL"))
 	if err != nil {
@@ -104,14 +141,7 @@ func connect() *redis.Client {
 
 func main() {
 	client := connect()
-	var holders [2]holder
-	for number := range holders {
-		if os.Args[1] == "redsync" {
-			holders[number] = &redsyncHolder{locks: redsync.New(goredis.NewPool(client))}
-		} else {
-			holders[number] = &redislockHolder{locks: redislock.New(client)}
-		}
-	}
+	holders := [2]holder{newHolder(os.Args[1], client), newHolder(os.Args[1], client)}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var action, key string
 		var number, leaseMs int

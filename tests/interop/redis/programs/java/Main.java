@@ -1,11 +1,15 @@
+import com.baomidou.lock.LockInfo;
+import com.baomidou.lock.LockTemplate;
+import com.baomidou.lock.executor.RedisTemplateLockExecutor;
+import com.baomidou.lock.spring.boot.autoconfigure.Lock4jProperties;
 import io.lettuce.core.ReadFrom;
 import java.io.BufferedReader;
-import java.io.IOException;
 import java.io.InputStreamReader;
 import java.net.URI;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ConcurrentModificationException;
+import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import net.javacrumbs.shedlock.core.LockConfiguration;
@@ -18,9 +22,10 @@ import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
 import org.springframework.data.redis.connection.lettuce.LettuceClientConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+import org.springframework.data.redis.core.StringRedisTemplate;
 import org.springframework.integration.redis.util.RedisLockRegistry;
 
-/** Drives ShedLock or Spring Integration, over Jedis or Lettuce: see ../../README.md. */
+/** Drives ShedLock, Spring Integration or lock4j, over Jedis or Lettuce: see ../../README.md. */
 public class Main {
   interface Holder {
     Object run(String action, String key, Duration lease) throws InterruptedException;
@@ -67,6 +72,30 @@ public class Main {
     }
   }
 
+  static class Lock4j implements Holder {
+    private final Lock4jProperties properties = new Lock4jProperties();
+    private final LockTemplate template = new LockTemplate();
+    private LockInfo lock;
+
+    Lock4j(RedisConnectionFactory factory) throws Exception {
+      var executor = new RedisTemplateLockExecutor(new StringRedisTemplate(factory), properties);
+      template.setProperties(properties);
+      template.setExecutors(List.of(executor));
+      template.afterPropertiesSet();
+    }
+
+    @Override
+    public Object run(String action, String key, Duration lease) {
+      if (action.equals("release")) {
+        return template.releaseLock(lock);
+      }
+      // With an expiry of -1, lock4j uses this lease, and renews it.
+      properties.setExpire(lease.toMillis());
+      lock = template.lock(key, action.equals("keep") ? -1 : lease.toMillis(), 0);
+      return lock != null;
+    }
+  }
+
   static RedisConnectionFactory connect(String driver) {
     var url = URI.create(System.getenv("REDIS_URL"));
     var password = url.getUserInfo().split(":")[1];
@@ -101,14 +130,17 @@ public class Main {
     return factory;
   }
 
-  public static void main(String[] args) throws IOException, InterruptedException {
+  public static void main(String[] args) throws Exception {
     var factory = connect(args[1]);
     var holders = new Holder[2];
     for (int number = 0; number < holders.length; number++) {
       holders[number] =
-          args[0].equals("spring-integration")
-              ? new SpringIntegration(new RedisLockRegistry(factory, "locks"))
-              : new ShedLock(factory, args[0].equals("shedlock-safe"));
+          switch (args[0]) {
+            case "spring-integration" ->
+                new SpringIntegration(new RedisLockRegistry(factory, "locks"));
+            case "lock4j" -> new Lock4j(factory);
+            default -> new ShedLock(factory, args[0].equals("shedlock-safe"));
+          };
     }
     var input = new BufferedReader(new InputStreamReader(System.in));
     for (String line; (line = input.readLine()) != null; ) {

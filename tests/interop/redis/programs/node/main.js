@@ -77,6 +77,39 @@ const LIBRARIES = {
     };
   },
 
+  async 'redlock-universal'() {
+    const { createLock, IoredisAdapter, LockAcquisitionError } = await import('redlock-universal');
+    const adapter = new IoredisAdapter(ioredis());
+    function refusal(error) {
+      if (error instanceof LockAcquisitionError && /already held/.test(error.cause?.message)) return false;
+      throw error;
+    }
+    return {
+      acquire(own, key, ttl) {
+        const lock = createLock({ adapter, key, ttl, retryAttempts: 0 });
+        return lock.acquire().then((handle) => {
+          own.extend = (ms) => lock.extend(handle, ms);
+          own.release = () => lock.release(handle);
+          return true;
+        }, refusal);
+      },
+      // `using` renews with another script than `extend`.
+      keep: (own, key, ttl) =>
+        new Promise((started, failed) => {
+          const job = createLock({ adapter, key, ttl, retryAttempts: 0 }).using(async (signal) => {
+            await new Promise((finish) => {
+              own.release = () => (finish(), job);
+              started(true);
+            });
+            return !signal.aborted;
+          });
+          job.catch(failed);
+        }),
+      extend: (own, _, ms) => own.extend(ms),
+      release: (own) => own.release(),
+    };
+  },
+
   // node-redis has no lock, so its users write their own.
   async 'node-redis'() {
     const { createClient } = await import('redis');

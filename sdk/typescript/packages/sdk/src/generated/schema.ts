@@ -1853,6 +1853,11 @@ export interface components {
             failingTrustRules?: number;
             /** @description Up to 16 issuers of those rules. Absent if there are none, or without the admin token. */
             failingIssuers?: string[];
+            /**
+             * Format: int64
+             * @description The time in ms since the node last refused a Lua script of a Redis client. Absent if it has refused none since its start.
+             */
+            refusedScriptAgeMs?: number;
         };
         /**
          * @description A request to create a licence. Any field except `name` can be null, which selects its default.
