@@ -17,7 +17,7 @@ use evermind_process::say;
 
 use self::holders::Holders;
 use self::target::Target;
-use crate::admin::identity::Found;
+use crate::admin::tenant::Found;
 use crate::cli::client_error::to_failure;
 use crate::cli::help;
 use crate::cli::output::Output;
@@ -47,7 +47,7 @@ enum Command {
     ///
     /// Ends the freeze of exactly this key or prefix, and lists the freezes that still apply.
     ///
-    /// Needs an API key with the permission `freeze`, or the admin token and --identity.
+    /// Needs an API key with the permission `freeze`, or the admin token and --tenant.
     Remove(Selection),
 }
 
@@ -71,14 +71,14 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 fn list(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
     let target = target.given()?.unwrap_or(FreezeTarget::All);
     let list = async |client: &Client| {
-        let read = client.freezes(scope.identity.as_deref(), target);
+        let read = client.freezes(scope.tenant.as_deref(), target);
         let response = progress::wait_for(client, NO_RESPONSE_YET, read).await?;
         let freezes = response.value.freezes;
         let mut text = show::table(&freezes);
         if !scope.json && !freezes.is_empty() {
             let holders = Holders {
                 client,
-                identity: scope.identity.as_deref(),
+                identity: scope.tenant.as_deref(),
                 target,
             };
             text += &holders.waiting_behind(&freezes).await;
@@ -94,7 +94,7 @@ fn list(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
 }
 
 fn remove(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
-    let (target, identity) = (target.required()?, scope.identity.as_deref());
+    let (target, identity) = (target.required()?, scope.tenant.as_deref());
     let remove = async |client: &Client| {
         let removal = client.remove_freeze(identity, target);
         let response = progress::wait_for(client, NO_RESPONSE_YET, removal).await?;
@@ -158,7 +158,7 @@ fn failure(error: Error) -> Failure {
         Error::Refused(problem)
             if problem.code == Code::Forbidden && !problem.is_outside_prefix =>
         {
-            "use an API key from `evermind keys create --allow read --allow freeze`, or the admin token with --identity IDENTITY"
+            "use an API key from `evermind keys create --allow read --allow freeze`, or the admin token with --tenant TENANT"
         }
         Error::Refused(problem) if problem.code == Code::LimitReached => {
             "remove the freezes in `evermind freeze list` that are no longer needed"

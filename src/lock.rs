@@ -93,7 +93,7 @@ enum Command {
     /// Show a lock's holders, queue and freeze, what the holders wait for, and any deadlock
     Show {
         /// Allow a stale read from the node's local state; shows only the holders
-        #[arg(long, conflicts_with = "identity")]
+        #[arg(long, conflicts_with = "tenant")]
         stale: bool,
         #[command(flatten)]
         target: admin::Target,

@@ -102,7 +102,7 @@ pub(crate) struct Settings {
     /// Allow peer connections without TLS, even from other machines
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) insecure_peers: Option<bool>,
-    /// Prefix of displayed lock names (PREFIX:identity:key); set at bootstrap [default: Evermind]
+    /// Prefix of displayed lock names (PREFIX:tenant:key); set at bootstrap [default: Evermind]
     #[arg(long, value_name = "TEXT")]
     pub(crate) global_prefix: Option<String>,
     /// Initial API key, at least 16 visible ASCII characters; prefer --bootstrap-api-key-file

@@ -106,8 +106,8 @@ struct LicenceArgs {
     name: String,
     /// Tenant (lock namespace) of the licence's API keys: 1 to 64 letters, digits, _ and -
     /// [default: a new tenant]
-    #[arg(long, value_name = "IDENTITY", verbatim_doc_comment)]
-    identity: Option<String>,
+    #[arg(long, value_name = "TENANT", verbatim_doc_comment)]
+    tenant: Option<String>,
     /// Quota of acquire attempts per period [default: unlimited]
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
@@ -142,7 +142,7 @@ impl LicenceArgs {
         };
         CreateLicenceRequest {
             name: self.name.clone(),
-            identity: self.identity.clone(),
+            identity: self.tenant.clone(),
             limit: self.limit,
             period: Some(period),
             expires: self.expires.clone(),
@@ -188,7 +188,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             let response = client.create_licence(&licence.licence()).await?;
             let created = response.value;
             say!(
-                "created {} with identity {}; save the licence key now, it is shown only once",
+                "created {} with tenant {}; save the licence key now, it is shown only once",
                 created.id,
                 created.identity
             );
@@ -271,7 +271,7 @@ pub(super) fn failure(error: Error) -> Failure {
         ),
         Some(Code::LicenceInactive) => (
             exit::REFUSED,
-            "to keep access to the locks of this licence, create a new licence with the same identity: `evermind licences create --identity IDENTITY`",
+            "to keep access to the locks of this licence, create a new licence with the same tenant: `evermind licences create --tenant TENANT`",
         ),
         _ => return to_failure(error),
     };

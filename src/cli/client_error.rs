@@ -129,7 +129,7 @@ pub(crate) fn to_failure_of_acquire(error: Error, convert: fn(Error) -> Failure)
 pub(crate) fn to_failure_of_force(error: Error) -> Failure {
     let hint = match error.code() {
         Some(Code::Forbidden) => {
-            "use the admin token with --identity IDENTITY (`default` for a cluster's first API key, and under `evermind dev`), or an API key from `evermind keys create --allow read --allow force`"
+            "use the admin token with --tenant TENANT (`default` for a cluster's first API key, and under `evermind dev`), or an API key from `evermind keys create --allow read --allow force`"
         }
         Some(Code::LockNotFound) => {
             "nothing was changed: `evermind lock list` shows the held locks"

@@ -26,7 +26,7 @@ const REASON_BYTES_MAX: usize = 256;
 /// No client gets a frozen lock, and refused clients see the owner and the reason. A key or a
 /// prefix has one freeze, which lasts until --until, or until someone runs `evermind freeze remove`.
 ///
-/// Needs an API key with the permission `freeze`, or the admin token and --identity. To show the
+/// Needs an API key with the permission `freeze`, or the admin token and --tenant. To show the
 /// holders or to wait for them, the API key also needs `read`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -35,7 +35,7 @@ pub(super) struct Args {
     /// Instead of KEY: reserve one free member of this pool, and print its name. The command briefly
     /// acquires the member, so it needs an API key that also has the permission `acquire`
     #[arg(long, value_name = "KEY", num_args = 1..)]
-    #[arg(conflicts_with_all = ["key", "prefix", "all", "replace", "identity"])]
+    #[arg(conflicts_with_all = ["key", "prefix", "all", "replace", "tenant"])]
     pub(super) any_of: Vec<String>,
     /// Reason, shown to other clients; up to 256 bytes
     #[arg(long, value_name = "TEXT", value_parser = parse_reason)]
@@ -99,7 +99,7 @@ fn parse_end(text: &str) -> Result<End, &'static str> {
 impl Args {
     /// Returns `--owner`, or else the user. Returns `None` if the server knows a better name.
     pub(super) fn owner(&self) -> Option<String> {
-        let has_subject = || self.scope.identity.is_none() && self.scope.connection.has_jwt();
+        let has_subject = || self.scope.tenant.is_none() && self.scope.connection.has_jwt();
         (self.owner.clone()).or_else(|| owner::user().filter(|_| !has_subject()))
     }
 
@@ -150,7 +150,7 @@ impl Args {
             shown(freeze.owner.as_deref()),
             freeze.reason,
             end.as_deref().unwrap_or("only when it is removed"),
-            show::remove_command(self.scope.identity.as_deref(), freeze.target()),
+            show::remove_command(self.scope.tenant.as_deref(), freeze.target()),
         )
     }
 }
@@ -162,7 +162,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
 }
 
 async fn add(args: &Args, client: &Client, target: FreezeTarget<'_>) -> Result<ExitCode, Failure> {
-    let (identity, json) = (args.scope.identity.as_deref(), args.scope.json);
+    let (identity, json) = (args.scope.tenant.as_deref(), args.scope.json);
     // The freeze of a mistyped tenant would succeed, and stop nothing.
     args.scope.search().check().await?;
     let mut old = None;

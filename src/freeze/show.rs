@@ -70,7 +70,7 @@ pub(super) fn arguments(target: FreezeTarget<'_>) -> String {
 /// Returns the command that ends the freeze of `target`. It is safe to paste, although another
 /// client has chosen the target.
 pub(crate) fn remove_command(identity: Option<&str>, target: FreezeTarget<'_>) -> String {
-    let identity = identity.map(|identity| format!("--identity {} ", quote(identity)));
+    let identity = identity.map(|identity| format!("--tenant {} ", quote(identity)));
     let identity = identity.unwrap_or_default();
     format!("evermind freeze remove {identity}{}", arguments(target))
 }
@@ -87,7 +87,7 @@ mod tests {
             (None, All, "--all"),
             (None, Key("a; rm b"), "'a; rm b'"),
             (None, Prefix("-a"), "--prefix=-a"),
-            (Some("shop"), Key("--all"), "--identity shop -- --all"),
+            (Some("shop"), Key("--all"), "--tenant shop -- --all"),
         ] {
             let expected = format!("evermind freeze remove {arguments}");
             assert_eq!(remove_command(identity, target), expected);

@@ -9,7 +9,7 @@ use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
 use super::show::shown;
-use crate::admin::identity::{Found, Search};
+use crate::admin::tenant::{Found, Search};
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::connection::Connection;
 use crate::cli::duration;
@@ -33,7 +33,7 @@ pub(crate) struct Scope {
     /// Tenant (namespace) of the lock, as printed by `licences list`; authenticates with the
     /// admin token instead of an API key
     #[arg(long)]
-    pub(crate) identity: Option<String>,
+    pub(crate) tenant: Option<String>,
     #[command(flatten)]
     pub(crate) connection: Connection,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub(crate) struct Scope {
 
 impl Scope {
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        match self.identity {
+        match self.tenant {
             Some(_) => self.admin.client(&self.connection.nodes),
             None => self.connection.client(),
         }
@@ -53,7 +53,7 @@ impl Scope {
 
     pub(crate) fn search(&self) -> Search<'_> {
         Search {
-            identity: self.identity.as_deref(),
+            tenant: self.tenant.as_deref(),
             connection: &self.connection,
             admin: &self.admin,
         }
@@ -74,7 +74,7 @@ impl Scope {
     /// Returns a client with the admin token, if there is one and no flag has chosen a credential
     /// or a tenant for [`Self::client`].
     fn spare_operator(&self) -> Option<Client> {
-        if self.identity.is_some() || self.connection.has_api_key_flag() {
+        if self.tenant.is_some() || self.connection.has_api_key_flag() {
             return None;
         }
         self.admin.client(&self.connection.nodes).ok()
@@ -84,7 +84,7 @@ impl Scope {
 impl Target {
     pub(super) fn lock(&self) -> LockOf<'_> {
         LockOf {
-            identity: self.scope.identity.as_deref(),
+            identity: self.scope.tenant.as_deref(),
             key: &self.key,
         }
     }

@@ -39,7 +39,7 @@ pub(super) fn run(target: &Target, is_stale: bool) -> Result<ExitCode, Failure> 
 fn without_holder(target: &Target, freeze: Option<&Freeze>) -> Failure {
     let key = &target.key;
     if let Some(freeze) = freeze {
-        let remove = remove_command(target.scope.identity.as_deref(), freeze.target());
+        let remove = remove_command(target.scope.tenant.as_deref(), freeze.target());
         let freeze = freeze_sentence(freeze);
         return Failure::new(format!("the lock {key:?} has no holder, and {freeze}"))
             .hint(format!("`{remove}` ends the freeze"));
@@ -51,7 +51,7 @@ fn without_holder(target: &Target, freeze: Option<&Freeze>) -> Failure {
 }
 
 async fn read(client: &Client, target: &Target, is_stale: bool) -> Result<Output, Error> {
-    let lock = match target.scope.identity {
+    let lock = match target.scope.tenant {
         Some(_) => client.lock_of(target.lock()).await,
         None => client.show(&target.key, is_stale).await,
     };
@@ -119,7 +119,7 @@ async fn explain(client: &Client, target: &Target, may_have_queue: bool) -> Stri
 fn kind(target: &Target, lock: &LockInfo) -> String {
     let mut text = String::new();
     if let Some(freeze) = &lock.freeze {
-        let remove = remove_command(target.scope.identity.as_deref(), freeze.target());
+        let remove = remove_command(target.scope.tenant.as_deref(), freeze.target());
         let _ = writeln!(text, "\nNo new grants: {}", freeze_sentence(freeze));
         let _ = writeln!(text, "To end the freeze: {remove}");
     }
@@ -239,8 +239,8 @@ fn name(party: &WaitParty) -> String {
 
 /// Returns a `lock` command that is safe to paste: another client has chosen the key.
 pub(super) fn command(target: &Target, verb: &str, key: &str) -> String {
-    let identity = target.scope.identity.as_deref();
-    let identity = identity.map(|identity| format!(" --identity {}", quote(identity)));
+    let identity = target.scope.tenant.as_deref();
+    let identity = identity.map(|identity| format!(" --tenant {}", quote(identity)));
     let end = if key.starts_with('-') { " --" } else { "" };
     let identity = identity.unwrap_or_default();
     format!("evermind lock {verb}{identity}{end} {}", quote(key))

@@ -20,7 +20,7 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 /// At a terminal, shows the holder and asks for confirmation. Otherwise --token or --yes is
 /// required.
 ///
-/// Needs an API key with the permission `force`, or the admin token and --identity. For a lock of
+/// Needs an API key with the permission `force`, or the admin token and --tenant. For a lock of
 /// the tenant `default`, as under `evermind dev`, an available admin token is used if the API key
 /// lacks the permission and was not given by a flag.
 #[derive(Debug, clap::Args)]

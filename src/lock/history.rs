@@ -13,7 +13,7 @@ use humantime::parse_duration;
 
 pub(super) use self::listing::whole_seconds;
 use super::admin::Scope;
-use crate::admin::identity::Found;
+use crate::admin::tenant::Found;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::shell;
@@ -60,7 +60,7 @@ pub(super) fn run(
 
 async fn list(client: &Client, args: &Args) -> Result<Found, Error> {
     let query = HistoryQuery {
-        identity: args.scope.identity.as_deref(),
+        identity: args.scope.tenant.as_deref(),
         key: args.key.as_deref(),
         prefix: &args.prefix,
         last: args.since,

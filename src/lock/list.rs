@@ -5,7 +5,7 @@ use evermind_process::say;
 
 use super::admin::Scope;
 use super::show;
-use crate::admin::identity::Found;
+use crate::admin::tenant::Found;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::shell;
@@ -31,7 +31,7 @@ pub(super) struct Args {
 }
 
 pub(super) async fn held(client: &Client, args: &Args) -> Result<Found, Error> {
-    let (identity, cursor) = (args.scope.identity.as_deref(), args.cursor.as_deref());
+    let (identity, cursor) = (args.scope.tenant.as_deref(), args.cursor.as_deref());
     let page = client.list_of(identity, &args.prefix, cursor, args.limit, args.stale);
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
     let page = response.value;

@@ -31,7 +31,7 @@ pub(super) struct Args {
     #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "delay_ended", "downgraded", "limit_changed", "frozen", "unfrozen", "extended", "session_ended"])]
     types: Vec<String>,
     /// List the current holders first, even with --types, and end the list with a `progress` line
-    #[arg(long, conflicts_with = "all_identities")]
+    #[arg(long, conflicts_with = "all_tenants")]
     snapshot: bool,
     /// Resume after the event with this cursor, as printed by --json. The holders are then listed
     /// only if events were missed
@@ -41,11 +41,11 @@ pub(super) struct Args {
     /// events come from the history, which has no metadata, cursors, extends, limits, freezes or
     /// sessions
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
-    #[arg(conflicts_with_all = ["snapshot", "after", "all_identities"])]
+    #[arg(conflicts_with_all = ["snapshot", "after", "all_tenants"])]
     since: Option<Duration>,
     /// Watch the locks of all tenants; authenticates with the admin token instead of an API key
     #[arg(long)]
-    all_identities: bool,
+    all_tenants: bool,
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -57,7 +57,7 @@ pub(super) struct Args {
 
 impl Args {
     fn client(&self) -> Result<Client, Failure> {
-        if self.all_identities {
+        if self.all_tenants {
             return self.admin.client(&self.connection.nodes);
         }
         self.connection.client()
@@ -79,9 +79,9 @@ async fn print(args: &Args, client: &Client) -> Result<(), Failure> {
         key: args.key.clone(),
         prefix: args.prefix.clone(),
         types: args.types.iter().cloned().map(EventType::from).collect(),
-        snapshot: args.snapshot || (!args.all_identities && args.types.is_empty()),
+        snapshot: args.snapshot || (!args.all_tenants && args.types.is_empty()),
         after: args.after.clone(),
-        is_operator: args.all_identities,
+        is_operator: args.all_tenants,
     };
     if let Some(last) = args.since {
         let read = past::read(client, args.key.as_deref(), &args.prefix, last);

@@ -8,7 +8,7 @@ use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 use serde_json::json;
 
-use crate::admin::identity::{Found, Search};
+use crate::admin::tenant::{Found, Search};
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::client_error::{to_failure, to_failure_of_force};
 use crate::cli::connection::Connection;
@@ -28,7 +28,7 @@ struct Scope {
     /// Tenant (namespace) of the sessions, as printed by `licences list`; authenticates with the
     /// admin token instead of an API key
     #[arg(long)]
-    identity: Option<String>,
+    tenant: Option<String>,
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -48,7 +48,7 @@ fn parse_key_id(text: &str) -> Result<String, &'static str> {
 
 impl Scope {
     fn client(&self) -> Result<Client, Failure> {
-        match self.identity {
+        match self.tenant {
             Some(_) => self.admin.client(&self.connection.nodes),
             None => self.connection.client(),
         }
@@ -56,14 +56,14 @@ impl Scope {
 
     fn search(&self) -> Search<'_> {
         Search {
-            identity: self.identity.as_deref(),
+            tenant: self.tenant.as_deref(),
             connection: &self.connection,
             admin: &self.admin,
         }
     }
 
     fn of(&self) -> SessionsOf<'_> {
-        let identity = self.identity.as_deref();
+        let identity = self.tenant.as_deref();
         identity.map_or(SessionsOf::OwnIdentity, SessionsOf::Identity)
     }
 
@@ -89,15 +89,15 @@ impl Scope {
 pub(crate) struct List {
     /// List the sessions of all tenants; authenticates with the admin token instead of an API
     /// key
-    #[arg(long, conflicts_with = "identity")]
-    all_identities: bool,
+    #[arg(long, conflicts_with = "tenant")]
+    all_tenants: bool,
     #[command(flatten)]
     scope: Scope,
 }
 
 impl List {
     fn client(&self) -> Result<Client, Failure> {
-        if self.all_identities {
+        if self.all_tenants {
             return self.scope.admin.client(&self.scope.connection.nodes);
         }
         self.scope.client()
@@ -125,7 +125,7 @@ pub(crate) fn list(args: &List) -> Result<ExitCode, Failure> {
 }
 
 async fn read_table(client: &Client, args: &List) -> Result<Found, Error> {
-    let of = if args.all_identities {
+    let of = if args.all_tenants {
         SessionsOf::AllIdentities
     } else {
         args.scope.of()
@@ -134,7 +134,7 @@ async fn read_table(client: &Client, args: &List) -> Result<Found, Error> {
     let shown = |text: &Option<String>| text.as_deref().unwrap_or("-").to_owned();
     let row = |session: &SessionInfo| {
         let mut row = vec![session.name.clone()];
-        row.extend(args.all_identities.then(|| shown(&session.identity)));
+        row.extend(args.all_tenants.then(|| shown(&session.identity)));
         row.extend([
             duration::show(session.ttl_ms),
             duration::show(session.expires_in_ms),
@@ -147,9 +147,9 @@ async fn read_table(client: &Client, args: &List) -> Result<Found, Error> {
     };
     let rows: Vec<_> = sessions.iter().map(row).collect();
     let mut header = vec!["NAME"];
-    header.extend(args.all_identities.then_some("IDENTITY"));
+    header.extend(args.all_tenants.then_some("TENANT"));
     header.extend(["TTL", "LEFT", "OPEN", "LOCKS", "API KEY", "OWNER"]);
-    let nothing = (sessions.is_empty() && !args.all_identities).then_some("no sessions");
+    let nothing = (sessions.is_empty() && !args.all_tenants).then_some("no sessions");
     let output = Output {
         json: json!({ "sessions": sessions }).to_string(),
         text: table::render(&header, &rows),
@@ -175,9 +175,9 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
     let search = args.scope.search();
     let closed = runtime.block_on(force_close(&client, args));
     if let (Some(name), Ok([])) = (&args.name, closed.as_deref()) {
-        let identity = args.scope.identity.as_ref();
+        let identity = args.scope.tenant.as_ref();
         let flag = identity.map_or(String::new(), |id| {
-            format!(" --identity {}", shell::quote(id))
+            format!(" --tenant {}", shell::quote(id))
         });
         let failure = Failure::new(format!("no open session is named {name}"))
             .hint(format!(
@@ -214,7 +214,7 @@ async fn force_close(client: &Client, Break { name, scope }: &Break) -> Result<V
     };
     let mut closed = Vec::new();
     for name in names {
-        let closing = client.force_close_session(scope.identity.as_deref(), &name);
+        let closing = client.force_close_session(scope.tenant.as_deref(), &name);
         if progress::wait_for(client, NO_RESPONSE_YET, closing).await? {
             closed.push(name);
         }

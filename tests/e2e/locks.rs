@@ -4,7 +4,6 @@ mod at_the_leader;
 mod deadlocks;
 #[cfg(target_os = "linux")]
 mod disconnected_clients;
-mod identities;
 mod long_locks;
 mod long_waits;
 mod oversight;
@@ -13,4 +12,5 @@ mod reattachment;
 mod sessions;
 mod shared_client;
 mod sharing;
+mod tenants;
 mod waiting;

@@ -194,7 +194,7 @@ const UUID_IN_USE: &str = "this uuid already holds or waits for the lock with di
 
 const CLEANUP: &str = "the outcome depends on expired locks or waits that the cluster is still removing; nothing was done: retry in a moment";
 
-const SESSIONS_PER_API_KEY: &str = "limit reached: an API key with a prefix may have at most as many sessions as its identity has left: close unused sessions of this API key";
+const SESSIONS_PER_API_KEY: &str = "limit reached: an API key with a prefix may have at most as many sessions as its tenant has left: close unused sessions of this API key";
 
 const WOULD_DEADLOCK: &str = "this uuid holds the lock in shared mode: release it first. Upgrading to exclusive mode is not supported, because two holders that both tried \
     would deadlock";
@@ -472,11 +472,11 @@ fn limit(which: Limit) -> String {
             limits::WAITERS_PER_RESOURCE_MAX as u64,
         ),
         Limit::WaitersPerIdentity => (
-            "waiters of one identity",
+            "waiters of one tenant",
             limits::WAITERS_PER_IDENTITY_MAX as u64,
         ),
         Limit::LocksPerIdentity => (
-            "locks held by one identity",
+            "locks held by one tenant",
             limits::LOCKS_PER_IDENTITY_MAX as u64,
         ),
         Limit::Locks => ("locks held in the cluster", limits::LOCKS_MAX as u64),
@@ -493,11 +493,11 @@ fn limit(which: Limit) -> String {
             limits::IDEMPOTENCY_KEYS_PER_WAITER_MAX as u64,
         ),
         Limit::RequestRecords => (
-            "requests remembered for retries of an identity with a quota",
+            "requests remembered for retries of a tenant with a quota",
             limits::REQUEST_RECORDS_MIN,
         ),
         Limit::Clients => (
-            "Evermind-Clients of one identity",
+            "Evermind-Clients of one tenant",
             limits::CLIENTS_PER_IDENTITY_MAX as u64,
         ),
         Limit::ClientOperations => (
@@ -505,11 +505,11 @@ fn limit(which: Limit) -> String {
             limits::CLIENT_OPERATIONS_MAX as u64,
         ),
         Limit::Sessions => (
-            "sessions of one identity",
+            "sessions of one tenant",
             limits::SESSIONS_PER_IDENTITY_MAX as u64,
         ),
         Limit::PinnedLimits => (
-            "semaphores per identity with a limit that was changed in the last 24 h",
+            "semaphores per tenant with a limit that was changed in the last 24 h",
             limits::PINNED_LIMITS_PER_IDENTITY_MAX as u64,
         ),
         Limit::ClaimsPerSession => (
@@ -517,7 +517,7 @@ fn limit(which: Limit) -> String {
             limits::CLAIMS_PER_SESSION_MAX as u64,
         ),
         Limit::Descriptions => (
-            "bytes of owner labels and metadata per identity",
+            "bytes of owner labels and metadata per tenant",
             limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX as u64,
         ),
         Limit::OpenOperations => ("pending requests per node", limits::OPEN_OPERATIONS_MAX),
@@ -535,7 +535,7 @@ fn limit(which: Limit) -> String {
 
 fn too_many_freezes() -> String {
     format!(
-        "limit reached: at most {} freezes of one identity, {} of them for prefixes, and {} in the cluster; an API key with a prefix gets only half of the identity's limits: remove unused freezes",
+        "limit reached: at most {} freezes of one tenant, {} of them for prefixes, and {} in the cluster; an API key with a prefix gets only half of the tenant's limits: remove unused freezes",
         limits::FREEZES_PER_IDENTITY_MAX,
         limits::PREFIX_FREEZES_PER_IDENTITY_MAX,
         limits::FREEZES_MAX,
@@ -556,9 +556,9 @@ fn rule_conflict(licence: LicenceId, key: KeyId) -> Problem {
 /// its share, even if the pool is not full.
 fn limit_advice(which: Limit) -> &'static str {
     match which {
-        Limit::Waiters => ", and this identity has used its mode: cancel waits, or retry later",
+        Limit::Waiters => ", and this tenant has used its share: cancel waits, or retry later",
         Limit::ClaimBytes => {
-            ", and this identity has used its mode: release locks, or use fewer or shorter keys"
+            ", and this tenant has used its share: release locks, or use fewer or shorter keys"
         }
         Limit::Sessions => {
             ", or fewer if it has used its share of the cluster's sessions or of their owner labels and metadata: close unused sessions (`GET /v1/sessions` lists them)"

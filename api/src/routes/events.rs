@@ -141,7 +141,7 @@ pub(crate) async fn watch_all<B: Backend>(
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
     if query.snapshot {
-        let detail = "`snapshot` requires an API key, because it lists the locks of one identity";
+        let detail = "`snapshot` requires an API key, because it lists the locks of one tenant";
         return Err(Problem::invalid(detail));
     }
     answer(state, (Principal::Operator(name), browser), query, &headers).await

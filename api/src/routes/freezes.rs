@@ -80,7 +80,7 @@ async fn check_tenant<B: Backend>(state: &AppState<B>, identity: &TenantId) -> R
         return Ok(());
     }
     Err(Problem::invalid(format!(
-        "no licence has the identity {:?}, so nothing was frozen; hint: `GET /admin/licences` lists the identities",
+        "no licence has the tenant {:?}, so nothing was frozen; hint: `GET /admin/licences` lists the tenants",
         identity.as_str()
     )))
 }

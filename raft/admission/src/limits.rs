@@ -64,7 +64,7 @@ pub const BATCHED_ACQUIRES: FairShareLimit = FairShareLimit {
     key: "tenant",
     capacity: fair(BATCHED_SHARED, BATCHED_RESERVED_PER_TENANT),
     refusal: Refusal::RateLimited(
-        "this identity has too many batched operations in progress or unread on this node: send fewer at once, or use another node",
+        "this tenant has too many batched operations in progress or unread on this node: send fewer at once, or use another node",
     ),
 };
 const BATCHED_SHARED: usize = 16_384;
@@ -111,7 +111,7 @@ pub const LIST_RESPONSES: FairShareLimit = FairShareLimit {
         ..fair(128, 1)
     },
     refusal: Refusal::RateLimited(
-        "limit reached: this node buffers at most 16 list responses per identity, and fewer as it nears 128 in total; read your earlier responses before listing again",
+        "limit reached: this node buffers at most 16 list responses per tenant, and fewer as it nears 128 in total; read your earlier responses before listing again",
     ),
 };
 
@@ -125,7 +125,7 @@ pub const QUEUED_LISTINGS: FairShareLimit = FairShareLimit {
         ..fair(0, 0)
     },
     refusal: Refusal::RateLimited(
-        "16 listings of this identity are already queued on this node: send fewer concurrently",
+        "16 listings of this tenant are already queued on this node: send fewer concurrently",
     ),
 };
 
@@ -139,7 +139,7 @@ pub const SUBSCRIBERS: FairShareLimit = FairShareLimit {
         ..fair(1_024, 1)
     },
     refusal: Refusal::LimitReached(
-        "this node serves at most 256 subscribers per identity, and fewer as it nears 1024 in total: use another node",
+        "this node serves at most 256 subscribers per tenant, and fewer as it nears 1024 in total: use another node",
     ),
 };
 
@@ -201,7 +201,7 @@ pub const BATCH_STARTS: SemaphoreLimit = SemaphoreLimit {
     // The project's clients give up on a batch after 2 s.
     wait_max: Duration::from_millis(500),
     refusal: Refusal::RateLimited(
-        "this identity sends batches faster than this node can start them: send fewer at once, or use another node",
+        "this tenant sends batches faster than this node can start them: send fewer at once, or use another node",
     ),
 };
 

@@ -55,7 +55,7 @@ impl Freezes {
 
     /// Lists the freezes on stderr, and warns of those that were added after `made`.
     pub(crate) fn warn(&self, made: &str) {
-        let header = [&["IDENTITY"][..], &HEADER[..]].concat();
+        let header = [&["TENANT"][..], &HEADER[..]].concat();
         let row = |it: &Restored| [vec![it.identity.clone()], row(&it.freeze)].concat();
         let rows: Vec<_> = self.first.iter().map(row).collect();
         say_table("freezes", &header, &rows, self.count);

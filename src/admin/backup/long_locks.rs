@@ -101,7 +101,7 @@ impl LongLocks {
 
     /// Lists the locks on stderr, and warns of the locks that were acquired after `made`.
     pub(crate) fn warn(&self, made: &str) {
-        let header = ["IDENTITY", "KEY", "LEFT", "OWNER", "REASON"];
+        let header = ["TENANT", "KEY", "LEFT", "OWNER", "REASON"];
         let rows: Vec<_> = self.locks.iter().map(LongLock::row).collect();
         say_table("long locks", &header, &rows, self.count);
         say!(

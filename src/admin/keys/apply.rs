@@ -33,7 +33,7 @@ use crate::cli::{output, plural};
 const FORMAT: &str = r#"The file:
   [[licences]]
   name = "ci"               # identifies the licence; "built-in" is the built-in licence
-  identity = "ci"           # optional, as are limit, period and expires
+  tenant = "ci"             # optional, as are limit, period and expires
   [[licences.rules]]
   issuer = "https://token.actions.githubusercontent.com"
   audience = "evermind"
@@ -141,7 +141,7 @@ async fn make(
         Change::CreateLicence(new) => {
             let request = CreateLicenceRequest {
                 name: new.name.clone(),
-                identity: new.identity.clone(),
+                identity: new.tenant.clone(),
                 limit: new.limit,
                 period: new.period.clone(),
                 expires: new.expires.map(String::from),

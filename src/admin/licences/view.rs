@@ -11,7 +11,7 @@ const NONE: &str = "-";
 
 pub(super) fn list(licences: &[LicenceInfo]) -> String {
     let header = [
-        "ID", "NAME", "IDENTITY", "STATUS", "USED", "LIMIT", "PERIOD", "EXPIRES",
+        "ID", "NAME", "TENANT", "STATUS", "USED", "LIMIT", "PERIOD", "EXPIRES",
     ];
     let row = |licence: &LicenceInfo| {
         vec![
@@ -41,7 +41,7 @@ pub(super) fn show(licence: &LicenceInfo, usage: &UsageInfo) -> String {
     };
     line("licence", &format!("{}{kind}", licence.id));
     line("name", &licence.name);
-    line("identity", &licence.identity);
+    line("tenant", &licence.identity);
     line("status", licence.status.as_str());
     line("created", &time(licence.created.as_deref(), NONE));
     line("expires", &time(licence.expires.as_deref(), "never"));
@@ -183,9 +183,9 @@ mod tests {
         other.limit = None;
         assert_eq!(
             list(&[licence(), other]),
-            "ID     NAME    IDENTITY  STATUS  USED  LIMIT  PERIOD  EXPIRES\n\
-             lic_2  team a  id-1      active  12    1000   month   -\n\
-             lic_2  team a  id-1      active  12    -      month   2027-01-31\n"
+            "ID     NAME    TENANT  STATUS  USED  LIMIT  PERIOD  EXPIRES\n\
+             lic_2  team a  id-1    active  12    1000   month   -\n\
+             lic_2  team a  id-1    active  12    -      month   2027-01-31\n"
         );
     }
 
@@ -218,7 +218,7 @@ mod tests {
             show(&licence(), &usage),
             "licence   lic_2\n\
              name      team a\n\
-             identity  id-1\n\
+             tenant    id-1\n\
              status    active\n\
              created   2026-11-24 15:51:37Z\n\
              expires   never\n\

@@ -11,7 +11,7 @@ use evermind_process::exit::Failure;
 use humantime::{parse_duration, parse_rfc3339};
 
 use super::listing::{age, whole_seconds};
-use crate::admin::identity::Found;
+use crate::admin::tenant::Found;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::{duration, shell};
@@ -37,7 +37,7 @@ pub(super) fn run(
     failure: impl FnOnce(Error) -> Failure,
 ) -> Result<ExitCode, Failure> {
     let query = HistoryQuery {
-        identity: scope.identity.as_deref(),
+        identity: scope.tenant.as_deref(),
         key: Some(key),
         outcome: Some(&JobOutcome::Success),
         ..HistoryQuery::default()

@@ -230,8 +230,8 @@ fn the_admin_token_is_enough_to_look_at_a_cluster() {
         ("cluster wait", ""),
         ("cluster", "leader"),
         ("doctor", "3 of 3"),
-        ("lock list --identity default --json", "\"k\""),
-        ("lock show k --identity default --json", "\"k\""),
+        ("lock list --tenant default --json", "\"k\""),
+        ("lock show k --tenant default --json", "\"k\""),
     ] {
         // Without an API key, and with a revoked one.
         for count in [2, 3] {

@@ -158,7 +158,7 @@ fn past_events_lead_into_live_events_without_a_gap_or_a_duplicate() {
 #[test]
 fn the_operator_sees_the_locks_of_every_identity() {
     let cluster = TestCluster::start();
-    let watcher = watch(&cluster, &["--all-identities"]);
+    let watcher = watch(&cluster, &["--all-tenants"]);
     // Until the stream has begun, events do not reach it.
     let client = cluster.client(1);
     let mut seen = None;

@@ -130,11 +130,11 @@ fn a_freeze_says_who_and_why_until_a_colleague_ends_it() {
         ended.failed(REFUSED, "--allow freeze");
     }
 
-    cluster.succeeds("freeze add --all --reason outage --identity default");
+    cluster.succeeds("freeze add --all --reason outage --tenant default");
     let remove = format!("freeze remove a/k --api-key {colleague}");
     prints(&cluster, &remove, &["still apply", "all keys", "outage"]);
     (cluster.operate(&remove)).failed(NO_SUCH, "`evermind freeze remove --all`");
-    cluster.succeeds("freeze remove --all --identity default");
+    cluster.succeeds("freeze remove --all --tenant default");
     prints(&cluster, "audit", &["outage"]);
     cluster.succeeds("lock run a/k --wait 0 -- true");
 }
@@ -166,7 +166,7 @@ fn a_mistake_freezes_nothing() {
         ("--reason r", "no lock given"),
         ("k --all --reason r", "cannot be used with"),
         ("k --replace", "no freeze to replace"),
-        ("k --reason r --identity nobody", "no licence has"),
+        ("k --reason r --tenant nobody", "no licence has"),
         ("k --reason r --until 2020-01-01", "future"),
         ("k --reason r --until 2years", "366 days"),
         ("k --reason r --until monday", "3d"),

@@ -235,7 +235,7 @@ fn a_team_deletes_only_its_own_keys_by_id() {
 #[test]
 fn a_revocation_lists_the_locks_and_freezes_that_stay() {
     let cluster = TestCluster::start_alone();
-    cluster.succeeds("licences create --name a --identity default");
+    cluster.succeeds("licences create --name a --tenant default");
     let create = "keys create --licence lic_2 --allow acquire --allow long_lease --allow freeze";
     let own = cluster.client_with(1, cluster.succeeds(create).stdout.trim());
     let long = |key: &str| json!({ "key": key, "noExpiry": true });
@@ -353,7 +353,7 @@ fn refused_requests_have_hints() {
     ended.failed(NO_SUCH, "no licence");
     for arguments in [
         &["--name", ""][..],
-        &["--name", "a", "--identity", "no:colons"],
+        &["--name", "a", "--tenant", "no:colons"],
         &["--name", "a", "--expires", "tomorrow"],
         &["--name", "a", "--expires", "2020-01-01"],
     ] {

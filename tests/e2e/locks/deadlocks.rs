@@ -62,7 +62,7 @@ fn a_deadlock_is_named_as_soon_as_it_exists_and_the_suggested_command_breaks_it(
 
     // 2. The first read after the last wait names the deadlock.
     let bob_waits = wait("a", &bob);
-    let shown = evermind("lock show a --identity default");
+    let shown = evermind("lock show a --tenant default");
     for part in [
         "Queue:",
         "DEADLOCK: ",

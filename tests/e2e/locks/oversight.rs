@@ -19,7 +19,7 @@ const NOT_ACQUIRED: i32 = 75;
 const LOST: i32 = 76;
 const REFUSED: i32 = 77;
 
-/// `evermind lock …` with the configured API key, and with the admin token for `--identity`.
+/// `evermind lock …` with the configured API key, and with the admin token for `--tenant`.
 fn lock(cluster: &TestCluster, words: &[&str]) -> Command {
     let mut command = cluster.command(&["lock"]);
     command
@@ -68,8 +68,8 @@ fn a_lock_is_taken_from_a_holder_that_hangs() {
     let breaks = ["break", "deploy", "--token", &token, "--reason", "it hangs"];
     let mut without_admin_token = lock(&cluster, &breaks);
     without_admin_token.env_remove("EVERMIND_ADMIN_TOKEN");
-    run(without_admin_token, SOON).failed(REFUSED, "--identity IDENTITY (`default`");
-    let as_operator = [&breaks[..], &["--identity", "default"]].concat();
+    run(without_admin_token, SOON).failed(REFUSED, "--tenant TENANT (`default`");
+    let as_operator = [&breaks[..], &["--tenant", "default"]].concat();
     let broken = run(lock(&cluster, &as_operator), SOON);
     assert!(
         broken.status.success() && broken.stdout.contains("ann"),
@@ -148,7 +148,7 @@ fn evict_and_limit_fall_back_to_the_admin_token() {
     assert_eq!(waiter.answer().text("code"), "evicted");
     assert_eq!(client.get("/v1/locks/pool").number("limit"), 3);
     // Without a holder, nothing proves the tenant.
-    run(lock(&cluster, &["limit", "free", "3"]), SOON).failed(REFUSED, "--identity");
+    run(lock(&cluster, &["limit", "free", "3"]), SOON).failed(REFUSED, "--tenant");
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn a_semaphore_gets_another_limit_while_it_is_in_use() {
     assert_eq!(acquire("first", 2).status, 200);
     assert_eq!(acquire("second", 1).status, 423);
 
-    let raise = ["limit", "pool", "3", "--identity", "default", "--json"];
+    let raise = ["limit", "pool", "3", "--tenant", "default", "--json"];
     let raised = json_of(&run(lock(&cluster, &raise), SOON));
     let expected = json!({ "key": "pool", "limit": 3, "permitsInUse": 2 });
     assert_eq!(raised, expected);

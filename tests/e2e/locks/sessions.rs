@@ -72,18 +72,18 @@ fn an_operator_lists_sessions_and_closes_those_of_a_deleted_key() {
     let acquire = json!({ "key": "a", "session": id });
     assert_eq!(cluster.client(1).acquire(&acquire).status, 200);
 
-    let listed = session(&["list", "--all-identities", "--json"]);
+    let listed = session(&["list", "--all-tenants", "--json"]);
     assert!(!listed.stdout.contains("evs_"), "{listed:?}");
     let sessions = listed.json()["sessions"].take();
     let key_id = sessions[0]["apiKey"].as_str().unwrap();
-    let closed = session(&["break", "--api-key-id", key_id, "--identity", "default"]);
+    let closed = session(&["break", "--api-key-id", key_id, "--tenant", "default"]);
     assert_eq!(closed.stdout, "closed 2 sessions\n", "{closed:?}");
     let name = sessions[2]["name"].as_str().unwrap();
     let left = session(&["list"]).stdout;
     assert!(left.lines().count() == 2 && left.contains(name), "{left}");
 
     session(&["break", name]).failed(77, "force");
-    let as_operator = ["break", name, "--identity", "default"];
+    let as_operator = ["break", name, "--tenant", "default"];
     assert!(session(&as_operator).status.success());
     session(&as_operator).failed(3, "no open session");
     let late = cluster.command(&["lock", "acquire", "b", "--session", id]);

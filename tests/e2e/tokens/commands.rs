@@ -77,7 +77,7 @@ fn keys_apply_makes_the_cluster_equal_to_a_file() {
         )
     };
     let old = "[[licences]]\nname = 'team'\nlimit = 1000\n";
-    let new = "[[licences]]\nname = 'new'\nidentity = 'new'\n";
+    let new = "[[licences]]\nname = 'new'\ntenant = 'new'\n";
     let secret = keys(&cluster, &[(LICENCE_KEY, &team.licence.key)], "create").stdout;
     let other = team.token_with(&json!({ "sub": "repo:acme/other" }));
 

@@ -110,9 +110,9 @@ export function Frame({ visitor, onLogOut }) {
         <button class="menu" aria-label="Menu" aria-expanded=${isMenuOpen} onClick=${() => setMenuOpen(!isMenuOpen)}><${Icon} name="menu" /></button>
       </div>
       <div class="identity">
-        <small class="muted">Identity</small>
+        <small class="muted">Tenant</small>
         ${visitor.operator
-          ? html`<select aria-label="Identity" value=${identity} onChange=${choose}>
+          ? html`<select aria-label="Tenant" value=${identity} onChange=${choose}>
               ${[...new Set([identity, ...(identities ?? [])])].sort().map((name) => html`<option key=${name} value=${name}>${name}</option>`)}
             </select>`
           : html`<strong>${identity}</strong>${visitor.prefix && html`<small class="muted">Prefix <bdi class="mono">${visitor.prefix}</bdi></small>`}`}

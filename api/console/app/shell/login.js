@@ -27,7 +27,7 @@ export function LogIn({ reason, error, onVisitor }) {
     <form class="card" onSubmit=${send}>
       <h1>Log in to the console</h1>
       ${reason && html`<${Alert} tone="warn" title="You were logged out">${reason}<//>`}
-      <${Field} label="API key or admin token" hint="An API key shows the locks of its identity. An admin token shows the whole cluster.">
+      <${Field} label="API key or admin token" hint="An API key shows the locks of its tenant. An admin token shows the whole cluster.">
         <input ref=${input} name="secret" type="password" required autocomplete="current-password" />
       <//>
       <${Failed} title="The log-in failed" error=${state.error} />

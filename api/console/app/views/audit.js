@@ -96,7 +96,7 @@ export function Audit({ params }) {
     : html`<${Empty} title="No changes yet">Freezes, forced releases and changes to licences, API keys and members appear here.<//>`;
 
   return html`
-    <${Page} title="Audit log" subtitle="Administrative changes in all identities, newest first.">
+    <${Page} title="Audit log" subtitle="Administrative changes in all tenants, newest first.">
       <${Failed} error=${error} />
       <div class="toolbar">
         <${Search} label="Search the audit log" placeholder="Actor, action or details" value=${text} onInput=${search} />

@@ -11,7 +11,7 @@ use crate::limits::{
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// A tenant id is 1 to 64 of `A-Z a-z 0-9 _ -`.
-    #[error("an identity is 1 to {IDENTITY_BYTES_MAX} characters of A-Z, a-z, 0-9, '_' and '-'")]
+    #[error("a tenant is 1 to {IDENTITY_BYTES_MAX} characters of A-Z, a-z, 0-9, '_' and '-'")]
     Identity,
     /// A key is 1 to 512 bytes of UTF-8 without control characters.
     #[error("must be 1 to {KEY_BYTES_MAX} bytes of UTF-8 without control characters")]

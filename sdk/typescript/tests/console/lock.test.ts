@@ -33,7 +33,7 @@ describe("the console's page of a lock", () => {
   test('shows the queue, evicts a waiter, and force-releases only the chosen grant', async () => {
     const tenant = await Tenant.create();
     const page = await open(shared().adminToken, 'locks');
-    await page.getByLabel('Identity').selectOption(tenant.identity);
+    await page.getByLabel('Tenant').selectOption(tenant.identity);
     await page.getByText('No locks are held').waitFor();
     const ann = await tenant.hold(KEY, 'ann@build-7', { job: 'job-4711' });
     await rows(page, 'Locks', 'ann@build-7').getByRole('link', { name: KEY }).click();

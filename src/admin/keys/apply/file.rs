@@ -28,7 +28,7 @@ struct File {
 pub(super) struct Licence {
     pub(super) name: String,
     /// `None` accepts the tenant that the cluster generates.
-    pub(super) identity: Option<String>,
+    pub(super) tenant: Option<String>,
     pub(super) limit: Option<u64>,
     pub(super) period: Option<Period>,
     pub(super) expires: Option<Date>,
@@ -189,7 +189,7 @@ impl Rule {
 impl Licence {
     fn check(&self, earlier: &[Self]) -> Result<(), String> {
         check_name("name", Some(&self.name), LicenceName::new)?;
-        check_name("identity", self.identity.as_deref(), TenantId::new)?;
+        check_name("tenant", self.tenant.as_deref(), TenantId::new)?;
         if self.limit > Some(ALLOWANCE_MAX) {
             return Err(format!("limit must be at most {ALLOWANCE_MAX}"));
         }

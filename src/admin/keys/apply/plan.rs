@@ -133,7 +133,7 @@ fn changed_tenant(cluster: &[LicenceInfo], change: &Change<'_>) -> Option<String
                 old.id, old.name
             ));
         }
-        Change::CreateRule(None, new, rule) => (new.identity.as_ref(), rule),
+        Change::CreateRule(None, new, rule) => (new.tenant.as_ref(), rule),
         Change::CreateRule(Some(licence), _, rule) | Change::ReplaceRule(licence, _, rule) => {
             (Some(&licence.identity), rule)
         }
@@ -186,12 +186,12 @@ fn find<'a>(
         period,
         ..
     } = found;
-    if wanted.identity.as_ref().unwrap_or(identity) != identity
+    if wanted.tenant.as_ref().unwrap_or(identity) != identity
         || wanted.period.as_ref().unwrap_or(&Period::Month) != period
     {
-        let fault = format!("licence {name:?}: the identity and the period of {id} cannot change");
+        let fault = format!("licence {name:?}: the tenant and the period of {id} cannot change");
         return Err(Failure::usage(fault).hint(format!(
-            "write identity = \"{identity}\" and period = \"{period}\", or add a licence with another name"
+            "write tenant = \"{identity}\" and period = \"{period}\", or add a licence with another name"
         )));
     }
     Ok(Some(found))

@@ -114,7 +114,7 @@ export function CreateLicence({ onChanged, onClose }) {
   return html`
     <${FormDialog} title="Create licence" submit="Create licence" onSubmit=${submit} onClose=${finish}>
       <${Name} />
-      <${Field} label="Identity" hint="Licences with the same identity share their locks. Empty: a new identity.">
+      <${Field} label="Tenant" hint="Licences with the same tenant share their locks. Empty: a new tenant.">
         <input name="identity" maxlength="64" pattern=${'[A-Za-z0-9_\\-]+'} title="Letters, digits, _ and -" autocomplete="off" />
       <//>
       <div class="fields">

@@ -67,7 +67,7 @@ export function Licence({ id }) {
     <button class="small" onClick=${() => setDialog({ View: CreateKey })}>Create API key</button>
   `;
   const facts = [
-    ['Identity', html`<a class="mono" href=${href('locks', { identity: licence.identity })}>${licence.identity}</a>`],
+    ['Tenant', html`<a class="mono" href=${href('locks', { identity: licence.identity })}>${licence.identity}</a>`],
     ['Created', licence.created && day(licence.created)],
     ['Expires', html`<${Expiry} at=${licence.expires} />`],
   ];
@@ -75,7 +75,7 @@ export function Licence({ id }) {
     <${Page} title=${licence.name} above=${back} badge=${html`<${Status} licence=${licence} /><span class="mono muted">${licence.id}</span>`} actions=${licence.status !== 'revoked' && actions}>
       <${Failed} error=${read.error ?? metered.error} />
       ${licence.status === 'revoked' &&
-      html`<${Alert} tone="warn" title="This licence is revoked">To give its team access to the same locks again, create a licence with the same identity.<//>`}
+      html`<${Alert} tone="warn" title="This licence is revoked">To give its team access to the same locks again, create a licence with the same tenant.<//>`}
       ${licence.status === 'expired' && html`<${Alert} tone="warn" title="This licence has expired">Set a later date to renew it, with the same API keys.<//>`}
       ${metered.data && html`<${Totals} usage=${metered.data} />`}
       <div class="columns level">

@@ -27,7 +27,7 @@ const COLUMNS = [
       <span class="below"><span class="mono">${id}</span></span>
     `,
   },
-  { name: 'Identity', cell: ({ identity }) => html`<span class="mono">${identity}</span>` },
+  { name: 'Tenant', cell: ({ identity }) => html`<span class="mono">${identity}</span>` },
   { name: 'Status', width: 'm', cell: (licence) => html`<${Status} licence=${licence} />` },
   { name: 'Attempts this period', width: 'l', cell: (licence) => html`<${Usage} licence=${licence} />` },
   { name: 'Expires', width: 'm', cell: ({ expires }) => html`<${Expiry} at=${expires} />` },
@@ -51,18 +51,18 @@ export function List({ params }) {
     setParams(change);
   };
   const empty = needle
-    ? html`<${Empty} title="No licence matches">Search by a part of its name, id, identity or status.<//>`
+    ? html`<${Empty} title="No licence matches">Search by a part of its name, id, tenant or status.<//>`
     : html`<${Empty} title="No licences">Create a licence for each team.<//>`;
 
   return html`
     <${Page}
       title="Licences"
-      subtitle="A licence gives a team an identity for its locks, a quota and API keys."
+      subtitle="A licence gives a team a tenant for its locks, a quota and API keys."
       actions=${html`<button class="primary" onClick=${() => setCreating(true)}>Create licence</button>`}
     >
       <${Failed} error=${error} />
       <div class="toolbar">
-        <${Search} label="Search licences" placeholder="Name, id or identity" value=${text} onInput=${(/** @type {string} */ q) => choose({ q })} />
+        <${Search} label="Search licences" placeholder="Name, id or tenant" value=${text} onInput=${(/** @type {string} */ q) => choose({ q })} />
       </div>
       <${Card} flush>
         <${Table} label="Licences" columns=${COLUMNS} rows=${rows?.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE)} rowKey=${(/** @type {Licence} */ licence) => licence.id} empty=${empty} />

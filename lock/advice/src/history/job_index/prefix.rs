@@ -30,7 +30,7 @@ impl FromStr for JobPrefix {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const FORM: &str = "expected TENANT:PREFIX, for example default:cron/; `evermind licences list` shows each tenant in the column IDENTITY";
+        const FORM: &str = "expected TENANT:PREFIX, for example default:cron/; `evermind licences list` shows each tenant in the column TENANT";
         let (identity, prefix) = text.trim().split_once(':').ok_or(FORM)?;
         if prefix.contains('*') {
             return Err("a prefix has no wildcard: default:cron/ covers every key below cron/");

@@ -57,7 +57,7 @@ fn assert_plan(old: &[&str], new: &[&str], expected: &[&str]) {
 fn another_spelling_is_no_change() {
     let old = rule("x", "s", "expires = '2031-01-01'");
     let more = "expires = 2031-01-01T01:00:00+01:00\nallow = ['read', 'acquire']";
-    let new = licence("a", "identity = 't'\nperiod = 'month'") + &rule("x", "s", more);
+    let new = licence("a", "tenant = 't'\nperiod = 'month'") + &rule("x", "s", more);
     assert_plan(&[&licence("a", ""), &old], &[&new], &[]);
 }
 
@@ -166,8 +166,8 @@ fn tokens_do_not_change_their_tenant_unnoticed() {
     let a = licence("a", "");
     let x = rule("x", "s", "");
     for (identity, is_moved) in [
-        ("identity = 't'", false),
-        ("identity = 'u'", true),
+        ("tenant = 't'", false),
+        ("tenant = 'u'", true),
         ("", true),
     ] {
         let new = format!("{a}{}{x}", licence("b", identity));
@@ -263,7 +263,7 @@ fn a_faulty_file_has_no_plan() {
         (a.repeat(2), "same name"),
         (licence("b", "period = 'week'"), "month or none"),
         (licence("a", "period = 'none'"), "cannot change"),
-        (licence("a", "identity = 'u'"), "cannot change"),
+        (licence("a", "tenant = 'u'"), "cannot change"),
         (licence(BUILT_IN, ""), "no active built-in licence"),
     ] {
         let outcome = outcome(&cluster, &text).concat();

@@ -48,39 +48,39 @@ fn team(cluster: &TestCluster, flags: &str) -> (String, String) {
         licence["licenceKey"].as_str().unwrap(),
     );
     let key = with(cluster, variable, &format!("keys create {flags}")).stdout;
-    let identity = licence["identity"].as_str().unwrap();
-    (identity.to_owned(), key.trim().to_owned())
+    let tenant = licence["identity"].as_str().unwrap();
+    (tenant.to_owned(), key.trim().to_owned())
 }
 
 #[test]
-fn an_operator_who_searches_the_wrong_identity_is_led_to_the_right_one() {
+fn an_operator_who_searches_the_wrong_tenant_is_led_to_the_right_one() {
     let cluster = TestCluster::start();
-    let (identity, key) = team(&cluster, "--name ci");
+    let (tenant, key) = team(&cluster, "--name ci");
     let as_team = |line| with(&cluster, ("EVERMIND_API_KEY", &key), line);
     assert!(as_team("lock acquire deploy --lease 1h").status.success());
-    let search = |line, identity| operator(&cluster, &format!("{line} --identity {identity}"));
+    let search = |line, tenant| operator(&cluster, &format!("{line} --tenant {tenant}"));
 
-    let other_teams = "pass --identity with its IDENTITY from `evermind licences list`";
+    let other_teams = "pass --tenant with its TENANT from `evermind licences list`";
     operator(&cluster, "lock show deploy").failed(NOT_HELD, other_teams);
     operator(&cluster, "lock list").failed(0, other_teams);
     for (lines, code) in [(&FAILING[..], NOT_HELD), (&EMPTY[..], 0)] {
         for line in lines {
             let ended = search(*line, "default");
-            ended.failed(code, "in the identity \"default\"");
+            ended.failed(code, "in the tenant \"default\"");
             ended.failed(code, other_teams);
             for mistaken in ["lic_2", "ci.team"] {
-                search(*line, mistaken).failed(USAGE, &format!("pass --identity {identity}"));
+                search(*line, mistaken).failed(USAGE, &format!("pass --tenant {tenant}"));
             }
         }
     }
-    search("lock list", "nobody").failed(USAGE, "no licence has the identity \"nobody\"");
+    search("lock list", "nobody").failed(USAGE, "no licence has the tenant \"nobody\"");
 
     // Without the admin token, no other tenant can be searched.
     assert_eq!(as_team("lock list --prefix other").stderr, "");
     // The locks of a revoked licence stay visible.
     assert!(operator(&cluster, "licences revoke lic_2").status.success());
     for line in ["lock show deploy", "lock list", "lock history deploy"] {
-        let ended = search(line, &identity);
+        let ended = search(line, &tenant);
         let is_found = ended.status.success() && ended.stderr.is_empty();
         assert!(is_found, "{ended:?}");
     }

@@ -17,7 +17,7 @@ use crate::cli::shell;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 const OTHER_TEAMS: &str =
-    "for another team, pass --identity with its IDENTITY from `evermind licences list`";
+    "for another team, pass --tenant with its TENANT from `evermind licences list`";
 
 /// The result of a command that reads or changes the locks or sessions of one tenant.
 pub(crate) struct Found {
@@ -37,8 +37,8 @@ impl From<Output> for Found {
 
 /// The tenant in which a command has searched, and the credentials that it could use.
 pub(crate) struct Search<'a> {
-    /// The value of `--identity`, or `None` for the tenant of the API key.
-    pub(crate) identity: Option<&'a str>,
+    /// The value of `--tenant`, or `None` for the tenant of the API key.
+    pub(crate) tenant: Option<&'a str>,
     pub(crate) connection: &'a Connection,
     pub(crate) admin: &'a AdminToken,
 }
@@ -71,13 +71,13 @@ impl Search<'_> {
         let is_invalid = error.code() == Some(&Code::InvalidRequest);
         match output::print(json, Err(error), failure) {
             Err(failure) if is_missing => Err(self.explain(failure).await),
-            // The name of a licence need not be a valid `--identity`.
+            // The name of a licence need not be a valid `--tenant`.
             Err(failure) if is_invalid => Err(self.place().await.err().unwrap_or(failure)),
             outcome => outcome,
         }
     }
 
-    /// Fails if `--identity` names a tenant that no licence has.
+    /// Fails if `--tenant` names a tenant that no licence has.
     pub(crate) async fn check(&self) -> Result<(), Failure> {
         self.place().await.map(drop)
     }
@@ -89,7 +89,7 @@ impl Search<'_> {
             Ok(None) => return failure,
             Err(unknown) => return unknown,
         };
-        if self.identity.is_some() {
+        if self.tenant.is_some() {
             failure.message = format!("in {place}: {}", failure.message);
         }
         let hint = failure.hint.take().map(|hint| hint + "; ");
@@ -102,37 +102,37 @@ impl Search<'_> {
         let Ok(operator) = self.admin.client(&self.connection.nodes) else {
             return Ok(None);
         };
-        let Some(identity) = self.identity else {
-            return Ok(Some("the identity of the API key".to_owned()));
+        let Some(tenant) = self.tenant else {
+            return Ok(Some("the tenant of the API key".to_owned()));
         };
-        check(&operator.fail_fast(), identity).await?;
-        Ok(Some(format!("the identity {identity:?}")))
+        check(&operator.fail_fast(), tenant).await?;
+        Ok(Some(format!("the tenant {tenant:?}")))
     }
 }
 
-async fn check(operator: &Client, identity: &str) -> Result<(), Failure> {
+async fn check(operator: &Client, tenant: &str) -> Result<(), Failure> {
     let Ok(Ok((_, licences))) = tokio::time::timeout(TIMEOUT, all_pages(operator)).await else {
-        say!("warning: could not check whether a licence has the identity {identity:?}");
+        say!("warning: could not check whether a licence has the tenant {tenant:?}");
         return Ok(());
     };
-    if licences.iter().any(|licence| licence.identity == identity) {
+    if licences.iter().any(|licence| licence.identity == tenant) {
         return Ok(());
     }
-    let is_meant = |licence: &&LicenceInfo| licence.id == identity || licence.name == identity;
+    let is_meant = |licence: &&LicenceInfo| licence.id == tenant || licence.name == tenant;
     let advice = |licence: &LicenceInfo| {
         let id = &licence.id;
         let name = &licence.name;
-        let identity = &licence.identity;
+        let tenant = &licence.identity;
         format!(
-            "for the licence {id} ({name:?}), pass --identity {}",
-            shell::quote(identity)
+            "for the licence {id} ({name:?}), pass --tenant {}",
+            shell::quote(tenant)
         )
     };
     // Names need not be unique.
     let meant: Vec<_> = licences.iter().filter(is_meant).map(advice).collect();
     let hint = match meant.len() {
         1..=3 => meant.join("; "),
-        _ => "`evermind licences list` shows the identities, in the column IDENTITY".to_owned(),
+        _ => "`evermind licences list` shows the tenants, in the column TENANT".to_owned(),
     };
-    Err(Failure::usage(format!("no licence has the identity {identity:?}")).hint(hint))
+    Err(Failure::usage(format!("no licence has the tenant {tenant:?}")).hint(hint))
 }
