@@ -28,7 +28,7 @@ pub(crate) struct Args {
     /// Maximum number of events to show; with --follow, per request
     #[arg(long, short = 'n', value_name = "N", default_value_t = 100)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=1000))]
-    limit: u16,
+    page_size: u16,
     /// Show only events after this event id [default: the latest events]
     #[arg(long, value_name = "ID")]
     after: Option<u64>,
@@ -52,7 +52,7 @@ async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
     // An event without an outcome is delayed by one poll, in case the outcome arrives.
     let mut pending = None;
     loop {
-        let reading = client.audit_events(after, args.limit);
+        let reading = client.audit_events(after, args.page_size);
         let page = match progress::wait_for(client, NO_RESPONSE_YET, reading).await {
             Err(error) if args.follow && error.is_temporary() => {
                 say!("evermind: retrying: {error}");

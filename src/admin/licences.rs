@@ -110,7 +110,7 @@ struct LicenceArgs {
     tenant: Option<String>,
     /// Quota of acquire attempts per period [default: unlimited]
     #[arg(long, value_name = "N")]
-    limit: Option<u64>,
+    quota: Option<u64>,
     /// Quota period: usage resets each calendar month (UTC), or never
     #[arg(long, value_enum, default_value = "month")]
     period: Period,
@@ -143,7 +143,7 @@ impl LicenceArgs {
         CreateLicenceRequest {
             name: self.name.clone(),
             identity: self.tenant.clone(),
-            limit: self.limit,
+            limit: self.quota,
             period: Some(period),
             expires: self.expires.clone(),
             soft_fail: false,

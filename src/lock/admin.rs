@@ -143,8 +143,8 @@ pub(super) struct Waiters {
     #[arg(long)]
     cursor: Option<String>,
     /// Maximum number of waiters to list
-    #[arg(long)]
-    limit: Option<u32>,
+    #[arg(long, value_name = "N")]
+    page_size: Option<u32>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -166,7 +166,7 @@ pub(super) struct Limit {
 }
 
 pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Found, Error> {
-    let page = client.waiters(args.target.lock(), args.cursor.as_deref(), args.limit);
+    let page = client.waiters(args.target.lock(), args.cursor.as_deref(), args.page_size);
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
     if let Some(cursor) = &response.value.cursor {
         say!(

@@ -33,11 +33,11 @@ pub(super) struct Args {
     /// Exit with 0 only if a run succeeded within this time, for example 25h, and otherwise with 1;
     /// at most 90d
     #[arg(long, value_parser = check::parse_time, value_name = "TIME", requires = "key")]
-    #[arg(conflicts_with_all = ["prefix", "since", "limit", "cursor"])]
+    #[arg(conflicts_with_all = ["prefix", "since", "page_size", "cursor"])]
     check: Option<Duration>,
     /// Maximum number of records to list, up to 1000 [default: 100]
-    #[arg(long)]
-    limit: Option<u32>,
+    #[arg(long, value_name = "N")]
+    page_size: Option<u32>,
     /// Pagination cursor from the previous page
     #[arg(long)]
     cursor: Option<String>,
@@ -65,7 +65,7 @@ async fn list(client: &Client, args: &Args) -> Result<Found, Error> {
         prefix: &args.prefix,
         last: args.since,
         outcome: None,
-        limit: args.limit,
+        limit: args.page_size,
         cursor: args.cursor.as_deref(),
     };
     let response = progress::wait_for(client, NO_RESPONSE_YET, client.history(&query)).await?;

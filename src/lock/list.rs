@@ -21,8 +21,8 @@ pub(super) struct Args {
     #[arg(long)]
     cursor: Option<String>,
     /// Maximum number of locks to list
-    #[arg(long)]
-    limit: Option<u32>,
+    #[arg(long, value_name = "N")]
+    page_size: Option<u32>,
     /// Allow a stale read from the node's local state; omits the freezes
     #[arg(long)]
     stale: bool,
@@ -32,7 +32,7 @@ pub(super) struct Args {
 
 pub(super) async fn held(client: &Client, args: &Args) -> Result<Found, Error> {
     let (identity, cursor) = (args.scope.tenant.as_deref(), args.cursor.as_deref());
-    let page = client.list_of(identity, &args.prefix, cursor, args.limit, args.stale);
+    let page = client.list_of(identity, &args.prefix, cursor, args.page_size, args.stale);
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
     let page = response.value;
     if let Some(cursor) = &page.cursor {

@@ -33,7 +33,7 @@ use crate::cli::{output, plural};
 const FORMAT: &str = r#"The file:
   [[licences]]
   name = "ci"               # identifies the licence; "built-in" is the built-in licence
-  tenant = "ci"             # optional, as are limit, period and expires
+  tenant = "ci"             # optional, as are quota, period and expires
   [[licences.rules]]
   issuer = "https://token.actions.githubusercontent.com"
   audience = "evermind"
@@ -142,7 +142,7 @@ async fn make(
             let request = CreateLicenceRequest {
                 name: new.name.clone(),
                 identity: new.tenant.clone(),
-                limit: new.limit,
+                limit: new.quota,
                 period: new.period.clone(),
                 expires: new.expires.map(String::from),
                 soft_fail: false,
@@ -155,7 +155,7 @@ async fn make(
             // The server refuses a date that has passed, even an unchanged one.
             let is_changed = plan::expiry(old) != new.expires;
             let request = UpdateLicenceRequest {
-                limit: Some(new.limit),
+                limit: Some(new.quota),
                 expires: is_changed.then(|| new.expires.map(String::from)),
                 ..UpdateLicenceRequest::default()
             };

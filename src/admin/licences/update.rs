@@ -13,7 +13,7 @@ pub(super) struct Changes {
     pub(super) name: Option<String>,
     /// New quota of acquire attempts per period, or `none` for unlimited
     #[arg(long, value_name = "N|none")]
-    limit: Option<Limit>,
+    quota: Option<Quota>,
     /// New expiry: 2027-01-31 (at midnight UTC), 2027-01-31T12:00:00Z, or `never`
     #[arg(long, value_name = "DATE|never")]
     expires: Option<Expiry>,
@@ -23,7 +23,7 @@ impl Changes {
     pub(super) fn update(&self) -> UpdateLicenceRequest {
         UpdateLicenceRequest {
             name: self.name.clone(),
-            limit: self.limit.as_ref().map(|limit| limit.0),
+            limit: self.quota.as_ref().map(|quota| quota.0),
             expires: self.expires.as_ref().map(|expiry| expiry.0.clone()),
             soft_fail: false,
         }
@@ -31,17 +31,17 @@ impl Changes {
 }
 
 #[derive(Debug, Clone)]
-struct Limit(Option<u64>);
+struct Quota(Option<u64>);
 
-impl FromStr for Limit {
+impl FromStr for Quota {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text {
             "none" => Ok(Self(None)),
             _ => match text.parse() {
-                Ok(limit) => Ok(Self(Some(limit))),
-                Err(_) => Err("use a whole number, or `none` for no limit"),
+                Ok(quota) => Ok(Self(Some(quota))),
+                Err(_) => Err("use a whole number, or `none` for unlimited"),
             },
         }
     }
@@ -80,9 +80,9 @@ mod tests {
     fn only_the_given_flags_are_sent() {
         for (flags, body) in [
             (&["--name", "none"][..], r#"{"name":"none"}"#),
-            (&["--limit", "5"], r#"{"limit":5}"#),
+            (&["--quota", "5"], r#"{"limit":5}"#),
             (
-                &["--limit", "none", "--expires", "never"],
+                &["--quota", "none", "--expires", "never"],
                 r#"{"limit":null,"expires":null}"#,
             ),
             (&["--expires", "2027-01-31"], r#"{"expires":"2027-01-31"}"#),
@@ -90,7 +90,7 @@ mod tests {
             assert_eq!(sent(flags).as_deref(), Some(body));
         }
         // An update without a change is a mistake.
-        for flags in [&[][..], &["--limit", "never"], &["--limit", "-1"]] {
+        for flags in [&[][..], &["--quota", "never"], &["--quota", "-1"]] {
             assert_eq!(sent(flags), None, "{flags:?}");
         }
     }

@@ -11,7 +11,7 @@ const NONE: &str = "-";
 
 pub(super) fn list(licences: &[LicenceInfo]) -> String {
     let header = [
-        "ID", "NAME", "TENANT", "STATUS", "USED", "LIMIT", "PERIOD", "EXPIRES",
+        "ID", "NAME", "TENANT", "STATUS", "USED", "QUOTA", "PERIOD", "EXPIRES",
     ];
     let row = |licence: &LicenceInfo| {
         vec![
@@ -59,7 +59,7 @@ pub(super) fn show(licence: &LicenceInfo, usage: &UsageInfo) -> String {
     if let Some(forecast) = usage.forecast {
         let end = time(usage.period_end.as_deref(), NONE);
         let over = usage.limit.is_some_and(|limit| forecast > limit);
-        let over = if over { ", over the limit" } else { "" };
+        let over = if over { ", over the quota" } else { "" };
         line("forecast", &format!("{forecast} by {end}{over}"));
     }
     for past in &usage.previous {
@@ -183,7 +183,7 @@ mod tests {
         other.limit = None;
         assert_eq!(
             list(&[licence(), other]),
-            "ID     NAME    TENANT  STATUS  USED  LIMIT  PERIOD  EXPIRES\n\
+            "ID     NAME    TENANT  STATUS  USED  QUOTA  PERIOD  EXPIRES\n\
              lic_2  team a  id-1    active  12    1000   month   -\n\
              lic_2  team a  id-1    active  12    -      month   2027-01-31\n"
         );
@@ -223,7 +223,7 @@ mod tests {
              created   2026-11-24 15:51:37Z\n\
              expires   never\n\
              attempts  13 of 1000 since 2026-11-01\n\
-             forecast  1500 by 2026-12-01, over the limit\n\
+             forecast  1500 by 2026-12-01, over the quota\n\
              previous  55 in the period starting 2026-10-01\n\
              \n\
              API KEY  NAME    CREATED               LAST USED             EXPIRES     PERMISSIONS   PREFIX\n\

@@ -60,7 +60,7 @@ fn only_licence(cluster: &TestCluster, name: &str) -> Value {
 #[test]
 fn a_licence_is_issued_used_and_revoked() {
     let cluster = TestCluster::start();
-    let create = ["licences", "create", "--name", "team a", "--limit", "1000"];
+    let create = ["licences", "create", "--name", "team a", "--quota", "1000"];
     let created = operator(&cluster, &create);
     let licence_key = output(&created);
     assert!(licence_key.starts_with("evl_") && !licence_key.contains('\n'));
@@ -158,7 +158,7 @@ fn a_licence_is_issued_used_and_revoked() {
 #[test]
 fn a_licence_is_updated_and_its_keys_stay() {
     let cluster = TestCluster::start();
-    let create = ["licences", "create", "--name", "team a", "--limit", "1"];
+    let create = ["licences", "create", "--name", "team a", "--quota", "1"];
     let licence_key = output(&operator(&cluster, &create));
     let api_key = output(&team(&cluster, &licence_key, &["keys", "create"]));
     let id = only_licence(&cluster, "team a")["id"].to_string();
@@ -175,7 +175,7 @@ fn a_licence_is_updated_and_its_keys_stay() {
         let arguments = [&["licences", "update", id], flags].concat();
         operator(&cluster, &arguments)
     };
-    let updated = output(&update(&["--limit", "none", "--expires", "2999-01-31"]));
+    let updated = output(&update(&["--quota", "none", "--expires", "2999-01-31"]));
     assert!(
         updated.contains("expires   2999-01-31") && updated.contains("attempts  1 since"),
         "{updated}"
@@ -207,7 +207,7 @@ fn a_licence_is_updated_and_its_keys_stay() {
     let revoke = ["licences", "revoke", id];
     assert!(output(&operator(&cluster, &revoke)).starts_with("revoked lic_"));
     assert!(output(&operator(&cluster, &revoke)).ends_with("was already revoked"));
-    update(&["--limit", "5"]).failed(REFUSED, "revoked");
+    update(&["--quota", "5"]).failed(REFUSED, "revoked");
 }
 
 #[test]

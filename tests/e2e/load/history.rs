@@ -179,7 +179,7 @@ fn a_check_passes_only_after_a_recent_success() {
     run_job(&client, 110, "success", Some(HOUR_MS));
     let late = json!({"key": "nightly", "uuid": "late", "retryAttempts": 0});
     assert_eq!(decide(&client, "acquire", &late), 423);
-    let listed = history(&["--limit", "1"]).stdout;
+    let listed = history(&["--page-size", "1"]).stdout;
     let words = listed.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(words.contains(" 1 finished - success: done"), "{listed}");
 }

@@ -76,7 +76,7 @@ fn keys_apply_makes_the_cluster_equal_to_a_file() {
             "[[licences.rules]]\nissuer = '{url}'\naudience = 'evermind'\nsubject = '{subject}'\n{terms}\n"
         )
     };
-    let old = "[[licences]]\nname = 'team'\nlimit = 1000\n";
+    let old = "[[licences]]\nname = 'team'\nquota = 1000\n";
     let new = "[[licences]]\nname = 'new'\ntenant = 'new'\n";
     let secret = keys(&cluster, &[(LICENCE_KEY, &team.licence.key)], "create").stdout;
     let other = team.token_with(&json!({ "sub": "repo:acme/other" }));

@@ -34,11 +34,11 @@ impl<'a> Diff<'a> {
             kind: "rule",
             ..of_licence(licence, id, before, after)
         };
-        let terms = |old: &LicenceInfo| json!({ "limit": old.limit, "expires": expiry(old) });
+        let terms = |old: &LicenceInfo| json!({ "quota": old.limit, "expires": expiry(old) });
         match *change {
             Change::CreateLicence(new) => of_licence(&new.name, None, Value::Null, json!(new)),
             Change::UpdateLicence(old, new) => {
-                let after = json!({ "limit": new.limit, "expires": new.expires });
+                let after = json!({ "quota": new.quota, "expires": new.expires });
                 of_licence(&old.name, Some(&old.id), terms(old), after)
             }
             Change::RevokeLicence(old) => {

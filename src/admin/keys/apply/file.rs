@@ -29,7 +29,7 @@ pub(super) struct Licence {
     pub(super) name: String,
     /// `None` accepts the tenant that the cluster generates.
     pub(super) tenant: Option<String>,
-    pub(super) limit: Option<u64>,
+    pub(super) quota: Option<u64>,
     pub(super) period: Option<Period>,
     pub(super) expires: Option<Date>,
     #[serde(default, skip_serializing)]
@@ -190,8 +190,8 @@ impl Licence {
     fn check(&self, earlier: &[Self]) -> Result<(), String> {
         check_name("name", Some(&self.name), LicenceName::new)?;
         check_name("tenant", self.tenant.as_deref(), TenantId::new)?;
-        if self.limit > Some(ALLOWANCE_MAX) {
-            return Err(format!("limit must be at most {ALLOWANCE_MAX}"));
+        if self.quota > Some(ALLOWANCE_MAX) {
+            return Err(format!("quota must be at most {ALLOWANCE_MAX}"));
         }
         if matches!(self.period, Some(Period::Other(_))) {
             return Err("period must be month or none".into());

@@ -67,7 +67,7 @@ pub(super) fn plan<'a>(
         if expiry(current) != wanted.expires {
             check_dates(wanted, None, now)?;
         }
-        if (current.limit, expiry(current)) != (wanted.limit, wanted.expires) {
+        if (current.limit, expiry(current)) != (wanted.quota, wanted.expires) {
             changes.push(Change::UpdateLicence(current, wanted));
         }
         for change in rule_changes(file, current, wanted) {

@@ -30,7 +30,7 @@ fn cluster(text: &str) -> Vec<LicenceInfo> {
         let keys: Vec<_> = rules.chain([json!({ "id": "key_0" })]).collect();
         json!({
             "id": format!("lic_{number}"), "name": licence.name, "identity": "t", "used": 0,
-            "status": "active", "builtIn": licence.name == BUILT_IN, "limit": licence.limit,
+            "status": "active", "builtIn": licence.name == BUILT_IN, "limit": licence.quota,
             "period": "month", "expires": licence.expires, "apiKeys": keys.len(), "keys": keys,
         })
     });
@@ -222,7 +222,7 @@ fn only_an_unchanged_entry_may_have_expired() {
     let past = "expires = 2029-01-01";
     let [expired, active] = [past, ""].map(|more| licence("a", more));
     let [x, y] = [rule("x", "s", past), rule("y", "s", "")];
-    let limited = format!("{expired}limit = 5\n");
+    let limited = format!("{expired}quota = 5\n");
     assert_plan(&[&expired, &x], &[&limited, &x], &["~ licence a (lic_1)"]);
     let renewal = ["~ licence a (lic_1)", "+ rule of licence a"];
     assert_plan(&[&expired], &[&active, &y], &renewal);
