@@ -1,4 +1,4 @@
-//! Backups: `evermind backup`, `evermind restore` and `evermind cluster recover`.
+//! Backups: `evermind backup` and `evermind cluster recover`.
 
 mod aside;
 mod freezes;
@@ -34,12 +34,11 @@ pub(crate) use freezes::Freezes;
 pub(crate) use hold_off::{Args as EndHoldOffArgs, run as end_hold_off};
 pub(crate) use long_locks::LongLocks;
 pub(crate) use recover::{Args as RecoverArgs, run as recover};
-pub(crate) use restore::{Args as RestoreArgs, run as restore};
 
-/// Save, list, inspect and verify cluster backups
+/// Save, verify and restore cluster backups
 ///
 /// A backup is a point-in-time copy of all locks, licences and key hashes. Store it where only
-/// operators can read it. `evermind restore` creates a new cluster from a backup.
+/// operators can read it. `evermind backup restore` creates a new cluster from a backup.
 ///
 /// For S3-compatible storage, use `s3://BUCKET/KEY` as the file, and set `AWS_ACCESS_KEY_ID`,
 /// `AWS_SECRET_ACCESS_KEY`, and `AWS_REGION` or `AWS_ENDPOINT_URL`. `AWS_CA_BUNDLE` names a private CA.
@@ -88,6 +87,7 @@ enum Command {
         #[arg(help = FILE)]
         file: PathBuf,
     },
+    Restore(restore::Args),
     /// Internal to scheduled backups: saves the backup that a node writes to stdin
     #[command(hide = true)]
     Store { keep: usize, file: PathBuf },
@@ -114,6 +114,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             }
             Summary::of_header(file, &Store::of(file)?.save(file, chunks)?)?.print(*json)
         }
+        Command::Restore(args) => restore::run(args),
         Command::List { dir, json } => list::run(dir, *json),
         Command::Scan { cluster, dir } => {
             output::line(&scan(dir, *cluster)?)?;

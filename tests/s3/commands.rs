@@ -37,7 +37,7 @@ fn a_cluster_is_restored_from_a_bucket_with_a_private_ca() {
     succeeds(s3.command(&format!("backup verify {url}")));
     let inspected = succeeds(s3.command(&format!("backup inspect --json {url}"))).json();
     assert_eq!(inspected["locks"], 1);
-    let mut restore = s3.command(&format!("restore --json --from {url} --data-dir"));
+    let mut restore = s3.command(&format!("backup restore --json --from {url} --data-dir"));
     restore.arg(cluster.dir().join("restored"));
     assert_eq!(succeeds(restore).json()["locks"], 1);
 

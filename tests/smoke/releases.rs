@@ -120,7 +120,7 @@ fn the_backup_of_each_release_is_restored() {
     let _permit = Permit::acquire();
     for node in releases() {
         fs::remove_dir_all(node.dir().join("data")).unwrap();
-        node.run("restore --from backup --data-dir data");
+        node.run("backup restore --from backup --data-dir data");
         node.start();
         let exchanges = exchanges(&node);
         let reads = exchanges.iter().filter(|exchange| {

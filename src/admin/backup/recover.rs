@@ -60,7 +60,7 @@ fn compare(one: &Path, other: &Path) -> Result<ExitCode, Failure> {
     if states[0].0 != states[1].0 {
         return Err(
             Failure::new("the directories belong to different clusters").hint(
-                "their logs cannot be compared; `evermind recover` or `evermind restore` may already have been run on one of the directories",
+                "their logs cannot be compared; `evermind cluster recover` or `evermind backup restore` may already have been run on one of the directories",
             ),
         );
     }

@@ -1,4 +1,4 @@
-//! `evermind restore`.
+//! `evermind backup restore`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

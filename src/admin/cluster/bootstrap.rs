@@ -68,7 +68,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "ID[/TOKEN]", value_delimiter = ',')]
     supersede: Vec<ClusterIdentity>,
     /// Period during which the cluster grants no new locks, up to 24h [default: with --from, as for
-    /// `evermind restore`; with --new-cluster, 24h; otherwise none]
+    /// `evermind backup restore`; with --new-cluster, 24h; otherwise none]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     hold_off: Option<Duration>,
     /// Record the cluster id in this Kubernetes ConfigMap instead of the context

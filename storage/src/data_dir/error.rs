@@ -71,7 +71,7 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// `evermind cluster recover` or `evermind restore --in-place` was interrupted while it
+    /// `evermind cluster recover` or `evermind backup restore --in-place` was interrupted while it
     /// replaced the directory's files.
     #[error("{path} contains an interrupted recovery")]
     InterruptedInPlace {
@@ -148,7 +148,7 @@ impl DataDirError {
                 "delete everything in the directory, and run the same restore again"
             }
             Self::InterruptedInPlace { .. } => {
-                "delete nothing: run the same `evermind cluster recover` or `evermind restore \
+                "delete nothing: run the same `evermind cluster recover` or `evermind backup restore \
                  --in-place` again"
             }
             Self::NotEmpty { .. } => {

@@ -45,7 +45,7 @@ fn save(cluster: &TestCluster) -> PathBuf {
 /// Restores a backup into `data_dir`. Returns the command's report.
 #[track_caller]
 fn restore(file: &Path, data_dir: &Path, more: &str) -> Value {
-    let mut restore = command("restore --json --from");
+    let mut restore = command("backup restore --json --from");
     restore.arg(file).arg("--data-dir").arg(data_dir);
     restore.args(more.split_whitespace());
     succeeds(restore).json()
@@ -172,7 +172,7 @@ fn two_restores_of_one_backup_share_no_fencing_token() {
     assert_eq!(first["holdOff"], 90_000, "the minimum default");
 
     // A restore never writes into a directory with data.
-    let mut again = command("restore --from");
+    let mut again = command("backup restore --from");
     again
         .arg(&file)
         .arg("--data-dir")
@@ -279,7 +279,7 @@ fn disks_that_were_put_back_grant_no_token_twice() {
 
     fs::remove_dir_all(data_dir).unwrap();
     fs::rename(&copy, data_dir).unwrap();
-    let mut restore = command("restore --in-place --hold-off 0s --data-dir");
+    let mut restore = command("backup restore --in-place --hold-off 0s --data-dir");
     restore.arg(data_dir);
     succeeds(restore);
     let new = node(&cluster, 4, data_dir, 0);

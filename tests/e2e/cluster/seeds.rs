@@ -143,7 +143,7 @@ fn an_old_node_stops_for_good_after_a_recovery_and_joins_once_it_is_empty() {
     let dir = cluster.node(1).data_dir.display().to_string();
     succeeds(
         &cluster,
-        &format!("restore --in-place --data-dir {dir} --supersede {id}"),
+        &format!("backup restore --in-place --data-dir {dir} --supersede {id}"),
     );
     cluster.restart(1);
     let is_refused = || {

@@ -24,7 +24,7 @@ fn restore(cluster: &TestCluster, machine: u64, flags: &str) -> Ended {
     let dir = &cluster.node(machine).data_dir;
     let _ = fs::remove_dir_all(dir);
     cluster.operate(&format!(
-        "restore --from {}/backup --data-dir {} --hold-off 0s {flags}",
+        "backup restore --from {}/backup --data-dir {} --hold-off 0s {flags}",
         cluster.dir().display(),
         dir.display()
     ))

@@ -39,7 +39,7 @@ fn slow_rules_survive_a_restart_and_a_restore() {
     }
     let (from, to) = (backup.display(), cluster.node(1).data_dir.display());
     cluster.succeeds(&format!(
-        "restore --from {from} --data-dir {to} --hold-off 0s"
+        "backup restore --from {from} --data-dir {to} --hold-off 0s"
     ));
     cluster.start_all();
     check();

@@ -57,8 +57,8 @@ fn each_command_fails_and_changes_nothing() {
         "serve --check --data-dir data --seeds 127.0.0.1 \
          --cluster-secret the-secret-of-the-recorded-clusters",
         "doctor --data-dir data",
-        "restore --in-place --data-dir data",
-        "restore --from backup --data-dir empty",
+        "backup restore --in-place --data-dir data",
+        "backup restore --from backup --data-dir empty",
         "backup verify backup",
     ] {
         let ended = node.try_run(words);

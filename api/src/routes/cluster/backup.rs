@@ -20,7 +20,7 @@ use crate::routes::audit::{self, Actor, Record, Sender};
 
 /// Download a backup
 ///
-/// Returns a file for `evermind restore`. It contains the whole replicated state at the time of the
+/// Returns a file for `evermind backup restore`. It contains the whole replicated state at the time of the
 /// request, including the hashes of all keys. `evermind backup verify` uses the file's digest to
 /// check that it is complete. A node sends one backup at a time, throttled so that it does not
 /// delay other requests.

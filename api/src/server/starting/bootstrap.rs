@@ -90,7 +90,7 @@ async fn receive(mut body: Incoming) -> Result<BackupFile, Problem> {
         if bytes.len() as u64 + body.size_hint().lower().min(u64::from(u32::MAX))
             > BOOTSTRAP_BACKUP_BYTES_MAX as u64
         {
-            let detail = "the backup must be at most 1 GiB: use `evermind restore` instead";
+            let detail = "the backup must be at most 1 GiB: use `evermind backup restore` instead";
             return Err(Problem::new(Code::BodyTooLarge, detail));
         }
         let frame = timeout(SILENCE_MAX, body.frame()).await;

@@ -44,7 +44,7 @@ impl SuccessionError {
     pub fn hint(&self) -> String {
         match self {
             Self::HasLeader { .. } => "to replace one lost disk, start the node with an empty data directory: it rejoins by \
-                 itself. To replace the whole cluster, stop its nodes first. To rehearse, use `evermind restore --drill`".to_owned(),
+                 itself. To replace the whole cluster, stop its nodes first. To rehearse, use `evermind backup restore --drill`".to_owned(),
             Self::HasData { cluster, .. } | Self::Silent { cluster: Some(cluster), .. } => format!(
                 "start every other seed with an empty data directory; or, if the old cluster is stopped for good, \
                  repeat the restore, recovery or bootstrap with --supersede {cluster:08x}. Keep the ids that you gave \

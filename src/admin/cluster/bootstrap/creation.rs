@@ -254,7 +254,7 @@ fn read_backup(path: &Path) -> Result<Bytes, Failure> {
         return Err(Failure::usage(format!(
             "the backup has {size} bytes, but --from uploads at most 1 GiB"
         ))
-        .hint("use `evermind restore` on the machine of a node"));
+        .hint("use `evermind backup restore` on the machine of a node"));
     }
     backup.verify().map_err(|error| damaged(&error))?;
     let mut bytes = Vec::new();

@@ -57,7 +57,7 @@ enum Loss {
 /// The command with which the operator creates the new cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Recovery {
-    /// `evermind restore` on the first machine.
+    /// `evermind backup restore` on the first machine.
     Restore,
     /// `evermind cluster bootstrap --from`.
     FromBackup,

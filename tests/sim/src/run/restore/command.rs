@@ -1,4 +1,4 @@
-//! The equivalent of `evermind restore`.
+//! The equivalent of `evermind backup restore`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(super) enum Flag {
     Drill,
 }
 
-/// Does on the first machine what `evermind restore` does without `--config`: it asks no seed.
+/// Does on the first machine what `evermind backup restore` does without `--config`: it asks no seed.
 pub(super) fn restore(
     world: &mut World,
     rng: &Rng,
