@@ -43,7 +43,7 @@ fn held_for(ms: Option<u64>) -> String {
 
 /// Returns a holder's owner label, and marks a holder that has released the lock with `--after`.
 fn owner(label: Option<&str>, is_released: bool) -> String {
-    shown(label) + if is_released { " (released)" } else { "" }
+    shown(label) + if is_released { " (cooling down)" } else { "" }
 }
 
 fn share(lock: &LockInfo) -> String {

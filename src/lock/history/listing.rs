@@ -74,7 +74,7 @@ fn mode(record: &HistoryRecord) -> Option<String> {
 
 fn state(record: &HistoryRecord) -> String {
     match (&record.end, record.fencing_token) {
-        (None, Some(_)) if record.released_ms.is_some() => "finished".to_owned(),
+        (None, Some(_)) if record.released_ms.is_some() => "cooling down".to_owned(),
         (None, Some(_)) => "holding".to_owned(),
         (None, None) => "waiting".to_owned(),
         (Some(end), Some(_)) => end.to_string(),

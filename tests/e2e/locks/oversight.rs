@@ -251,7 +251,7 @@ fn a_lock_that_is_released_with_after_stays_closed() {
     };
     release("long", "5m");
     let shown = run(lock(&cluster, &["show", "long"]), SOON);
-    assert!(shown.stdout.contains("(released)"), "{shown:?}");
+    assert!(shown.stdout.contains("(cooling down)"), "{shown:?}");
     assert_eq!(client.extend("long", "cron", 1).text("code"), "not_owner");
     let again = ["acquire", "long", "--uuid", "cron", "--wait", "0"];
     run(lock(&cluster, &again), SOON).failed(NOT_ACQUIRED, "holds it for another");
