@@ -1,11 +1,15 @@
 # A three-node Evermind cluster on one machine, at https://127.0.0.1:7601, 7602 and 7603.
 #
-#   docker compose up --build --detach               start the nodes
-#   docker compose run --rm cli cluster bootstrap    once; waits for the nodes
-#   docker compose run --rm cli cluster              or any other command
-#   docker compose run --rm -T cli context env       print the API key
-#   docker compose run --rm -T cli context ca        print the CA certificate
-#   docker compose down                              stop; --volumes also deletes data and keys
+#   docker compose up --build --wait                       start the cluster, and wait until it is ready
+#   docker compose exec cli evermind cluster               or any other command
+#   docker compose exec -T cli evermind context env        print the URLs and the API key
+#   docker compose exec -T cli evermind context ca         print the CA certificate
+#   docker compose exec cli evermind console --print       print a link to the console
+#   docker compose down                                    stop; --volumes also deletes data and keys
+#
+# If the nodes lose their volumes, `up` fails instead of starting a new cluster, because clients may
+# still hold the old locks. `docker compose logs bootstrap` then explains the choices. Run them with
+# `docker compose run --rm bootstrap cluster bootstrap FLAGS`.
 #
 # To accept Redis lock clients too, at rediss://127.0.0.1:7801, 7802 and 7803, write
 # EVERMIND_REDIS_LISTEN=0.0.0.0:7800 into the file .env before `up`.
@@ -22,23 +26,23 @@ x-evermind: &evermind
 x-node: &node
   <<: *evermind
   depends_on:
-    cli: { condition: service_completed_successfully }
+    init: { condition: service_completed_successfully }
   environment: { EVERMIND_REDIS_LISTEN: "${EVERMIND_REDIS_LISTEN:-}", EVERMIND_CONFIG: /etc/evermind/node.toml }
   restart: unless-stopped
   stop_grace_period: 15s
   healthcheck:
     test: ["CMD", "/usr/local/bin/evermind", "healthcheck"]
     interval: 5s
-  logging:
+  logging: &logging
     driver: json-file
     options: { max-size: 10m, max-file: "3" }
 
 services:
-  # Writes the nodes' file and a context at the first `up`. Only this service has the admin token.
-  cli:
+  # Writes the nodes' file and a context at the first `up`. The nodes do not get the admin token.
+  init:
     <<: *evermind
     build: { context: ., dockerfile: deploy/Dockerfile }
-    command: ["init", "n1", "n2", "n3", "--out", "/etc/evermind/node.toml", "--if-missing"]
+    command: ["init", "n1", "n2", "n3", "--out", "/etc/evermind/node.toml", "--if-missing", "--public-url", "https://127.0.0.1:7601,https://127.0.0.1:7602,https://127.0.0.1:7603"]
     volumes: ["config:/etc/evermind", "home:/home/evermind"]
   n1:
     <<: *node
@@ -55,5 +59,21 @@ services:
     command: ["serve", "--name", "n3", "--advertise-http", "https://127.0.0.1:7603"]
     ports: ["127.0.0.1:7603:7600", "127.0.0.1:7803:7800"]
     volumes: ["config:/etc/evermind:ro", "n3:/var/lib/evermind"]
+  # Creates the cluster at the first `up`, and records its id in the context.
+  bootstrap:
+    <<: *evermind
+    depends_on: [n1, n2, n3]
+    command: ["cluster", "bootstrap"]
+    volumes: ["home:/home/evermind"]
+  # Stays up for `exec`, and logs the lock events. `up --wait` accepts that the bootstrap exits only
+  # if another service waits for that.
+  cli:
+    <<: *evermind
+    depends_on:
+      bootstrap: { condition: service_completed_successfully }
+    command: ["lock", "watch"]
+    restart: unless-stopped
+    logging: *logging
+    volumes: ["home:/home/evermind"]
 
 volumes: { config: {}, home: {}, n1: {}, n2: {}, n3: {} }

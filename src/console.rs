@@ -47,6 +47,10 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let client = client.in_order().fail_fast();
     let login = progress::wait_for(&client, NO_RESPONSE_YET, client.console_login_url());
     let url = single_threaded()?.block_on(login).map_err(failure)?;
+    let url = match args.connection.nodes.context()? {
+        Some((_, context)) => context.public_url(&url),
+        None => url,
+    };
     output::line(&url)?;
     if !args.print {
         // A launcher can also fail after it has started, so the hint covers both cases.

@@ -200,10 +200,17 @@ fn credentials(context: &Context) -> String {
     .to_owned()
 }
 
+fn public_urls(context: &Context) -> Vec<String> {
+    let urls = context.urls.iter();
+    urls.map(|url| context.public_url(url)).collect()
+}
+
 fn export(mut context: Context, with_admin_token: bool) -> Result<(), Failure> {
     if !with_admin_token && context.admin_token.take().is_some() {
         say!("hint: the admin token is left out; --admin includes it");
     }
+    context.urls = public_urls(&context);
+    context.public_urls.clear();
     let text = toml::to_string(&context).map_err(|error| Failure::new(error.to_string()))?;
     output::write(&text)
 }
@@ -222,7 +229,7 @@ fn env(name: &Name) -> Result<(), Failure> {
             "hint: the application also needs the CA: run `evermind context ca {name} > ca.crt`, and set EVERMIND_CA_FILE to that file"
         );
     }
-    let urls = context.urls.join(",");
+    let urls = public_urls(&context).join(",");
     output::line(&format!("{URL_VARIABLE}={}", shell::quote(&urls)))?;
     output::line(&format!("{API_KEY}={}", shell::quote(key)))
 }

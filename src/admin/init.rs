@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use evermind_client::Endpoint;
 use evermind_process::exit::Failure;
 use evermind_process::say;
 use evermind_server::{HTTP_PORT, PEER_PORT, PeerAddress, REDIS_PORT, TlsName};
@@ -32,6 +33,12 @@ pub(crate) struct Args {
     /// Another name for the nodes' certificates, such as a load balancer; repeatable
     #[arg(long, value_name = "NAME")]
     tls_name: Vec<TlsName>,
+    /// The nodes' URLs from outside, such as from a Docker host
+    ///
+    /// Give one URL for each node, in their order. `context env`, `context export` and `console`
+    /// print these URLs. A node's certificate has the host of its --advertise-http.
+    #[arg(long, value_name = "URL,…", value_delimiter = ',')]
+    public_url: Vec<Endpoint>,
     /// Also accept Redis lock clients, with TLS, on port 7800
     #[arg(long)]
     redis: bool,
@@ -43,6 +50,10 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let redis_port = args.redis.then_some(REDIS_PORT);
     check(&args.nodes, redis_port)?;
+    if !args.public_url.is_empty() && args.public_url.len() != args.nodes.len() {
+        return Err(Failure::usage("--public-url needs one URL for each node")
+            .hint("separate the URLs with commas, in the order of the nodes"));
+    }
     let out = args.out.display();
     if args.out.symlink_metadata().is_ok() {
         if args.if_missing {
@@ -56,8 +67,11 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let nodes: Vec<String> = args.nodes.iter().map(short).collect();
     let tls_names: Vec<String> = args.tls_name.iter().map(|name| name.0.clone()).collect();
     let file = node_file::create(&nodes, &tls_names, redis_port)?;
+    let urls: Vec<_> = args.nodes.iter().map(|node| node.url(HTTP_PORT)).collect();
+    let public_urls = args.public_url.iter().map(Endpoint::to_string);
     let context = Context {
-        urls: args.nodes.iter().map(|node| node.url(HTTP_PORT)).collect(),
+        public_urls: urls.iter().cloned().zip(public_urls).collect(),
+        urls,
         nodes,
         admin_token: Some(file.admin_token),
         ca: Some(file.ca),

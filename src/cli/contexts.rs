@@ -30,6 +30,9 @@ const LOCK_POLL: Duration = Duration::from_millis(10);
 pub(crate) struct Context {
     /// The URLs of the nodes. The credentials are sent to no other URL.
     pub(crate) urls: Vec<String>,
+    /// For a URL that only this machine or container can reach, the URL to give to others.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) public_urls: BTreeMap<String, String>,
     /// The initial members of a bootstrap: the hosts of `evermind init`, and the voters added since.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) nodes: Vec<String>,
@@ -40,6 +43,17 @@ pub(crate) struct Context {
     /// The trusted CA certificates as PEM: several during a rotation. `None` selects the system
     /// trust store.
     pub(crate) ca: Option<String>,
+}
+
+impl Context {
+    /// Returns `url`, which may have a path, as a browser or an application can reach it.
+    pub(crate) fn public_url(&self, url: &str) -> String {
+        let public = self.public_urls.iter().find_map(|(own, public)| {
+            let path = url.strip_prefix(own)?;
+            (path.is_empty() || path.starts_with('/')).then(|| format!("{public}{path}"))
+        });
+        public.unwrap_or_else(|| url.to_owned())
+    }
 }
 
 /// The contents of the contexts file.

@@ -7,6 +7,7 @@ use super::*;
 fn context() -> Context {
     Context {
         urls: vec!["https://a:7601".into()],
+        public_urls: [("https://a:7601".into(), "https://b".into())].into(),
         nodes: vec!["a".into()],
         cluster: Some("3fa1b2c4/1".into()),
         admin_token: Some("t".into()),

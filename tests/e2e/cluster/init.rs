@@ -1,5 +1,6 @@
 //! `evermind init`, and the commands that the help and `docker-compose.yml` give for a new cluster.
 
+mod compose;
 mod redis;
 
 use std::fs;
@@ -103,44 +104,6 @@ fn the_three_commands_in_the_help_start_a_cluster_with_tls() {
     let doctor = run(machines.on(1, &["doctor", "--config", "node.toml"]), SOON);
     let found = &doctor.stdout;
     assert!(found.contains("self-issued, CA valid until"), "{doctor:?}");
-}
-
-#[test]
-fn the_commands_of_the_compose_file_start_a_cluster_and_can_be_repeated() {
-    let compose = include_str!("../../../docker-compose.yml");
-    let commands = compose
-        .lines()
-        .filter_map(|line| line.strip_prefix("    command: "));
-    let commands: Vec<Vec<String>> = commands
-        .map(|json| serde_json::from_str(json).unwrap())
-        .collect();
-    let (_, config) = compose
-        .split_once("EVERMIND_CONFIG: /etc/evermind/")
-        .unwrap();
-    let config = config.split(' ').next().unwrap();
-    let machines = Machines::new(["n1", "n2", "n3"]);
-    let mut keys = Vec::new();
-    for _ in 0..2 {
-        machines.succeeds(&commands[0]);
-        let _nodes = [0, 1, 2].map(|machine| {
-            let mut serve = machines.on(machine, &commands[1 + machine]);
-            serve.env("EVERMIND_CONFIG", config);
-            Running::start(serve)
-        });
-        let advised = compose.replace("--rm -T", "--rm");
-        let advised = examples(&advised, "#   docker compose run --rm cli ");
-        let printed: Vec<_> = advised
-            .iter()
-            .map(|words| machines.succeeds(words).stdout)
-            .collect();
-        let [_, _, env, ca] = &printed[..] else {
-            panic!("{printed:?}");
-        };
-        assert!(env.contains("EVERMIND_API_KEY=") && ca.contains("BEGIN CERTIFICATE"));
-        machines.succeeds(&["lock", "run", "k", "--", "true"]);
-        keys.push(env.clone());
-    }
-    assert_eq!(keys[0], keys[1]);
 }
 
 #[test]
