@@ -89,16 +89,24 @@ fn is_shell_script(bytes: &[u8]) -> bool {
     line.starts_with(b"#!") && (line.ends_with(b"sh") || line.ends_with(b"sh -eu"))
 }
 
-/// Checks docker-compose.yml, without the Docker daemon.
+/// Checks docker-compose.yml and .dockerignore, without the Docker daemon.
 pub(super) fn compose(workspace: &Workspace, _: Extent) -> Result<Found> {
     let command = workspace.program(
         "docker-compose",
         &["--file", "docker-compose.yml", "config", "--services"],
     );
     let services = process::output(command)?;
-    for service in ["cli", "n1", "n2", "n3"] {
+    for service in ["init", "n1", "n2", "n3", "bootstrap", "cli"] {
         if !services.lines().any(|line| line == service) {
             bail!("docker-compose.yml has no service {service}");
+        }
+    }
+    let patterns = fs::read_to_string(workspace.root().join(".dockerignore"))?;
+    for pattern in patterns.lines().filter(|line| line.contains("**")) {
+        let glob = format!(":(glob){pattern}/**");
+        let dropped = process::output(workspace.program("git", &["ls-files", "--", &glob]))?;
+        if let Some(file) = dropped.lines().next() {
+            bail!("the pattern {pattern} in .dockerignore drops {file}");
         }
     }
     Ok(Found::Passed(format!(
