@@ -64,8 +64,41 @@ jobs:
           init-shell: none
       - run: .ci/run ${{ matrix.part }}
 
+  # The commands at the top of docker-compose.yml, with a real engine.
+  compose:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - run: docker compose up --build --wait
+      - name: Take a lock from the host
+        run: |
+          eval "$(docker compose exec -T cli evermind context env)"
+          docker compose exec -T cli evermind context ca > ca.crt
+          for url in ${EVERMIND_BASE_URL//,/ }; do
+            curl --fail-with-body --cacert ca.crt "$url/lock/acquire" \
+              -H "Authorization: Bearer $EVERMIND_API_KEY" --json "{\"key\":\"$url\",\"lease\":1000}"
+          done
+          curl --fail --cacert ca.crt --output /dev/null "$(docker compose exec -T cli evermind console --print)"
+      - name: Start the same cluster again
+        run: |
+          docker compose down
+          docker compose up --wait
+          docker compose logs bootstrap | grep 'is already running'
+      - name: Lose the volumes of all nodes
+        run: |
+          docker compose down
+          project=$(docker compose config --format json | jq -r .name)
+          docker volume rm "$project"_n{1,2,3}
+          if docker compose up --wait; then exit 1; fi
+          docker compose logs bootstrap | grep 'ran here before'
+      - if: failure()
+        run: docker compose logs
+
   # The supervisor of `lock run`. The comparisons with `env` and `flock` need Linux.
   macos:
+    # A release has no package for macOS, and must not wait for this job.
+    if: ${{ !inputs.release }}
     runs-on: macos-latest
     timeout-minutes: 45
     steps:
