@@ -1,10 +1,10 @@
 # A tag vVERSION builds the packages, installs and tests each one, and publishes those same files.
 # Nothing is published unless every part of CI passes on the tagged commit.
-# A manual run stops before publishing.
+# A manual run is a dry run: each job that publishes checks its files instead, and needs no secret.
 #
 # The project does not own all of these names: read "Names" in CONTRIBUTING.md first.
-# Set up once: the environment `release`, with this workflow as a trusted publisher of `evermind-server` on
-# PyPI, and the secret NPM_TOKEN for `evermind` and the scope @evermind-sh.
+# Set up once: the environment `release`, with this workflow as a trusted publisher of `evermind-server` and
+# `evermind-sdk` on PyPI, and the secret NPM_TOKEN for `evermind` and the scope @evermind-sh.
 # For Maven Central and Go, see "Publishing" in sdk/README.md.
 name: Release
 
@@ -16,6 +16,9 @@ on:
 permissions:
   contents: read
 
+env:
+  DRY_RUN: ${{ github.event_name != 'push' }}
+
 jobs:
   test:
     uses: ./.github/workflows/ci.yml
@@ -25,6 +28,8 @@ jobs:
   build:
     runs-on: ubuntu-latest
     timeout-minutes: 180
+    outputs:
+      version: ${{ steps.version.outputs.version }}
     container:
       image: rust:1.95-bookworm
       # The smoke test needs namespaces and mounts.
@@ -36,15 +41,20 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - name: Check that the tag is the version
-        if: github.event_name == 'push'
+      - name: Check that the tag and all packages have one version
+        id: version
         run: |
-          grep --line-regexp --fixed-strings "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-          grep --line-regexp --fixed-strings "  <version>${GITHUB_REF_NAME#v}</version>" sdk/java/pom.xml
-          grep --line-regexp --fixed-strings "const Version = \"${GITHUB_REF_NAME#v}\"" sdk/go/client.go
+          version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
+          echo "version=$version" >> "$GITHUB_OUTPUT"
+          [ "$DRY_RUN" = true ] || [ "$GITHUB_REF_NAME" = "v$version" ]
+          grep --line-regexp --fixed-strings "version = \"$version\"" sdk/python/pyproject.toml
+          grep --line-regexp --fixed-strings "  <version>$version</version>" sdk/java/pom.xml
+          grep --line-regexp --fixed-strings "const Version = \"$version\"" sdk/go/client.go
+          grep --line-regexp --fixed-strings "version: $version" deploy/helm/evermind/Chart.yaml
+          grep --line-regexp --fixed-strings "appVersion: $version" deploy/helm/evermind/Chart.yaml
           # Applications ignore the `replace` of an integration, and get the client that it requires.
           for file in sdk/go/integrations/*/go.mod; do
-            grep "evermind.sh/evermind $GITHUB_REF_NAME\$" "$file"
+            grep "evermind.sh/evermind v$version\$" "$file"
           done
       - run: cargo xtask claims
       - run: .ci/run packages
@@ -59,11 +69,10 @@ jobs:
   # One job for each registry, so that a failed one can be run again alone.
   publish:
     name: publish (${{ matrix.to }})
-    if: github.event_name == 'push'
     needs: [test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 20
-    environment: release
+    environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
     strategy:
       fail-fast: false
       matrix:
@@ -73,24 +82,26 @@ jobs:
       contents: write
       id-token: write
       packages: write
+    env:
+      VERSION: ${{ needs.build.outputs.version }}
     steps:
       - uses: actions/download-artifact@v5
         with:
           name: packages
       - run: sha256sum --check --strict SHA256SUMS
 
-      - if: matrix.to == 'github'
+      - if: matrix.to == 'github' && env.DRY_RUN == 'false'
         uses: actions/attest-build-provenance@v3
         with:
           subject-checksums: SHA256SUMS
-      - if: matrix.to == 'github'
+      - if: matrix.to == 'github' && env.DRY_RUN == 'false'
         run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes ./*
         env:
           GH_TOKEN: ${{ github.token }}
 
       - if: matrix.to == 'pypi'
-        run: mkdir dist && mv ./*.whl dist
-      - if: matrix.to == 'pypi'
+        run: mkdir dist && mv ./*.whl dist && pipx run twine check --strict dist/*
+      - if: matrix.to == 'pypi' && env.DRY_RUN == 'false'
         uses: pypa/gh-action-pypi-publish@release/v1
         with:
           skip-existing: true
@@ -105,28 +116,82 @@ jobs:
         run: |
           for file in ./evermind-sh-*.tgz ./evermind-[0-9]*.tgz; do
             package=$(tar -xOzf "$file" package/package.json | jq -r '.name + "@" + .version')
-            npm view "$package" version || npm publish "$file"
+            npm view "$package" version || npm publish --dry-run="$DRY_RUN" "$file"
           done
         env:
           NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
 
       - if: matrix.to == 'image'
+        run: skopeo copy --all "oci-archive:evermind-$VERSION.oci.tar" "dir:$RUNNER_TEMP/image"
+      - if: matrix.to == 'image' && env.DRY_RUN == 'false'
         run: |
           skopeo login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
-          version=${GITHUB_REF_NAME#v}
-          skopeo copy --all "oci-archive:evermind-$version.oci.tar" \
-            "docker://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/evermind:$version"
+          skopeo copy --all "oci-archive:evermind-$VERSION.oci.tar" \
+            "docker://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/evermind:$VERSION"
         env:
           TOKEN: ${{ github.token }}
 
-  # These two are published from the tagged sources.
+  # The rest is published from the tagged sources.
+  python:
+    name: publish (python client)
+    needs: [test, build]
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
+    permissions:
+      contents: read
+      id-token: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: |
+          pipx run build --outdir dist sdk/python
+          pipx run twine check --strict dist/*
+          python3 -m venv "$RUNNER_TEMP/venv"
+          "$RUNNER_TEMP/venv/bin/pip" install dist/*.whl
+          "$RUNNER_TEMP/venv/bin/python" -c 'import evermind'
+      - if: env.DRY_RUN == 'false'
+        uses: pypa/gh-action-pypi-publish@release/v1
+        with:
+          skip-existing: true
+
+  chart:
+    name: publish (chart)
+    # The chart names the image.
+    needs: [build, publish]
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
+    permissions:
+      contents: read
+      packages: write
+    env:
+      VERSION: ${{ needs.build.outputs.version }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: azure/setup-helm@v4
+      - run: |
+          image=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/evermind
+          sed -i "s|^  repository: evermind\$|  repository: $image|" deploy/helm/evermind/values.yaml
+          helm package deploy/helm/evermind
+          helm lint --strict "evermind-$VERSION.tgz"
+          helm template "evermind-$VERSION.tgz" --set existingSecret=evermind | grep --fixed-strings "$image:$VERSION"
+      - if: env.DRY_RUN == 'false'
+        run: |
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm push "evermind-$VERSION.tgz" "oci://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts"
+        env:
+          TOKEN: ${{ github.token }}
+
   maven:
     name: publish (maven)
-    if: github.event_name == 'push'
     needs: [test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 45
-    environment: release
+    environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -138,7 +203,10 @@ jobs:
           server-id: central
           server-username: CENTRAL_USERNAME
           server-password: CENTRAL_PASSWORD
-      - run: sdk/java/tasks.sh release deploy -Drepository.url="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - if: env.DRY_RUN == 'true'
+        run: sdk/java/tasks.sh release verify -Dgpg.skip
+      - if: env.DRY_RUN == 'false'
+        run: sdk/java/tasks.sh release deploy -Drepository.url="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
         env:
           CENTRAL_USERNAME: ${{ secrets.CENTRAL_USERNAME }}
           CENTRAL_PASSWORD: ${{ secrets.CENTRAL_PASSWORD }}
@@ -147,13 +215,14 @@ jobs:
 
   go:
     name: publish (go)
-    if: github.event_name == 'push'
     needs: [test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 20
-    environment: release
+    environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
     permissions:
       contents: write
+    env:
+      VERSION: ${{ needs.build.outputs.version }}
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
@@ -163,11 +232,13 @@ jobs:
       - name: Tag each module with its directory
         run: |
           tags=()
+          [ "$DRY_RUN" = false ] || tags+=(--dry-run)
           for module in sdk/go sdk/go/integrations/*; do
-            tags+=("HEAD:refs/tags/$module/$GITHUB_REF_NAME")
+            tags+=("HEAD:refs/tags/$module/v$VERSION")
           done
           git push --atomic origin "${tags[@]}"
       - name: Check that the module proxy serves them
+        if: env.DRY_RUN == 'false'
         run: |
           for module in sdk/go sdk/go/integrations/*; do
             go mod download "$(go -C "$module" list -m)@$GITHUB_REF_NAME"
