@@ -26,7 +26,7 @@ function summarise(activity, end, step) {
   };
   const waits = times.map(() => /** @type {number[]} */ ([]));
   for (const { at, ms, isGranted } of activity.waits) if (isGranted) waits[Math.floor((at - start) / step)]?.push(ms);
-  const latency = (/** @type {number} */ share) => ({
+  const waitTime = (/** @type {number} */ share) => ({
     values: waits.map((values) => percentile(values, share)),
     summary: percentile(waits.flat(), share),
   });
@@ -34,7 +34,7 @@ function summarise(activity, end, step) {
     times,
     grants: [{ name: 'Granted', colour: 'hold', ...rate('granted') }],
     waits: [{ name: 'Queued', colour: 'wait', ...rate('queued') }, { name: 'Abandoned', colour: 'danger', ...rate('abandoned') }],
-    latency: [{ name: 'Median', colour: 'ok', ...latency(0.5) }, { name: 'p99', colour: 'muted', ...latency(0.99) }],
+    waitTimes: [{ name: 'Median', colour: 'ok', ...waitTime(0.5) }, { name: 'p99', colour: 'muted', ...waitTime(0.99) }],
   };
 }
 
@@ -45,10 +45,10 @@ export function Charts({ activity }) {
   const end = Math.floor((now - 500) / 1000) * 1000;
   // The points stay on one grid, so that the lines move and do not change their shape.
   const gridEnd = end - (end % step);
-  const { times, grants, waits, latency } = useMemo(() => summarise(activity, gridEnd, step), [activity, activity.since, gridEnd, step]);
+  const { times, grants, waits, waitTimes } = useMemo(() => summarise(activity, gridEnd, step), [activity, activity.since, gridEnd, step]);
   return html`<div class="charts">
     <${Chart} title="Grants" note="per second" times=${times} series=${grants} format=${count} />
     <${Chart} title="Waits" note="per second" times=${times} series=${waits} format=${count} />
-    <${Chart} title="Latency" note="from queueing to grant" times=${times} series=${latency} format=${duration} isSparse />
+    <${Chart} title="Wait time" note="from queueing to grant" times=${times} series=${waitTimes} format=${duration} isSparse />
   </div>`;
 }
