@@ -71,7 +71,7 @@ export function History({ requests }) {
   const columns = [
     { name: 'Owner', cell: client },
     { name: 'Outcome', width: 'm', cell: (request) => html`<${Outcome} request=${request} />` },
-    { name: 'Started', cell: (request) => html`<time>${date(startOf(request))}</time>` },
+    { name: 'Requested', cell: (request) => html`<time>${date(startOf(request))}</time>` },
     { name: 'Waited', numeric: true, cell: ({ queued, granted, ended }) => between(queued, granted ?? ended) },
     { name: 'Held', numeric: true, cell: ({ granted, finished }) => between(granted, finished) },
     { name: 'Refused', numeric: true, cell: ({ refused }) => count(refused) },
