@@ -110,10 +110,12 @@ describe("the console's page of a lock", () => {
 
   test("a blocker's age advances between two reads", async () => {
     const tenant = await Tenant.create();
-    await tenant.hold('a', 'ann');
+    const session = await tenant.holdInSession('a', 'ann');
+    await tenant.hold('b', 'cat');
+    await tenant.queue('b', 'ann', { session });
     await tenant.queue('a', 'ben');
     const page = await open(tenant.apiKey, 'lock?key=a');
-    const blocker = page.getByRole('listitem').filter({ hasText: 'Held by' });
+    const blocker = page.getByRole('listitem').filter({ hasText: 'which waits for' });
     await blocker.waitFor();
     await page.route('**/blockers?*', () => undefined);
     // A read that is under way can change the text once.
@@ -128,7 +130,9 @@ describe("the console's page of a lock", () => {
     await tenant.queue('b', 'ann', { session: ann });
     const page = await open(tenant.apiKey, 'lock?key=b');
     const deadlock = page.getByRole('alert').filter({ hasText: 'Deadlock' });
-    await page.getByText('No holder waits for another lock').waitFor();
+    await page.waitForResponse(/\/blockers\?/);
+    await rows(page, 'Queue', 'ann').waitFor();
+    expect(await page.getByText('Why requests wait').count()).toBe(0);
     expect(await page.getByText('Deadlock').count()).toBe(0);
     await show(page, '', 'Overview');
     await rows(page, 'Most contended locks', 'Contended').waitFor();

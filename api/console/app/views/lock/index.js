@@ -115,10 +115,6 @@ export function Lock({ params }) {
     ${canForce && lock?.limit !== undefined && html`<button onClick=${() => setDialog({ limit: lock.limit })}>Set limit</button>`}
     <${FreezeButton} suggested=${{ key: name }} />
   `;
-  const why = waiting > 0 && !isElection && blockers && !blockers.deadlocked &&
-    html`<${Why} blockers=${blockers} age=${now - blockersAt} freezes=${freezes} waiters=${waiters} />`;
-  // A holder that waits for another lock is the news of the page, so the chain comes first.
-  const isChained = blockers?.chain.some(({ depth }) => depth > 0);
   return html`<${Page} title=${name} above=${above} badge=${html`${badge}<span class="muted">${kind}</span>`} actions=${actions}>
     ${!(holders && waiters) && html`<${Failed} error=${error} />`}
     ${deadlock && html`<${Deadlock} deadlock=${deadlock} title=${blockers?.deadlocked ? undefined : 'Deadlock: this lock waits behind a cycle'}>
@@ -139,10 +135,10 @@ export function Lock({ params }) {
       <${Typical} label="Median hold" times=${spans('granted', 'finished')} />
       <${Typical} label="Median wait" times=${spans('queued', 'granted')} />
     </div>
-    ${isChained && why}
+    ${waiting > 0 && !isElection && blockers && !blockers.deadlocked &&
+      html`<${Why} blockers=${blockers} age=${now - blockersAt} freezes=${freezes} waiters=${waiters} />`}
     <${Runs} requests=${requests} />
     <${Timeline} requests=${requests} since=${history.since} error=${history.error} now=${now - skew} range=${range} />
-    ${!isChained && why}
     <${Pool} requests=${current} />
     <${Holders} rows=${allHolders} total=${holding} age=${now - readAt}
       onRelease=${canForce && ((/** @type {Holder} */ release) => setDialog({ release }))} />

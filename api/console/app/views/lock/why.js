@@ -11,14 +11,11 @@ import { Card, Linked, LockLink } from '../../ui/parts.js';
 
 const INDENT_MAX = 6;
 
+/** Returns true if only the lock's own holders are in the way. The page already lists them. @param {Schemas['Blockers']} blockers */
+const isPlain = ({ chain, complete }) => complete && chain.every(({ depth, blocker }) => depth === 0 && blocker.fencingToken !== undefined);
+
 /** @param {Schemas['Blockers']} blockers */
-function conclusion({ chain, truncated, complete }) {
-  if (!complete) return 'The search for a deadlock reached its bound, and found none.';
-  const isPlain = !truncated && chain.every(({ depth, blocker }) => depth === 0 && blocker.fencingToken !== undefined);
-  return isPlain
-    ? 'No holder waits for another lock that is held. The queue moves when a holder releases the lock, or its lease expires.'
-    : 'No deadlock was found.';
-}
+const conclusion = ({ complete }) => (complete ? 'No deadlock was found.' : 'The search for a deadlock reached its bound, and found none.');
 
 /** @param {{ waiters: Schemas['Waiter'][] }} props */
 function Suspended({ waiters }) {
@@ -37,7 +34,7 @@ export function Why({ blockers, age, freezes, waiters = [] }) {
   const { chain, truncated, deadlock } = blockers;
   const isFrozen = freezes.length > 0;
   const suspended = isFrozen ? [] : waiters.filter((waiter) => waiter.suspended);
-  const hasBlockers = isFrozen || chain.length > 0;
+  const hasBlockers = isFrozen || (chain.length > 0 && !isPlain(blockers));
   if (!hasBlockers && suspended.length === 0) return null;
   const step = (/** @type {Schemas['WaitEdge']} */ { key, depth, waiter, blocker }) => {
     const isHolder = blocker.fencingToken !== undefined;
