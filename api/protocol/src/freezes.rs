@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::lock_requests::LONG_LEASE_MS_MAX;
-use crate::request_fields::{flag, number};
+use crate::request_fields::{flag, millis};
 
 /// The keys of one tenant that a freeze covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub struct FreezeRequest {
     /// The time until the freeze ends, in ms: at most 366 days. By default the freeze lasts until
     /// it is removed.
     #[serde(rename = "expiresIn", skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "number::<1, LONG_LEASE_MS_MAX, _, _>")]
+    #[serde(default, deserialize_with = "millis::<1, LONG_LEASE_MS_MAX, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
     pub expires_in_ms: Option<u64>,
     /// If true, and the target already has a freeze, sets the owner, the reason and the end of that

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::job_outcome::JobOutcome;
 use crate::lock_mode::Mode;
 use crate::metadata::Metadata;
-use crate::request_fields::{flag, key_array, number};
+use crate::request_fields::{flag, key_array, millis, number};
 use crate::wait::Wait;
 
 /// The longest lease with an expiry, in ms: 366 days. Responses also show it for a lease without one.
@@ -46,7 +46,7 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     /// The lease duration in ms, counted from the grant: 1 ms to 366 days, 10 s by default. A lease
     /// above 24 h requires an exclusive lock and the `long_lease` permission.
     #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "number::<1, LONG_LEASE_MS_MAX, _, _>")]
+    #[serde(default, deserialize_with = "millis::<1, LONG_LEASE_MS_MAX, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64, default = 10000))]
     pub lease_ms: Option<u64>,
     /// Instead of `lease`: if true, the lock is held until it is released. Has the requirements of
@@ -63,12 +63,12 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     pub retry_attempts: Option<u32>,
     /// The delay before each retry, up to 60000 ms.
     #[serde(rename = "retryDelay", skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "number::<0, 60_000, _, _>")]
+    #[serde(default, deserialize_with = "millis::<0, 60_000, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000, default = 500))]
     pub retry_delay_ms: Option<u64>,
     /// The maximum random addition to each retry delay, up to 60000 ms.
     #[serde(rename = "retryJitter", skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "number::<0, 60_000, _, _>")]
+    #[serde(default, deserialize_with = "millis::<0, 60_000, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000, default = 0))]
     pub retry_jitter_ms: Option<u64>,
     /// The holder's secret id, required to extend or release the lock: 1 to 128 visible ASCII
@@ -114,14 +114,14 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     /// The maximum time that the lock can be held, including extensions, in ms: at least `lease`,
     /// and at most 366 days.
     #[serde(rename = "maxHold", skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "number::<1, LONG_LEASE_MS_MAX, _, _>")]
+    #[serde(default, deserialize_with = "millis::<1, LONG_LEASE_MS_MAX, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
     pub max_hold_ms: Option<u64>,
     /// The time for which the lock stays unavailable after the lease expires, up to 60000 ms. This
     /// lets the in-flight work of a failed client finish. Exclusive locks only; does not apply
     /// after a release.
     #[serde(rename = "lockDelay", skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "number::<0, 60_000, _, _>")]
+    #[serde(default, deserialize_with = "millis::<0, 60_000, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000, default = 0))]
     pub lock_delay_ms: Option<u64>,
     /// Instead of `lease`: a session id. The lock is held until it is released, or the session is
@@ -133,7 +133,7 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     /// lock, up to 600000 ms, or 60000 ms with `keys`. With 0 the request fails immediately if the
     /// lock is held.
     #[serde(rename = "wait", skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "number::<0, 600_000, _, _>")]
+    #[serde(default, deserialize_with = "millis::<0, 600_000, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 600000))]
     pub wait_ms: Option<u64>,
 }
@@ -225,13 +225,13 @@ pub struct ExtendRequest<S = String> {
     pub uuid: S,
     /// The time to add to the remaining lease, in ms. A lease without expiry does not change.
     #[serde(rename = "extendBy", skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "number::<1, LONG_LEASE_MS_MAX, _, _>")]
+    #[serde(default, deserialize_with = "millis::<1, LONG_LEASE_MS_MAX, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
     pub extend_by_ms: Option<u64>,
     /// Instead of `extendBy`: the new remaining lease in ms, which may be shorter than the current
     /// one.
     #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "number::<1, LONG_LEASE_MS_MAX, _, _>")]
+    #[serde(default, deserialize_with = "millis::<1, LONG_LEASE_MS_MAX, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
     pub lease_ms: Option<u64>,
     /// Instead of `extendBy`: if true, the lease no longer expires.
@@ -268,7 +268,7 @@ pub struct ReleaseRequest<S = String> {
     /// delay ends early if the lock's lease or session ends. The releasing client stops holding the
     /// lock immediately.
     #[serde(rename = "after", skip_serializing_if = "Option::is_none")]
-    #[serde(default, deserialize_with = "number::<0, LONG_LEASE_MS_MAX, _, _>")]
+    #[serde(default, deserialize_with = "millis::<0, LONG_LEASE_MS_MAX, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 0, maximum = 31622400000_u64, default = 0))]
     pub after_ms: Option<u64>,
     /// The result of the work that the lock protected, for the lock's history.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::Metadata;
+use crate::request_fields::required_millis;
 
 /// A request to open a session.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -13,6 +14,7 @@ pub struct SessionRequest<M = Metadata> {
     /// The session's time to live in ms, 1 s to 24 h. The session expires this long after the last
     /// keep-alive.
     #[serde(rename = "ttl")]
+    #[serde(deserialize_with = "required_millis::<1_000, 86_400_000, _>")]
     #[cfg_attr(feature = "openapi", schema(minimum = 1000, maximum = 86400000))]
     pub ttl_ms: u64,
     /// The default owner label for the session's locks and waits: 1 to 128 bytes of UTF-8 without

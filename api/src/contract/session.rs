@@ -1,14 +1,12 @@
 //! Validates a request to open a session, and converts sessions to their JSON types.
 
 use evermind_lock::command::{Description, KeyId, SessionId};
-use evermind_lock::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
 use evermind_lock::names::Owner;
 use evermind_lock::view::{self, ForcedView, SessionReport, SessionView};
 use evermind_protocol::{ForceReleasedLock, Session, SessionInfo, SessionRequest, SessionsPage};
 use serde_json::value::RawValue;
 
 use super::accounts::optional_name;
-use super::decode::in_range;
 use super::ids::{key_id, session_name, session_text};
 use super::problem::Problem;
 use super::query::session_cursor;
@@ -16,7 +14,6 @@ use super::{idempotency, lock_replies, metadata};
 
 /// Validates the request. Returns the session's owner label and metadata.
 pub(crate) fn validate(request: &SessionRequest<&RawValue>) -> Result<Description, Problem> {
-    in_range("ttl", request.ttl_ms, SESSION_MS_MIN..=LEASE_MS_MAX)?;
     let read = |sent: &RawValue| metadata::read("metadata", sent.get());
     Ok(Description {
         owner: optional_name("owner", request.owner.as_deref(), Owner::new)?,

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use evermind_lock::limits::{
-    ALLOWANCE_MAX, FENCING_TOKEN_MAX, LOCK_DELAY_MS_MAX, PERMITS_MAX, RETRY_ATTEMPTS_MAX,
-    RETRY_STEP_MS_MAX, WINDOW_MS_MAX,
+    ALLOWANCE_MAX, FENCING_TOKEN_MAX, LEASE_MS_MAX, LOCK_DELAY_MS_MAX, PERMITS_MAX,
+    RETRY_ATTEMPTS_MAX, RETRY_STEP_MS_MAX, SESSION_MS_MIN, WINDOW_MS_MAX,
 };
 use evermind_protocol::Code;
 use serde::de::DeserializeOwned;
@@ -82,6 +82,9 @@ fn shared_schemas_have_the_limits_of_the_model() {
     assert_eq!(max("AcquireRequest", "limit"), PERMITS_MAX);
     assert_eq!(max("AcquireRequest", "permits"), PERMITS_MAX);
     assert_eq!(max("AcquireRequest", "lockDelay"), LOCK_DELAY_MS_MAX);
+    let ttl = &schemas["SessionRequest"]["properties"]["ttl"];
+    assert_eq!(ttl["minimum"], SESSION_MS_MIN);
+    assert_eq!(ttl["maximum"], LEASE_MS_MAX);
 }
 
 /// Returns the parameters of a query, which the error for an unknown parameter lists.

@@ -99,14 +99,19 @@ const FIELDS: &[(&str, &str, &str)] = &[
     (ACQUIRE, r#""key":"\ud800""#, "key must be a string"),
     (ACQUIRE, r#""key":"\udc00\ud800""#, "key must be a string"),
     // lease
-    (ACQUIRE, r#""key":"k","lease":0"#, "lease must be a whole number from 1 to 31622400000"),
-    (ACQUIRE, r#""key":"k","lease":31622400001"#, "lease must be a whole number from 1 to 31622400000"),
+    (ACQUIRE, r#""key":"k","lease":0"#, "lease must be a whole number of milliseconds from 1 to 31622400000"),
+    (ACQUIRE, r#""key":"k","lease":31622400001"#, "lease must be a whole number of milliseconds from 1 to 31622400000"),
     (ACQUIRE, r#""key":"k","lease":-1"#, "lease must be a whole number"),
     (ACQUIRE, r#""key":"k","lease":-0"#, "lease must be a whole number"),
     (ACQUIRE, r#""key":"k","lease":1.0"#, "lease must be a whole number"),
     (ACQUIRE, r#""key":"k","lease":1.5"#, "in digits only; it is 1.5"),
     (ACQUIRE, r#""key":"k","lease":1e3"#, "lease must be a whole number"),
     (ACQUIRE, r#""key":"k","lease":1e400"#, "lease must be a whole number"),
+    (ACQUIRE, r#""key":"k","lease":"30s""#, "lease must be a whole number of milliseconds"),
+    (ACQUIRE, r#""key":"k","wait":"30s""#, "wait must be a whole number of milliseconds"),
+    (ACQUIRE, r#""key":"k","maxHold":"30s""#, "maxHold must be a whole number of milliseconds"),
+    (ACQUIRE, r#""key":"k","lockDelay":"30s""#, "lockDelay must be a whole number of milliseconds"),
+    (RELEASE, r#""key":"k","uuid":"u","after":"30s""#, "after must be a whole number of milliseconds"),
     (ACQUIRE, r#""key":"k","lease":"1000""#, r#"it is "1000""#),
     (ACQUIRE, r#""key":"k","lease":9223372036854775808"#, "lease must be a whole number"),
     (ACQUIRE, r#""key":"k","lease":18446744073709551616"#, "lease must be a whole number"),
@@ -115,8 +120,8 @@ const FIELDS: &[(&str, &str, &str)] = &[
     // the retries
     (ACQUIRE, r#""key":"k","retryAttempts":1001"#, "retryAttempts must be a whole number from 0 to 1000"),
     (ACQUIRE, r#""key":"k","retryAttempts":-1"#, "retryAttempts must be"),
-    (ACQUIRE, r#""key":"k","retryDelay":60001"#, "retryDelay must be a whole number from 0 to 60000"),
-    (ACQUIRE, r#""key":"k","retryJitter":60001"#, "retryJitter must be a whole number from 0 to 60000"),
+    (ACQUIRE, r#""key":"k","retryDelay":60001"#, "retryDelay must be a whole number of milliseconds from 0 to 60000"),
+    (ACQUIRE, r#""key":"k","retryJitter":60001"#, "retryJitter must be a whole number of milliseconds from 0 to 60000"),
     (ACQUIRE, r#""key":"k","retryAttempts":1000,"retryDelay":601"#, "retryAttempts x (retryDelay + retryJitter) must be at most 600000 ms"),
     (ACQUIRE, r#""key":"k","retryAttempts":10,"retryDelay":60000,"retryJitter":1"#, "it is 600010"),
     // uuid
@@ -135,8 +140,8 @@ const FIELDS: &[(&str, &str, &str)] = &[
     // extendBy
     (EXTEND, r#""key":"k","uuid":"u""#, "extendBy is required"),
     (EXTEND, r#""key":"k","uuid":"u","extendBy":null"#, "extendBy is required"),
-    (EXTEND, r#""key":"k","uuid":"u","extendBy":0"#, "extendBy must be a whole number from 1 to 31622400000"),
-    (EXTEND, r#""key":"k","uuid":"u","extendBy":31622400001"#, "extendBy must be a whole number from 1 to 31622400000"),
+    (EXTEND, r#""key":"k","uuid":"u","extendBy":0"#, "extendBy must be a whole number of milliseconds from 1 to 31622400000"),
+    (EXTEND, r#""key":"k","uuid":"u","extendBy":31622400001"#, "extendBy must be a whole number of milliseconds from 1 to 31622400000"),
 ];
 
 #[tokio::test]
