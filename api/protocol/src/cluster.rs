@@ -353,7 +353,7 @@ pub struct NameRequest {
     /// If true, a request to remove a voter is accepted even if too few other voters are up to form
     /// a quorum. The voter keeps its vote until enough of the others are up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
     pub force: bool,
     /// If true, most errors are returned with HTTP status 200.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -377,7 +377,7 @@ pub struct MemberRequest {
     /// If true, a request to remove or demote a voter is accepted even if too few other voters are
     /// up to form a quorum. The voter keeps its vote until enough of the others are up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
     pub force: bool,
     /// If true, most errors are returned with HTTP status 200.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

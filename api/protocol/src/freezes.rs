@@ -49,7 +49,7 @@ pub struct FreezeRequest {
     /// Instead of `key`: if true, freezes every key of the tenant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "flag")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
     pub all: bool,
     /// The reason that refused clients see: 1 to 256 bytes of UTF-8 without control characters.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 256, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
@@ -70,7 +70,7 @@ pub struct FreezeRequest {
     /// freeze. No grant can happen in between.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "flag")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
     pub replace: bool,
     /// If true, most errors are returned with HTTP status 200.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -61,7 +61,10 @@ pub struct CreateLicenceRequest {
 
 #[cfg(feature = "openapi")]
 fn optional_period() -> utoipa::openapi::Object {
-    crate::schema::nullable(Period::schema(), Some("month".into()))
+    let mut period = crate::schema::nullable(Period::schema());
+    let about = period.description.get_or_insert_default();
+    about.push_str("\n\nThe default is `month`.");
+    period
 }
 
 /// A request to update a licence. Omitted fields are unchanged. At least one of `name`, `limit` and

@@ -47,29 +47,30 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     /// above 24 h requires an exclusive lock and the `long_lease` permission.
     #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "millis::<1, LONG_LEASE_MS_MAX, _>")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64, default = 10000))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
     pub lease_ms: Option<u64>,
     /// Instead of `lease`: if true, the lock is held until it is released. Has the requirements of
     /// a lease above 24 h, and cannot be combined with `maxHold`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "flag")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
     pub no_expiry: bool,
     /// The number of retries, up to 1000. The request waits in the queue for up to `retryAttempts`
-    /// x `retryDelay` ms, plus jitter. With 0 it fails immediately if the lock is held.
+    /// x `retryDelay` ms, plus jitter. With 0 it fails immediately if the lock is held. The default
+    /// is 10.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "number::<0, 1000, _, _>")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 1000, default = 10))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 1000))]
     pub retry_attempts: Option<u32>,
-    /// The delay before each retry, up to 60000 ms.
+    /// The delay before each retry, up to 60000 ms. The default is 500.
     #[serde(rename = "retryDelay", skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "millis::<0, 60_000, _>")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000, default = 500))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000))]
     pub retry_delay_ms: Option<u64>,
-    /// The maximum random addition to each retry delay, up to 60000 ms.
+    /// The maximum random addition to each retry delay, up to 60000 ms. The default is 0.
     #[serde(rename = "retryJitter", skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "millis::<0, 60_000, _>")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000, default = 0))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000))]
     pub retry_jitter_ms: Option<u64>,
     /// The holder's secret id, required to extend or release the lock: 1 to 128 visible ASCII
     /// characters. The default is a new `UUIDv7`.
@@ -83,7 +84,7 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     /// If true, the lock is granted in the order in which requests reached the cluster, even across
     /// failovers.
     #[serde(default, deserialize_with = "flag")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
     pub fifo: bool,
     /// An owner label shown to other clients while this uuid holds or waits for the lock: 1 to 128
     /// bytes of UTF-8 without control characters. Later requests with the same uuid do not change
@@ -119,10 +120,10 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     pub max_hold_ms: Option<u64>,
     /// The time for which the lock stays unavailable after the lease expires, up to 60000 ms. This
     /// lets the in-flight work of a failed client finish. Exclusive locks only; does not apply
-    /// after a release.
+    /// after a release. The default is 0.
     #[serde(rename = "lockDelay", skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "millis::<0, 60_000, _>")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000, default = 0))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000))]
     pub lock_delay_ms: Option<u64>,
     /// Instead of `lease`: a session id. The lock is held until it is released, or the session is
     /// closed or expires.
@@ -195,12 +196,12 @@ impl<S, M> AcquireRequest<S, M> {
 
 #[cfg(feature = "openapi")]
 fn mode() -> utoipa::openapi::Object {
-    crate::schema::nullable(Mode::schema(), None)
+    crate::schema::nullable(Mode::schema())
 }
 
 #[cfg(feature = "openapi")]
 fn outcome() -> utoipa::openapi::Object {
-    crate::schema::nullable(JobOutcome::schema(), None)
+    crate::schema::nullable(JobOutcome::schema())
 }
 
 /// A request to change a lease. It requires `uuid`, either `key` or `keys`, and one of `extendBy`,
@@ -237,7 +238,7 @@ pub struct ExtendRequest<S = String> {
     /// Instead of `extendBy`: if true, the lease no longer expires.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "flag")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
     pub no_expiry: bool,
     /// If true, most errors are returned with HTTP status 200.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -269,7 +270,7 @@ pub struct ReleaseRequest<S = String> {
     /// lock immediately.
     #[serde(rename = "after", skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "millis::<0, LONG_LEASE_MS_MAX, _>")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 0, maximum = 31622400000_u64, default = 0))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 0, maximum = 31622400000_u64))]
     pub after_ms: Option<u64>,
     /// The result of the work that the lock protected, for the lock's history.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -19,31 +19,26 @@ fn integer(about: &str, min: u64) -> Object {
     object
 }
 
-fn constant(about: &str, value: bool) -> Object {
-    let mut object = object(Type::Boolean, about);
-    object.enum_values = Some(vec![value.into()]);
-    object
-}
-
 pub(crate) fn one_of(about: &str, names: &[&str]) -> Object {
     let mut object = object(Type::String, about);
     object.enum_values = Some(names.iter().map(|name| Value::from(*name)).collect());
     object
 }
 
-pub(crate) fn nullable(mut object: Object, default: Option<Value>) -> Object {
+pub(crate) fn nullable(mut object: Object) -> Object {
     if let SchemaType::Type(kind) = object.schema_type {
         object.schema_type = SchemaType::Array(vec![kind, Type::Null]);
     }
     if let Some(values) = &mut object.enum_values {
         values.push(Value::Null);
     }
-    object.default = default;
     object
 }
 
 pub(crate) fn always_true() -> Object {
-    constant("Always true.", true)
+    let mut object = object(Type::Boolean, "Always true.");
+    object.enum_values = Some(vec![true.into()]);
+    object
 }
 
 pub(crate) fn always_null() -> Object {
@@ -53,13 +48,14 @@ pub(crate) fn always_null() -> Object {
 pub(crate) fn false_or_null() -> Object {
     let about = "Set only in responses to the matching lock operation: false, or null if the \
         outcome is unknown.";
-    nullable(constant(about, false), None)
+    // Some generators skip every response that refers to an `enum` of booleans and null.
+    nullable(object(Type::Boolean, about))
 }
 
 pub(crate) fn soft_fail() -> Object {
     let about = "If true, errors are returned with HTTP status 200 and an unchanged body. Does not \
         apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.";
-    nullable(object(Type::Boolean, about), Some(false.into()))
+    nullable(object(Type::Boolean, about))
 }
 
 pub(crate) fn code() -> Ref {
@@ -75,7 +71,7 @@ pub(crate) fn fencing_token() -> Object {
 
 pub(crate) fn quota() -> Object {
     let about = "The licence's quota: acquire attempts per period. Null means unlimited.";
-    nullable(integer(about, 0), None)
+    nullable(integer(about, 0))
 }
 
 pub(crate) fn timing() -> Object {

@@ -69,6 +69,19 @@ fn every_request_rejects_unknown_fields() {
     }
 }
 
+/// A generated client sends every `default`, and the server rejects a field beside its alternative,
+/// such as `retryAttempts` beside `wait`. So the description of a field states its default.
+#[test]
+fn no_field_has_a_default_or_an_enum_with_false() {
+    let document = value();
+    for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
+        for (field, written) in schema["properties"].as_object().into_iter().flatten() {
+            assert!(written.get("default").is_none(), "{name} {field}");
+            assert_ne!(written["enum"][0], false, "{name} {field}");
+        }
+    }
+}
+
 #[test]
 fn shared_schemas_have_the_limits_of_the_model() {
     let schemas = &value()["components"]["schemas"];

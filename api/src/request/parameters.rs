@@ -188,10 +188,9 @@ fn identity(about: &str) -> ObjectBuilder {
 }
 
 fn limit() -> Parameter {
-    let schema = count("The maximum number of entries to return.")
-        .minimum(Some(1_u64))
-        .maximum(Some(PAGE_MAX))
-        .default(Some(PAGE_DEFAULT.into()));
+    // A generated client would send a `default`, which `GET /v1/locks` rejects beside `key`.
+    let about = format!("The maximum number of entries to return, {PAGE_DEFAULT} by default.");
+    let schema = count(&about).minimum(Some(1_u64)).maximum(Some(PAGE_MAX));
     query("limit", schema)
 }
 

@@ -327,9 +327,6 @@ async fn bounds_are_where_they_are_documented() {
             let required = schema["required"].as_array();
             let required = required.is_some_and(|names| names.contains(&json!(field)));
             assert_eq!(ask(field, Value::Null).await, !required, "{shown}");
-            if let Some(default) = written.get("default") {
-                assert!(ask(field, default.clone()).await, "{shown}");
-            }
             if let (Some(min), Some(max)) =
                 (written["minimum"].as_u64(), written["maximum"].as_u64())
             {
