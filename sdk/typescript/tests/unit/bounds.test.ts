@@ -95,6 +95,20 @@ test('an invalid setting is rejected by the constructor', () => {
   expect(() => new Evermind({ apiKey, caFile: 'ca.crt', fetch })).toThrow(/no effect on fetch/);
 });
 
+test('an unknown option is rejected by the constructor', () => {
+  const options = { apiKey: 'evk_test', url: 'http://a' };
+  expect(() => new Evermind(options)).toThrow(/^unknown option url; hint: use endpoint, /);
+  expect(() => new Evermind('evk_test' as never)).toThrow(/^the options must be an object$/);
+});
+
+test('options after the routine are rejected', async () => {
+  const { evermind, seen } = faked(healthy);
+  const [routine, options] = [vi.fn() as never, { lease: 60_000 } as never];
+  await expect(evermind.withLock('k', routine, options)).rejects.toThrow(/options come before/);
+  await expect(evermind.elect('k', routine, options)).rejects.toThrow(/options come before/);
+  expect(seen).toEqual([]);
+});
+
 test('a repeated clean-up keeps the client id of its acquire, even if that is full', async () => {
   const { evermind, seen } = faked(({ fields }) =>
     fields['key'] === 'held' ? { status: 423, code: 'lock_held' } : 'hang',

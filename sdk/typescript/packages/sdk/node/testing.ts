@@ -53,5 +53,7 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
     kill();
     return closed;
   };
-  return { endpoint: endpoints, apiKey, stop, [Symbol.asyncDispose]: stop };
+  const started = { endpoint: endpoints, apiKey, stop, [Symbol.asyncDispose]: stop };
+  // A client would reject `stop` as an unknown option.
+  return Object.defineProperty(started, 'stop', { enumerable: false });
 }

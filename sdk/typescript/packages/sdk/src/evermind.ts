@@ -1,6 +1,6 @@
 import { sendable } from './checked.js';
 import { Core } from './client/core.js';
-import { type Keeper, type Routine, checkRoutine, hold, take, withLock } from './client/hold.js';
+import { type Keeper, type Routine, hold, routineOf, take, withLock } from './client/hold.js';
 import type { EvermindOptions } from './client/options.js';
 import { Requests } from './client/requests.js';
 import type {
@@ -119,7 +119,7 @@ export class Evermind extends Requests {
   elect<T>(name: string, routine: Routine<T>): Promise<T>;
   async elect<T>(name: string, second: ElectOptions | Routine<T>, third?: Routine<T>): Promise<T> {
     const core = this.#core;
-    const routine = checkRoutine(typeof second === 'function' ? second : third);
+    const routine = routineOf(second, third);
     const { value, ...options }: ElectOptions = typeof second === 'function' ? {} : second;
     // The metadata tells a standby from a stuck job.
     const terms = { metadata: { election: true }, ...options, owner: value, wait: Infinity };

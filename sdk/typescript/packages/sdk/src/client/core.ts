@@ -9,7 +9,7 @@ import { WaitGroup } from '../wait-group.js';
 import { apiKeyOf } from './api-key.js';
 import { ClockWatch } from './clock-watch.js';
 import { defaultOwner, isWorkerd, warn } from './environment.js';
-import type { EvermindOptions, TelemetryEvent, Trouble } from './options.js';
+import { type EvermindOptions, type TelemetryEvent, type Trouble, checkOptions } from './options.js';
 import { Releases } from './releases.js';
 
 /** The longest time in ms for which closing waits for routines. */
@@ -57,6 +57,7 @@ export class Core implements GrantOwner {
 
   /** @throws TypeError for invalid options. */
   constructor(options: EvermindOptions) {
+    checkOptions(options);
     this.prefix = options.prefix ?? '';
     this.asyncRelease = options.asyncRelease ?? !isWorkerd();
     if (typeof this.asyncRelease !== 'boolean') throw new TypeError('asyncRelease must be true or false');

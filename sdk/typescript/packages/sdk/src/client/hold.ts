@@ -86,15 +86,18 @@ export async function withLock<T>(
   second: LockTerms | Routine<T> | undefined,
   third: Routine<T> | undefined,
 ): Promise<T> {
-  const isShort = typeof second === 'function';
-  const routine = checkRoutine(isShort ? second : third);
-  return hold(core, await take(core, keeper, target, isShort ? undefined : second), routine);
+  const routine = routineOf(second, third);
+  const options = typeof second === 'function' ? undefined : second;
+  return hold(core, await take(core, keeper, target, options), routine);
 }
 
-/** Returns `routine`, or throws if it is not a function. */
-export function checkRoutine<T>(routine: Routine<T> | undefined): Routine<T> {
-  if (typeof routine !== 'function') throw invalid('the last argument must be the function to run');
-  return routine;
+/** Returns the routine of a call whose options are optional. Throws unless it is the last argument. */
+export function routineOf<T>(second: unknown, third: Routine<T> | undefined): Routine<T> {
+  const routine = third ?? second;
+  if (typeof routine !== 'function') {
+    throw invalid('the last argument must be the function to run; hint: options come before it');
+  }
+  return routine as Routine<T>;
 }
 
 /** Runs a routine while the lock is held, and releases it. */

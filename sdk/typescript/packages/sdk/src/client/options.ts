@@ -52,6 +52,37 @@ export interface EvermindOptions extends ConnectionOptions {
   readonly traceparent?: (() => string | undefined) | undefined;
 }
 
+const OPTIONS: Record<keyof EvermindOptions, true> = {
+  endpoint: true,
+  apiKey: true,
+  apiKeyFile: true,
+  ca: true,
+  caFile: true,
+  agent: true,
+  fetch: true,
+  timeout: true,
+  region: true,
+  prefix: true,
+  owner: true,
+  asyncRelease: true,
+  onTrouble: true,
+  onEvent: true,
+  traceparent: true,
+};
+
+/**
+ * Rejects an unknown option. A client that ignored `url` would take its locks in the default cluster.
+ *
+ * @throws TypeError for an unknown option, or if `options` is not an object.
+ */
+export function checkOptions(options: unknown): void {
+  if (typeof options !== 'object') throw new TypeError('the options must be an object');
+  const unknown = Object.keys(options ?? {}).find((name) => !(name in OPTIONS));
+  if (unknown !== undefined) {
+    throw new TypeError(`unknown option ${unknown}; hint: use ${Object.keys(OPTIONS).join(', ')}`);
+  }
+}
+
 /** An event for {@link EvermindOptions.onEvent}. Of several keys, `key` is the first, or a pool's granted member. */
 export type TelemetryEvent =
   | Trouble
