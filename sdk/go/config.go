@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
+	"os/user"
 	"strings"
 	"time"
 
@@ -212,10 +213,21 @@ func (c Config) owner(apiKey string) string {
 // defaultOwner returns user@host:pid, or "" if the server might refuse that.
 func defaultOwner() string {
 	host, _ := os.Hostname()
-	user := cmp.Or(os.Getenv("USER"), os.Getenv("USERNAME"))
-	owner := strings.TrimPrefix(fmt.Sprintf("%s@%s:%d", user, host, os.Getpid()), "@")
+	owner := strings.TrimPrefix(fmt.Sprintf("%s@%s:%d", userName(), host, os.Getpid()), "@")
 	if len(owner) > 128 || !isVisibleASCII(owner) {
 		return ""
 	}
 	return owner
+}
+
+// userName returns the name of the process's user, or "" if it has none.
+func userName() string {
+	if name := cmp.Or(os.Getenv("USER"), os.Getenv("USERNAME")); name != "" {
+		return name
+	}
+	// Cron and containers often set neither variable.
+	if account, err := user.Current(); err == nil {
+		return account.Username
+	}
+	return ""
 }

@@ -223,6 +223,8 @@ describe.concurrent('lock', () => {
     const env = { EVERMIND_API_KEY: apiKey, EVERMIND_BASE_URL: endpoints.join(), USER: 'ann' };
     const { stdout } = await promisify(execFile)(process.execPath, [script], { env });
     expect(stdout).toMatch(/^ann@.+:\d+ steps down\n$/);
+    const withoutUser = await promisify(execFile)(process.execPath, [script], { env: { ...env, USER: '' } });
+    expect(withoutUser.stdout).toMatch(/^.+@.+:\d+ steps down\n$/);
   });
 
   test('stays closed after a release with `after`', async ({ expect }) => {

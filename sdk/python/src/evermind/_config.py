@@ -1,5 +1,6 @@
 """The settings of a client, from its arguments and the environment."""
 
+import getpass
 import math
 import os
 import re
@@ -128,7 +129,7 @@ class ClientConfig(Config):
         """Return `user@host:pid`, or `None` for a token's subject or if it would be rejected."""
         if self.provider or math.isfinite(_jwt.lifetime(self.api_key())):
             return None
-        user = _variable("USER") or _variable("USERNAME")
+        user = _variable("USER") or _variable("USERNAME") or _account_name()
         owner = f"{user + '@' if user else ''}{socket.gethostname()}:{os.getpid()}"
         is_valid = len(owner) <= _OWNER_MAX and owner.isascii() and owner.isprintable()
         return owner if is_valid else None
@@ -184,3 +185,11 @@ def _parse(text: str) -> SplitResult:
     if not url.hostname or url.port == 0:
         raise error
     return url
+
+
+def _account_name() -> str | None:
+    """Return the name of the process's account. Cron and containers often set no `USER`."""
+    try:
+        return getpass.getuser()
+    except (ImportError, KeyError, OSError):  # The type depends on the platform and the version.
+        return None

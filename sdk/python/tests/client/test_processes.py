@@ -32,6 +32,17 @@ def test_a_child_has_a_client_but_not_the_locks(evermind_cluster: DevCluster) ->
     assert run_code(evermind_cluster, code).split() == ["True", "parent"]
 
 
+def test_the_owner_names_the_user_without_variables(evermind_cluster: DevCluster) -> None:
+    code = """
+        import os, pwd, evermind
+        for name in ("USER", "USERNAME", "LOGNAME", "LNAME"):
+            os.environ.pop(name, None)
+        with evermind.Client(prefix="owner/", timeout=60) as client, client.lock("a"):
+            print(client.get("a").owner.startswith(pwd.getpwuid(os.getuid()).pw_name + "@"))
+    """
+    assert run_code(evermind_cluster, code).split() == ["True"]
+
+
 def test_a_fork_without_hooks(evermind_cluster: DevCluster) -> None:
     code = """
         import ctypes, os, signal, time, evermind

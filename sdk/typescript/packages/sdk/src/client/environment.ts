@@ -6,6 +6,12 @@ interface Process {
   readonly getBuiltinModule?: (name: string) => unknown;
 }
 
+/** The subset of `node:os` that is used. */
+interface Os {
+  readonly hostname?: () => string;
+  readonly userInfo?: () => { username: string };
+}
+
 /** The longest owner label that the server allows, in bytes. */
 const OWNER_MAX = 128;
 
@@ -48,9 +54,20 @@ export function warn(text: string): void {
 export function defaultOwner(): string | undefined {
   // Deno would ask for a permission.
   if ('Deno' in globalThis) return undefined;
-  const name = (builtin('node:os') as { hostname?: () => string } | undefined)?.hostname?.();
+  const os = builtin('node:os') as Os | undefined;
+  const name = os?.hostname?.();
   if (!name) return undefined;
-  const user = variable('USER') ?? variable('USERNAME');
+  const user = variable('USER') ?? variable('USERNAME') ?? accountName(os);
   const owner = `${user ? `${user}@` : ''}${name}:${host.process?.pid ?? 0}`;
   return owner.length <= OWNER_MAX && /^[ -~]+$/.test(owner) ? owner : undefined;
+}
+
+/** Returns the name of the process's account. Cron and containers often set no `USER`. */
+function accountName(os: Os | undefined): string | undefined {
+  try {
+    return os?.userInfo?.().username;
+  } catch {
+    // The user id has no entry in /etc/passwd.
+    return undefined;
+  }
 }
