@@ -1,0 +1,1 @@
+"""Tests clients that are generated from the OpenAPI document."""
