@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-import { Evermind } from '@evermind-sh/sdk';
+import { Evermind, createApiKey } from '@evermind-sh/sdk';
 
 import { batching } from '../harness/batching.ts';
 import { after, faked, healthy } from '../harness/faked.ts';
@@ -99,6 +99,11 @@ test('an unknown option is rejected by the constructor', () => {
   const options = { apiKey: 'evk_test', url: 'http://a' };
   expect(() => new Evermind(options)).toThrow(/^unknown option url; hint: use endpoint, /);
   expect(() => new Evermind('evk_test' as never)).toThrow(/^the options must be an object$/);
+});
+
+test('a misspelt restriction creates no API key', async () => {
+  const options = { licenceKey: 'evl_test', permission: ['read'] };
+  await expect(createApiKey(options)).rejects.toThrow(/^unknown option permission; hint: .*permissions/);
 });
 
 test('options after the routine are rejected', async () => {

@@ -1,7 +1,7 @@
 import type { ApiKeyResponse, CallOptions, DeletedApiKey } from './contract.js';
 import { type EvermindError, isNothingDone, OutcomeUnknownError, UnavailableError } from './errors.js';
 import { wasNeverSent } from './http/exchange.js';
-import type { ConnectionOptions } from './http/options.js';
+import { CONNECTION_OPTIONS, type ConnectionOptions, checkOptions } from './http/options.js';
 import { Transport } from './http/transport.js';
 
 /** Connection options of {@link createApiKey} and {@link deleteApiKey}. */
@@ -45,9 +45,10 @@ export async function createApiKey({
   permissions,
   ...options
 }: ApiKeyOptions & ApiKeyTerms): Promise<ApiKeyResponse> {
-  const transport = new Transport(options);
   // JSON omits undefined fields.
   const body = { licenceKey, name, expires, prefix, permissions };
+  checkOptions(options, { ...CONNECTION_OPTIONS, ...body, signal });
+  const transport = new Transport(options);
   const call = { method: 'POST', path: '/api-key', body, once: true, signal } as const;
   const reply = await transport.call(call).catch((error: unknown) => {
     if (!UnavailableError.is(error) || wasNeverSent(error)) throw error;
@@ -73,6 +74,7 @@ export async function deleteApiKey(
   options: ApiKeyOptions & { readonly apiKey: string },
 ): Promise<DeletedApiKey | undefined> {
   const { licenceKey, apiKey, signal } = options;
+  checkOptions(options, { ...CONNECTION_OPTIONS, licenceKey, apiKey, signal });
   const transport = new Transport(options);
   const reply = await transport.call({
     method: 'DELETE',

@@ -3,13 +3,14 @@ import { EvermindError, InvalidRequestError } from '../errors.js';
 import type { Grant, GrantOwner, HeldLock } from '../grant.js';
 import type { Call } from '../http/call.js';
 import type { Reply } from '../http/exchange.js';
+import { checkOptions } from '../http/options.js';
 import { Transport } from '../http/transport.js';
 import { expiryOf } from '../jwt.js';
 import { WaitGroup } from '../wait-group.js';
 import { apiKeyOf } from './api-key.js';
 import { ClockWatch } from './clock-watch.js';
 import { defaultOwner, isWorkerd, warn } from './environment.js';
-import { type EvermindOptions, type TelemetryEvent, type Trouble, checkOptions } from './options.js';
+import { CLIENT_OPTIONS, type EvermindOptions, type TelemetryEvent, type Trouble } from './options.js';
 import { Releases } from './releases.js';
 
 /** The longest time in ms for which closing waits for routines. */
@@ -57,7 +58,7 @@ export class Core implements GrantOwner {
 
   /** @throws TypeError for invalid options. */
   constructor(options: EvermindOptions) {
-    checkOptions(options);
+    checkOptions(options, CLIENT_OPTIONS);
     this.prefix = options.prefix ?? '';
     this.asyncRelease = options.asyncRelease ?? !isWorkerd();
     if (typeof this.asyncRelease !== 'boolean') throw new TypeError('asyncRelease must be true or false');

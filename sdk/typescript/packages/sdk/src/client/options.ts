@@ -1,5 +1,5 @@
 import type { EvermindError, LockLostError } from '../errors.js';
-import type { ConnectionOptions } from '../http/options.js';
+import { CONNECTION_OPTIONS, type ConnectionOptions } from '../http/options.js';
 
 /**
  * Returns an API key, or a JWT that matches a trust rule. The client calls it before the first request,
@@ -52,15 +52,11 @@ export interface EvermindOptions extends ConnectionOptions {
   readonly traceparent?: (() => string | undefined) | undefined;
 }
 
-const OPTIONS: Record<keyof EvermindOptions, true> = {
-  endpoint: true,
+/** The names of all {@link EvermindOptions}. */
+export const CLIENT_OPTIONS: Record<keyof EvermindOptions, true> = {
+  ...CONNECTION_OPTIONS,
   apiKey: true,
   apiKeyFile: true,
-  ca: true,
-  caFile: true,
-  agent: true,
-  fetch: true,
-  timeout: true,
   region: true,
   prefix: true,
   owner: true,
@@ -69,19 +65,6 @@ const OPTIONS: Record<keyof EvermindOptions, true> = {
   onEvent: true,
   traceparent: true,
 };
-
-/**
- * Rejects an unknown option. A client that ignored `url` would take its locks in the default cluster.
- *
- * @throws TypeError for an unknown option, or if `options` is not an object.
- */
-export function checkOptions(options: unknown): void {
-  if (typeof options !== 'object') throw new TypeError('the options must be an object');
-  const unknown = Object.keys(options ?? {}).find((name) => !(name in OPTIONS));
-  if (unknown !== undefined) {
-    throw new TypeError(`unknown option ${unknown}; hint: use ${Object.keys(OPTIONS).join(', ')}`);
-  }
-}
 
 /** An event for {@link EvermindOptions.onEvent}. Of several keys, `key` is the first, or a pool's granted member. */
 export type TelemetryEvent =

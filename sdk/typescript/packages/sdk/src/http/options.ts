@@ -32,3 +32,26 @@ export interface ConnectionOptions {
   /** Sends all requests. Default: `node:http` in Node, elsewhere the global `fetch`. */
   readonly fetch?: Fetch | undefined;
 }
+
+/** The names of all {@link ConnectionOptions}. */
+export const CONNECTION_OPTIONS: Record<keyof ConnectionOptions, true> = {
+  endpoint: true,
+  timeout: true,
+  ca: true,
+  caFile: true,
+  agent: true,
+  fetch: true,
+};
+
+/**
+ * Rejects an option that `known` lacks. A client that ignored `url` would use the default cluster.
+ *
+ * @throws TypeError for an unknown option, or if `options` is not an object.
+ */
+export function checkOptions(options: unknown, known: object): void {
+  if (typeof options !== 'object') throw new TypeError('the options must be an object');
+  const unknown = Object.keys(options ?? {}).find((name) => !(name in known));
+  if (unknown !== undefined) {
+    throw new TypeError(`unknown option ${unknown}; hint: use ${Object.keys(known).join(', ')}`);
+  }
+}
