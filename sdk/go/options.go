@@ -82,7 +82,8 @@ func WithPermits(permits, limit int) Option {
 	}
 }
 
-// WithFIFO guarantees that waiters get the lock in the order of their arrival at the server.
+// WithFIFO keeps readers from overtaking a writer while this request waits. All other waiters get
+// the lock in the order of their arrival at the server, with or without this option.
 func WithFIFO() Option {
 	return func(t *terms) error { t.FIFO = true; return nil }
 }

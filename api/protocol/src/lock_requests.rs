@@ -81,8 +81,8 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     #[serde(deserialize_with = "flag")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
     pub soft_fail: bool,
-    /// If true, the lock is granted in the order in which requests reached the cluster, even across
-    /// failovers.
+    /// If true, no shared request overtakes an exclusive request while this request waits. All
+    /// other waiters are granted the lock in the order of their arrival, with or without `fifo`.
     #[serde(default, deserialize_with = "flag")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
     pub fifo: bool,

@@ -65,7 +65,7 @@ class LockOptions(TypedDict, total=False):
     lock_delay: Duration | None
     """The time for which the lock stays closed if its lease expires: up to 60 s."""
     fifo: bool
-    """True to guarantee grants in the order of arrival."""
+    """True to keep readers from overtaking a writer. Other waiters are always served in order."""
     owner: str | None
     """A label that other clients see: 1 to 128 bytes. Default: the client's owner."""
     metadata: Mapping[str, Any] | None

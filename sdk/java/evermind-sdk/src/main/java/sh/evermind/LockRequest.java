@@ -135,8 +135,9 @@ public final class LockRequest {
   }
 
   /**
-   * Guarantees that waiting requests are granted in the order of their arrival at the cluster. A
-   * client lets 256 requests wait there, and 64 for one lock. It holds further ones back.
+   * Keeps readers from overtaking a writer while this request waits. All other requests are granted
+   * in the order of their arrival at the cluster, with or without this option. A client lets 256
+   * requests wait there, and 64 for one lock. It holds further ones back.
    */
   public LockRequest fifo() {
     return with("fifo", true);
