@@ -9,7 +9,7 @@ use crate::support::server::Server;
 #[tokio::test]
 async fn a_grant_names_its_member_and_a_refusal_a_holder() {
     let server = Server::start(Answer::Apply).await;
-    let pool = json!({"anyOf": ["z", "k"], "wait": 0, "lockDelay": 5});
+    let pool = json!({"anyOf": ["z", "k"], "wait": 0, "lease": 86_400_000, "lockDelay": 5});
     let grant = server.lock("acquire", API_KEY, pool.clone()).await.json();
     assert_eq!(grant["config"]["key"], "z");
     assert_eq!(grant["config"]["anyOf"], json!(["k", "z"]));

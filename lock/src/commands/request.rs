@@ -66,7 +66,7 @@ impl Request<'_> {
         } else {
             HeldReason::NoWait
         };
-        let keys = self.acquire.claim.options.keys.set();
+        let keys = Some(&self.acquire.claim.options.keys);
         t.lock_held(&self.resource, keys, reason, attempts)
     }
 

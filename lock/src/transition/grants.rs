@@ -287,7 +287,8 @@ impl Transition<'_> {
             }
         }
         for request in lost {
-            let refusal = self.lock_held(resource, waiter.keys(), HeldReason::Detached, attempts);
+            let keys = Some(&waiter.options().keys);
+            let refusal = self.lock_held(resource, keys, HeldReason::Detached, attempts);
             self.end_wait(resource, request.operation, Outcome::Refused(refusal));
         }
 

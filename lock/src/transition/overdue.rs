@@ -226,7 +226,7 @@ impl Transition<'_> {
     fn refuse_displaced(&mut self, resource: &Resource, ticket: u64, operation: OpId) {
         let waiter = self.state.locks.waiter(resource, ticket);
         let attempts = waiter.map_or(1, |waiter| waiter.attempts(self.now_ms()));
-        let keys = waiter.and_then(Waiter::keys);
+        let keys = waiter.map(|waiter| &waiter.options().keys);
         let refusal = self.lock_held(resource, keys, HeldReason::Detached, attempts);
         self.end_wait(resource, operation, Outcome::Refused(refusal));
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Transition;
 use crate::ids::OpId;
-use crate::key_set::KeySet;
+use crate::key_selection::KeySelection;
 use crate::limits::{ANSWER_COST, ATTACHMENTS_PER_WAITER_MAX};
 use crate::lock_event::{LockChange, WaitEnd};
 use crate::names::Resource;
@@ -145,7 +145,8 @@ impl Transition<'_> {
             HeldReason::WindowPassed => waiter.attempts_max(),
             _ => waiter.attempts(self.now_ms()),
         };
-        let refusal = self.lock_held(resource, waiter.keys(), reason, attempts);
+        let keys = Some(&waiter.options().keys);
+        let refusal = self.lock_held(resource, keys, reason, attempts);
         self.refuse_requests(resource, &waiter, attempts, &refusal);
         self.resolve_all(resource, &waiter, &Answer::Refused(refusal));
     }
@@ -160,7 +161,8 @@ impl Transition<'_> {
         // Attempts count until the expiry, even if an entry removes the ticket later.
         let expired_ms = waiter.ticket_expires_ms.unwrap_or(self.now_ms());
         let attempts = waiter.attempts(expired_ms.min(self.now_ms()));
-        let refusal = self.lock_held(resource, waiter.keys(), HeldReason::Detached, attempts);
+        let keys = Some(&waiter.options().keys);
+        let refusal = self.lock_held(resource, keys, HeldReason::Detached, attempts);
         self.refuse_requests(resource, &waiter, attempts, &refusal);
         self.forget_all(resource, &waiter);
     }
@@ -220,17 +222,22 @@ impl Transition<'_> {
         }
     }
 
-    /// Builds a `LockHeld` refusal. With several `keys`, it reports the first key that is held.
+    /// Builds a `LockHeld` refusal. For a pool, it reports the member whose lease ends first.
+    /// For a multi-key request, it reports the first key that is held.
     pub(crate) fn lock_held(
         &self,
         resource: &Resource,
-        keys: Option<&KeySet>,
+        keys: Option<&KeySelection>,
         reason: HeldReason,
         attempts: u32,
     ) -> Refusal {
-        let current = resource
-            .each(keys)
-            .find_map(|resource| self.current_grant(&resource));
+        let mut grants = resource
+            .each(keys.and_then(KeySelection::set))
+            .filter_map(|resource| self.current_grant(&resource));
+        let current = match keys.and_then(KeySelection::pool) {
+            Some(_) => grants.min_by_key(|grant| grant.expires_in_ms),
+            None => grants.next(),
+        };
         Refusal::LockHeld {
             reason,
             attempts,

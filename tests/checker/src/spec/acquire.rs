@@ -306,7 +306,7 @@ impl Model {
             for lock in locks {
                 self.tell_of(lock.clone(), LockChange::Used(LockUse::RefusedAtOnce), None);
             }
-            return self.refuse_to_wait(locks, attempt, terms);
+            return self.refuse_to_wait(locks, wanted.pool.is_some(), attempt, terms);
         }
         if let Some(limit) = self.wait_limit(locks, &wanted, &attempt.description) {
             return no(Refusal::LimitReached(limit));
@@ -376,6 +376,7 @@ impl Model {
     pub(super) fn refuse_to_wait(
         &mut self,
         locks: &[Resource],
+        is_pool: bool,
         attempt: &Attempt,
         terms: Terms,
     ) -> Outcome {
@@ -390,6 +391,6 @@ impl Model {
             Some(_) => HeldReason::WindowPassed,
             None => HeldReason::NoWait,
         };
-        no(self.held(locks, reason, attempts))
+        no(self.held(locks, is_pool, reason, attempts))
     }
 }

@@ -45,7 +45,8 @@ impl Model {
         if let Some(mut terms) = attempt.terms {
             terms.window_ms = terms.window_ms.saturating_sub(attempt.waited_ms());
             if terms.window_ms == 0 && !is_free {
-                return self.refuse_to_wait(&queues_of(resource, &claim), attempt, terms);
+                let locks = queues_of(resource, &claim);
+                return self.refuse_to_wait(&locks, claim.pool.is_some(), attempt, terms);
             }
             // The newest request decides how long the uuid waits. One that resumes is older than those that
             // are attached, and changes nothing.
@@ -144,7 +145,8 @@ impl Model {
             let waiter = self.waiter_at(&resource, ticket);
             let attempts = waiter.map_or(1, |waiter| waiter.attempts(self.now_ms));
             let locks = waiter.map_or_else(Vec::new, |waiter| queues_of(&resource, &waiter.terms));
-            let refusal = self.held(&locks, HeldReason::Detached, attempts);
+            let is_pool = waiter.is_some_and(|waiter| waiter.terms.pool.is_some());
+            let refusal = self.held(&locks, is_pool, HeldReason::Detached, attempts);
             self.end_request(&displaced, &resource, &no(refusal));
         }
         true

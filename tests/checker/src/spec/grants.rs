@@ -99,6 +99,7 @@ impl Model {
         for request in &lost {
             let outcome = no(self.held(
                 &queues_of(resource, &waiter.terms),
+                waiter.terms.pool.is_some(),
                 HeldReason::Detached,
                 attempts,
             ));
@@ -290,12 +291,24 @@ impl Model {
         }
     }
 
-    /// The refusal of a request for these locks. It reports the first one that is held.
-    pub(super) fn held(&self, locks: &[Resource], reason: HeldReason, attempts: u32) -> Refusal {
+    /// The refusal of a request for these locks. It reports the first one that is held, or for a
+    /// pool the member whose lease ends first.
+    pub(super) fn held(
+        &self,
+        locks: &[Resource],
+        is_pool: bool,
+        reason: HeldReason,
+        attempts: u32,
+    ) -> Refusal {
+        let grants = locks.iter().filter_map(|lock| self.current(lock));
+        let mut grants: Vec<_> = grants.collect();
+        if is_pool {
+            grants.sort_by_key(|grant| grant.expires_in_ms);
+        }
         Refusal::LockHeld {
             reason,
             attempts,
-            current: locks.iter().find_map(|lock| self.current(lock)),
+            current: grants.first().copied(),
         }
     }
 

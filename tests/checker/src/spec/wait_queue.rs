@@ -258,7 +258,7 @@ impl Model {
         };
         self.charge_rest(&waiter, attempts);
         let locks = queues_of(resource, &waiter.terms);
-        let refusal = self.held(&locks, reason, attempts);
+        let refusal = self.held(&locks, waiter.terms.pool.is_some(), reason, attempts);
         let outcome = no(refusal.clone());
         for request in waiter.requests() {
             self.due_ms.insert(request.operation, due_ms);
@@ -280,7 +280,8 @@ impl Model {
         let attempts = waiter.attempts(ended_ms);
         self.charge_rest(&waiter, attempts);
         let locks = queues_of(resource, &waiter.terms);
-        let outcome = no(self.held(&locks, HeldReason::Detached, attempts));
+        let is_pool = waiter.terms.pool.is_some();
+        let outcome = no(self.held(&locks, is_pool, HeldReason::Detached, attempts));
         for request in &waiter.detached {
             self.end_request(request, resource, &outcome);
         }
