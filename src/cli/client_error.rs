@@ -6,6 +6,7 @@ use evermind_process::exit::{
 };
 
 use super::duration::{as_ms, show};
+use super::lock_held;
 
 /// Converts a client error to a message, a hint and an exit code.
 #[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
@@ -88,6 +89,9 @@ pub(crate) fn to_failure(error: Error) -> Failure {
 
 fn message(error: &Error) -> String {
     let id = match error {
+        Error::Refused(problem) if problem.code == Code::LockHeld => {
+            return lock_held::message(problem);
+        }
         Error::Refused(problem) => problem.request_id.as_ref(),
         _ => None,
     };

@@ -293,3 +293,26 @@ fn the_limit_on_freezes_is_not_retried() {
     let adds = seen.iter().filter(|(path, _)| path == "/v1/freezes");
     assert_eq!(adds.count(), 1, "{seen:?}");
 }
+
+#[test]
+fn a_refusal_says_briefly_who_is_in_the_way() {
+    let cluster = TestCluster::start_alone();
+    cluster.succeeds("lock acquire a --lease 10h --owner ann");
+    cluster.succeeds("lock acquire b --lease 1h --owner bob");
+    cluster.succeeds("lock acquire exports --limit 3 --lease 1h");
+    cluster.succeeds("freeze add exports --owner eve --reason sale");
+    for (words, expected) in [
+        ("a", r#": ann holds "a" for another "#),
+        ("--any-of a b", r#": bob holds "b" for another "#),
+        (
+            "exports --limit 3",
+            "error: \"exports\" is frozen with no expiry (eve: sale)\n",
+        ),
+    ] {
+        let refused = cluster.operate(&format!("lock run {words} --wait 0 -- true"));
+        refused.failed(NOT_ACQUIRED, expected);
+        for noise in ["fencing token", "(request ", "(lock "] {
+            assert!(!refused.stderr.contains(noise), "{refused:?}");
+        }
+    }
+}
