@@ -90,11 +90,10 @@ impl Target {
     }
 
     /// Makes a change that needs the permission `force` with `client`, or else with the admin
-    /// token, if the lock is held and belongs to the tenant `default`.
+    /// token, if the API key belongs to the tenant `default`.
     pub(super) async fn force<T>(
         &self,
         client: &Client,
-        applies: Applies,
         change: impl AsyncFn(&Client, LockOf<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let refusal = match change(client, self.lock()).await {
@@ -104,31 +103,17 @@ impl Target {
         let Some(operator) = self.scope.spare_operator().map(Client::fail_fast) else {
             return Err(refusal);
         };
-        let own = match (client.lock_of(self.lock()).await, applies) {
-            (Ok(own), _) => own.value,
-            (Err(error), Applies::ToHeldLock) if !is_forbidden(&error) => return Err(error),
-            (Err(_), _) => return Err(refusal),
-        };
+        let tenant = client.tenant().await.ok().flatten();
+        if tenant.as_deref() != Some(BOOTSTRAP_IDENTITY) {
+            return Err(refusal);
+        }
         let lock = LockOf {
             identity: Some(BOOTSTRAP_IDENTITY),
             key: &self.key,
         };
-        // Fencing tokens are unique in the cluster, so an equal token proves that both clients mean
-        // the same lock.
-        let seen = operator.lock_of(lock).await;
-        if !seen.is_ok_and(|seen| seen.value.fencing_token == own.fencing_token) {
-            return Err(refusal);
-        }
         say!("evermind: the API key lacks the permission `force`; using the admin token");
         change(&operator, lock).await
     }
-}
-
-/// The locks that a change can succeed on. If free locks are included, "not held" would mislead.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Applies {
-    ToHeldLock,
-    ToAnyLock,
 }
 
 pub(super) fn is_forbidden(error: &Error) -> bool {
@@ -212,11 +197,9 @@ pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
 }
 
 pub(super) async fn evict(client: &Client, args: &Evict) -> Result<Found, Error> {
-    let evict = args
-        .target
-        .force(client, Applies::ToAnyLock, async |client, lock| {
-            client.evict_waiter(lock, args.ticket).await
-        });
+    let evict = args.target.force(client, async |client, lock| {
+        client.evict_waiter(lock, args.ticket).await
+    });
     progress::wait_for(client, NO_RESPONSE_YET, evict).await?;
     let output = Output {
         json: r#"{"evicted":true}"#.to_owned(),
@@ -226,11 +209,9 @@ pub(super) async fn evict(client: &Client, args: &Evict) -> Result<Found, Error>
 }
 
 pub(super) async fn set_limit(client: &Client, args: &Limit) -> Result<Found, Error> {
-    let change = args
-        .target
-        .force(client, Applies::ToAnyLock, async |client, lock| {
-            client.set_limit(lock, args.limit).await
-        });
+    let change = args.target.force(client, async |client, lock| {
+        client.set_limit(lock, args.limit).await
+    });
     let response = progress::wait_for(client, NO_RESPONSE_YET, change).await?;
     let key = &args.target.key;
     let permits = response.value.permits_in_use;

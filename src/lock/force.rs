@@ -8,7 +8,7 @@ use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
-use super::admin::{Applies, Target, is_forbidden};
+use super::admin::{Target, is_forbidden};
 use super::show::shown;
 use crate::cli::client_error::to_failure_of_force;
 use crate::cli::duration;
@@ -73,7 +73,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
     };
     let client = target.scope.client()?.fail_fast();
-    let release = target.force(&client, Applies::ToHeldLock, async |client, lock| {
+    let release = target.force(&client, async |client, lock| {
         client.force_release(lock, token, &args.reason).await
     });
     let release = progress::wait_for(&client, NO_RESPONSE_YET, release);

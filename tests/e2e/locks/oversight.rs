@@ -139,6 +139,7 @@ fn evict_and_limit_fall_back_to_the_admin_token() {
     for words in [
         &["evict", "--ticket", &ticket, "k"][..],
         &["limit", "pool", "3"],
+        &["limit", "unused", "3"],
     ] {
         let with_flag = [words, &["--api-key", &cluster.api_key]].concat();
         run(lock(&cluster, &with_flag), SOON).failed(REFUSED, "`force`");
@@ -147,8 +148,6 @@ fn evict_and_limit_fall_back_to_the_admin_token() {
     }
     assert_eq!(waiter.answer().text("code"), "evicted");
     assert_eq!(client.get("/v1/locks/pool").number("limit"), 3);
-    // Without a holder, nothing proves the tenant.
-    run(lock(&cluster, &["limit", "free", "3"]), SOON).failed(REFUSED, "--tenant");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use evermind_protocol::ConsoleTicket;
 use http::Method;
+use serde::Deserialize;
 
 use super::{Call, Client, encode, parse};
 use crate::error::Error;
@@ -20,5 +21,19 @@ impl Client {
         let endpoint = reply.endpoint.clone();
         let ticket = parse::<ConsoleTicket>(reply)?.value.ticket;
         Ok(format!("{endpoint}/console/#ticket={}", encode(&ticket)))
+    }
+
+    /// Returns the tenant of this client's API key, or `None` for an admin token.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the credentials are rejected. The console accepts no JSON Web Token.
+    pub async fn tenant(&self) -> Result<Option<String>, Error> {
+        #[derive(Deserialize)]
+        struct Visitor {
+            identity: Option<String>,
+        }
+        let reply = self.send(Call::get("/console/session")).await?;
+        Ok(parse::<Visitor>(reply)?.value.identity)
     }
 }
