@@ -178,6 +178,12 @@ mod tests {
     }
 
     #[test]
+    fn a_limit_of_zero_leads_to_a_freeze() {
+        assert!(parse("lock limit k 1").is_ok());
+        assert!(parse("lock limit k 0").is_err_and(|message| message.contains("freeze add")));
+    }
+
+    #[test]
     fn a_chart_is_not_written_under_the_name_of_another_format() {
         assert!(parse("bench --plot run.svg").is_ok());
         assert!(parse("bench --plot run.png").is_err_and(|message| message.contains("SVG")));

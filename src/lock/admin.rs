@@ -146,8 +146,16 @@ pub(super) struct Limit {
     #[command(flatten)]
     pub(super) target: Target,
     /// New number of permits, 1 to 1000000; overrides the limit that clients send
-    #[arg(value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(value_name = "N", value_parser = parse_limit)]
     limit: u32,
+}
+
+fn parse_limit(text: &str) -> Result<u32, &'static str> {
+    match text.parse() {
+        Ok(0) => Err("to pause a semaphore, use `evermind freeze add KEY --reason TEXT`"),
+        Ok(limit @ 1..=1_000_000) => Ok(limit),
+        _ => Err("expected a number from 1 to 1000000"),
+    }
 }
 
 pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Found, Error> {
