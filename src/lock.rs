@@ -32,6 +32,8 @@ use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
+const DEFAULT_LEASE: Duration = Duration::from_secs(10);
+
 /// Acquire, extend, release and show locks; run a command under a lock
 #[derive(Debug, clap::Args)]
 #[command(after_help = help::LOCK_TABLE)]
@@ -132,9 +134,10 @@ struct AcquireArgs {
     #[arg(long, conflicts_with_all = ["shared", "limit"])]
     any_of: bool,
     /// Time after which the lock expires unless it is extended: up to 366d, or `forever`. More than
-    /// 24h needs an exclusive lock and the permission `long_lease`
-    #[arg(long, value_parser = duration::parse_lease, value_name = "TIME", default_value = "10s")]
-    lease: Duration,
+    /// 24h needs an exclusive lock and the permission `long_lease` [default: 10s, or --max-hold if
+    /// that is shorter]
+    #[arg(long, value_parser = duration::parse_lease, value_name = "TIME")]
+    lease: Option<Duration>,
     /// Maximum time to wait if the lock is held, or `forever`; 0 fails immediately [default: 5s]
     #[arg(long, value_parser = duration::parse_or_forever, value_name = "TIME")]
     #[arg(conflicts_with_all = ["retry_attempts", "retry_delay", "retry_jitter"])]
@@ -172,6 +175,14 @@ fn parse_object(text: &str) -> Result<Object, String> {
 }
 
 impl AcquireArgs {
+    /// Returns `--lease`, or else the time closest to the default that `min_hold` and `--max-hold`
+    /// allow.
+    fn lease(&self, min_hold: Option<Duration>) -> Duration {
+        let covering = DEFAULT_LEASE.max(min_hold.unwrap_or_default());
+        let derived = covering.min(self.share.max_hold.unwrap_or(Duration::MAX));
+        self.lease.unwrap_or(derived)
+    }
+
     /// Builds the acquire request, without a default owner.
     fn request(&self) -> AcquireRequest {
         if self.any_of
@@ -194,7 +205,7 @@ impl AcquireArgs {
         AcquireRequest {
             keys: (!self.any_of).then(|| self.keys.clone()),
             any_of: self.any_of.then(|| self.keys.clone()),
-            lease_ms: Some(duration::as_ms(self.lease)),
+            lease_ms: Some(duration::as_ms(self.lease(None))),
             uuid: self.uuid.clone(),
             fifo: self.fifo,
             owner: self.owner.clone(),
@@ -358,6 +369,22 @@ mod tests {
     struct Cli {
         #[command(flatten)]
         lock: AcquireArgs,
+    }
+
+    #[test]
+    fn the_default_lease_fits_the_minimum_and_the_maximum_hold() {
+        for (line, min_hold_s, lease_s) in [
+            ("acquire k", None, 10),
+            ("acquire k", Some(2), 10),
+            ("acquire k", Some(60), 60),
+            ("acquire k --max-hold 5s", None, 5),
+            ("acquire k --max-hold 1h", Some(60), 60),
+            ("acquire k --lease 3s", Some(60), 3),
+        ] {
+            let lock = Cli::parse_from(line.split(' ')).lock;
+            let lease = lock.lease(min_hold_s.map(Duration::from_secs));
+            assert_eq!(lease.as_secs(), lease_s, "{line}");
+        }
     }
 
     #[test]

@@ -68,7 +68,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode, Failure> {
         share: ShareArgs::default(),
         keys: vec![args.name],
         any_of: false,
-        lease: args.lease,
+        lease: Some(args.lease),
         wait: Some(Duration::MAX),
         retry_attempts: None,
         retry_delay: None,

@@ -81,8 +81,9 @@ pub(super) struct Args {
     /// --max-hold and --lock-delay as the holder did
     #[arg(long, requires = "uuid", verbatim_doc_comment)]
     adopt: bool,
-    /// Keep others from acquiring the lock for at least this long after the grant; at most --lease.
-    /// `lock run` still exits as soon as the command does
+    /// Keep others from acquiring the lock for at least this long after the grant. `lock run`
+    /// still exits as soon as the command does. The lease must be at least as long, so the default
+    /// lease grows to this time
     #[arg(long, value_parser = duration::parse_hold_time, value_name = "TIME")]
     min_hold: Option<Duration>,
     /// Hold the lock in this session instead of for a lease; inside `session run`, pass
@@ -139,8 +140,13 @@ impl Args {
     }
 }
 
-fn check_times(args: &Args) -> Result<(), Failure> {
-    let lease = args.lock.lease;
+fn check_times(args: &Args, lease: Duration) -> Result<(), Failure> {
+    if (args.lock.share.max_hold).is_some_and(|max_hold| max_hold < LEASE_MIN) {
+        return Err(
+            Failure::usage("--max-hold must be at least 1s for this command")
+                .hint("the command is terminated shortly before --max-hold, so allow it more time"),
+        );
+    }
     if lease < LEASE_MIN {
         return Err(
             Failure::usage("--lease must be at least 1s for this command").hint(
@@ -148,15 +154,13 @@ fn check_times(args: &Args) -> Result<(), Failure> {
             ),
         );
     }
-    if (args.lock.share.max_hold).is_some_and(|max_hold| max_hold < LEASE_MIN) {
-        return Err(
-            Failure::usage("--max-hold must be at least 1s for this command")
-                .hint("the command is terminated shortly before --max-hold, so allow it more time"),
-        );
+    if (args.lock.share.max_hold).is_some_and(|max_hold| args.min_hold > Some(max_hold)) {
+        let failure = Failure::usage("--min-hold must not exceed --max-hold");
+        return Err(failure.hint("lower --min-hold, or raise --max-hold"));
     }
     if args.min_hold.is_some_and(|min_hold| min_hold > lease) {
         return Err(Failure::usage("--min-hold must not exceed --lease")
-            .hint("raise --lease: nothing extends the lease after the command has exited"));
+            .hint("raise or omit --lease: nothing extends the lease after the command has exited"));
     }
     if let Some(max_hold) = args.lock.share.max_hold {
         args.options.check_grace(max_hold, "--max-hold")?;
@@ -168,8 +172,10 @@ fn check_times(args: &Args) -> Result<(), Failure> {
 }
 
 pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
-    check_times(args)?;
+    let lease = args.lock.lease(args.min_hold);
+    check_times(args, lease)?;
     let mut request = args.lock.request();
+    request.lease_ms = Some(duration::as_ms(lease));
     if let Some(uuid) = request.uuid.as_ref().filter(|_| !args.adopt) {
         check_room_for_suffix(uuid)?;
     }
@@ -202,7 +208,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
             None => None,
         };
         // A lock of a session ends at its --max-hold, even if that is shorter than the time to live.
-        let length = session.map_or(args.lock.lease, |session| {
+        let length = session.map_or(lease, |session| {
             let ttl_ms = session.last_response().expires_in_ms;
             Duration::from_millis(ttl_ms.min(request.max_hold_ms.unwrap_or(ttl_ms)))
         });

@@ -68,8 +68,20 @@ fn the_rest_of_the_minimum_hold_delays_the_next_grant() {
     assert!(ended.status.success(), "{ended:?}");
     let after = node.seen.lock().unwrap()[1].1["after"].as_u64().unwrap();
     assert!((260_000..=299_900).contains(&after), "{after}");
-    node.run(&["--min-hold", "5m", "--", "true"])
+    node.run(&["--lease", "1m", "--min-hold", "5m", "--", "true"])
         .failed(2, "--min-hold must not exceed --lease");
+    node.run(&["--max-hold", "1m", "--min-hold", "5m", "--", "true"])
+        .failed(2, "--min-hold must not exceed --max-hold");
+}
+
+#[test]
+fn the_default_lease_follows_the_hold_times() {
+    for (flag, time, lease_ms) in [("--min-hold", "1m", 60_000), ("--max-hold", "9s", 9_000)] {
+        let node = Node::new(obliging);
+        let ended = node.run(&[flag, time, "--", "true"]);
+        assert!(ended.status.success(), "{ended:?}");
+        assert_eq!(node.seen.lock().unwrap()[0].1["lease"], lease_ms);
+    }
 }
 
 #[test]
