@@ -88,7 +88,11 @@ fn list(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
             text,
         };
         let nothing = freezes.is_empty().then_some("no freezes");
-        Ok(Found { output, nothing })
+        Ok(Found {
+            output,
+            nothing,
+            cursor: None,
+        })
     };
     scope.run(list, to_failure)
 }

@@ -24,6 +24,8 @@ pub(crate) struct Found {
     pub(crate) output: Output,
     /// Set if the tenant had nothing that matches, for example to "no locks".
     pub(crate) nothing: Option<&'static str>,
+    /// The cursor of the next page, if the output is not the last page.
+    pub(crate) cursor: Option<String>,
 }
 
 impl From<Output> for Found {
@@ -31,6 +33,7 @@ impl From<Output> for Found {
         Self {
             output,
             nothing: None,
+            cursor: None,
         }
     }
 }
@@ -55,13 +58,18 @@ impl Search<'_> {
         failure: impl FnOnce(Error) -> Failure,
     ) -> Result<ExitCode, Failure> {
         let error = match outcome {
-            Ok(Found { output, nothing }) => {
-                if let Some(nothing) = nothing
+            Ok(found) => {
+                if let Some(nothing) = found.nothing
                     && let Some(place) = self.place().await?
                 {
                     say!("hint: {nothing} in {place}; {OTHER_TEAMS}");
                 }
-                return output::print(json, Ok(output), failure);
+                let code = output::print(json, Ok(found.output), failure)?;
+                if let Some(cursor) = found.cursor {
+                    let cursor = shell::quote(&cursor);
+                    say!("hint: for the next page, repeat the command with --cursor {cursor}");
+                }
+                return Ok(code);
             }
             Err(error) => error,
         };

@@ -15,7 +15,6 @@ use crate::cli::connection::Connection;
 use crate::cli::duration;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::shell;
 use crate::cli::table;
 
 /// The lock to administer, and the credentials to use.
@@ -161,18 +160,16 @@ fn parse_limit(text: &str) -> Result<u32, &'static str> {
 pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Found, Error> {
     let page = client.waiters(args.target.lock(), args.cursor.as_deref(), args.page_size);
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
-    if let Some(cursor) = &response.value.cursor {
-        say!(
-            "hint: there are more waiters: repeat the command with --cursor {}",
-            shell::quote(cursor)
-        );
-    }
     let nothing = response.value.waiters.is_empty().then_some("no waiters");
     let output = Output {
         text: waiters_table(&response.value.waiters),
         json: response.body,
     };
-    Ok(Found { output, nothing })
+    Ok(Found {
+        output,
+        nothing,
+        cursor: response.value.cursor,
+    })
 }
 
 pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
@@ -228,5 +225,9 @@ pub(super) async fn set_limit(client: &Client, args: &Limit) -> Result<Found, Er
         json: response.body,
         text: format!("limited {key}\nlimit  {}\nheld   {permits}\n", args.limit),
     };
-    Ok(Found { output, nothing })
+    Ok(Found {
+        output,
+        nothing,
+        cursor: None,
+    })
 }

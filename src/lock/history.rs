@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use evermind_client::{Client, Error, HistoryQuery};
 use evermind_process::exit::Failure;
-use evermind_process::say;
 use humantime::parse_duration;
 
 pub(super) use self::listing::whole_seconds;
@@ -16,7 +15,6 @@ use super::admin::Scope;
 use crate::admin::tenant::Found;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::shell;
 
 /// List who held a lock and who waited for it: current requests, then the latest to end
 #[derive(Debug, clap::Args)]
@@ -69,17 +67,15 @@ async fn list(client: &Client, args: &Args) -> Result<Found, Error> {
         cursor: args.cursor.as_deref(),
     };
     let response = progress::wait_for(client, NO_RESPONSE_YET, client.history(&query)).await?;
-    if let Some(cursor) = &response.value.cursor {
-        say!(
-            "hint: there are older records: repeat the command with --cursor {}",
-            shell::quote(cursor)
-        );
-    }
     let page = response.value;
     let nothing = (page.records.is_empty() && page.cursor.is_none()).then_some("no records");
     let output = Output {
         text: listing::text(&page, args.key.is_none()),
         json: response.body,
     };
-    Ok(Found { output, nothing })
+    Ok(Found {
+        output,
+        nothing,
+        cursor: page.cursor,
+    })
 }

@@ -1,14 +1,12 @@
 //! `evermind lock list`: the held locks.
 
 use evermind_client::{Client, Error};
-use evermind_process::say;
 
 use super::admin::Scope;
 use super::show;
 use crate::admin::tenant::Found;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::shell;
 use crate::freeze;
 
 /// List held locks, and the freezes
@@ -35,10 +33,6 @@ pub(super) async fn held(client: &Client, args: &Args) -> Result<Found, Error> {
     let page = client.list_of(identity, &args.prefix, cursor, args.page_size, args.stale);
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
     let page = response.value;
-    if let Some(cursor) = &page.cursor {
-        let cursor = shell::quote(cursor);
-        say!("hint: there are more locks: repeat the command with --cursor {cursor}");
-    }
     let mut freezes = Vec::new();
     if cursor.is_none() && !args.stale && !args.scope.json {
         freezes = freeze::covering(client, identity, freeze::under(&args.prefix)).await;
@@ -49,5 +43,9 @@ pub(super) async fn held(client: &Client, args: &Args) -> Result<Found, Error> {
         json: response.body,
         text: show::table(&page.locks) + &freeze::show::section("Freezes", &freezes),
     };
-    Ok(Found { output, nothing })
+    Ok(Found {
+        output,
+        nothing,
+        cursor: page.cursor,
+    })
 }

@@ -1,6 +1,6 @@
 //! Locks as tables.
 
-use evermind_client::{LockInfo, Metadata, Mode, SharedHolder};
+use evermind_client::{EndReason, LockInfo, Metadata, Mode, SharedHolder};
 use evermind_process::escape;
 
 use crate::cli::{duration, table};
@@ -35,6 +35,15 @@ fn holders(lock: &LockInfo) -> String {
 
 pub(crate) fn shown(text: Option<&str>) -> String {
     text.unwrap_or("-").to_owned()
+}
+
+/// Describes the end of a wait or a session in words. A waiter's release cancels its wait.
+pub(super) fn end_reason(reason: &EndReason) -> String {
+    match reason {
+        EndReason::WindowPassed => "timed out".to_owned(),
+        EndReason::Released => "cancelled".to_owned(),
+        other => other.to_string().replace('_', " "),
+    }
 }
 
 fn held_for(ms: Option<u64>) -> String {

@@ -10,7 +10,7 @@ use evermind_process::exit::Failure;
 use evermind_process::say;
 use humantime::{format_rfc3339_seconds, parse_duration};
 
-use super::show::shown;
+use super::show::{end_reason, shown};
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
@@ -165,7 +165,7 @@ fn text(event: &LockEvent, time: SystemTime) -> String {
     };
     let reason = reason
         .as_ref()
-        .map_or_else(String::new, |why| format!("  {why}"));
+        .map_or_else(String::new, |why| format!("  {}", end_reason(why)));
     let held = event
         .held_ms
         .map_or_else(String::new, |ms| format!("  held {ms} ms"));

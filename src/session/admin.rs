@@ -154,7 +154,11 @@ async fn read_table(client: &Client, args: &List) -> Result<Found, Error> {
         json: json!({ "sessions": sessions }).to_string(),
         text: table::render(&header, &rows),
     };
-    Ok(Found { output, nothing })
+    Ok(Found {
+        output,
+        nothing,
+        cursor: None,
+    })
 }
 
 pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
@@ -199,7 +203,11 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
         let json = json!({ "closed": names }).to_string();
         let nothing = names.is_empty().then_some("no such sessions");
         let output = Output { json, text };
-        Found { output, nothing }
+        Found {
+            output,
+            nothing,
+            cursor: None,
+        }
     });
     runtime.block_on(search.print(args.scope.json, found, to_failure_of_force))
 }

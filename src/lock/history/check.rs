@@ -59,6 +59,7 @@ pub(super) fn run(
         let is_unknown = response.value.records.is_empty() && runs.is_empty();
         Ok(Found {
             nothing: is_unknown.then_some("no success"),
+            cursor: None,
             output: Output {
                 text: verdict.unwrap_or_default(),
                 json: response.body,

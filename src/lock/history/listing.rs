@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use evermind_client::{HistoryPage, HistoryRecord};
+use evermind_client::{EndReason, HistoryPage, HistoryRecord};
 use humantime::parse_rfc3339;
 
 use crate::cli::{duration, table};
-use crate::lock::show::shown;
+use crate::lock::show::{end_reason, shown};
 
 /// Removes the fraction of a second from an RFC 3339 time in UTC.
 pub(in crate::lock) fn whole_seconds(time: &str) -> String {
@@ -77,8 +77,8 @@ fn state(record: &HistoryRecord) -> String {
         (None, Some(_)) if record.released_ms.is_some() => "cooling down".to_owned(),
         (None, Some(_)) => "holding".to_owned(),
         (None, None) => "waiting".to_owned(),
-        (Some(end), Some(_)) => end.to_string(),
-        (Some(end), None) => format!("not granted: {end}"),
+        (Some(EndReason::Released), Some(_)) => "released".to_owned(),
+        (Some(end), _) => end_reason(end),
     }
 }
 

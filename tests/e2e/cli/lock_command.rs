@@ -142,3 +142,27 @@ fn the_cluster_command_shows_a_node_that_is_down() {
     stranger.env("EVERMIND_API_KEY", "evk_wrong");
     run(stranger, ENDS_WITHIN).failed(REFUSED, "");
 }
+
+#[test]
+fn a_listing_has_plain_words_and_ends_with_the_hint_for_the_next_page() {
+    let cluster = TestCluster::start_alone();
+    cluster.succeeds("lock acquire a b --lease 1h");
+    let refused = cluster.operate("lock acquire a --wait 100ms");
+    assert_eq!(refused.status.code(), Some(NOT_ACQUIRED), "{refused:?}");
+    until("the history has the wait", ENDS_WITHIN, || {
+        let listed = cluster.succeeds("lock history a").stdout;
+        listed.contains("  timed out  ").then_some(())
+    });
+    for words in ["list", "history"] {
+        // One pipe for both streams keeps their order.
+        let script = format!("\"$0\" lock {words} --page-size 1 2>&1");
+        let evermind = cluster.command(&[]);
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &script]).arg(evermind.get_program());
+        let variables = evermind.get_envs();
+        shell.envs(variables.filter_map(|(name, value)| Some((name, value?))));
+        let text = run(shell, ENDS_WITHIN).stdout;
+        let last = text.lines().last().unwrap_or_default();
+        assert!(last.starts_with("hint: for the next page"), "{text}");
+    }
+}
