@@ -170,6 +170,21 @@ mod tests {
             ("lock unhold k", "evermind freeze remove"),
             ("freeze deploy/web", "evermind freeze add"),
             ("freeze add k --for 3d", "--until TIME"),
+            ("lock nightly ./job", "evermind lock run KEY -- COMMAND"),
+            ("lock shwo k", "'show'"),
+            ("lock get k", "evermind lock show"),
+            ("lock status k", "evermind lock show"),
+            ("lock list deploy/", "--prefix TEXT"),
+            ("lock list --endpoints a", "--url URL"),
+            ("--endpoints a lock list", "after the command"),
+            ("lock list -o json", "--json"),
+            ("lock list --limit 3", "--page-size N"),
+            ("lock release k --force", "evermind lock break"),
+            ("ui", "evermind console"),
+            ("login", "evermind context add"),
+            ("members", "'evermind cluster'"),
+            ("cluster members", "'evermind cluster'"),
+            ("restore --from f", "evermind backup restore"),
         ] {
             let message = parse(line).expect_err(line);
             assert!(message.contains(tip), "{line}: {message}");

@@ -6,7 +6,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Command, Error};
 
 /// Unknown flags, a flag that the command must have for the tip to apply, and the tip.
-const TIPS: [(&[&str], &str, &str); 5] = [
+const TIPS: &[(&[&str], &str, &str)] = &[
     (
         &["--ttl", "--expire"],
         "lease",
@@ -32,8 +32,43 @@ const TIPS: [(&[&str], &str, &str); 5] = [
         "until",
         "use '--until TIME' for the end of the freeze",
     ),
+    (
+        &["--force", "-f"],
+        "outcome",
+        "'evermind lock break KEY' releases the lock of another client",
+    ),
+    (
+        URL_FLAGS,
+        "url",
+        "use '--url URL,…' for the addresses of the nodes",
+    ),
+    (
+        &["-o", "--output", "--format", "--write-out"],
+        "json",
+        "use '--json' to print JSON",
+    ),
+    (
+        &["--identity", "--namespace"],
+        "tenant",
+        "use '--tenant TENANT' to select the tenant",
+    ),
+    (
+        &["--limit"],
+        "page-size",
+        "use '--page-size N' for the number of rows",
+    ),
+    (
+        &["--limit"],
+        "quota",
+        "use '--quota N' for the number of acquire attempts per period",
+    ),
 ];
 
+/// The flags with which other tools select their servers.
+const URL_FLAGS: &[&str] = &["--endpoints", "--endpoint", "--server", "--addr", "--host"];
+
+const RUN: &str = "'evermind lock run KEY -- COMMAND' runs a command under a lock";
+const MEMBERS: &str = "'evermind cluster' lists the members of the cluster";
 const ADD_FREEZE: &str = "'evermind freeze add KEY --reason TEXT' stops new grants on a lock";
 
 /// Adds hidden aliases to `command` and its subcommands.
@@ -65,17 +100,22 @@ pub(crate) fn parse(cli: &mut Command, words: &[OsString]) -> Result<ArgMatches,
             ContextKind::Suggested,
             ContextValue::StyledStrs(vec![tip.into()]),
         );
-    } else if error.get(ContextKind::SuggestedArg).is_some() {
-        // The word is a mistyped flag, so omit the tip to pass it as a value.
+    } else if is_long_flag(&error) || error.get(ContextKind::SuggestedArg).is_some() {
+        // The word is meant as a flag, so omit the tip to pass it as a value.
         error.remove(ContextKind::Suggested);
     }
     Err(error)
 }
 
+fn is_long_flag(error: &Error) -> bool {
+    let word = error.get(ContextKind::InvalidArg);
+    word.is_some_and(|word| word.to_string().starts_with("--"))
+}
+
 fn subcommand_tip(word: &str) -> Option<&'static str> {
     Some(match word {
         "ls" | "list" | "locks" => "'evermind lock list' lists the held locks",
-        "run" => "'evermind lock run KEY -- COMMAND' runs a command under a lock",
+        "run" => RUN,
         "acquire" => "'evermind lock acquire KEY' acquires a lock",
         "unlock" | "release" => {
             "'evermind lock release' releases your own lock, 'evermind freeze remove' ends a freeze, and 'evermind lock break' releases the lock of another client"
@@ -83,16 +123,31 @@ fn subcommand_tip(word: &str) -> Option<&'static str> {
         "hold" | "freeze" => ADD_FREEZE,
         "unhold" | "unfreeze" => "'evermind freeze remove KEY' ends a freeze",
         "history" => "'evermind lock history KEY' lists the past holders of a lock",
+        "get" | "status" | "info" | "describe" => {
+            "'evermind lock show KEY' shows the holders and the queue of a lock"
+        }
+        "ui" | "web" | "dashboard" => "'evermind console' opens the web console",
+        "login" => {
+            "'evermind context add NAME --url URL --api-key-file FILE' saves the address of a cluster and your API key"
+        }
+        "member" | "members" | "nodes" => MEMBERS,
+        "restore" | "snapshot" => {
+            "'evermind backup save' saves a backup, and 'evermind backup restore' restores it"
+        }
         _ => return None,
     })
 }
 
 fn tip(command: &Command, error: &Error) -> Option<&'static str> {
     if let Some(word) = error.get(ContextKind::InvalidSubcommand) {
-        return match command.get_name() {
-            "evermind" | "lock" => subcommand_tip(&word.to_string()),
-            // Unless the word is a mistyped subcommand, it is probably a key.
-            "freeze" if error.get(ContextKind::SuggestedSubcommand).is_none() => Some(ADD_FREEZE),
+        let word = word.to_string();
+        // Unless the word is a mistyped subcommand, it is probably a key.
+        let is_key = error.get(ContextKind::SuggestedSubcommand).is_none();
+        return match (command.get_name(), word.as_str()) {
+            ("evermind", word) => subcommand_tip(word),
+            ("lock", word) => subcommand_tip(word).or(is_key.then_some(RUN)),
+            ("freeze", _) => is_key.then_some(ADD_FREEZE),
+            ("cluster", "member" | "members" | "nodes" | "list" | "ls") => Some(MEMBERS),
             _ => None,
         };
     }
@@ -105,9 +160,16 @@ fn tip(command: &Command, error: &Error) -> Option<&'static str> {
             .get_arguments()
             .any(|argument| argument.get_long() == Some(flag))
     };
-    let mut tips = TIPS.into_iter();
+    let mut tips = TIPS.iter().copied();
     if let Some((_, _, tip)) = tips.find(|(words, flag, _)| words.contains(&&*word) && has(*flag)) {
         return Some(tip);
+    }
+    let name = command.get_name();
+    if name == "evermind" && (word == "--url" || URL_FLAGS.contains(&&*word)) {
+        return Some("use '--url URL,…' after the command, as in 'evermind lock list --url URL'");
+    }
+    if matches!(name, "list" | "top") && has("prefix") && !word.starts_with('-') {
+        return Some("use '--prefix TEXT' for the locks whose names start with this text");
     }
     let runs_command = command.get_arguments().any(Arg::is_last_set);
     (runs_command && error.get(ContextKind::SuggestedArg).is_none())

@@ -303,3 +303,10 @@ fn a_refused_adoption_does_not_release_the_lock() {
     ended.failed(1, "--max-hold");
     assert_eq!(node.paths(), ["acquire"]);
 }
+
+#[test]
+fn a_script_without_a_shell_leads_to_sh() {
+    let node = Node::new(obliging);
+    node.run(&["--", "true; true"]).failed(127, "sh -c");
+    node.run(&["--", "no-such-command"]).failed(127, "in PATH");
+}

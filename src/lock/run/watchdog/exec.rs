@@ -56,7 +56,11 @@ pub(in crate::lock) fn run(args: &Args) -> Result<ExitCode, Failure> {
     // processes that it cannot terminate.
     let error = Command::new(program).args(arguments).stdin(stdin).exec();
     let failure = Failure::new(format!("cannot run {}: {error}", program.display()));
+    let is_script = program.to_string_lossy().contains([' ', ';', '|', '&', '>']);
     Err(match error.kind() {
+        std::io::ErrorKind::NotFound if is_script => failure
+            .code(exit::NOT_FOUND)
+            .hint("no shell reads the command: to run a script, use `-- sh -c 'SCRIPT'`"),
         std::io::ErrorKind::NotFound => failure
             .code(exit::NOT_FOUND)
             .hint("check that it is installed and in PATH"),
