@@ -2,7 +2,7 @@
 //! operator also creates trust rules, and applies a file of them.
 
 mod apply;
-mod issue;
+mod operator;
 mod trust_rule;
 
 use std::io::{IsTerminal as _, Read as _};
@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use evermind_api::SecretKind;
-use evermind_client::{ApiKeyRequest, Client, Code, Error, NewApiKey, Response};
+use evermind_client::{ApiKeyRequest, Client, Code, DeletedApiKey, Error, NewApiKey, Response};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
@@ -57,16 +57,14 @@ enum TeamCommand {
         #[command(flatten)]
         terms: Terms,
         #[command(flatten)]
-        operator: issue::Args,
-        #[command(flatten)]
         common: TeamArgs,
         #[command(flatten)]
         rule: Box<trust_rule::Args>,
     },
-    /// List the licence's API keys (without their secrets)
+    /// List API keys (without their secrets)
     ///
-    /// The API key that `evermind dev` prints belongs to the built-in licence, whose keys
-    /// `evermind licences show` lists.
+    /// With a licence key, lists the keys of that licence. With the admin token, as under
+    /// `evermind dev`, lists the keys of every licence.
     List {
         #[command(flatten)]
         common: TeamArgs,
@@ -75,7 +73,10 @@ enum TeamCommand {
     ///
     /// All nodes reject the key immediately, and its waiting requests fail. Its locks expire with
     /// their leases, unless another key of the same tenant releases them first. Locks with more
-    /// than 24h left are listed. Deleting a key twice is not an error.
+    /// than 24h left are listed.
+    ///
+    /// Needs the licence key, or the admin token and the key's id. With the licence key or with
+    /// --licence, deleting a key twice is not an error.
     #[command(verbatim_doc_comment)]
     Delete {
         /// Id from `evermind keys list`, such as `key_7`; or the API key itself; or - to read the
@@ -122,6 +123,8 @@ struct TeamArgs {
         help = "Licence key, issued by the cluster's operator [env: EVERMIND_LICENCE_KEY=]"
     )]
     licence_key: Option<String>,
+    #[command(flatten)]
+    operator: operator::Args,
     /// Print the server's response as JSON
     #[arg(long)]
     json: bool,
@@ -130,9 +133,22 @@ struct TeamArgs {
 impl TeamArgs {
     /// Returns `true` if a licence key is set, even an empty one: a script that has failed to get
     /// its licence key must not get an API key of another tenant.
+    fn has_set_licence_key(&self) -> Result<bool, Failure> {
+        const VARIABLE: &str = "EVERMIND_LICENCE_KEY";
+        let is_blank = std::env::var_os(VARIABLE).is_some_and(|key| key.is_empty());
+        let is_set = self.nodes.variables()?(VARIABLE).is_some();
+        Ok(is_blank || is_set || self.licence_key.is_some())
+    }
+
+    /// Returns `true` if a licence key is set, or if a running `evermind dev` provides one.
     fn has_licence_key(&self) -> Result<bool, Failure> {
-        let is_blank = std::env::var_os("EVERMIND_LICENCE_KEY").is_some_and(|key| key.is_empty());
-        Ok(is_blank || self.licence_key.is_some() || self.nodes.licence_key()?.is_some())
+        Ok(self.has_set_licence_key()? || self.nodes.licence_key()?.is_some())
+    }
+
+    /// Returns a client for the requests that carry the licence key.
+    fn client(&self) -> Result<Client, Failure> {
+        let client = Client::without_key(self.nodes.urls()?).map_err(to_failure)?;
+        self.nodes.trusted_by(client.fail_fast())
     }
 
     fn licence_key(&self) -> Result<String, Failure> {
@@ -140,7 +156,7 @@ impl TeamArgs {
         match key.as_deref().map(str::trim) {
             Some(key) if !key.is_empty() => check(SecretKind::LicenceKey, key).map(str::to_owned),
             _ => Err(Failure::usage("no licence key given").hint(
-                "set --licence-key or EVERMIND_LICENCE_KEY; the operator issues a key with `evermind licences create`. With the admin token, use `evermind keys create`, `evermind licences show` and `evermind licences delete-key`",
+                "set --licence-key or EVERMIND_LICENCE_KEY, which the operator issues with `evermind licences create`; as the operator, set --admin-token-file or EVERMIND_ADMIN_TOKEN instead",
             )),
         }
     }
@@ -154,63 +170,86 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 }
 
 fn run_for_team(command: &TeamCommand) -> Result<ExitCode, Failure> {
-    let (TeamCommand::Create { common, .. }
-    | TeamCommand::List { common }
-    | TeamCommand::Delete { common, .. }) = command;
-    if let TeamCommand::Create {
-        terms,
-        operator,
-        rule,
-        ..
-    } = command
-    {
-        if let Some(request) = rule.request(terms)? {
-            return single_threaded()?.block_on(operator.create_rule(common, &request));
-        }
-        if let Some(client) = operator.client(common)? {
-            return single_threaded()?.block_on(operator.run(&client, terms, common.json));
+    let runtime = single_threaded()?;
+    match command {
+        TeamCommand::Create {
+            terms,
+            common,
+            rule,
+        } => runtime.block_on(create(common, terms, rule)),
+        TeamCommand::List { common } => runtime.block_on(list(common)),
+        TeamCommand::Delete { api_key, common } => {
+            let api_key = argument_or_stdin(api_key, std::io::stdin())?;
+            runtime.block_on(delete(common, &api_key))
         }
     }
-    let licence_key = &common.licence_key()?;
-    let client = Client::without_key(common.nodes.urls()?)
-        .map_err(to_failure)?
-        .fail_fast();
-    let client = common.nodes.trusted_by(client)?;
-    let runtime = single_threaded()?;
-    let outcome = match command {
-        TeamCommand::List { .. } => {
-            let reading = client.own_licence(licence_key);
-            let licence = runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, reading));
-            licence.map(|licence| Output {
-                text: key_table(&licence.value),
-                json: licence.body,
-            })
-        }
-        TeamCommand::Create { terms, .. } => {
-            let request = ApiKeyRequest {
-                licence_key: licence_key.clone(),
-                name: terms.name.clone(),
-                expires: terms.expires.clone(),
-                prefix: terms.prefix.clone(),
-                permissions: terms.permissions(),
-                soft_fail: false,
-            };
-            let creation = client.create_api_key(&request);
-            let created = runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, creation));
-            created.map(|created| {
-                let hint = format!("`evermind keys delete {}` deletes it", created.value.id);
-                announce(created, &hint)
-            })
-        }
-        TeamCommand::Delete { api_key, .. } => {
-            let api_key = argument_or_stdin(api_key, std::io::stdin())?;
-            let deletion = client.delete_api_key(licence_key, check(SecretKind::ApiKey, &api_key)?);
-            let deleted = runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, deletion));
-            let text = "deleted: every node rejects this API key now\n".to_owned();
-            deleted.map(|key| deleted_key::output(json!({ "deleted": true }), text, &key))
-        }
+}
+
+async fn create(
+    args: &TeamArgs,
+    terms: &Terms,
+    rule: &trust_rule::Args,
+) -> Result<ExitCode, Failure> {
+    if let Some(request) = rule.request(terms)? {
+        return args.operator.create_rule(args, &request).await;
+    }
+    if let Some(client) = args.operator.client(args, args.has_licence_key()?)? {
+        return args.operator.create(&client, terms, args.json).await;
+    }
+    let request = ApiKeyRequest {
+        licence_key: args.licence_key()?,
+        name: terms.name.clone(),
+        expires: terms.expires.clone(),
+        prefix: terms.prefix.clone(),
+        permissions: terms.permissions(),
+        soft_fail: false,
     };
-    output::print(common.json, outcome, failure)
+    let client = args.client()?;
+    let creation = client.create_api_key(&request);
+    let created = progress::wait_for(&client, NO_RESPONSE_YET, creation).await;
+    let outcome = created.map(|created| {
+        let hint = format!("`evermind keys delete {}` deletes it", created.value.id);
+        announce(created, &hint)
+    });
+    output::print(args.json, outcome, failure)
+}
+
+async fn list(args: &TeamArgs) -> Result<ExitCode, Failure> {
+    // The licence key of `evermind dev` would not find the API key that `dev` has printed.
+    if let Some(client) = args.operator.client(args, args.has_set_licence_key()?)? {
+        return args.operator.list(&client, args.json).await;
+    }
+    let (licence_key, client) = (args.licence_key()?, args.client()?);
+    let reading = client.own_licence(&licence_key);
+    let licence = progress::wait_for(&client, NO_RESPONSE_YET, reading).await;
+    let outcome = licence.map(|licence| Output {
+        text: key_table(&licence.value),
+        json: licence.body,
+    });
+    output::print(args.json, outcome, failure)
+}
+
+async fn delete(args: &TeamArgs, api_key: &str) -> Result<ExitCode, Failure> {
+    // The admin API has the key in its URL, so it takes only an id.
+    let is_id = api_key.starts_with("key_");
+    let has_licence_key = args.has_set_licence_key()? || (!is_id && args.has_licence_key()?);
+    match args.operator.client(args, has_licence_key)? {
+        Some(client) if is_id => return args.operator.delete(&client, api_key, args.json).await,
+        Some(_) => {
+            let failure = Failure::usage("the admin token deletes an API key only by its id");
+            return Err(failure.hint("`evermind keys list` shows the ids, such as key_7"));
+        }
+        None => {}
+    }
+    let (licence_key, client) = (args.licence_key()?, args.client()?);
+    let deletion = client.delete_api_key(&licence_key, check(SecretKind::ApiKey, api_key)?);
+    let outcome = progress::wait_for(&client, NO_RESPONSE_YET, deletion).await;
+    output::print(args.json, outcome.map(|key| deleted(&key)), failure)
+}
+
+fn deleted(key: &DeletedApiKey) -> Output {
+    let text = "deleted: every node rejects this API key now\n".to_owned();
+    deleted_key::output(json!({ "deleted": true }), text, key)
 }
 
 fn announce(created: Response<NewApiKey>, hint: &str) -> Output {

@@ -223,6 +223,8 @@ fn commands_find_a_running_dev_on_any_port() {
     let granted = command("lock acquire k --lease 10m --json").json();
     let token = granted["fencingToken"].as_u64().expect("a token");
     assert!(token > u32::MAX.into(), "tokens start from the clock");
+    let listed = command("keys list");
+    assert!(listed.stdout.contains("key_1"), "{listed:?}");
     for line in ["keys create", "licences list", "cluster", "doctor"] {
         let ended = command(line);
         assert!(ended.status.success(), "{line}: {ended:?}");

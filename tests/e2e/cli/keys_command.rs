@@ -423,3 +423,23 @@ fn a_limited_key_opens_its_own_locks_until_it_expires() {
         "{listed}"
     );
 }
+
+#[test]
+fn the_admin_token_creates_lists_and_deletes_the_keys_of_every_licence() {
+    let cluster = TestCluster::start_alone();
+    let keys = |words: &[&str]| operator(&cluster, &[&["keys"], words].concat());
+    output(&operator(&cluster, &["licences", "create", "--name", "a"]));
+    let created = keys(&["create", "--licence", "lic_2", "--json"]).json();
+    let [id, secret] = ["id", "apiKey"].map(|field| created[field].as_str().unwrap());
+
+    let listed = output(&keys(&["list"]));
+    assert!(listed.contains("key_1") && listed.contains(id), "{listed}");
+    let own = keys(&["list", "--licence", "lic_2", "--json"]).json();
+    assert_eq!(own["licences"][0]["keys"][0]["id"], id);
+
+    keys(&["delete", secret]).failed(USAGE, "only by its id");
+    output(&keys(&["delete", id]));
+    assert_eq!(cluster.client_with(1, secret).get("/v1/locks").status, 401);
+    keys(&["delete", id]).failed(NO_SUCH, "already be deleted");
+    output(&keys(&["delete", id, "--licence", "lic_2"]));
+}

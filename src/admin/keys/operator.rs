@@ -1,15 +1,17 @@
-//! `evermind keys create` with the admin token.
+//! `evermind keys create`, `list` and `delete` with the admin token.
 
 use std::process::ExitCode;
 
 use evermind_client::{
-    Client, Code, Error, IssueApiKeyRequest, LicenceInfo, LicenceStatus, TrustRuleRequest,
+    Client, Code, Error, IssueApiKeyRequest, LicenceInfo, LicenceStatus, Response,
+    TrustRuleRequest,
 };
-use evermind_process::exit::Failure;
+use evermind_process::escape;
+use evermind_process::exit::{Failure, NO_SUCH};
 use evermind_process::say;
 
-use super::{TeamArgs, Terms, announce, trust_rule};
-use crate::admin::licences::all_pages;
+use super::{TeamArgs, Terms, announce, deleted, trust_rule};
+use crate::admin::licences::{self, all_pages, key_table};
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::client_error::to_failure;
 use crate::cli::output::{self, Output};
@@ -18,8 +20,8 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 pub(super) struct Args {
-    /// Use the admin token to create the key for this licence, for example `lic_2` [default: the
-    /// licence of the licence key, or else the built-in licence, which has the cluster's first API key]
+    /// Use the admin token for this licence, for example `lic_2`. Without it, the admin token
+    /// creates a key of the built-in licence, and lists and deletes the keys of every licence
     #[arg(long, value_name = "ID", conflicts_with = "licence_key")]
     licence: Option<String>,
     #[command(flatten)]
@@ -28,12 +30,17 @@ pub(super) struct Args {
 
 impl Args {
     /// Returns a client with the admin token, or `None` if the command uses a licence key.
-    pub(super) fn client(&self, team: &TeamArgs) -> Result<Option<Client>, Failure> {
+    /// `has_licence_key` says whether a licence key that is not a flag takes precedence.
+    pub(super) fn client(
+        &self,
+        team: &TeamArgs,
+        has_licence_key: bool,
+    ) -> Result<Option<Client>, Failure> {
         let client = if team.licence_key.is_some() {
             None
         } else if self.licence.is_some() || self.token.has_flag() {
             Some(self.token.client(&team.nodes)?)
-        } else if team.has_licence_key()? {
+        } else if has_licence_key {
             None
         } else {
             self.token.client_if_given(&team.nodes)?
@@ -41,7 +48,7 @@ impl Args {
         Ok(client.map(Client::fail_fast))
     }
 
-    pub(super) async fn run(
+    pub(super) async fn create(
         &self,
         client: &Client,
         terms: &Terms,
@@ -59,7 +66,7 @@ impl Args {
         let creation = client.issue_api_key(&id, &request);
         let created = progress::wait_for(client, NO_RESPONSE_YET, creation).await;
         let outcome = created.map(|created| {
-            let delete = format!("evermind licences delete-key {id} {}", created.value.id);
+            let delete = format!("evermind keys delete --licence {id} {}", created.value.id);
             announce(
                 created,
                 &format!("its tenant is `{identity}`; `{delete}` deletes it"),
@@ -95,13 +102,77 @@ impl Args {
             let key = &created.value.id;
             trust_rule::warn(&created.value);
             say!("{key} of {id} accepts the matching tokens");
-            say!("hint: its tenant is `{identity}`; `evermind licences delete-key {id} {key}` deletes it");
+            say!("hint: its tenant is `{identity}`; `evermind keys delete --licence {id} {key}` deletes it");
             Output {
                 text: format!("{key}\n"),
                 json: created.body,
             }
         });
         output::print(team.json, outcome, trust_rule::failure)
+    }
+
+    pub(super) async fn list(&self, client: &Client, json: bool) -> Result<ExitCode, Failure> {
+        let reading = progress::wait_for(client, NO_RESPONSE_YET, self.licences(client));
+        let outcome = reading.await.map(|licences| {
+            let section = |licence: &Response<LicenceInfo>| {
+                let (id, name) = (&licence.value.id, escape::line(&licence.value.name));
+                format!("Licence {id} ({name}):\n{}", key_table(&licence.value))
+            };
+            let mut sections: Vec<_> = licences.iter().map(section).collect();
+            if sections.is_empty() {
+                sections.push("no licence has an API key\n".to_owned());
+            }
+            let bodies: Vec<_> = licences.iter().map(|it| it.body.trim()).collect();
+            Output {
+                json: format!(r#"{{"licences":[{}]}}"#, bodies.join(",")),
+                text: sections.join("\n"),
+            }
+        });
+        output::print(json, outcome, licences::failure)
+    }
+
+    /// Deletes the API key with the id `key`.
+    pub(super) async fn delete(
+        &self,
+        client: &Client,
+        key: &str,
+        json: bool,
+    ) -> Result<ExitCode, Failure> {
+        let deletion = async {
+            let licence = self.licence_of(client, key).await?;
+            let outcome = client.delete_licence_key(&licence, key).await;
+            output::print(json, outcome.map(|it| deleted(&it)), super::failure)
+        };
+        progress::wait_for(client, NO_RESPONSE_YET, deletion).await
+    }
+
+    /// Returns the id of the licence that has the API key `key`.
+    async fn licence_of(&self, client: &Client, key: &str) -> Result<String, Failure> {
+        if let Some(id) = &self.licence {
+            return Ok(id.clone());
+        }
+        let all = self.licences(client).await.map_err(licences::failure)?;
+        let has_key = |it: &LicenceInfo| it.keys.iter().flatten().any(|known| known.id == key);
+        let found = all.into_iter().map(|it| it.value).find(has_key);
+        found.map(|licence| licence.id).ok_or_else(|| {
+            Failure::new("no licence has this API key; it may already be deleted")
+                .hint("give the key's id, not its name; `evermind keys list` shows the ids")
+                .code(NO_SUCH)
+        })
+    }
+
+    /// Reads the licence of `--licence`, or else every licence that has an API key.
+    async fn licences(&self, client: &Client) -> Result<Vec<Response<LicenceInfo>>, Error> {
+        if let Some(id) = &self.licence {
+            return Ok(vec![client.licence(id).await?]);
+        }
+        // The list of licences has only the number of their keys.
+        let (_, listed) = all_pages(client).await?;
+        let mut read = Vec::new();
+        for licence in listed.iter().filter(|licence| licence.api_keys > 0) {
+            read.push(client.licence(&licence.id).await?);
+        }
+        Ok(read)
     }
 
     async fn licence(&self, client: &Client) -> Result<LicenceInfo, Failure> {
