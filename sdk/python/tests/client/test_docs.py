@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def readme_blocks(language: str) -> list[str]:
-    """Return the blocks up to the section on testing. The later sections have their own tests."""
+    """Return the blocks up to the section on testing, which has the last one."""
     text = re.match(r".*?\n## Testing\n.*?\n## ", (ROOT / "README.md").read_text(), re.DOTALL)
     assert text
     return re.findall(f"```{language}\n(.*?)```", text[0], re.DOTALL)
@@ -35,6 +35,12 @@ def test_the_readme_runs(evermind_cluster: DevCluster) -> None:
     output = run_code(evermind_cluster, "\n".join(readme_blocks("python")))
     assert "held shard/2" in output
     assert "10.0.0.7:8080" in output
+
+
+def test_the_lease_of_the_reference_runs(evermind_cluster: DevCluster) -> None:
+    page = (ROOT.parents[1] / "docs/reference/python.md").read_text()
+    code = re.findall("```python\n(.*?)```", page, re.DOTALL)[0]
+    run_code(evermind_cluster, "import evermind\nclient = evermind.Client()\n" + code)
 
 
 def test_the_plugin_serves_a_new_project(evermind_cluster: DevCluster, tmp_path: Path) -> None:
