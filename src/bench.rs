@@ -41,7 +41,6 @@ const DURATION_MAX: Duration = Duration::from_hours(1);
 /// Runs a closed loop: each client has one connection and sends its next request when the previous
 /// response arrives. The results include the overhead of the benchmark client.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 #[allow(clippy::struct_excessive_bools, reason = "each bool is a CLI flag")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -51,28 +50,35 @@ pub(crate) struct Args {
     clients: u32,
     /// Duration of the measurement; the `hold` workload stops earlier once it holds all its locks
     #[arg(long, value_parser = parse_duration, value_name = "TIME", default_value = "10s")]
+    #[arg(help = "Duration of the measurement", long_help)]
     duration: Duration,
     /// Number of locks
     /// [default: 10000 for cycle and extend, 1 for contended and fifo, 100000 for hold]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=4_000_000))]
+    #[arg(help = "Number of locks; the default depends on --workload", long_help)]
     keys: Option<u64>,
     /// Workload to run
     #[arg(long, value_enum, default_value_t = Workload::Cycle)]
     workload: Workload,
     /// Connect all clients to the leader instead of spreading them over the nodes
     #[arg(long)]
+    #[arg(help = "Connect all clients to the leader", long_help)]
     leader_only: bool,
     /// Omit the request headers that let the cluster detect and deduplicate retries
     #[arg(long)]
+    #[arg(help = "Omit the headers that deduplicate retries", long_help)]
     raw: bool,
     /// Deduplicate retries by the `Idempotency-Key` header, not by client id and operation number
     #[arg(long, conflicts_with = "raw")]
+    #[arg(help = "Deduplicate retries by `Idempotency-Key`", long_help)]
     idempotency_key: bool,
     /// Also write an SVG chart of throughput over time and latency percentiles
     #[arg(long, value_name = "FILE.svg", value_parser = parse_plot)]
+    #[arg(help = "Also write a chart of throughput and latency", long_help)]
     plot: Option<PathBuf>,
     /// Print JSON, with times in microseconds, and show no progress
     #[arg(long)]
+    #[arg(help = "Print JSON, with times in microseconds", long_help)]
     json: bool,
 }
 

@@ -23,6 +23,7 @@ pub(crate) struct Args {
     /// Only print the address. Use this on a shared machine, whose other users could read the
     /// ticket in the browser's command line
     #[arg(long)]
+    #[arg(help = "Only print the address", long_help)]
     print: bool,
     #[command(flatten)]
     connection: Connection,

@@ -45,11 +45,11 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// For a test fixture, run `evermind dev --port 0 --nodes 1 --json` and read one line from stdout.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Args {
     /// Base port: clients connect to base+1 to base+3, Redis clients to base+201 to base+203,
     /// and peers to base+11 to base+13; 0 selects free ports
     #[arg(long, default_value_t = 7600, value_parser = clap::value_parser!(u16).range(0..=65_332))]
+    #[arg(help = "Base port; 0 selects free ports", long_help)]
     port: u16,
     /// Number of nodes
     #[arg(long, value_name = "N", default_value = "3")]
@@ -57,26 +57,32 @@ pub(crate) struct Args {
     nodes: u16,
     /// IP address on which the nodes listen for clients; in a container, use 0.0.0.0
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
+    #[arg(help = "IP address to listen on", long_help)]
     host: IpAddr,
     /// Persistent data directory, reused on the next start. Each start creates a new API key and
     /// admin token; earlier API keys stay valid [default: a temporary directory]
-    #[arg(long, value_name = "DIR", verbatim_doc_comment)]
+    #[arg(long, value_name = "DIR")]
+    #[arg(help = "Keep the data in this directory", long_help)]
     data_dir: Option<PathBuf>,
     /// Request rate limit per licence and node, for example 100/s; extend and release have a
     /// separate limit, 10 times as high [default: no limit]
-    #[arg(long, value_name = "N/s", verbatim_doc_comment)]
+    #[arg(long, value_name = "N/s")]
+    #[arg(help = "Request rate limit per licence, such as 100/s", long_help)]
     rate_limit: Option<RateLimit>,
-    /// Allowed CORS origin; repeatable; * allows any [default: none]
-    #[arg(long, value_name = "SCHEME://HOST[:PORT],…", value_delimiter = ',')]
+    /// Allowed CORS origin, such as `https://app.example`; repeatable; * allows any [default: none]
+    #[arg(long, value_name = "ORIGIN,…", value_delimiter = ',')]
+    #[arg(help = "Allowed CORS origins; * allows any", long_help)]
     cors_origin: Vec<Origin>,
     /// Enable TLS with generated certificates
     #[arg(long)]
     tls: bool,
     /// Run a small example workload, to explore the web console
     #[arg(long)]
+    #[arg(help = "Run an example workload, for the web console", long_help)]
     demo: bool,
     /// Print one line of JSON instead of text when the cluster is ready
     #[arg(long)]
+    #[arg(help = "Print one line of JSON when the cluster is ready", long_help)]
     json: bool,
 }
 

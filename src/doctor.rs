@@ -36,15 +36,18 @@ pub(crate) struct Args {
     connection: StatusConnection,
     /// Configuration file of the node on this machine
     #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
+    #[arg(help = "The local node's settings", long_help)]
     config: Option<PathBuf>,
     /// Data directory of the node on this machine [default: from the node's settings]
     #[arg(long, value_name = "DIR")]
+    #[arg(help = "Data directory of the local node", long_help)]
     data_dir: Option<PathBuf>,
     /// Certificate of the node on this machine
     #[arg(long, value_name = "FILE")]
     tls_cert: Option<PathBuf>,
     /// CA certificate of the node on this machine; its expiry is checked too
     #[arg(long, value_name = "FILE")]
+    #[arg(help = "CA certificate of the local node", long_help)]
     tls_ca: Option<PathBuf>,
     /// Print the findings as JSON
     #[arg(long)]

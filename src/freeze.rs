@@ -27,12 +27,12 @@ use crate::lock::admin::Scope;
 /// The time limit of an extra read, such as [`covering`]. The command already has its result.
 const COVERING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Stop new grants on a lock or a prefix, for example to freeze deployments
+/// Stop new grants on a lock or a prefix, such as deployments
 ///
 /// A freeze takes effect at once, and needs no running process. Current holders can finish, and
 /// waiters keep their positions. When the freeze ends, the queues continue in order.
 #[derive(Debug, clap::Args)]
-#[command(after_help = help::FREEZE_TABLE)]
+#[command(after_long_help = help::FREEZE_TABLE)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -41,7 +41,9 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     Add(add::Args),
-    /// List the freezes and their waiters; with KEY or --prefix, only those that cover such a lock
+    /// List the freezes and their waiters
+    ///
+    /// With KEY or --prefix, lists only the freezes that cover such a lock.
     List(Selection),
     /// End your own freeze, or a colleague's
     ///

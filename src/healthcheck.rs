@@ -23,12 +23,15 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Args {
     /// Address of the node [default: from the node's settings, else node 1 of `evermind dev`]
     #[arg(long, value_name = "URL")]
+    #[arg(help = "Address of the node [default: from its settings]", long_help)]
     url: Option<String>,
     /// Configuration file of the node on this machine
     #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
+    #[arg(help = "The local node's settings", long_help)]
     config: Option<PathBuf>,
     /// CA certificate (PEM) for verifying an https:// node [default: from the node's settings]
     #[arg(long, value_name = "FILE")]
+    #[arg(help = "CA certificate (PEM) of the node", long_help)]
     ca_file: Option<PathBuf>,
 }
 

@@ -34,9 +34,9 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 
 const DEFAULT_LEASE: Duration = Duration::from_secs(10);
 
-/// Acquire, extend, release and show locks; run a command under a lock
+/// Run a command under a lock; acquire, release and show locks
 #[derive(Debug, clap::Args)]
-#[command(after_help = help::LOCK_TABLE)]
+#[command(after_long_help = help::LOCK_TABLE)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -45,12 +45,14 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Acquire a lock, waiting if it is held
+    #[command(after_help = "Example:\n  evermind lock acquire deploy --lease 10m --wait 1m")]
     Acquire {
         #[command(flatten)]
         lock: AcquireArgs,
         /// Hold the lock until this session ends, instead of for a lease; see `evermind session`
         #[arg(long, value_name = "ID", conflicts_with = "lease")]
         #[arg(env = "EVERMIND_SESSION", hide_env_values = true, value_parser = session_id::parse)]
+        #[arg(help = "Hold the lock in a session", long_help)]
         session: Option<String>,
         #[command(flatten)]
         common: ClientArgs,
@@ -68,6 +70,7 @@ enum Command {
         by: Option<Duration>,
         /// New remaining lease, shorter or longer: up to 366d, or `forever`
         #[arg(long, value_parser = duration::parse_lease, value_name = "TIME")]
+        #[arg(help = "New remaining lease, or `forever`", long_help)]
         lease: Option<Duration>,
         #[command(flatten)]
         common: ClientArgs,
@@ -82,9 +85,11 @@ enum Command {
         /// Release the lock now, but let no client acquire it for this long (up to 366d) or until
         /// its lease expires, whichever comes first; the command returns immediately
         #[arg(long, value_parser = duration::parse_hold_time, value_name = "TIME")]
+        #[arg(help = "Keep the lock closed for this long", long_help)]
         after: Option<Duration>,
         /// Result of the work, for the lock's history
         #[arg(long, value_parser = ["success", "failure"])]
+        #[arg(help = "Result of the work", long_help)]
         outcome: Option<String>,
         /// Note on the outcome; cut to 256 bytes
         #[arg(long, value_name = "TEXT", requires = "outcome")]
@@ -92,10 +97,11 @@ enum Command {
         #[command(flatten)]
         common: ClientArgs,
     },
-    /// Show a lock's holders, queue and freeze, what the holders wait for, and any deadlock
+    /// Show a lock's holders, queue and freeze, and any deadlock
     Show {
         /// Allow a stale read from the node's local state; shows only the holders
         #[arg(long, conflicts_with = "tenant")]
+        #[arg(help = "Allow a stale read; shows only the holders", long_help)]
         stale: bool,
         #[command(flatten)]
         target: admin::Target,
@@ -107,7 +113,7 @@ enum Command {
     Break(force::Args),
     /// Remove a waiter from a lock's queue
     Evict(admin::Evict),
-    /// Change the number of permits of a semaphore, even while it is in use
+    /// Change the number of permits of a semaphore, even in use
     Limit(admin::Limit),
     /// Stream lock events until interrupted
     Watch(watch::Args),
@@ -129,39 +135,52 @@ struct AcquireArgs {
     /// Lock names: 1 to 512 bytes without control characters. Multiple locks are acquired
     /// atomically
     #[arg(required = true, value_name = "KEY")]
+    #[arg(help = "Names of the locks, which are acquired together", long_help)]
     keys: Vec<String>,
     /// Acquire only one of the locks, whichever is free first; up to 64 names
     #[arg(long, conflicts_with_all = ["shared", "limit"])]
+    #[arg(help = "Acquire only one of the locks: the first free one", long_help)]
     any_of: bool,
     /// Time after which the lock expires unless it is extended: up to 366d, or `forever`. More than
     /// 24h needs an exclusive lock and the permission `long_lease` [default: 10s, or --max-hold if
     /// that is shorter]
     #[arg(long, value_parser = duration::parse_lease, value_name = "TIME")]
+    #[arg(help = "Time until the lock expires [default: 10s]", long_help)]
     lease: Option<Duration>,
     /// Maximum time to wait if the lock is held, or `forever`; 0 fails immediately [default: 5s]
     #[arg(long, value_parser = duration::parse_or_forever, value_name = "TIME")]
     #[arg(conflicts_with_all = ["retry_attempts", "retry_delay", "retry_jitter"])]
+    #[arg(help_heading = help::WAITING)]
+    #[arg(help = "Time to wait, or `forever` [default: 5s]", long_help)]
     wait: Option<Duration>,
     /// Number of retries, as in the HTTP API; an alternative to --wait
     #[arg(long, value_name = "N")]
+    #[arg(help_heading = help::WAITING)]
+    #[arg(help = "Number of retries, instead of --wait", long_help)]
     retry_attempts: Option<u32>,
     /// Delay before each retry
     #[arg(long, value_parser = duration::parse_delay, value_name = "TIME")]
+    #[arg(help_heading = help::WAITING)]
     retry_delay: Option<Duration>,
     /// Maximum random delay added to each retry
     #[arg(long, value_parser = duration::parse_delay, value_name = "TIME")]
+    #[arg(help_heading = help::WAITING)]
     retry_jitter: Option<Duration>,
     /// Grant the lock in order of arrival
     #[arg(long)]
+    #[arg(help_heading = help::WAITING)]
     fifo: bool,
     /// Holder id: 1 to 128 visible ASCII characters [default: random]
     #[arg(long)]
+    #[arg(help = "Holder id [default: random]", long_help)]
     uuid: Option<String>,
     /// Owner label shown to other clients; defaults to user@host:pid, or the subject of a JWT
     #[arg(long, value_name = "TEXT")]
+    #[arg(help = "Owner label [default: user@host:pid]", long_help)]
     owner: Option<String>,
     /// Metadata shown to other clients: a JSON object of up to 1024 bytes
     #[arg(long, value_name = "JSON", value_parser = parse_object)]
+    #[arg(help = "JSON object that other clients can read", long_help)]
     metadata: Option<Object>,
     #[command(flatten)]
     share: ShareArgs,

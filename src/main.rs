@@ -71,9 +71,14 @@ enum Command {
     Version,
 }
 
+/// Returns the definition of the command line, with its aliases and the layout of its help.
+fn definition() -> clap::Command {
+    cli::help::with_groups(cli::usage::with_aliases(Cli::command()))
+}
+
 fn main() -> ExitCode {
     abort_on_panic();
-    let mut definition = cli::usage::with_aliases(Cli::command());
+    let mut definition = definition();
     let words: Vec<_> = std::env::args_os().collect();
     let matches = cli::usage::parse(&mut definition, &words).unwrap_or_else(|error| error.exit());
     if let Err(failure) = cli::variables::check(&definition, &matches) {
@@ -129,7 +134,7 @@ mod tests {
     fn parse(line: &str) -> Result<String, String> {
         let words = ["evermind"].into_iter().chain(line.split(' '));
         let words: Vec<_> = words.map(Into::into).collect();
-        let matches = cli::usage::parse(&mut cli::usage::with_aliases(Cli::command()), &words);
+        let matches = cli::usage::parse(&mut definition(), &words);
         let matches = matches.map_err(|error| error.to_string())?;
         Cli::from_arg_matches(&matches).map_err(|error| error.to_string())?;
         Ok(matches.subcommand_name().unwrap_or_default().to_owned())
@@ -137,7 +142,7 @@ mod tests {
 
     #[test]
     fn no_name_or_alias_is_defined_twice() {
-        cli::usage::with_aliases(Cli::command()).debug_assert();
+        definition().debug_assert();
     }
 
     #[test]

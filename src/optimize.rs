@@ -38,6 +38,7 @@ pub(crate) struct Args {
         hide_default_value = true,
         conflicts_with = "key"
     )]
+    #[arg(help = "Analyse only the locks with this prefix", long_help)]
     prefix: String,
     /// Replay the recent acquires of KEY with other settings, such as `lease=3s,window=20s`
     ///
@@ -46,9 +47,11 @@ pub(crate) struct Args {
     /// `retries` defaults to the minimum needed to wait that long. The replay grants locks by the
     /// same rules as the server.
     #[arg(long, value_name = "SETTINGS", requires = "key")]
+    #[arg(help = "Replay KEY with other settings", long_help)]
     what_if: Option<Changes>,
     /// Show only the advice for this goal [default: all advice]
     #[arg(long, value_enum, conflicts_with = "what_if")]
+    #[arg(help = "Show only the advice for this goal", long_help)]
     goal: Option<Goal>,
     /// Print the result as JSON
     #[arg(long)]

@@ -24,16 +24,26 @@ use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::lock::{self, owner, session_id};
 
+const EXAMPLE: &str = "\
+Example:
+  evermind session run -- sh -ec '
+    evermind lock acquire shard-1
+    evermind lock acquire shard-2
+    ./migrate'";
+
+const ENVIRONMENT: &str = "The command's environment has the session id in EVERMIND_SESSION, and \
+    this connection in EVERMIND_BASE_URL, EVERMIND_API_KEY, EVERMIND_CA_FILE, EVERMIND_CERT_FILE \
+    and EVERMIND_KEY_FILE. A key command, or a file with a JWT, is passed in \
+    EVERMIND_API_KEY_COMMAND or EVERMIND_API_KEY_FILE instead. Unset EVERMIND_SESSION to acquire a \
+    lock with --lease.";
+
 /// Manage sessions, which keep many locks alive with one keep-alive
 ///
 /// Locks acquired inside `evermind session run`, or with `evermind lock acquire --session ID`, are
 /// held until the session expires or is closed.
 #[derive(Debug, clap::Args)]
-#[command(after_help = format!("Example:\n  \
-    evermind session run -- sh -ec '\n    \
-    evermind lock acquire shard-1\n    \
-    evermind lock acquire shard-2\n    \
-    ./migrate'\n\n{}", help::LOCK_TABLE))]
+#[command(after_help = EXAMPLE)]
+#[command(after_long_help = format!("{EXAMPLE}\n\n{}", help::LOCK_TABLE))]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -51,10 +61,8 @@ enum Command {
     /// be kept alive, or if this process dies. It is also terminated if the session is closed, or a
     /// keep-alive reports that one of its locks was force-released. It is not terminated when a
     /// lock reaches its --max-hold.
-    #[command(after_help = format!("The command's environment has the session id in \
-        EVERMIND_SESSION, and this connection in\nEVERMIND_BASE_URL, EVERMIND_API_KEY, \
-        EVERMIND_CA_FILE, EVERMIND_CERT_FILE and EVERMIND_KEY_FILE.\nA key command, or a file with a JWT, is \
-        passed in EVERMIND_API_KEY_COMMAND or\nEVERMIND_API_KEY_FILE instead. Unset EVERMIND_SESSION to acquire a lock with --lease.\n\n{}", help::RUN_TABLE))]
+    #[command(after_help = EXAMPLE)]
+    #[command(after_long_help = format!("{ENVIRONMENT}\n\n{}", help::RUN_TABLE))]
     Run {
         #[command(flatten)]
         terms: Terms,
@@ -83,7 +91,7 @@ enum Command {
     },
     /// List open sessions
     List(admin::List),
-    /// Force-close the sessions of other clients, and force-release their locks
+    /// Force-close the sessions of other clients, with their locks
     Break(admin::Break),
 }
 
@@ -91,10 +99,12 @@ enum Command {
 struct Terms {
     /// Time after which the session expires without a keep-alive, 1s to 24h
     #[arg(long, value_parser = parse_ttl, value_name = "TIME", default_value = "15s")]
+    #[arg(help = "Expiry without a keep-alive", long_help)]
     ttl: Duration,
     /// Owner label shown to other clients for the session's locks; defaults to user@host:pid, or
     /// the subject of a JWT
     #[arg(long, value_name = "TEXT")]
+    #[arg(help = "Owner label [default: user@host:pid]", long_help)]
     owner: Option<String>,
 }
 

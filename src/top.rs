@@ -37,6 +37,7 @@ pub(crate) struct Args {
     connection: StatusConnection,
     /// Read only locks whose names start with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(help = "Read only the locks with this prefix", long_help)]
     prefix: String,
 }
 

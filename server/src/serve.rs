@@ -33,27 +33,31 @@ use crate::settings::{Settings, layers};
 use crate::tls::{Credentials, Source};
 use crate::{cpu_limit, disk_space, logging, older_copy, open_files, shutdown};
 
+const SOURCES: &str = "Every setting can also be set by an environment variable \
+    (EVERMIND_DATA_DIR for --data-dir; EVERMIND_LOG also sets --log-level) or in the TOML file \
+    given with --config (data-dir = \"…\"). Flags override variables, and variables override the \
+    file. An unknown variable that starts with EVERMIND_ is an error. A node with a loopback \
+    address as its name listens only on loopback by default.\n\n\
+    SIGHUP reloads the log level, the rate limit, the monitored jobs, the admin and metrics \
+    tokens, and the TLS files.";
+
+const EXAMPLE: &str = "\
+To start a cluster on three machines:
+  evermind init a.example b.example c.example  # copy its node.toml to each
+  evermind serve --config node.toml            # on each machine
+  evermind cluster bootstrap                   # once, where you ran init";
+
 /// Run one node of a cluster
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Every setting can also be set by an environment variable (EVERMIND_DATA_DIR for --data-dir;\n\
-    EVERMIND_LOG also sets --log-level) or in the TOML file given with --config (data-dir = \"…\").\n\
-    Flags override variables, and variables override the file. An unknown variable that starts\n\
-    with EVERMIND_ is an error. A node with a loopback address as its name listens only on loopback\n\
-    by default.\n\n\
-    SIGHUP reloads the log level, the rate limit, the monitored jobs, the admin and metrics tokens,\n\
-    and the TLS files.\n\n\
-    To start a cluster on three machines:\n  \
-    evermind init a.example b.example c.example  # writes node.toml; copy it to each machine\n  \
-    evermind serve --config node.toml            # on each machine\n  \
-    evermind cluster bootstrap                   # once, where you ran init"
-)]
+#[command(after_help = EXAMPLE, after_long_help = format!("{SOURCES}\n\n{EXAMPLE}"))]
 pub struct Args {
     /// TOML configuration file, as from `evermind init`; its keys are the flag names
     #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
+    #[arg(help = "Configuration file", long_help)]
     config: Option<PathBuf>,
     /// Validate the settings and exit; changes nothing, and works beside a running node
     #[arg(long)]
+    #[arg(help = "Validate the settings and exit", long_help)]
     check: bool,
     #[command(flatten)]
     settings: Settings,

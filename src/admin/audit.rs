@@ -23,17 +23,19 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// The cluster keeps the last 65,536 events; `evermind serve --audit-log` also writes them to a
 /// file.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Args {
     /// Maximum number of events to show; with --follow, per request
     #[arg(long, short = 'n', value_name = "N", default_value_t = 100)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=1000))]
+    #[arg(help = "Number of events to show", long_help)]
     page_size: u16,
     /// Show only events after this event id [default: the latest events]
     #[arg(long, value_name = "ID")]
+    #[arg(help = "Show only the events after this id", long_help)]
     after: Option<u64>,
     /// Keep printing new events until interrupted, also through an outage
     #[arg(long, short)]
+    #[arg(help = "Keep printing new events", long_help)]
     follow: bool,
     #[command(flatten)]
     connection: AdminConnection,

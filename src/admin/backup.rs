@@ -43,7 +43,6 @@ pub(crate) use recover::{Args as RecoverArgs, run as recover};
 /// For S3-compatible storage, use `s3://BUCKET/KEY` as the file, and set `AWS_ACCESS_KEY_ID`,
 /// `AWS_SECRET_ACCESS_KEY`, and `AWS_REGION` or `AWS_ENDPOINT_URL`. `AWS_CA_BUNDLE` names a private CA.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -56,7 +55,6 @@ enum Command {
     /// The backup is written to a temporary file, verified, and then renamed to FILE. An existing
     /// FILE is replaced only if it is a regular file. If FILE is - or a URL, the backup is verified
     /// in memory and then written to stdout or uploaded.
-    #[command(verbatim_doc_comment)]
     Save {
         /// Output file, `s3://BUCKET/KEY`, or - for stdout
         file: PathBuf,

@@ -31,7 +31,7 @@ use crate::cli::status_connection::StatusConnection;
 /// different clusters, or if the status cannot be determined: the URLs must reach the leader or
 /// every voter.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, args_conflicts_with_subcommands = true)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Option<Command>,

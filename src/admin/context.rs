@@ -14,14 +14,14 @@ use crate::cli::contexts::{Context, Contexts};
 use crate::cli::target::{CONTEXT_VARIABLE, URL_VARIABLE};
 use crate::cli::{output, shell, table};
 
-/// Save the addresses and credentials of clusters, and switch between them
+/// Save the addresses and credentials of clusters
 ///
 /// `evermind init` creates a context. Without a subcommand, lists the contexts.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "\
-A command takes its URLs from the first of: --url, --context, EVERMIND_BASE_URL, EVERMIND_CONTEXT,
-the current context, a running `evermind dev`. It takes each credential and the CA from the first
-of: a flag, a variable, the context. A context's credentials are sent only to its own URLs. If
+#[command(after_long_help = "\
+A command takes its URLs from the first of: --url, --context, EVERMIND_BASE_URL, EVERMIND_CONTEXT, \
+the current context, a running `evermind dev`. It takes each credential and the CA from the first \
+of: a flag, a variable, the context. A context's credentials are sent only to its own URLs. If \
 --context overrides EVERMIND_BASE_URL, the credentials and the CA in variables are ignored too.
 
 The file is ~/.config/evermind/contexts.toml; XDG_CONFIG_HOME and EVERMIND_CONTEXTS_FILE move it.")]
@@ -53,6 +53,7 @@ enum Command {
         name: Option<String>,
         /// Use no context: commands then find a running `evermind dev`
         #[arg(long, conflicts_with = "name")]
+        #[arg(help = "Use no context", long_help)]
         none: bool,
     },
     /// Save a new context, and make it the current one
@@ -73,7 +74,9 @@ enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Print a context with its API key, for a teammate's `evermind context add NAME --from FILE`
+    /// Print a context with its API key, for a teammate
+    ///
+    /// The teammate saves the context with `evermind context add NAME --from FILE`.
     Export {
         #[command(flatten)]
         name: Name,
@@ -81,7 +84,7 @@ enum Command {
         #[arg(long)]
         admin: bool,
     },
-    /// Print the URLs and the API key as NAME=VALUE lines, for an application
+    /// Print the URLs and the API key as NAME=VALUE lines
     Env(Name),
     /// Print the CA certificates (PEM), for an application
     Ca(Name),
@@ -91,6 +94,7 @@ enum Command {
 struct Name {
     /// Name of the context [default: the current context]
     #[arg(env = CONTEXT_VARIABLE, hide_env_values = true)]
+    #[arg(help = "Name of the context", long_help)]
     name: Option<String>,
 }
 

@@ -23,24 +23,29 @@ use crate::cli::shell;
 pub(crate) struct Args {
     /// The machines of the initial members, usually three, by DNS name or IP address
     #[arg(required = true, value_name = "HOST[:PEERPORT]")]
+    #[arg(help = "Hosts of the initial members, usually three", long_help)]
     nodes: Vec<PeerAddress>,
     /// File to write, with mode 0600; an existing file is never replaced
     #[arg(long, value_name = "FILE", default_value = "node.toml")]
+    #[arg(help = "File to write", long_help)]
     out: PathBuf,
     /// Name of the context to save
     #[arg(long, value_name = "NAME", default_value = "default")]
     context: String,
     /// Another name for the nodes' certificates, such as a load balancer; repeatable
     #[arg(long, value_name = "NAME")]
+    #[arg(help = "Another name for the certificates; repeatable", long_help)]
     tls_name: Vec<TlsName>,
     /// The nodes' URLs from outside, such as from a Docker host
     ///
     /// Give one URL for each node, in their order. `context env`, `context export` and `console`
     /// print these URLs. A node's certificate has the host of its --advertise-http.
     #[arg(long, value_name = "URL,…", value_delimiter = ',')]
+    #[arg(help = "The nodes' URLs from outside, as from a Docker host", long_help)]
     public_url: Vec<Endpoint>,
     /// Also accept Redis lock clients, with TLS, on port 7800
     #[arg(long)]
+    #[arg(help = "Also accept Redis lock clients, on port 7800", long_help)]
     redis: bool,
     /// Succeed and change nothing if the file exists
     #[arg(long)]

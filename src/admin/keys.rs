@@ -29,7 +29,7 @@ const PERMISSIONS: [&str; 5] = ["acquire", "read", "force", "long_lease", "freez
 
 /// Create, list and delete API keys and trust rules
 #[derive(Debug, clap::Args)]
-#[command(after_help = help::KEYS_TABLE)]
+#[command(after_long_help = help::KEYS_TABLE)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -77,10 +77,10 @@ enum TeamCommand {
     ///
     /// Needs the licence key, or the admin token and the key's id. With the licence key or with
     /// --licence, deleting a key twice is not an error.
-    #[command(verbatim_doc_comment)]
     Delete {
         /// Id from `evermind keys list`, such as `key_7`; or the API key itself; or - to read the
         /// key from stdin and keep it out of the process list
+        #[arg(help = "Id such as `key_7`, the API key itself, or - for stdin", long_help)]
         api_key: String,
         #[command(flatten)]
         common: TeamArgs,
@@ -95,15 +95,18 @@ struct Terms {
     name: Option<String>,
     /// Expiry date, for example 2027-12-31 [default: never]
     #[arg(long, value_name = "DATE")]
+    #[arg(help = "Expiry date, such as 2027-12-31 [default: never]", long_help)]
     expires: Option<String>,
     /// Restrict the key to locks whose names start with this prefix
     #[arg(long, value_name = "TEXT")]
+    #[arg(help = "Restrict the key to the locks with this prefix", long_help)]
     prefix: Option<String>,
     /// Permission to grant (repeatable): acquire (includes extend and release), read, force (break
     /// locks and evict waiters), long_lease (leases above 24h), or freeze (add and remove freezes)
     #[allow(clippy::doc_markdown, reason = "help text for a terminal")]
     /// [default: acquire and read]
     #[arg(long, value_name = "PERMISSION", value_parser = PERMISSIONS)]
+    #[arg(help = "Permission to grant; repeatable", long_help)]
     allow: Vec<String>,
 }
 
@@ -120,8 +123,9 @@ struct TeamArgs {
     #[arg(long = "licenceKey", short = 'l', visible_alias = "licence-key")]
     #[arg(
         value_name = "KEY",
-        help = "Licence key, issued by the cluster's operator [env: EVERMIND_LICENCE_KEY=]"
+        long_help = "Licence key, issued by the cluster's operator [env: EVERMIND_LICENCE_KEY=]"
     )]
+    #[arg(help = "Licence key")]
     licence_key: Option<String>,
     #[command(flatten)]
     operator: operator::Args,

@@ -28,7 +28,7 @@ const ID: &str = "Licence id, for example lic_2; see `evermind licences list`";
 
 /// Issue, show, update and revoke licences
 #[derive(Debug, clap::Args)]
-#[command(after_help = help::KEYS_TABLE)]
+#[command(after_long_help = help::KEYS_TABLE)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -40,7 +40,6 @@ enum Command {
     ///
     /// A team creates its own API keys with the licence key (`evermind keys create`). Only the
     /// licence key is written to stdout.
-    #[command(verbatim_doc_comment)]
     Create {
         #[command(flatten)]
         licence: LicenceArgs,
@@ -63,7 +62,7 @@ enum Command {
     ///
     /// The licence keeps its keys, tenant and usage. Setting a later expiry renews an expired
     /// licence; a revoked licence cannot be updated. Prints the updated licence.
-    #[command(verbatim_doc_comment)]
+    #[command(override_usage = "evermind licences update [OPTIONS] <ID>")]
     Update {
         #[arg(help = ID)]
         id: String,
@@ -76,7 +75,6 @@ enum Command {
     ///
     /// Use this for a key whose secret is lost, or for a bootstrap key (a key given to a node at
     /// startup). A deleted bootstrap key stays deleted even if a node is restarted with it.
-    #[command(verbatim_doc_comment)]
     DeleteKey {
         #[arg(help = ID)]
         id: String,
@@ -90,7 +88,6 @@ enum Command {
     /// All nodes reject the licence's API keys immediately, and their waiting requests fail. Their
     /// locks expire with their leases. The command lists the locks with more than 24h left, and the
     /// freezes of the tenant that have no end.
-    #[command(verbatim_doc_comment)]
     Revoke {
         #[arg(help = ID)]
         id: String,
@@ -103,19 +100,24 @@ enum Command {
 struct LicenceArgs {
     /// Display name: 1 to 128 bytes without control characters
     #[arg(long)]
+    #[arg(help = "Display name", long_help)]
     name: String,
     /// Tenant (lock namespace) of the licence's API keys: 1 to 64 letters, digits, _ and -
     /// [default: a new tenant]
-    #[arg(long, value_name = "TENANT", verbatim_doc_comment)]
+    #[arg(long, value_name = "TENANT")]
+    #[arg(help = "Tenant of its API keys [default: a new tenant]", long_help)]
     tenant: Option<String>,
     /// Quota of acquire attempts per period [default: unlimited]
     #[arg(long, value_name = "N")]
+    #[arg(help = "Acquire attempts per period [default: unlimited]", long_help)]
     quota: Option<u64>,
     /// Quota period: usage resets each calendar month (UTC), or never
     #[arg(long, value_enum, default_value = "month")]
+    #[arg(help = "Quota period", long_help)]
     period: Period,
     /// Expiry time: 2027-01-31 (midnight UTC) or 2027-01-31T12:00:00Z [default: never]
-    #[arg(long, value_name = "DATE", verbatim_doc_comment)]
+    #[arg(long, value_name = "DATE")]
+    #[arg(help = "Expiry, such as 2027-01-31 [default: never]", long_help)]
     expires: Option<String>,
 }
 

@@ -28,6 +28,7 @@ enum Command {
     Rotate {
         /// The nodes' file; it is changed in place
         #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
+        #[arg(help = "The nodes' file", long_help)]
         config: PathBuf,
     },
     /// Show the subject, expiry, names and fingerprint of certificates

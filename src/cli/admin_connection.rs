@@ -10,6 +10,7 @@ use evermind_process::secret;
 
 use super::client_error::to_failure;
 use super::connection::Nodes;
+use super::help;
 
 const TOKEN: &str = "EVERMIND_ADMIN_TOKEN";
 const TOKEN_FILE: &str = "EVERMIND_ADMIN_TOKEN_FILE";
@@ -29,14 +30,18 @@ pub(crate) struct AdminToken {
         long,
         value_name = "TOKEN",
         conflicts_with = "admin_token_file",
-        help = "Admin token; prefer --admin-token-file [env: EVERMIND_ADMIN_TOKEN=]"
+        long_help = "Admin token; prefer --admin-token-file [env: EVERMIND_ADMIN_TOKEN=]"
     )]
+    #[arg(help = "Admin token, or EVERMIND_ADMIN_TOKEN")]
+    #[arg(help_heading = help::CONNECTION)]
     admin_token: Option<String>,
     #[arg(
         long,
         value_name = "FILE",
-        help = "File that contains the admin token [env: EVERMIND_ADMIN_TOKEN_FILE=]"
+        long_help = "File that contains the admin token [env: EVERMIND_ADMIN_TOKEN_FILE=]"
     )]
+    #[arg(help = "File that contains the admin token")]
+    #[arg(help_heading = help::CONNECTION)]
     admin_token_file: Option<PathBuf>,
 }
 

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use evermind_client::ClientCertificate;
 use evermind_process::exit::Failure;
 
+use super::help;
+
 const CERT_FILE: &str = "EVERMIND_CERT_FILE";
 const KEY_FILE: &str = "EVERMIND_KEY_FILE";
 const HINT: &str = "set --cert-file or EVERMIND_CERT_FILE to a PEM certificate, and --key-file or EVERMIND_KEY_FILE to its private key";
@@ -16,13 +18,17 @@ type Files = [(&'static str, Option<PathBuf>); 2];
 pub(super) struct CertificateArgs {
     #[arg(long, value_name = "FILE")]
     #[arg(
-        help = "Client certificate (PEM) for a gateway that requires one [env: EVERMIND_CERT_FILE=]"
+        long_help = "Client certificate (PEM) for a gateway that requires one [env: EVERMIND_CERT_FILE=]"
     )]
+    #[arg(help = "Client certificate (PEM) for a gateway")]
+    #[arg(help_heading = help::CONNECTION)]
     cert_file: Option<PathBuf>,
     #[arg(long, value_name = "FILE")]
     #[arg(
-        help = "Private key (PEM) of --cert-file [default: the key in that file] [env: EVERMIND_KEY_FILE=]"
+        long_help = "Private key (PEM) of --cert-file [default: the key in that file] [env: EVERMIND_KEY_FILE=]"
     )]
+    #[arg(help = "Private key (PEM) of --cert-file")]
+    #[arg(help_heading = help::CONNECTION)]
     key_file: Option<PathBuf>,
 }
 

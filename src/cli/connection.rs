@@ -12,6 +12,7 @@ use evermind_process::secret;
 use super::client_certificate::CertificateArgs;
 use super::client_error::to_failure;
 use super::contexts::{Context, Contexts};
+use super::help;
 use super::key_command::{self, API_KEY_COMMAND};
 use super::known_cluster;
 use super::running_dev::RunningDev;
@@ -34,7 +35,7 @@ const CA_FILE: &str = "EVERMIND_CA_FILE";
 pub(crate) struct Nodes {
     #[arg(id = "cluster_url", long = "url", value_name = "URL,…")]
     #[arg(
-        help = "Comma-separated node addresses [env: EVERMIND_BASE_URL=]",
+        help = "Node addresses, or EVERMIND_BASE_URL",
         long_help = "Comma-separated node addresses. Most requests go to a random node, and \
         fail over to another node if it is down or slow.\n\
         The default is the current context, or else a running `evermind dev`.\n\
@@ -42,15 +43,20 @@ pub(crate) struct Nodes {
         proxy, except for loopback.\n\n\
         [env: EVERMIND_BASE_URL=]"
     )]
+    #[arg(help_heading = help::CONNECTION)]
     url: Vec<String>,
     #[arg(id = "cluster_context", long = "context", value_name = "NAME")]
-    #[arg(help = "Saved cluster and credentials; see `evermind context` [env: EVERMIND_CONTEXT=]")]
+    #[arg(long_help = "Saved cluster and credentials; see `evermind context` [env: EVERMIND_CONTEXT=]")]
+    #[arg(help = "Saved cluster; see `evermind context`")]
+    #[arg(help_heading = help::CONNECTION)]
     context: Option<String>,
     #[arg(long, value_name = "FILE")]
     #[arg(
-        help = "CA certificate (PEM) for verifying https:// nodes [default: the context's CA, \
+        long_help = "CA certificate (PEM) for verifying https:// nodes [default: the context's CA, \
         or else the system trust store] [env: EVERMIND_CA_FILE=]"
     )]
+    #[arg(help = "CA certificate (PEM) of the nodes")]
+    #[arg(help_heading = help::CONNECTION)]
     ca_file: Option<PathBuf>,
     #[command(flatten)]
     certificate: Box<CertificateArgs>,
@@ -207,22 +213,28 @@ pub(crate) struct Connection {
         long,
         value_name = "KEY",
         conflicts_with = "api_key_file",
-        help = "API key; prefer --api-key-file [env: EVERMIND_API_KEY=]"
+        long_help = "API key; prefer --api-key-file [env: EVERMIND_API_KEY=]"
     )]
+    #[arg(help = "API key, or EVERMIND_API_KEY")]
+    #[arg(help_heading = help::CONNECTION)]
     api_key: Option<String>,
     #[arg(
         long,
         value_name = "FILE",
-        help = "File that contains the API key or a JWT; read again when it changes [env: EVERMIND_API_KEY_FILE=]"
+        long_help = "File that contains the API key or a JWT; read again when it changes [env: EVERMIND_API_KEY_FILE=]"
     )]
+    #[arg(help = "File that contains the API key or a JWT")]
+    #[arg(help_heading = help::CONNECTION)]
     api_key_file: Option<PathBuf>,
     #[arg(
         long,
         value_name = "COMMAND",
         conflicts_with_all = ["api_key", "api_key_file"],
-        help = "Shell command that prints a JWT or an API key; run again before the JWT expires, \
+        long_help = "Shell command that prints a JWT or an API key; run again before the JWT expires, \
         and after a 401 [env: EVERMIND_API_KEY_COMMAND=]"
     )]
+    #[arg(help = "Command that prints a JWT or an API key")]
+    #[arg(help_heading = help::CONNECTION)]
     api_key_command: Option<String>,
     /// The key as it was first read. The file may be a pipe, which can be read only once.
     #[arg(skip)]

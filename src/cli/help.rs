@@ -1,4 +1,52 @@
-//! Help texts that several subcommands share.
+//! The layout of the help, and the texts that several subcommands share.
+//!
+//! Under `-h`, every flag has one line of at most 80 columns. A flag whose doc comment is longer
+//! has `#[arg(help = "…", long_help)]`, which keeps the comment for `--help` and the manual.
+
+use std::fmt::Write as _;
+
+use clap::Command;
+
+// The headings of flags.
+pub(crate) const WAITING: &str = "Waiting";
+pub(crate) const SHARING: &str = "Shared locks and semaphores";
+pub(crate) const COMMAND: &str = "Running the command";
+pub(crate) const CONNECTION: &str = "Connection";
+
+/// The commands of `evermind`, under their headings.
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Use locks", &["lock", "freeze", "session", "elect"]),
+    ("Start a cluster", &["dev", "init", "serve"]),
+    (
+        "Observe a cluster",
+        &["console", "top", "doctor", "optimize", "audit"],
+    ),
+    (
+        "Administer a cluster",
+        &["cluster", "keys", "licences", "backup", "tls"],
+    ),
+    (
+        "Other commands",
+        &["context", "bench", "healthcheck", "completions", "man"],
+    ),
+];
+
+/// Lists the commands of `evermind` in groups. clap has only one heading for all subcommands.
+pub(crate) fn with_groups(cli: Command) -> Command {
+    let styles = cli.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    for (heading, names) in GROUPS {
+        let _ = writeln!(template, "\n{header}{heading}:{header:#}");
+        for command in names.iter().filter_map(|name| cli.find_subcommand(name)) {
+            let name = command.get_name();
+            let about = command.get_about().cloned().unwrap_or_default();
+            let _ = writeln!(template, "  {literal}{name:<11}{literal:#}  {about}");
+        }
+    }
+    let _ = writeln!(template, "\n{header}Options:{header:#}");
+    cli.help_template(template + "{options}{after-help}")
+}
 
 /// The exit codes in `evermind lock --help`.
 pub(crate) const LOCK_TABLE: &str = "\
@@ -6,12 +54,12 @@ Exit codes:
   0    success
   1    any other error
   2    invalid arguments
-  3    the lock is not held, or not by this uuid; the session has expired or was closed
+  3    the lock is not held, or not by this uuid; the session has ended
   69   no node is reachable, there is no leader, or the outcome is unknown
   75   not acquired: the wait timed out or was evicted, or a limit was reached;
        run: only that the lock is held or frozen
-  76   run: the lock or session was lost while the command ran; the command was terminated
-  77   the API key or its licence was rejected, or the licence's quota is used up
+  76   run: the lock or session was lost, and the command was terminated
+  77   the API key or its licence was rejected, or the quota is used up
   126  run: the command cannot be executed
   127  run: command not found
   else run: the command's own exit code, or 128 + the signal that killed it";
@@ -36,10 +84,10 @@ Exit codes:
   1    any other error, or background processes were terminated after --linger
   2    invalid arguments
   3    the session has expired or was closed
-  69   the cluster is unavailable, a limit was reached, or the lock was left held
+  69   the cluster is unavailable, a limit was reached, or the lock stayed held
   75   the lock is held or frozen; the command did not run
-  76   the lock or session was lost while the command ran; the command was terminated
-  77   the API key or its licence was rejected, or the licence's quota is used up
+  76   the lock or session was lost, and the command was terminated
+  77   the API key or its licence was rejected, or the quota is used up
   126  the command cannot be executed
   127  command not found
   else the command's own exit code, or 128 + the signal that killed it";
@@ -54,3 +102,65 @@ Exit codes:
   69   no node is reachable, there is no leader, or the outcome is unknown
   75   too many requests, or a limit was reached
   77   the licence key or the admin token was rejected";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const COLUMNS: usize = 80;
+
+    /// Returns `command` and its visible subcommands, at every depth.
+    fn visible(command: &Command) -> Vec<Command> {
+        let inner = command.get_subcommands();
+        let inner = inner.filter(|inner| !inner.is_hide_set() && inner.get_name() != "help");
+        let mut all = vec![command.clone()];
+        all.extend(inner.flat_map(visible));
+        all
+    }
+
+    fn commands() -> Vec<Command> {
+        let mut cli = crate::definition();
+        cli.build();
+        visible(&cli)
+    }
+
+    fn too_wide(text: &str) -> impl Iterator<Item = &str> {
+        text.lines().filter(|line| line.chars().count() > COLUMNS)
+    }
+
+    #[test]
+    fn every_short_help_fits_80_columns_with_one_line_for_each_flag() {
+        let mut faults = Vec::new();
+        for command in commands() {
+            let render = |width| command.clone().term_width(width).render_help().to_string();
+            // A width of 0 turns the wrapping off.
+            let (wrapped, whole) = (render(COLUMNS), render(0));
+            let is_same = wrapped.split_whitespace().eq(whole.split_whitespace());
+            assert!(is_same, "a word is broken:\n{wrapped}");
+            // Only a list of values may continue on the next line.
+            let long = too_wide(&whole).filter(|line| !line.contains("[possible values: "));
+            faults.extend(long.chain(too_wide(&wrapped)).map(str::to_owned));
+        }
+        assert!(faults.is_empty(), "shorten:\n{}", faults.join("\n"));
+    }
+
+    #[test]
+    fn no_table_or_example_of_a_long_help_is_wrapped() {
+        for command in commands() {
+            let after = command.get_after_long_help().cloned().unwrap_or_default();
+            let after = after.to_string();
+            assert_eq!(too_wide(&after).find(|line| line.starts_with(' ')), None);
+        }
+    }
+
+    #[test]
+    fn every_command_is_in_one_group() {
+        let cli = crate::definition();
+        let shown = cli.get_subcommands().filter(|inner| !inner.is_hide_set());
+        let mut shown: Vec<_> = shown.map(Command::get_name).collect();
+        let mut grouped = GROUPS.map(|(_, names)| names).concat();
+        shown.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, shown);
+    }
+}

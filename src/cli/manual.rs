@@ -13,7 +13,8 @@ use super::output;
 /// Print the completion script for a shell
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  evermind completions bash > ~/.local/share/bash-completion/completions/evermind
+  evermind completions bash \\
+    > ~/.local/share/bash-completion/completions/evermind
   evermind completions zsh > ~/.zfunc/_evermind
   evermind completions fish > ~/.config/fish/completions/evermind.fish")]
 pub(crate) struct Completions {

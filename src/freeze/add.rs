@@ -29,6 +29,8 @@ const REASON_BYTES_MAX: usize = 256;
 /// Needs an API key with the permission `freeze`, or the admin token and --tenant. To show the
 /// holders or to wait for them, the API key also needs `read`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  \
+    evermind freeze add --prefix deploy/ --reason 'the sale' --until 3d")]
 pub(super) struct Args {
     #[command(flatten)]
     target: Target,
@@ -36,6 +38,7 @@ pub(super) struct Args {
     /// acquires the member, so it needs an API key that also has the permission `acquire`
     #[arg(long, value_name = "KEY", num_args = 1..)]
     #[arg(conflicts_with_all = ["key", "prefix", "all", "replace", "tenant"])]
+    #[arg(help = "Instead of KEY: one free member of this pool", long_help)]
     pub(super) any_of: Vec<String>,
     /// Reason, shown to other clients; up to 256 bytes
     #[arg(long, value_name = "TEXT", value_parser = parse_reason)]
@@ -43,18 +46,22 @@ pub(super) struct Args {
     reason: Option<String>,
     /// Person or team to ask about the freeze; defaults to user@host, or the subject of a JWT
     #[arg(long, value_name = "TEXT")]
+    #[arg(help = "Person or team to ask [default: user@host]", long_help)]
     owner: Option<String>,
     /// End of the freeze, within 366 days: a time from now (3d), a date (2027-01-31, meaning midnight
     /// UTC), a timestamp (2027-01-31T09:00:00+01:00) or `forever` [default: no expiry]
     #[arg(long, value_name = "TIME", value_parser = parse_end)]
+    #[arg(help = "End, such as 3d or 2027-01-31 [default: none]", long_help)]
     until: Option<End>,
     /// Change an existing freeze without a gap. It keeps its end, reason and owner unless you pass
     /// new ones
     #[arg(long)]
+    #[arg(help = "Change an existing freeze without a gap", long_help)]
     replace: bool,
     /// Wait up to this long, or `forever`, until the current holders have finished. The freeze stays
     /// if they have not. With --any-of: the maximum time to wait for a free member, by default 5s
     #[arg(long, value_parser = duration::parse_or_forever, value_name = "TIME")]
+    #[arg(help = "Wait until the current holders have finished", long_help)]
     pub(super) wait: Option<Duration>,
     #[command(flatten)]
     pub(super) scope: Scope,

@@ -13,6 +13,7 @@ pub(super) struct Target {
     key: Option<String>,
     /// Instead of KEY: every lock whose name starts with this text, such as deploy/
     #[arg(long, value_name = "TEXT")]
+    #[arg(help = "Instead of KEY: every lock with this prefix", long_help)]
     prefix: Option<String>,
     /// Instead of KEY: every lock of the tenant
     #[arg(long)]

@@ -32,6 +32,7 @@ pub(crate) struct Scope {
     /// Tenant (namespace) of the lock, as printed by `licences list`; authenticates with the
     /// admin token instead of an API key
     #[arg(long)]
+    #[arg(help = "Tenant of the lock; uses the admin token", long_help)]
     pub(crate) tenant: Option<String>,
     #[command(flatten)]
     pub(crate) connection: Connection,
@@ -137,6 +138,7 @@ pub(super) struct Evict {
     pub(super) target: Target,
     /// Ticket number of the waiter to remove, as printed by `lock waiters`
     #[arg(long, value_name = "N")]
+    #[arg(help = "Ticket of the waiter, from `lock waiters`", long_help)]
     ticket: u64,
 }
 
@@ -146,11 +148,12 @@ pub(super) struct Limit {
     pub(super) target: Target,
     /// New number of permits, 1 to 1000000; overrides the limit that clients send
     #[arg(value_name = "N", value_parser = parse_limit)]
+    #[arg(help = "New number of permits, 1 to 1000000", long_help)]
     limit: u32,
 }
 
 fn parse_limit(text: &str) -> Result<u32, &'static str> {
-    match text.parse() {
+    match text.parse::<u32>() {
         Ok(0) => Err("to pause a semaphore, use `evermind freeze add KEY --reason TEXT`"),
         Ok(limit @ 1..=1_000_000) => Ok(limit),
         _ => Err("expected a number from 1 to 1000000"),

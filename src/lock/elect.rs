@@ -17,6 +17,11 @@ use crate::cli::connection::Connection;
 use crate::cli::help;
 use crate::cli::{duration, output, progress};
 
+const EXAMPLE: &str = "Example:\n  evermind elect scheduler -- ./scheduler";
+
+const ENVIRONMENT: &str = "The command's environment has the name of the election in \
+    EVERMIND_LOCK_KEY and the fencing token of the leader in EVERMIND_FENCING_TOKEN.";
+
 /// Elect a leader and run a command only on the leader
 ///
 /// Run the same `evermind elect NAME -- COMMAND` on every candidate. One candidate becomes the
@@ -25,27 +30,32 @@ use crate::cli::{duration, output, progress};
 ///
 /// An election is a lock, so the rules of `evermind lock run` apply.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-#[command(after_help = format!("The command's environment has the name of the election in \
-    EVERMIND_LOCK_KEY and the\nfencing token of the leader in EVERMIND_FENCING_TOKEN.\n\n{}", help::RUN_TABLE))]
+#[command(after_help = EXAMPLE)]
+#[command(after_long_help = format!("{EXAMPLE}\n\n{ENVIRONMENT}\n\n{}", help::RUN_TABLE))]
 pub(crate) struct Args {
     /// Election name, also used as the lock name
     name: String,
     /// Value shown to observers, for example this candidate's address; defaults to user@host:pid,
     /// or the subject of a JWT
     #[arg(long, value_name = "TEXT")]
+    #[arg(help = "Value for observers [default: user@host:pid]", long_help)]
     value: Option<String>,
     /// Leader's lease: the maximum time until another candidate replaces a failed leader
     #[arg(long, value_parser = duration::parse_length, value_name = "TIME", default_value = "10s")]
+    #[arg(help = "Time to replace a failed leader", long_help)]
     lease: Duration,
     /// Print the current leader and every leader change, without becoming a candidate
     #[arg(long, conflicts_with_all = ["command", "value", "lease", "grace", "linger", "pass_api_key"])]
+    #[arg(help = "Print the leader, without becoming a candidate", long_help)]
     observe: bool,
     /// With --observe: print the server's events, one JSON object per line
     #[arg(long, requires = "observe")]
+    #[arg(help = "With --observe: print the events as JSON", long_help)]
     json: bool,
     /// Keep the API key and other Evermind credentials in the command's environment
     #[arg(long)]
+    #[arg(help_heading = help::COMMAND)]
+    #[arg(help = "Pass the credentials on to the command", long_help)]
     pass_api_key: bool,
     #[command(flatten)]
     options: JobOptions,
@@ -57,6 +67,7 @@ pub(crate) struct Args {
         required_unless_present = "observe",
         value_name = "COMMAND"
     )]
+    #[arg(help = "Command that the leader runs, after --", long_help)]
     command: Vec<OsString>,
 }
 

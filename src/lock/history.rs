@@ -16,7 +16,7 @@ use crate::admin::tenant::Found;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
-/// List who held a lock and who waited for it: current requests, then the latest to end
+/// List who held a lock and who waited for it, latest first
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// Name of the lock [default: all locks]
@@ -24,17 +24,21 @@ pub(super) struct Args {
     /// List only locks whose names start with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     #[arg(conflicts_with = "key")]
+    #[arg(help = "List only the locks with this prefix", long_help)]
     prefix: String,
     /// Omit the grants and waits that ended longer ago than this, for example 10m
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    #[arg(help = "Omit older records, for example 10m", long_help)]
     since: Option<Duration>,
     /// Exit with 0 only if a run succeeded within this time, for example 25h, and otherwise with 1;
     /// at most 90d
     #[arg(long, value_parser = check::parse_time, value_name = "TIME", requires = "key")]
     #[arg(conflicts_with_all = ["prefix", "since", "page_size", "cursor"])]
+    #[arg(help = "Fail unless a run succeeded within this time", long_help)]
     check: Option<Duration>,
     /// Maximum number of records to list, up to 1000 [default: 100]
     #[arg(long, value_name = "N")]
+    #[arg(help = "Number of records to list [default: 100]", long_help)]
     page_size: Option<u32>,
     /// Pagination cursor from the previous page
     #[arg(long)]

@@ -14,6 +14,7 @@ use crate::freeze;
 pub(super) struct Args {
     /// List only locks whose names start with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(help = "List only the locks with this prefix", long_help)]
     prefix: String,
     /// Pagination cursor from the previous page
     #[arg(long)]
@@ -23,6 +24,7 @@ pub(super) struct Args {
     page_size: Option<u32>,
     /// Allow a stale read from the node's local state; omits the freezes
     #[arg(long)]
+    #[arg(help = "Allow a stale read; omits the freezes", long_help)]
     stale: bool,
     #[command(flatten)]
     pub(super) scope: Scope,

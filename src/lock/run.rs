@@ -52,6 +52,16 @@ const CREDENTIALS: &[&str] = &[
     "EVERMIND_ADMIN_TOKEN_FILE",
 ];
 
+const EXAMPLES: &str = "\
+Examples:
+  evermind lock run deploy --wait 10m -- ./deploy.sh
+  evermind lock run nightly-report --wait 0 --min-hold 1m -- ./report.sh";
+
+const ENVIRONMENT: &str = "The command's environment has the names of the locks in \
+    EVERMIND_LOCK_KEY, one per line, and the fencing token in EVERMIND_FENCING_TOKEN. With shared \
+    locks, a resource should reject tokens below the highest EVERMIND_FENCE_FROM that it has seen. \
+    With --any-of, EVERMIND_LOCK_KEY is the name that was granted.";
+
 /// Run a command while holding a lock
 ///
 /// The lock is extended for as long as the command runs. Terminals, signals and pipelines work as
@@ -67,9 +77,8 @@ const CREDENTIALS: &[&str] = &[
 /// terminated. It is listed, and its writes are safe only if the resource checks fencing tokens.
 #[derive(Debug, clap::Args)]
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
-#[command(verbatim_doc_comment)]
-#[command(after_help = format!("The command's environment has the names of the locks in \
-    EVERMIND_LOCK_KEY, one per\nline, and the fencing token in EVERMIND_FENCING_TOKEN. With shared locks, a resource should\nreject tokens below the highest EVERMIND_FENCE_FROM that it has seen. With --any-of,\nEVERMIND_LOCK_KEY is the name that was granted.\n\n{}", help::RUN_TABLE))]
+#[command(after_help = EXAMPLES)]
+#[command(after_long_help = format!("{EXAMPLES}\n\n{ENVIRONMENT}\n\n{}", help::RUN_TABLE))]
 pub(super) struct Args {
     #[command(flatten)]
     lock: AcquireArgs,
@@ -79,32 +88,43 @@ pub(super) struct Args {
     /// Use --uuid as given, to take over a lock already held under that uuid. By default a unique
     /// suffix is added, so that two commands with the same --uuid never run at once. Pass the same
     /// --max-hold and --lock-delay as the holder did
-    #[arg(long, requires = "uuid", verbatim_doc_comment)]
+    #[arg(long, requires = "uuid")]
+    #[arg(help = "Take over a lock that --uuid already holds", long_help)]
     adopt: bool,
     /// Keep others from acquiring the lock for at least this long after the grant. `lock run`
     /// still exits as soon as the command does. The lease must be at least as long, so the default
     /// lease grows to this time
     #[arg(long, value_parser = duration::parse_hold_time, value_name = "TIME")]
+    #[arg(help = "Keep the lock for at least this long", long_help)]
     min_hold: Option<Duration>,
     /// Hold the lock in this session instead of for a lease; inside `session run`, pass
     /// `$EVERMIND_SESSION`. The session is kept alive and is not closed. Closing it frees the lock
     /// at once, and the command is terminated only after the next keep-alive. If `lock run` is
     /// killed, the lock is held until the session ends. Without this flag the lock has its own
     /// lease, even inside `session run`
-    #[arg(long, value_name = "ID", value_parser = session_id::parse, verbatim_doc_comment)]
+    #[arg(long, value_name = "ID", value_parser = session_id::parse)]
     #[arg(conflicts_with_all = ["lease", "adopt", "min_hold"])]
+    #[arg(help = "Hold the lock in a session, without a lease", long_help)]
     session: Option<String>,
     /// Store the command line in the lock's metadata, where other clients can see it
     #[arg(long, conflicts_with = "metadata")]
+    #[arg(help_heading = help::COMMAND)]
+    #[arg(help = "Show the command line to other clients", long_help)]
     describe: bool,
     /// Keep the API key and other Evermind credentials in the command's environment
     #[arg(long)]
+    #[arg(help_heading = help::COMMAND)]
+    #[arg(help = "Pass the credentials on to the command", long_help)]
     pass_api_key: bool,
     /// Exit code if the lock is held or frozen, 0 to 255
     #[arg(long, short = 'E', value_name = "CODE", default_value_t = exit::NOT_ACQUIRED)]
+    #[arg(help_heading = help::COMMAND)]
+    #[arg(help = "Exit code if the lock is busy", long_help)]
     conflict_exit_code: u8,
     /// Print nothing if the command is skipped because the lock is held or frozen
     #[arg(long, short)]
+    #[arg(help_heading = help::COMMAND)]
+    #[arg(help = "Print nothing if the lock is busy", long_help)]
     quiet: bool,
     #[command(flatten)]
     options: JobOptions,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::builder::RangedI64ValueParser;
 
-use crate::cli::duration;
+use crate::cli::{duration, help};
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ShareArgs {
@@ -12,21 +12,28 @@ pub(super) struct ShareArgs {
     /// --session, a shared lock that has been held for 10 lease periods (at least 1m) cannot be
     /// extended while a writer waits; `lock run` then stops its command
     #[arg(long, conflicts_with_all = ["permits", "limit"])]
+    #[arg(help_heading = help::SHARING)]
+    #[arg(help = "Acquire in shared (read) mode", long_help)]
     pub(super) shared: bool,
     /// Use a semaphore with this many permits instead of a lock
     #[arg(long, value_name = "N", value_parser = permits())]
+    #[arg(help_heading = help::SHARING)]
+    #[arg(help = "Use a semaphore with this many permits", long_help)]
     pub(super) limit: Option<u32>,
     /// Number of semaphore permits to acquire [default: 1]
     #[arg(long, value_name = "N", requires = "limit", value_parser = permits())]
+    #[arg(help_heading = help::SHARING)]
     pub(super) permits: Option<u32>,
     /// Maximum total time to hold the lock, including extensions; at least --lease. `run` stops its
     /// command shortly before this limit
     #[arg(long, value_parser = duration::parse_length, value_name = "TIME")]
+    #[arg(help = "Longest time to hold the lock, with extensions", long_help)]
     pub(super) max_hold: Option<Duration>,
     /// Time for which nobody can acquire the lock after its lease expires, up to 1m; does not apply
     /// after a release
     #[arg(long, value_parser = duration::parse_delay, value_name = "TIME")]
     #[arg(conflicts_with_all = ["shared", "limit"])]
+    #[arg(help = "Time for which an expired lock stays closed", long_help)]
     pub(super) lock_delay: Option<Duration>,
 }
 

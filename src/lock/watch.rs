@@ -24,27 +24,33 @@ pub(super) struct Args {
     /// Watch only locks whose names start with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     #[arg(conflicts_with = "key")]
+    #[arg(help = "Watch only the locks with this prefix", long_help)]
     prefix: String,
     /// Event types to show. By default, lists the current holders, then shows all events except
     /// `extended` and `session_ended`
     #[arg(long, value_delimiter = ',', value_name = "TYPE,...")]
     #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "delay_ended", "downgraded", "limit_changed", "frozen", "unfrozen", "extended", "session_ended"])]
+    #[arg(help = "Event types to show", long_help)]
     types: Vec<String>,
     /// List the current holders first, even with --types, and end the list with a `progress` line
     #[arg(long, conflicts_with = "all_tenants")]
+    #[arg(help = "List the current holders first", long_help)]
     snapshot: bool,
     /// Resume after the event with this cursor, as printed by --json. The holders are then listed
     /// only if events were missed
     #[arg(long, value_name = "CURSOR")]
+    #[arg(help = "Resume after the event with this cursor", long_help)]
     after: Option<String>,
     /// Start with the events of this period, for example 10m, instead of the current holders. Past
     /// events come from the history, which has no metadata, cursors, extends, limits, freezes or
     /// sessions
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     #[arg(conflicts_with_all = ["snapshot", "after", "all_tenants"])]
+    #[arg(help = "Start with past events, for example 10m", long_help)]
     since: Option<Duration>,
     /// Watch the locks of all tenants; authenticates with the admin token instead of an API key
     #[arg(long)]
+    #[arg(help = "Watch all tenants; uses the admin token", long_help)]
     all_tenants: bool,
     #[command(flatten)]
     connection: Connection,
@@ -52,6 +58,7 @@ pub(super) struct Args {
     admin: AdminToken,
     /// Print the server's events, one JSON object per line
     #[arg(long)]
+    #[arg(help = "Print one JSON object per event", long_help)]
     json: bool,
 }
 

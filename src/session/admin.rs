@@ -24,10 +24,12 @@ struct Scope {
     /// Select the sessions that this API key opened, even if it was deleted; for example key_7
     #[arg(long, value_name = "ID", value_parser = parse_key_id)]
     #[allow(clippy::doc_markdown, reason = "the text is shown by --help")]
+    #[arg(help = "Select the sessions of this API key", long_help)]
     api_key_id: Option<String>,
     /// Tenant (namespace) of the sessions, as printed by `licences list`; authenticates with the
     /// admin token instead of an API key
     #[arg(long)]
+    #[arg(help = "Tenant of the sessions; uses the admin token", long_help)]
     tenant: Option<String>,
     #[command(flatten)]
     connection: Connection,
@@ -90,6 +92,7 @@ pub(crate) struct List {
     /// List the sessions of all tenants; authenticates with the admin token instead of an API
     /// key
     #[arg(long, conflicts_with = "tenant")]
+    #[arg(help = "List all tenants; uses the admin token", long_help)]
     all_tenants: bool,
     #[command(flatten)]
     scope: Scope,

@@ -9,13 +9,12 @@ use crate::cli::admin_connection::AdminConnection;
 use crate::cli::client_error::to_failure;
 use crate::cli::output;
 
-/// Grant locks again after a restore, before the hold-off expires
+/// Grant locks again after a restore, before the hold-off ends
 ///
 /// Clients of the old cluster may still use locks that the backup does not contain. End the hold-off
 /// only after those clients have stopped, or their leases have expired: otherwise two clients can
 /// hold one lock. Succeeds and changes nothing if there is no hold-off.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Args {
     #[command(flatten)]
     connection: AdminConnection,

@@ -11,7 +11,7 @@ use super::summary::date;
 use super::terms::Terms;
 use crate::cli::{output, plural};
 
-/// Create a new cluster from a surviving node after permanent loss of quorum
+/// Create a new cluster from a survivor of a lost quorum
 ///
 /// Changes that were not replicated to this node are lost, even if they were acknowledged to
 /// clients. If a majority of the nodes can be restarted, do that instead: it loses no data.
@@ -19,16 +19,18 @@ use crate::cli::{output, plural};
 /// Stop all surviving nodes first, and recover the node with the most recent log (see --compare).
 /// Then start every node as always: the others, with empty data directories, rejoin by themselves.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Args {
     /// Data directory of the surviving node; its current files are moved to a subdirectory
     #[arg(long, value_name = "DIR", required_unless_present = "compare")]
+    #[arg(help = "Data directory of the surviving node", long_help)]
     data_dir: Option<PathBuf>,
     /// Confirm that the failed nodes will not return, and that changes stored only on them are lost
     #[arg(long)]
+    #[arg(help = "Confirm that the failed nodes will not return", long_help)]
     accept_data_loss: bool,
     /// Show which of two data directories has the more recent log
     #[arg(long, value_names = ["DIR", "DIR"], num_args = 2, conflicts_with_all = ["data_dir", "accept_data_loss"])]
+    #[arg(help = "Show which directory has the more recent log", long_help)]
     compare: Option<Vec<PathBuf>>,
     #[command(flatten)]
     terms: Terms,

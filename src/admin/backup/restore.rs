@@ -26,20 +26,22 @@ use super::{aside, damaged, open};
 /// Stop all nodes of the old cluster first. The new cluster starts only if every other seed is
 /// empty, or --supersede names the old cluster. One lost disk needs no restore: start its node empty.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Args {
     /// Backup file, `s3://BUCKET/KEY`, or - for stdin
     #[arg(long, value_name = "FILE", required_unless_present = "in_place")]
     from: Option<PathBuf>,
     /// Empty data directory to write; created if missing
     #[arg(long, value_name = "DIR")]
+    #[arg(help = "Empty data directory to write", long_help)]
     data_dir: PathBuf,
     /// Restore from the state in --data-dir instead of a backup, and move the old files to a
     /// subdirectory. Use this after the disks of all nodes were rolled back to snapshots
-    #[arg(long, conflicts_with = "from", verbatim_doc_comment)]
+    #[arg(long, conflicts_with = "from")]
+    #[arg(help = "Restore from the state in --data-dir", long_help)]
     in_place: bool,
     /// Rehearse: create an unrelated cluster, which contacts no other node and refuses the backup's API keys
     #[arg(long, conflicts_with_all = ["in_place", "supersede"])]
+    #[arg(help = "Rehearse in an unrelated cluster", long_help)]
     drill: bool,
     #[command(flatten)]
     terms: Terms,

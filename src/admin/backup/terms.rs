@@ -29,31 +29,31 @@ pub(super) struct Terms {
     ///
     /// Clients may still hold locks that were granted after the backup. The default is an estimate:
     /// only 24h guarantees that those leases have expired.
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, verbatim_doc_comment)]
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(help = "Time for which no new lock is granted", long_help)]
     hold_off: Option<Duration>,
     /// First fencing token of the new cluster [default: derived from the current time]
     ///
     /// Needed only if this machine's clock is behind. It must exceed every token that the old
     /// cluster granted, even after the backup. Use a different value for each restore.
-    #[arg(long, value_name = "TOKEN", verbatim_doc_comment)]
+    #[arg(long, value_name = "TOKEN")]
+    #[arg(help = "First fencing token of the new cluster", long_help)]
     floor: Option<u64>,
     /// The node's configuration file. Its seeds are asked whether the old cluster is still running
     #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
+    #[arg(help = "The node's settings", long_help)]
     config: Option<PathBuf>,
     /// Confirm that these clusters (up to 7) are stopped for good
     ///
     /// Required if a seed does not respond or still has data. The nodes of these clusters stop if
     /// they return, even if they have a leader. For a second attempt, also name the first.
     /// The new cluster's fencing tokens are higher than TOKEN.
-    #[arg(
-        long,
-        value_name = "ID[/TOKEN]",
-        value_delimiter = ',',
-        verbatim_doc_comment
-    )]
+    #[arg(long, value_name = "ID[/TOKEN]", value_delimiter = ',')]
+    #[arg(help = "Confirm that these clusters are stopped", long_help)]
     supersede: Vec<ClusterIdentity>,
     /// Dry run: print the result without writing anything
     #[arg(long)]
+    #[arg(help = "Print the result without writing anything", long_help)]
     pub(super) preview: bool,
     /// Print the result as JSON
     #[arg(long)]

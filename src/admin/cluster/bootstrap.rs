@@ -47,35 +47,41 @@ use crate::cli::output;
 /// may still hold its locks, so the command then requires --from or --new-cluster. No cluster is
 /// created while a seed does not respond, unless --supersede names the lost cluster.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 #[allow(clippy::doc_markdown, reason = "the help is plain text")]
 pub(super) struct Args {
     /// Peer addresses of the initial members [default: the nodes of the context]
     #[arg(value_name = "HOST[:PEERPORT]")]
+    #[arg(help = "Initial members [default: the context's nodes]", long_help)]
     members: Vec<PeerAddress>,
     /// Replace a cluster that has lost all its data with an empty cluster. With LOST_ID, only if
     /// that is the recorded cluster, so that the flag has no effect on a later loss
     #[arg(long, value_name = "LOST_ID", require_equals = true)]
     #[allow(clippy::option_option, reason = "a flag with an optional value")]
+    #[arg(help = "Replace a cluster that has lost all data", long_help)]
     new_cluster: Option<Option<ClusterIdentity>>,
     /// Restore a backup of up to 1 GiB: a file, an s3:// URL, or - for stdin. Waits until all
     /// initial members vote
     #[arg(long, value_name = "BACKUP")]
+    #[arg(help = "Restore a backup of up to 1 GiB", long_help)]
     from: Option<PathBuf>,
     /// With --from or --new-cluster: confirm that these clusters are stopped for good, although a seed
     /// does not respond. Their nodes stop if they return, even if they have a leader. The new
     /// cluster's fencing tokens are higher than TOKEN
     #[arg(long, value_name = "ID[/TOKEN]", value_delimiter = ',')]
+    #[arg(help = "Confirm that these clusters are stopped", long_help)]
     supersede: Vec<ClusterIdentity>,
     /// Period during which the cluster grants no new locks, up to 24h [default: with --from, as for
     /// `evermind backup restore`; with --new-cluster, 24h; otherwise none]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(help = "Time for which no new lock is granted", long_help)]
     hold_off: Option<Duration>,
     /// Record the cluster id in this Kubernetes ConfigMap instead of the context
     #[arg(long, value_name = "NAME")]
+    #[arg(help = "Record the cluster id in this ConfigMap", long_help)]
     configmap: Option<String>,
     /// Maximum time to wait for the nodes; exits with code 69 on timeout
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = humantime::parse_duration)]
+    #[arg(help = "Time to wait for the nodes", long_help)]
     timeout: Duration,
     #[command(flatten)]
     connection: AdminConnection,

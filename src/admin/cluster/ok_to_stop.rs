@@ -16,18 +16,18 @@ use super::views::View;
 use crate::cli::output;
 use crate::cli::status_connection::StatusConnection;
 
-/// Check that the cluster keeps its majority if a node stops now
+/// Check that the cluster keeps its majority if a node stops
 ///
 /// Exits with code 0 if it does, and otherwise with 69 and the reason. A node counts only if it
 /// votes, has caught up, and responds to the leader while this command runs. A voter that is being
 /// removed does not count. The command reserves nothing: stop one node at a time.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 pub(super) struct Args {
     /// Name or id of the node to stop [default: any one node]
     node: Option<String>,
     /// Time to wait for a positive answer; the check itself may take 3s
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
+    #[arg(help = "Time to wait for a positive answer", long_help)]
     wait: Duration,
     #[command(flatten)]
     connection: StatusConnection,

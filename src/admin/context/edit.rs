@@ -19,13 +19,15 @@ const EXPORT_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
-    evermind context add prod --url https://a.example:7600 --ca-file ca.crt --api-key-file key\n  \
+    evermind context add prod --url https://a.example:7600 --ca-file ca.crt \\\n    \
+    --api-key-file key\n  \
     ssh ann@ops evermind context export prod | evermind context add prod --from -")]
 pub(super) struct Add {
     /// Name of the new context
     name: String,
     /// Start from the output of `evermind context export`; - reads stdin
     #[arg(long, value_name = "FILE", required_unless_present = "url")]
+    #[arg(help = "Start from the output of `context export`", long_help)]
     from: Option<PathBuf>,
     #[command(flatten)]
     fields: Fields,
@@ -37,6 +39,7 @@ pub(super) struct Change {
     fields: Fields,
     /// Accept the next cluster that responds, even if it is no successor of the recorded one
     #[arg(long)]
+    #[arg(help = "Accept the next cluster that responds", long_help)]
     forget_cluster: bool,
 }
 
@@ -44,9 +47,11 @@ pub(super) struct Change {
 struct Fields {
     /// Comma-separated addresses of all nodes, or of their load balancer
     #[arg(long, value_name = "URL,…", value_delimiter = ',')]
+    #[arg(help = "Addresses of the nodes, or of a load balancer", long_help)]
     url: Vec<String>,
     /// CA certificates (PEM) for verifying https:// nodes
     #[arg(long, value_name = "FILE")]
+    #[arg(help = "CA certificates (PEM) of the nodes", long_help)]
     ca_file: Option<PathBuf>,
     /// File that contains the API key
     #[arg(long, value_name = "FILE")]

@@ -32,13 +32,13 @@ use crate::cli::{output, plural};
 
 const FORMAT: &str = r#"The file:
   [[licences]]
-  name = "ci"               # identifies the licence; "built-in" is the built-in licence
+  name = "ci"               # identifies the licence; may be "built-in"
   tenant = "ci"             # optional, as are quota, period and expires
   [[licences.rules]]
   issuer = "https://token.actions.githubusercontent.com"
   audience = "evermind"
   subject = "repo:acme/*"
-  claims = { ref = "refs/heads/main" }  # optional, as are name, prefix and expires
+  claims = { ref = "refs/heads/main" }  # optional, like name, prefix, expires
   allow = ["acquire", "read"]           # optional
   jwks = '{"keys": […]}'                # optional; or ca, with PEM text"#;
 
@@ -63,6 +63,7 @@ pub(super) struct Args {
     /// API keys. Also needed to delete every trust rule, to move tokens to another tenant, and to
     /// create a revoked licence again
     #[arg(long)]
+    #[arg(help = "Permit revoking licences, and other risky changes", long_help)]
     force: bool,
     #[command(flatten)]
     connection: AdminConnection,

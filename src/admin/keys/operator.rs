@@ -23,6 +23,7 @@ pub(super) struct Args {
     /// Use the admin token for this licence, for example `lic_2`. Without it, the admin token
     /// creates a key of the built-in licence, and lists and deletes the keys of every licence
     #[arg(long, value_name = "ID", conflicts_with = "licence_key")]
+    #[arg(help = "Use the admin token for this licence", long_help)]
     licence: Option<String>,
     #[command(flatten)]
     token: AdminToken,

@@ -20,26 +20,33 @@ pub(super) struct Args {
     /// Accept tokens whose claim `iss` is exactly this URL. The nodes fetch the signing keys from
     /// its discovery document
     #[arg(long, value_name = "URL", requires_all = ["audience", "subject"])]
+    #[arg(help = "Accept the tokens of this issuer", long_help)]
     issuer: Option<String>,
     /// Value that the claim `aud` must contain. An issuer and audience belong to one licence
     #[arg(long, value_name = "TEXT", requires = "issuer")]
+    #[arg(help = "Value that the claim `aud` must contain", long_help)]
     audience: Option<String>,
     /// Pattern for the whole claim `sub`. A `*` must follow an owner or a namespace and a `:` or
     /// `/`, as in `repo:acme/*` or `system:serviceaccount:prod:*`
     #[arg(long, value_name = "PATTERN", requires = "issuer")]
+    #[arg(help = "Pattern for the claim `sub`", long_help)]
     subject: Option<String>,
     /// Pattern for another claim (repeatable). A name that starts with `/` is a JSON Pointer
     #[arg(long, value_name = "NAME=PATTERN", requires = "issuer")]
+    #[arg(help = "Pattern for another claim; repeatable", long_help)]
     claim: Vec<String>,
     /// CA certificates (PEM) that verify the issuer's server [default: the nodes' trust store]
     #[arg(long, value_name = "FILE", requires = "issuer")]
+    #[arg(help = "CA certificates (PEM) of the issuer's server", long_help)]
     issuer_ca: Option<PathBuf>,
     /// The issuer's public keys, as a JWK Set. The nodes then never contact the issuer
     #[arg(long, value_name = "FILE", requires = "issuer")]
     #[arg(conflicts_with = "issuer_ca")]
+    #[arg(help = "The issuer's public keys, as a JWK Set", long_help)]
     jwks: Option<PathBuf>,
     /// Replace this trust rule atomically, for example `key_7`. No setting is inherited
     #[arg(long, value_name = "KEY_ID", requires = "issuer")]
+    #[arg(help = "Replace this trust rule atomically", long_help)]
     replace: Option<String>,
 }
 

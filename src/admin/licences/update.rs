@@ -10,12 +10,15 @@ use evermind_client::UpdateLicenceRequest;
 pub(super) struct Changes {
     /// New display name: 1 to 128 bytes without control characters
     #[arg(long)]
+    #[arg(help = "New display name", long_help)]
     pub(super) name: Option<String>,
     /// New quota of acquire attempts per period, or `none` for unlimited
     #[arg(long, value_name = "N|none")]
+    #[arg(help = "New quota of acquire attempts, or `none`", long_help)]
     quota: Option<Quota>,
     /// New expiry: 2027-01-31 (at midnight UTC), 2027-01-31T12:00:00Z, or `never`
     #[arg(long, value_name = "DATE|never")]
+    #[arg(help = "New expiry, such as 2027-01-31, or `never`", long_help)]
     expires: Option<Expiry>,
 }
 

@@ -7,6 +7,7 @@ use evermind_process::exit::Failure;
 use humantime::parse_duration;
 
 use crate::cli::duration::{as_ms, parse_or_forever, show};
+use crate::cli::help;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct JobOptions {
@@ -14,10 +15,14 @@ pub(crate) struct JobOptions {
     /// SIGTERM comes this long before it expires. Once the lock is known to be gone, SIGKILL
     /// follows within 5s [default: about 1/4 of the lease, up to 5s]
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    #[arg(help_heading = help::COMMAND)]
+    #[arg(help = "Time between SIGTERM and SIGKILL", long_help)]
     pub(super) grace: Option<Duration>,
     /// Maximum time to wait for processes that the command leaves running, or `forever`. They are
     /// then terminated, and an exit code of 0 becomes 1, unless this time is 0
     #[arg(long, value_parser = parse_or_forever, value_name = "TIME", default_value = "1m")]
+    #[arg(help_heading = help::COMMAND)]
+    #[arg(help = "Wait for background processes", long_help)]
     pub(super) linger: Duration,
     /// For tests: supervise the command as on macOS, without the features of Linux
     #[arg(long, hide = true)]

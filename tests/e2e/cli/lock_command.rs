@@ -159,8 +159,12 @@ fn a_listing_has_plain_words_and_ends_with_the_hint_for_the_next_page() {
         let evermind = cluster.command(&[]);
         let mut shell = std::process::Command::new("sh");
         shell.args(["-c", &script]).arg(evermind.get_program());
-        let variables = evermind.get_envs();
-        shell.envs(variables.filter_map(|(name, value)| Some((name, value?))));
+        for (name, value) in evermind.get_envs() {
+            match value {
+                Some(value) => shell.env(name, value),
+                None => shell.env_remove(name),
+            };
+        }
         let text = run(shell, ENDS_WITHIN).stdout;
         let last = text.lines().last().unwrap_or_default();
         assert!(last.starts_with("hint: for the next page"), "{text}");

@@ -15,13 +15,13 @@ pub(crate) enum Command {
     ///
     /// Start each node with `evermind serve --config node.toml`, before or after this command. A
     /// node's name is its host name unless it has --name. Its URL is added to the context.
-    #[command(verbatim_doc_comment)]
     Add {
         /// Names of the new nodes
         #[arg(value_name = "NAME", required = true)]
         names: Vec<NodeName>,
         /// Let the nodes replicate the log and serve clients without a vote
         #[arg(long)]
+        #[arg(help = "Admit the nodes as learners, without a vote", long_help)]
         learner: bool,
         /// Return once the names are admitted
         #[arg(long)]
@@ -32,7 +32,6 @@ pub(crate) enum Command {
     /// Remove a node from the cluster
     ///
     /// The node sets its data aside, and waits until its name is admitted again.
-    #[command(verbatim_doc_comment)]
     Remove {
         #[arg(help = NODE)]
         node: String,
@@ -45,7 +44,6 @@ pub(crate) enum Command {
     ///
     /// Waits for the removals, but not for new nodes. Changes nothing unless a majority of the
     /// remaining voters is up. The command can be repeated.
-    #[command(verbatim_doc_comment)]
     Set {
         /// Full names of all nodes
         #[arg(value_name = "NAME", required = true)]
@@ -81,6 +79,7 @@ pub(crate) enum Command {
     /// Transfer leadership to another node
     TransferLeader {
         /// Name or id of the new leader [default: the node with the most recent log]
+        #[arg(help = "Name or id of the new leader [default: the most current node]", long_help)]
         node: Option<String>,
         #[command(flatten)]
         common: Common,
@@ -90,18 +89,19 @@ pub(crate) enum Command {
     /// Run this once every node runs the new binary. It enables the new version's features; older
     /// binaries can no longer be started afterwards. Changes nothing, and exits with code 69, while
     /// a member is down or runs an older release.
-    #[command(verbatim_doc_comment)]
     Upgrade {
         /// Proceed even if a member is down; it can return only with the new binary
         #[arg(long)]
+        #[arg(help = "Proceed even if a member is down", long_help)]
         force: bool,
         #[command(flatten)]
         common: Common,
     },
-    /// Wait until every admitted node is up and all membership changes are complete
+    /// Wait until all nodes are up and the membership is stable
     Wait {
         /// Maximum time to wait; exits with code 69 on timeout
         #[arg(long, value_name = "TIME", default_value = "1m", value_parser = humantime::parse_duration)]
+        #[arg(help = "Maximum time to wait", long_help)]
         timeout: Duration,
         #[command(flatten)]
         common: Common,
@@ -139,6 +139,7 @@ pub(crate) struct Change {
     common: Common,
     /// Maximum time to wait for the change; the change continues after a timeout
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = humantime::parse_duration)]
+    #[arg(help = "Time to wait for the change", long_help)]
     pub(super) timeout: Duration,
 }
 
@@ -147,5 +148,6 @@ pub(crate) struct Anyway {
     /// Proceed even if the other voters that are up do not form a quorum; the change takes effect
     /// once enough voters are up
     #[arg(long)]
+    #[arg(help = "Proceed even without a quorum of other voters", long_help)]
     pub(super) force: bool,
 }

@@ -5,25 +5,16 @@ use clap::{Arg, Command};
 use super::help_text::{Flag, arguments};
 use super::markdown::table;
 
-/// The first setting of each topic, in the order of their declaration.
-const TOPICS: [(&str, &str); 7] = [
-    ("seeds", "Node and addresses"),
-    ("region", "Regions, leadership and automation"),
-    ("cluster-secret", "Cluster secret and TLS"),
-    ("global-prefix", "Administration"),
-    ("rate-limit", "Client requests"),
-    ("backup-dir", "Scheduled backups"),
-    ("worker-threads", "Threads and logging"),
-];
-
 pub(super) fn page(cli: &Command) -> Vec<String> {
-    let (mut page, mut topics) = (Vec::new(), TOPICS.into_iter().peekable());
+    let (mut page, mut topic) = (Vec::new(), "");
     let serve = cli.find_subcommand("serve").unwrap();
     let is_setting = |arg: &&Arg| !["config", "check"].contains(&arg.get_id().as_str());
     for arg in arguments(serve).filter(is_setting) {
         let key = arg.get_long().unwrap();
-        if let Some((_, title)) = topics.next_if(|(first, _)| *first == key) {
-            page.push(format!("## {title}"));
+        let heading = arg.get_help_heading().expect("every setting has a heading");
+        if heading != topic {
+            topic = heading;
+            page.push(format!("## {topic}"));
         }
         let variable = format!("EVERMIND_{}", key.replace('-', "_").to_uppercase());
         let set = [(variable.as_str().into(), "x".into())];
@@ -43,7 +34,6 @@ pub(super) fn page(cli: &Command) -> Vec<String> {
             table(["flag", "variable", "key in `node.toml`", "default"], [row]),
         ]);
     }
-    assert_eq!(topics.next(), None, "no setting starts this topic");
     page
 }
 
