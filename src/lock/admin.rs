@@ -97,6 +97,9 @@ impl Target {
         change: impl AsyncFn(&Client, LockOf<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let refusal = match change(client, self.lock()).await {
+            Err(Error::Refused(problem)) if problem.is_outside_prefix => {
+                return Err(Error::Refused(problem));
+            }
             Err(error) if is_forbidden(&error) => error,
             outcome => return outcome,
         };
