@@ -12,7 +12,7 @@ import org.springframework.context.annotation.AnnotationConfigApplicationContext
 import org.springframework.scheduling.annotation.Scheduled;
 import sh.evermind.Evermind;
 
-/** The configuration of the README, in a real application context. */
+/** The configuration of the manual, in a real application context. */
 class SchedulingConfigTest extends ProviderFixture {
   static class Job {
     static final AtomicInteger RUNS = new AtomicInteger();
@@ -38,10 +38,10 @@ class SchedulingConfigTest extends ProviderFixture {
   }
 
   @Test
-  void theReadmeShowsThisConfiguration() throws Exception {
+  void theManualShowsThisConfiguration() throws Exception {
     String source =
         Files.readString(Path.of("src/test/java/sh/evermind/shedlock/SchedulingConfig.java"));
-    String readme = Files.readString(Path.of("..", "README.md"));
-    assertTrue(readme.contains(source.substring(source.indexOf("@Configuration"))));
+    String manual = Files.readString(Path.of("../../..", "docs/integrations/java.md"));
+    assertTrue(manual.contains(source.substring(source.indexOf("@Configuration"))));
   }
 }

@@ -11,7 +11,7 @@ import org.springframework.integration.leader.event.OnGrantedEvent;
 import sh.evermind.Evermind;
 import sh.evermind.junit.DevCluster;
 
-/** The configuration of the README, in a real application context. */
+/** The configuration of the manual, in a real application context. */
 class LockConfigTest extends RegistryFixture {
   @Test
   void theApplicationLeadsUntilItsContextCloses(DevCluster cluster) throws Exception {
@@ -34,9 +34,9 @@ class LockConfigTest extends RegistryFixture {
   }
 
   @Test
-  void theReadmeShowsThisConfiguration() throws Exception {
+  void theManualShowsThisConfiguration() throws Exception {
     String source = Files.readString(Path.of("src/test/java/sh/evermind/spring/LockConfig.java"));
-    String readme = Files.readString(Path.of("..", "README.md"));
-    assertTrue(readme.contains(source.substring(source.indexOf("@Configuration"))));
+    String manual = Files.readString(Path.of("../../..", "docs/integrations/java.md"));
+    assertTrue(manual.contains(source.substring(source.indexOf("@Configuration"))));
   }
 }

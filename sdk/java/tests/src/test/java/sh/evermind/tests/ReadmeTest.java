@@ -58,8 +58,6 @@ class ReadmeTest {
             .matcher(Files.readString(Path.of("..", "README.md")))
             .results()
             .map(match -> match.group(1))
-            // The tests of the Spring integrations check their own blocks.
-            .filter(block -> !block.startsWith("@Configuration"))
             .toList();
     assertTrue(blocks.get(0).contains("main(") && blocks.get(0).lines().count() <= 10);
     for (String block : blocks) {
