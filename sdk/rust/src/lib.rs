@@ -31,48 +31,57 @@
 //! | log in with a short-lived JWT | [`Client::from_key_file`], [`Client::from_token_provider`] |
 //! | manage a lease yourself | [`Client::acquire`], [`Client::extend`], [`Client::release`] |
 //!
-//! The client needs a tokio runtime, on which it renews locks: do not block that runtime. Dropping
-//! a future cancels its call, and dropping a guard releases its lock in the background. Call
-//! [`Client::close`] before the process exits, to wait for these releases.
+//! # Holding a lock
 //!
-//! Several runtimes can share a client, and each uses its own connections. A runtime may be idle,
-//! as between calls of `block_on`, only while it has no lock, session or pending release. If
-//! such runtimes share a client, disable [`Client::with_async_release`], which leaves releases
-//! pending, and [`Client::with_batching`], with which one runtime sends the calls of another.
+//! The client renews a lock on your tokio runtime, so do not block that runtime. Dropping a guard
+//! releases its lock in the background, and dropping a future cancels its call. Before the process
+//! exits, call [`Client::close`], which waits for these releases.
 //!
-//! Paused time (`tokio::time::pause`) is not supported: Tokio then skips to the next timer whenever
-//! it waits for the network, which ends time limits at once. In such a test, call
-//! `tokio::time::resume` first, or spawn the client's calls on a second runtime.
-//!
-//! The client connects to one of the given nodes, and to another when that one fails or is slow.
-//! After 10 acquires within 10 s at a follower it moves to the leader, which saves a round trip.
-//! It retries during the wait of an acquire, and then for [3 s](Client::with_timeout).
-//! A retried operation keeps its uuid and its operation number (the
-//! `Evermind-Client` and `Evermind-Operation` headers), so the cluster applies it only once.
-//! Requests that create an API key or a licence, or change a freeze, are not numbered: they are
-//! retried only if nothing was done.
-//!
-//! After a restore from a backup, the client moves on to the new cluster as soon as one of its nodes
-//! responds, and never returns to the old cluster: see [`Client::cluster_identity`].
-//!
-//! Concurrent calls [share requests](Client::with_batching), so use one client, or its clones, for
-//! all tasks of a process.
-//!
-//! A lease can expire while the holder is paused. Stop using the resource at the
-//! [deadline](HeldLock::deadline) of the lock, and let the resource reject fencing tokens that are
-//! lower than the highest one it has seen.
+//! A lock is lost if the client cannot renew its lease by the [deadline](HeldLock::deadline). The
+//! example above then stops its work. A process that is paused cannot stop in time, so send the
+//! fencing token with each write, and let the resource reject a token that is lower than the
+//! highest one it has seen.
 //!
 //! A lease can last up to 366 days, and a lease of `Duration::MAX` never expires. A lease above 24 h
 //! needs the permission `long_lease`. A guard confirms such a lease every minute, and no deadline
 //! is more than [24 h](TRUST_MAX) after the last confirmation.
+//!
+//! # Connecting
+//!
+//! Create one client, and give its clones to all tasks of the process, so that concurrent calls can
+//! [share requests](Client::with_batching). List every node. The client starts at one of them, and
+//! moves to another when that node fails or is slow. After 10 acquires within 10 s at a follower,
+//! the client moves to the leader, which saves a round trip.
 //!
 //! For TLS, use endpoints of the form `https://host:port`, and set the cluster's CA certificate
 //! with [`Client::with_ca_file`]. A gateway may need [`Client::with_client_certificate`], and an
 //! endpoint with a path. The client uses the outbound proxy in `HTTPS_PROXY` or `HTTP_PROXY`, such
 //! as `http://user:password@proxy:3128`, except for loopback and the hosts in `NO_PROXY`.
 //!
+//! # Failures
+//!
+//! The client retries a failed request during the wait of an acquire, and then for
+//! [3 s](Client::with_timeout). Each operation has a number, in the headers `Evermind-Client` and
+//! `Evermind-Operation`, so the cluster applies a retried operation only once. A request that
+//! creates an API key or a licence, or changes a freeze, has no number. The client retries such a
+//! request only if nothing was done.
+//!
+//! After a restore from a backup, the client moves on to the new cluster as soon as one of its nodes
+//! responds, and never returns to the old cluster: see [`Client::cluster_identity`].
+//!
 //! A lost lock and an unconfirmed release are `tracing` warnings. [`Client::with_telemetry`] sets a
 //! hook for metrics and traces, and the feature `opentelemetry` adds the adapter `OpenTelemetry`.
+//!
+//! # Unusual runtimes
+//!
+//! Several runtimes can share a client, and each runtime uses its own connections. A runtime may be
+//! idle, as between calls of `block_on`, only while it has no lock, session or pending release. If
+//! such runtimes share a client, disable two options: [`Client::with_async_release`] leaves releases
+//! pending, and [`Client::with_batching`] lets one runtime send the calls of another.
+//!
+//! Paused time (`tokio::time::pause`) is not supported: Tokio then skips to the next timer whenever
+//! it waits for the network, which ends time limits at once. In such a test, call
+//! `tokio::time::resume` first, or spawn the client's calls on a second runtime.
 
 mod acceptance;
 mod attempt;
