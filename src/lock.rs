@@ -166,7 +166,7 @@ struct AcquireArgs {
     #[arg(long, value_parser = duration::parse_delay, value_name = "TIME")]
     #[arg(help_heading = help::WAITING)]
     retry_jitter: Option<Duration>,
-    /// Grant the lock in order of arrival
+    /// Keep readers from overtaking a waiting writer
     #[arg(long)]
     #[arg(help_heading = help::WAITING)]
     fifo: bool,
