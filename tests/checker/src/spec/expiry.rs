@@ -1,4 +1,4 @@
-//! Leases and waits expire in bounded steps: see `docs/concepts/time.md`.
+//! Leases and waits expire in bounded steps: see `docs/internals/time.md`.
 //!
 //! Each entry has a work budget, and later entries process what is left. A command does not see
 //! that backlog: what is due on its lock and on its own wait is processed first.
