@@ -49,7 +49,7 @@ def report(lost: int, threads: int) -> None:
 
 
 def run_threads() -> None:
-    # As the README advises for more than 1,000 threads. They all leave `time.sleep` together.
+    # As the manual advises for more than 1,000 threads. They all leave `time.sleep` together.
     sys.setswitchinterval(0.05)
     go = threading.Event()
 
