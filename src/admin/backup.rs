@@ -88,10 +88,16 @@ enum Command {
     Restore(restore::Args),
     /// Internal to scheduled backups: saves the backup that a node writes to stdin
     #[command(hide = true)]
-    Store { keep: usize, file: PathBuf },
+    Store {
+        keep: usize,
+        file: PathBuf,
+    },
     /// Internal to scheduled backups: finds the newest backup of a cluster
     #[command(hide = true)]
-    Scan { cluster: u128, dir: PathBuf },
+    Scan {
+        cluster: u128,
+        dir: PathBuf,
+    },
 }
 
 const FILE: &str = "Backup file, s3://BUCKET/KEY, or - for stdin";

@@ -41,7 +41,10 @@ pub(crate) struct Args {
     /// Give one URL for each node, in their order. `context env`, `context export` and `console`
     /// print these URLs. A node's certificate has the host of its --advertise-http.
     #[arg(long, value_name = "URL,…", value_delimiter = ',')]
-    #[arg(help = "The nodes' URLs from outside, as from a Docker host", long_help)]
+    #[arg(
+        help = "The nodes' URLs from outside, as from a Docker host",
+        long_help
+    )]
     public_url: Vec<Endpoint>,
     /// Also accept Redis lock clients, with TLS, on port 7800
     #[arg(long)]

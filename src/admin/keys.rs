@@ -80,7 +80,10 @@ enum TeamCommand {
     Delete {
         /// Id from `evermind keys list`, such as `key_7`; or the API key itself; or - to read the
         /// key from stdin and keep it out of the process list
-        #[arg(help = "Id such as `key_7`, the API key itself, or - for stdin", long_help)]
+        #[arg(
+            help = "Id such as `key_7`, the API key itself, or - for stdin",
+            long_help
+        )]
         api_key: String,
         #[command(flatten)]
         common: TeamArgs,

@@ -46,7 +46,9 @@ pub(crate) struct Nodes {
     #[arg(help_heading = help::CONNECTION)]
     url: Vec<String>,
     #[arg(id = "cluster_context", long = "context", value_name = "NAME")]
-    #[arg(long_help = "Saved cluster and credentials; see `evermind context` [env: EVERMIND_CONTEXT=]")]
+    #[arg(
+        long_help = "Saved cluster and credentials; see `evermind context` [env: EVERMIND_CONTEXT=]"
+    )]
     #[arg(help = "Saved cluster; see `evermind context`")]
     #[arg(help_heading = help::CONNECTION)]
     context: Option<String>,

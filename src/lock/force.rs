@@ -30,7 +30,10 @@ pub(super) struct Args {
     /// Fencing token of the grant to release, as printed by `lock show`; later grants are
     /// unaffected. The default is the token of the current holder
     #[arg(long, value_name = "N")]
-    #[arg(help = "Fencing token of the grant [default: the current one]", long_help)]
+    #[arg(
+        help = "Fencing token of the grant [default: the current one]",
+        long_help
+    )]
     token: Option<u64>,
     /// Reason, shown to the former holder and recorded in the audit log
     #[arg(long, value_name = "TEXT")]

@@ -179,8 +179,9 @@ fn check_times(args: &Args, lease: Duration) -> Result<(), Failure> {
         return Err(failure.hint("lower --min-hold, or raise --max-hold"));
     }
     if args.min_hold.is_some_and(|min_hold| min_hold > lease) {
-        return Err(Failure::usage("--min-hold must not exceed --lease")
-            .hint("raise or omit --lease: nothing extends the lease after the command has exited"));
+        return Err(Failure::usage("--min-hold must not exceed --lease").hint(
+            "raise or omit --lease: nothing extends the lease after the command has exited",
+        ));
     }
     if let Some(max_hold) = args.lock.share.max_hold {
         args.options.check_grace(max_hold, "--max-hold")?;

@@ -39,7 +39,10 @@ fn a_backup_goes_through_pipes_and_its_restore_is_reported() {
     let data_dir = cluster.dir().join("restored");
     fs::create_dir(&data_dir).unwrap();
     let owner = give_away(&data_dir);
-    for words in ["backup restore --from /dev/stdin --preview", "backup restore --from -"] {
+    for words in [
+        "backup restore --from /dev/stdin --preview",
+        "backup restore --from -",
+    ] {
         let mut restore = command(words);
         restore.arg("--data-dir").arg(&data_dir);
         restore

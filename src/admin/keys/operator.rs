@@ -3,8 +3,7 @@
 use std::process::ExitCode;
 
 use evermind_client::{
-    Client, Code, Error, IssueApiKeyRequest, LicenceInfo, LicenceStatus, Response,
-    TrustRuleRequest,
+    Client, Code, Error, IssueApiKeyRequest, LicenceInfo, LicenceStatus, Response, TrustRuleRequest,
 };
 use evermind_process::escape;
 use evermind_process::exit::{Failure, NO_SUCH};

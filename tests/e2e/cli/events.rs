@@ -131,7 +131,8 @@ fn past_events_lead_into_live_events_without_a_gap_or_a_duplicate() {
     }
     assert!(seen[0]["cursor"].is_null() && seen.last().unwrap()["cursor"].is_string());
 
-    let history = Running::start(cluster.command(&["lock", "history", "report", "--page-size", "1"]));
+    let history =
+        Running::start(cluster.command(&["lock", "history", "report", "--page-size", "1"]));
     let [header, row, _, reach] = [(); 4].map(|()| history.line(SOON).unwrap());
     let [header, row] = [&header, &row].map(|line| line.split_whitespace().collect::<Vec<_>>());
     assert_eq!(

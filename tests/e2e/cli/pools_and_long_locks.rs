@@ -85,7 +85,8 @@ fn a_long_lock_is_listed_by_a_restore_and_by_the_deletion_of_its_api_key() {
     let path = shell.dir.path().display();
     shell.prints(&format!("backup save {path}/backup"), "");
     shell.dev.stop();
-    let restore = format!("backup restore --from {path}/backup --data-dir {path}/new --preview --json");
+    let restore =
+        format!("backup restore --from {path}/backup --data-dir {path}/new --preview --json");
     let restored = run_beside(shell.dir.path(), &restore);
     assert_eq!(restored.json()["longLocks"]["count"], 1);
     assert_eq!(restored.json()["freezes"]["freezes"][0]["reason"], "sale");

@@ -181,5 +181,8 @@ fn a_check_passes_only_after_a_recent_success() {
     assert_eq!(decide(&client, "acquire", &late), 423);
     let listed = history(&["--page-size", "1"]).stdout;
     let words = listed.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(words.contains(" 1 cooling down - success: done"), "{listed}");
+    assert!(
+        words.contains(" 1 cooling down - success: done"),
+        "{listed}"
+    );
 }

@@ -79,7 +79,10 @@ pub(crate) enum Command {
     /// Transfer leadership to another node
     TransferLeader {
         /// Name or id of the new leader [default: the node with the most recent log]
-        #[arg(help = "Name or id of the new leader [default: the most current node]", long_help)]
+        #[arg(
+            help = "Name or id of the new leader [default: the most current node]",
+            long_help
+        )]
         node: Option<String>,
         #[command(flatten)]
         common: Common,

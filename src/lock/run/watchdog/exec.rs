@@ -56,7 +56,9 @@ pub(in crate::lock) fn run(args: &Args) -> Result<ExitCode, Failure> {
     // processes that it cannot terminate.
     let error = Command::new(program).args(arguments).stdin(stdin).exec();
     let failure = Failure::new(format!("cannot run {}: {error}", program.display()));
-    let is_script = program.to_string_lossy().contains([' ', ';', '|', '&', '>']);
+    let is_script = program
+        .to_string_lossy()
+        .contains([' ', ';', '|', '&', '>']);
     Err(match error.kind() {
         std::io::ErrorKind::NotFound if is_script => failure
             .code(exit::NOT_FOUND)

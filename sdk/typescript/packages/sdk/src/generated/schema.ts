@@ -1326,32 +1326,28 @@ export interface components {
              * Format: int64
              * @description The lease duration in ms, counted from the grant: 1 ms to 366 days, 10 s by default. A lease
              *     above 24 h requires an exclusive lock and the `long_lease` permission.
-             * @default 10000
              */
             lease?: number | null;
             /**
              * @description Instead of `lease`: if true, the lock is held until it is released. Has the requirements of
              *     a lease above 24 h, and cannot be combined with `maxHold`.
-             * @default false
              */
             noExpiry?: boolean | null;
             /**
              * Format: int64
              * @description The number of retries, up to 1000. The request waits in the queue for up to `retryAttempts`
-             *     x `retryDelay` ms, plus jitter. With 0 it fails immediately if the lock is held.
-             * @default 10
+             *     x `retryDelay` ms, plus jitter. With 0 it fails immediately if the lock is held. The default
+             *     is 10.
              */
             retryAttempts?: number | null;
             /**
              * Format: int64
-             * @description The delay before each retry, up to 60000 ms.
-             * @default 500
+             * @description The delay before each retry, up to 60000 ms. The default is 500.
              */
             retryDelay?: number | null;
             /**
              * Format: int64
-             * @description The maximum random addition to each retry delay, up to 60000 ms.
-             * @default 0
+             * @description The maximum random addition to each retry delay, up to 60000 ms. The default is 0.
              */
             retryJitter?: number | null;
             /**
@@ -1359,15 +1355,11 @@ export interface components {
              *     characters. The default is a new `UUIDv7`.
              */
             uuid?: string | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
             /**
-             * @description If true, the lock is granted in the order in which requests reached the cluster, even across
-             *     failovers.
-             * @default false
+             * @description If true, no shared request overtakes an exclusive request while this request waits. All
+             *     other waiters are granted the lock in the order of their arrival, with or without `fifo`.
              */
             fifo?: boolean | null;
             /**
@@ -1410,8 +1402,7 @@ export interface components {
              * Format: int64
              * @description The time for which the lock stays unavailable after the lease expires, up to 60000 ms. This
              *     lets the in-flight work of a failed client finish. Exclusive locks only; does not apply
-             *     after a release.
-             * @default 0
+             *     after a release. The default is 0.
              */
             lockDelay?: number | null;
             /**
@@ -1522,10 +1513,7 @@ export interface components {
              *     `freeze` (add and remove freezes). The default is `acquire` and `read`.
              */
             permissions?: string[] | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description A newly created API key. */
@@ -1855,7 +1843,8 @@ export interface components {
             failingIssuers?: string[];
             /**
              * Format: int64
-             * @description The time in ms since the node last refused a Lua script of a Redis client. Absent if it has refused none since its start.
+             * @description The time in ms since the node last refused a Lua script of a Redis client. Absent if it has
+             *     refused none since its start.
              */
             refusedScriptAgeMs?: number;
         };
@@ -1884,7 +1873,8 @@ export interface components {
              *
              *     - `month`: Usage is reset at the start of each calendar month (UTC).
              *     - `none`: Usage is never reset.
-             * @default month
+             *
+             *     The default is `month`.
              * @enum {string|null}
              */
             period?: "month" | "none" | null;
@@ -1893,10 +1883,7 @@ export interface components {
              *     (`2027-01-31T12:00:00Z`). By default the licence does not expire.
              */
             expires?: string | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description A newly created licence. */
@@ -1947,10 +1934,7 @@ export interface components {
             licenceKey: string;
             /** @description The API key to delete (`evk_…`), or its id, such as `key_7`. */
             apiKey: string;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description The locks that outlast a deleted API key or a revoked licence. */
@@ -1991,15 +1975,9 @@ export interface components {
              *     one.
              */
             lease?: number | null;
-            /**
-             * @description Instead of `extendBy`: if true, the lease no longer expires.
-             * @default false
-             */
+            /** @description Instead of `extendBy`: if true, the lease no longer expires. */
             noExpiry?: boolean | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description The response to a successful extend. */
@@ -2045,10 +2023,7 @@ export interface components {
         FirstKeyRequest: {
             /** @description The secret API key, which the caller has generated: 16 to 256 visible ASCII characters. */
             apiKey: string;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description The response to a successful force-release. */
@@ -2129,10 +2104,7 @@ export interface components {
              *     UTF-8 without control characters. It cannot contain `*`.
              */
             prefix?: string | null;
-            /**
-             * @description Instead of `key`: if true, freezes every key of the tenant.
-             * @default false
-             */
+            /** @description Instead of `key`: if true, freezes every key of the tenant. */
             all?: boolean | null;
             /** @description The reason that refused clients see: 1 to 256 bytes of UTF-8 without control characters. */
             reason: string;
@@ -2151,13 +2123,9 @@ export interface components {
             /**
              * @description If true, and the target already has a freeze, sets the owner, the reason and the end of that
              *     freeze. No grant can happen in between.
-             * @default false
              */
             replace?: boolean | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /**
@@ -2327,10 +2295,7 @@ export interface components {
              *     `freeze` (add and remove freezes). The default is `acquire` and `read`.
              */
             permissions?: string[] | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description The usage statistics of one lock. */
@@ -2442,10 +2407,7 @@ export interface components {
              * @description The node id of the new leader. The default is the voter with the longest log.
              */
             node?: number | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description A licence. */
@@ -2560,10 +2522,7 @@ export interface components {
              * @description The new total number of permits, 1 to 1000000.
              */
             limit: number;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description A semaphore after its limit was changed. */
@@ -2986,13 +2945,9 @@ export interface components {
             /**
              * @description If true, a request to remove or demote a voter is accepted even if too few other voters are
              *     up to form a quorum. The voter keeps its vote until enough of the others are up.
-             * @default false
              */
             force?: boolean | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /**
@@ -3014,13 +2969,9 @@ export interface components {
             /**
              * @description If true, a request to remove a voter is accepted even if too few other voters are up to form
              *     a quorum. The voter keeps its vote until enough of the others are up.
-             * @default false
              */
             force?: boolean | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description The quota usage in an earlier period. */
@@ -3055,21 +3006,12 @@ export interface components {
          *     request has `softFail: true`, the HTTP status is 200 and `status` has the real one.
          */
         Problem: {
-            /**
-             * @description Set only in responses to the matching lock operation: false, or null if the outcome is unknown.
-             * @enum {boolean|null}
-             */
-            acquired?: false | null;
-            /**
-             * @description Set only in responses to the matching lock operation: false, or null if the outcome is unknown.
-             * @enum {boolean|null}
-             */
-            extended?: false | null;
-            /**
-             * @description Set only in responses to the matching lock operation: false, or null if the outcome is unknown.
-             * @enum {boolean|null}
-             */
-            released?: false | null;
+            /** @description Set only in responses to the matching lock operation: false, or null if the outcome is unknown. */
+            acquired?: boolean | null;
+            /** @description Set only in responses to the matching lock operation: false, or null if the outcome is unknown. */
+            extended?: boolean | null;
+            /** @description Set only in responses to the matching lock operation: false, or null if the outcome is unknown. */
+            released?: boolean | null;
             /**
              * Format: int64
              * @description Set for an acquire: the attempts charged to the quota, or null if the outcome is unknown.
@@ -3224,7 +3166,6 @@ export interface components {
              * @description Delays the next grant: no client can acquire the lock for this many ms, up to 366 days. The
              *     delay ends early if the lock's lease or session ends. The releasing client stops holding the
              *     lock immediately.
-             * @default 0
              */
             after?: number | null;
             /**
@@ -3241,10 +3182,7 @@ export interface components {
              *     3.
              */
             outcomeMessage?: string | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description The response to a release that freed the lock or cancelled a wait. */
@@ -3285,10 +3223,7 @@ export interface components {
         SessionIdRequest: {
             /** @description The session id. */
             session: string;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /**
@@ -3314,10 +3249,7 @@ export interface components {
             metadata?: {
                 [key: string]: unknown;
             } | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description An open session. */
@@ -3599,10 +3531,7 @@ export interface components {
              *     (`2027-01-31T12:00:00Z`). Null removes the expiry.
              */
             expires?: string | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
         /** @description The quota usage of a licence. */
@@ -5250,7 +5179,7 @@ export interface operations {
                 prefix?: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
                 /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
                 consistency?: "linearizable" | "stale";
@@ -5395,7 +5324,7 @@ export interface operations {
                 prefix?: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
                 /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
                 consistency?: "linearizable" | "stale";
@@ -5868,7 +5797,7 @@ export interface operations {
                 key: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
                 /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
                 consistency?: "linearizable" | "stale";
@@ -5913,7 +5842,7 @@ export interface operations {
                 key: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
                 /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
                 consistency?: "linearizable" | "stale";
@@ -6128,7 +6057,7 @@ export interface operations {
             query?: {
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
                 /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
                 consistency?: "linearizable" | "stale";
@@ -6435,7 +6364,7 @@ export interface operations {
                 failing?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
             };
             header?: {
@@ -6561,7 +6490,7 @@ export interface operations {
                 prefix?: string;
                 /** @description The statistic to sort the locks by, highest first. */
                 sort?: "acquires" | "waited" | "refused" | "expired" | "busy";
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
             };
             header?: {
@@ -6783,7 +6712,7 @@ export interface operations {
             query?: {
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
             };
             header?: {
@@ -7296,7 +7225,7 @@ export interface operations {
                 identity?: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
                 /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
                 consistency?: "linearizable" | "stale";
@@ -7455,7 +7384,7 @@ export interface operations {
                 failing?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
             };
             header?: {
@@ -7502,7 +7431,7 @@ export interface operations {
                 prefix?: string;
                 /** @description The statistic to sort the locks by, highest first. */
                 sort?: "acquires" | "waited" | "refused" | "expired" | "busy";
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
             };
             header?: {
@@ -7590,7 +7519,7 @@ export interface operations {
             query?: {
                 /** @description Only return events with a higher id. By default, the newest events are returned. */
                 after?: number;
-                /** @description The maximum number of entries to return. */
+                /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
             };
             header?: {
