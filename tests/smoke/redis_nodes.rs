@@ -96,7 +96,7 @@ fn every_kind_of_release_wakes_a_subscriber(cluster: &TestCluster) {
     }
     assert_eq!(redis.call("PEXPIRE expired 1"), Reply::Integer(1));
     assert_woken(subscriber, "expired");
-    cluster.succeeds("lock break forced --yes --identity default --reason test");
+    cluster.succeeds("lock break forced --yes --tenant default --reason test");
     assert_woken(subscriber, "forced");
 
     // The first message makes the waiter poll, as it does for any frozen lock.
@@ -104,7 +104,7 @@ fn every_kind_of_release_wakes_a_subscriber(cluster: &TestCluster) {
     assert_eq!(native.post("/v1/freezes", &freeze).status, 200);
     release(&mut redis, "frozen");
     assert_woken(subscriber, "frozen");
-    cluster.succeeds("freeze remove --prefix froz --identity default");
+    cluster.succeeds("freeze remove --prefix froz --tenant default");
     assert_woken(subscriber, "frozen");
 
     // A client that reconnects has missed the release.
