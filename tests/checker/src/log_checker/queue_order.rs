@@ -1,7 +1,10 @@
-//! Q against the log: FIFO waiters that never left the queue are granted in the order of their
-//! first log entries. A multi-key waiter can be overtaken once one of its keys has been frozen.
+//! Q against the log: waiters that never left the queue are granted in the order of their first log
+//! entries. A multi-key waiter can be overtaken once one of its keys has been frozen. A reader that
+//! has waited can overtake a writer, unless either has `fifo`.
 
 use std::collections::BTreeMap;
+
+use evermind_lock::claim::LockMode;
 
 use super::broken;
 use super::logged::{Logged, LoggedOp};
@@ -19,7 +22,17 @@ struct Waited<'a> {
     /// The first entry in which a later waiter may be granted: `until`, or its suspension.
     yields_at: u64,
     granted: bool,
+    turn: Turn,
     record: &'a Record,
+}
+
+/// The part that a request has in the grants to a group of readers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    /// A request with `fifo`, a request for permits, or a reader that has not waited.
+    Strict,
+    Reader,
+    Writer,
 }
 
 pub(super) fn check(history: &History, replay: &Replay<'_>, verdict: &mut Verdict) {
@@ -41,12 +54,18 @@ pub(super) fn check(history: &History, replay: &Replay<'_>, verdict: &mut Verdic
     }
     for mut queue in queues.into_values() {
         queue.sort_by_key(|waited| waited.from);
+        // The earlier waiters that have stayed longest: of all, and of those that no reader may pass.
         let mut longest: Option<Waited<'_>> = None;
+        let mut longest_for_readers = longest;
         for waited in queue {
-            if waited.yields_at < waited.until {
+            if waited.yields_at < waited.until && waited.turn == Turn::Strict {
                 verdict.count_reached("freeze suspends a FIFO request");
             }
-            if let Some(before) = longest
+            let ahead = match waited.turn {
+                Turn::Reader => longest_for_readers,
+                Turn::Strict | Turn::Writer => longest,
+            };
+            if let Some(before) = ahead
                 && waited.granted
                 && before.yields_at > waited.until
             {
@@ -59,15 +78,19 @@ pub(super) fn check(history: &History, replay: &Replay<'_>, verdict: &mut Verdic
                 );
                 broken(verdict, Check::QueueOrder, what);
             }
-            if longest.is_none_or(|before| before.yields_at < waited.yields_at) {
+            let is_longer = |before: Waited<'_>| before.yields_at < waited.yields_at;
+            if longest.is_none_or(is_longer) {
                 longest = Some(waited);
+            }
+            if waited.turn != Turn::Writer && longest_for_readers.is_none_or(is_longer) {
+                longest_for_readers = Some(waited);
             }
         }
     }
 }
 
 fn waited<'a>(logged: &Logged, record: &'a Record, replay: &Replay<'_>) -> Option<Waited<'a>> {
-    let LoggedOp::Acquire { fifo: true, .. } = logged.op else {
+    let LoggedOp::Acquire { fifo, .. } = logged.op else {
         return None;
     };
     if logged.left {
@@ -98,6 +121,11 @@ fn waited<'a>(logged: &Logged, record: &'a Record, replay: &Replay<'_>) -> Optio
         until,
         yields_at: frozen.fold(until, Ord::min),
         granted,
+        turn: match record.details.options.mode {
+            LockMode::Shared if !fifo && logged.was_queued => Turn::Reader,
+            LockMode::Exclusive if !fifo => Turn::Writer,
+            _ => Turn::Strict,
+        },
         record,
     })
 }

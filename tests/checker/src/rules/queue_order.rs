@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use evermind_lock::claim::LockMode;
+
 use super::describe;
 use crate::check::Check;
 use crate::history::clocks::ClockBound;
@@ -118,7 +120,8 @@ pub(super) fn by_time(history: &History, clocks: ClockBound<'_>) -> Vec<Violatio
 }
 
 /// The acquires that rely on queue order, of uuids with one request. A multi-key request that may
-/// have been suspended cannot rely on it.
+/// have been suspended cannot rely on it. A reader without `fifo` is left out, because it may
+/// overtake a writer.
 fn with_one_request(history: &History) -> impl Iterator<Item = &Record> {
     let (records, frozen) = (&history.records, possible(history));
     let mut times: HashMap<(&str, &str), u32> = HashMap::new();
@@ -130,7 +133,8 @@ fn with_one_request(history: &History) -> impl Iterator<Item = &Record> {
     records.iter().filter(move |record| {
         let span = (record.invoked, record.returned);
         let mut keys = record.details.options.keys.iter();
-        matches!(record.op, Op::Acquire { fifo: true, .. })
+        let is_reader = record.details.options.mode == LockMode::Shared;
+        matches!(record.op, Op::Acquire { fifo, .. } if fifo || !is_reader)
             && !keys.any(|key| frozen.iter().any(|period| period.touches(key, span)))
             && times.get(&(record.first_key(), record.uuid.as_str())) == Some(&1)
     })
