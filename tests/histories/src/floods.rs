@@ -132,6 +132,14 @@ impl Flood {
                 vec![set_expiry(Some(0)), set_expiry(None)],
             ),
             (1, vec![values::conditional(step)]),
+            (
+                2,
+                vec![values::on_targets(
+                    step,
+                    self.caller,
+                    vec![names::key(self.key).into()],
+                )],
+            ),
             (1, Vec::new()),
         ];
         step.choices.weighted(&probes)

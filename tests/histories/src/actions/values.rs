@@ -26,8 +26,14 @@ pub(crate) fn conditional(step: &mut Step<'_>) -> Action {
         }
         None => (step.caller(), targets(step)),
     };
+    on_targets(step, caller, targets)
+}
+
+/// Returns a conditional action with one step for each of these distinct targets.
+pub(crate) fn on_targets(step: &mut Step<'_>, caller: KeyId, targets: Vec<Target>) -> Action {
     // The share of careless steps. One of them is enough for a conflict.
     let careless_percent = step.choices.pick(&[0, 0, 0, 30, 100]);
+    let prolong_percent = step.choices.pick(&[0, 0, 0, 70]);
     let try_lease_ms = step.choices.percent(40).then(|| lease_ms(step));
     // One lease in several keeps a large action from being refused for a long lock.
     let lease_ms = lease_ms(step);
@@ -37,11 +43,13 @@ pub(crate) fn conditional(step: &mut Step<'_>) -> Action {
         let state = seen(step, caller, &target);
         let is_careless = step.choices.percent(careless_percent);
         let value = value(step, &target, is_small);
-        let expected = expected(step, &state, is_careless.then_some(&value));
-        let effect = if step.choices.percent(12) {
-            prolong(step, &state, is_careless, lease_ms)
+        let (expected, effect) = if step.choices.percent(prolong_percent) {
+            (Expected::Any, prolong(step, &state, lease_ms))
         } else {
-            effect(step, (!is_careless).then_some(&state), value, lease_ms)
+            (
+                expected(step, &state, is_careless.then_some(&value)),
+                effect(step, (!is_careless).then_some(&state), value, lease_ms),
+            )
         };
         steps.push(conditional::Step {
             expected,
@@ -151,16 +159,12 @@ fn expected(step: &mut Step<'_>, state: &TargetState, guess: Option<&LockValue>)
     step.choices.pick(&all)
 }
 
-/// Prolongs the grant in `state`, or one that has ended. A careless step may come too late for that.
-fn prolong(step: &mut Step<'_>, state: &TargetState, is_careless: bool, lease_ms: u64) -> Effect {
-    let own = state.fencing_token().filter(|_| step.choices.percent(70));
-    let late_ms = if is_careless {
-        step.choices.within(0..=2)
-    } else {
-        0
-    };
+/// Prolongs the grant in `state`, or one that has ended, and sometimes just after its expiry.
+fn prolong(step: &mut Step<'_>, state: &TargetState, lease_ms: u64) -> Effect {
+    let own = state.fencing_token().filter(|_| step.choices.percent(50));
+    let late_ms = u64::from(step.choices.percent(40));
     Effect::Prolong {
-        fencing_token: own.unwrap_or(1),
+        fencing_token: own.unwrap_or(u64::MAX),
         expires_at_ms: step.log.now.cluster_ms.saturating_sub(late_ms),
         lease_ms,
     }
