@@ -20,7 +20,8 @@ const SHARE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// The scripts of each tenant, by SHA-1. They are kept in memory, and are not part of the log.
 ///
 /// A tenant has at most 128 scripts. Beyond 4,096 in total, the tenant with the most loses one. A
-/// tenant loses the scripts from `EVAL` before the loaded ones, and the least recently used first.
+/// tenant loses its least recently used script from `EVAL`, unless more than 75 % of its scripts
+/// are loaded ones. Neither kind can then displace the other.
 #[derive(Default)]
 pub struct ScriptCache(Mutex<State>);
 
@@ -118,8 +119,11 @@ impl State {
 
     fn evict(&mut self, tenant: &TenantId) {
         let scripts = self.tenants.get_mut(tenant).expect("the tenant exists");
+        let loaded_count = scripts.values().filter(|entry| entry.is_loaded).count();
+        let evicts_loaded = 4 * loaded_count > 3 * scripts.len();
         let entries = scripts.iter();
-        let oldest = entries.min_by_key(|(_, entry)| (entry.is_loaded, entry.last_use));
+        let candidates = entries.filter(|(_, entry)| entry.is_loaded == evicts_loaded);
+        let oldest = candidates.min_by_key(|(_, entry)| entry.last_use);
         let sha1 = *oldest.expect("each tenant has a script").0;
         scripts.remove(&sha1);
         self.script_count -= 1;

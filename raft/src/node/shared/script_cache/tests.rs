@@ -43,6 +43,20 @@ fn generated_scripts_evict_neither_a_loaded_script_nor_one_in_use() {
 }
 
 #[test]
+fn loaded_scripts_leave_room_for_those_from_eval() {
+    let cache = ScriptCache::default();
+    let mut sent = 1_000..1_010;
+    for number in 0..2 * SCRIPTS_PER_TENANT_MAX {
+        keep(&cache, 0, number, true);
+    }
+    for number in sent.clone() {
+        keep(&cache, 0, number, false);
+    }
+    assert!(sent.all(|number| has(&cache, 0, number)));
+    assert!(has(&cache, 0, 2 * SCRIPTS_PER_TENANT_MAX - 1));
+}
+
+#[test]
 fn in_a_full_cache_the_largest_tenant_loses_a_script() {
     let cache = ScriptCache::default();
     keep(&cache, 0, 0, false);
