@@ -106,7 +106,13 @@ fn delete(tx: &mut Transaction, names: Args<'_>) -> Result<Reply, Error> {
 fn delete_ex(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
     match args {
         [_] => delete(tx, args),
-        [name, condition, old] if is(condition, "IFEQ") => string::delete_if_equal(tx, name, old),
+        [name, condition, old] if is(condition, "IFEQ") => string::delete_if_equal(tx, name, old)
+            .map_err(|error| match error {
+                Error::WrongType => {
+                    Error::invalid("Key should be of string type if conditions are specified")
+                }
+                error => error,
+            }),
         [_, _, _] => Err(Error::NotALock("DELEX takes only the condition IFEQ")),
         _ => Err(Error::Arity("delex")),
     }
