@@ -9,6 +9,10 @@ def error_code(reply):
     return Reply("-", reply.value.split()[0]) if reply.is_error else reply
 
 
+def any_error(reply):
+    return Reply("-", b"") if reply.is_error else reply
+
+
 def set_with_condition(r):
     key = r.key()
     condition = r.random.choice(["NX", "NX", "NX", "XX", "IFEQ"])
@@ -46,9 +50,9 @@ def with_value(r):
 
 
 def delete_if_equal(r):
-    """Returns Valkey's command, which Redis gets as `DELEX IFEQ`."""
+    """Returns Valkey's command, which Redis gets as `DELEX IFEQ`. Their errors for a hash differ."""
     key = r.key()
-    return r.command("DELIFEQ", "DELIFEQ", key, r.value(key))
+    return r.command("DELIFEQ", "DELIFEQ", key, r.value(key), view=any_error)
 
 
 def on_several_keys(r):

@@ -67,7 +67,9 @@ class Comparison:
             is_right = self._are_equal(command.view(expected), command.view(got), command.time_unit_ms)
             self.cases[command.label][case_of(expected, command.time_unit_ms)] += 1
         self._history.append((command, got))
-        assert is_right, f"{command.label}\n{self._related_commands(command)}\n  expected: {expected}\n  Evermind: {got}"
+        if not is_right:
+            related = self._related_commands(command)
+            raise AssertionError(f"{command.label}\n{related}\n  expected: {expected}\n  Evermind: {got}")
 
     def _are_equal(self, expected, got, time_unit_ms):
         if expected.type != got.type or not time_unit_ms:

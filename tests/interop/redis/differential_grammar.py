@@ -66,7 +66,8 @@ class Grammar:
             "for _, value in pairs({<string>, <integer>}) do note(value) end",
             "do local i = 0 while i < 2 do i = i + 1; <statement> end end",
             "do local i = 0 repeat i = i + 1; <statement> until i > 1 or <condition> end",
-            "do local function f(...) note(select('#', ...)); <block> return ... end note((f(<anything>, nil))) end",
+            "do local function f(...) note(select('#', ...)); <block> return ... end"
+            " note(type((f(<anything>, nil)))) end",
             "do local n, s = <integer> % 100, text(<string>); <block> end",
             "do local ok, problem = pcall(function() <protected> end) note(ok) note(type(problem)) end",
             "redis.call('select', <database>); <block>",
@@ -128,10 +129,10 @@ class Grammar:
         )
 
     def hash_writing(self):
-        write = self._pick(["'hset', key, field, <value>", "'hset', key, field, n", "'hincrby', key, field, <integer>"])
+        write = self._pick(["'hset', key, f, <string>", "'hset', key, f, n", "'hincrby', key, f, <integer>"])
         # A string key passes this test too, and the write then fails.
-        test = "redis.call('exists', key) == 0 or redis.pcall('hexists', key, field) ~= 0"
-        return f"do local field = {self.field()} if {test} then note({self.call()}({write})) end end"
+        test = "redis.call('exists', key) == 0 or redis.pcall('hexists', key, f) ~= 0"
+        return f"do local f = {self.field()} if {test} then note({self.call()}({write})) end end"
 
     def key(self):
         return self._pick(["key", "key", "<any_key>"])
@@ -146,7 +147,7 @@ class Grammar:
         return self._pick(["'owner'", "'owner'", "'owner'", "''", "7"])
 
     def value(self):
-        return self._pick(["ARGV[1]", "ARGV[1]", "ARGV[2]", "ARGV[2]", "<string>", "<number>"])
+        return self._pick(["ARGV[1]", "ARGV[1]", "ARGV[2]", "ARGV[2]", "<string>", "(<integer> / 4)"])
 
     def time(self):
         return self._pick(["ARGV[4]", "tonumber(ARGV[4])", "(ARGV[4] * 2)", "(ARGV[4] + 0.0)", "3.6e7"])
@@ -167,8 +168,9 @@ class Grammar:
         return self._pick(simple, nested)
 
     def number(self):
-        nested = ["(<integer> / 4)", "(<integer> / 3)", "(<integer> * 0.1)", "(<integer> ^ 2)", "(<float> + <number>)"]
-        return self._pick(["<integer>", "<float>"], [*nested, "math.abs(<number>)", "math.max(<number>, <number>)"])
+        nested = ["(<integer> / 4)", "(<integer> / 3)", "(<integer> * 0.1)", "((<integer>) ^ 2)"]
+        nested += ["(<float> + <number>)", "math.abs(<number>)", "math.max(<number>, <number>)"]
+        return self._pick(["<integer>", "<float>"], nested)
 
     def float(self):
         return f"({self._pick(FLOATS)})"

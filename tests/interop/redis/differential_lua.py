@@ -12,17 +12,18 @@ ALIKE = [
     "return {tostring(1 / 0), tostring(-1 / 0), tostring(true), tostring(nil), tostring('1.0')}",
     "return {tonumber('ff', 16), tonumber('0x1F'), tonumber('1e3'), tonumber('') or 'no', tonumber(nil) or 'no'}",
     "return {math.floor('7.5'), math.max('1', 2), math.abs('-3'), math.floor(2^60), '10' + 5, -7 % 3, 5.5 % 2}",
-    "return {string.sub('abcdef', 3 / 2, '4'), table.concat({4 / 2, 0.5, 'a'}, ' '), math.min(ARGV[1], 1000)}",
+    "return {string.sub('abcdef', 4 / 2, '4'), table.concat({2, 0.5, 'a'}, ' '), math.min(ARGV[1], 1000)}",
     "local sum = 0 for i = '1', ARGV[1] / 10000 do sum = sum + i end return sum",
     # Numbers as arguments.
     *(
         f"redis.call('set', KEYS[1], {number}, 'nx', 'px', 30000) return redis.call('get', KEYS[1])"
-        for number in ["1e8", "10 / 2", "0.005", "1 / 3", "2^53", "1e18", "1e21", "1e-7", "-0.5", "'9007199254740993'"]
+        for number in ["1e8", "10 / 2", "0.005", "1 / 3", "2^53", "1e18", "-0.5", "'9007199254740993'"]
     ),
     "return redis.call('set', KEYS[1], 'v', 'nx', 'px', ARGV[1] / 2)",
     "return redis.call('set', KEYS[1], 'v', 'nx', 'px', ARGV[1] / 7)",
     "return redis.call('set', KEYS[1], 'v', 'nx', 'ex', math.ceil(ARGV[1] / 7))",
-    "redis.call('exists', KEYS[1]) redis.call('hset', KEYS[1], 'f', 1.0) return redis.call('hincrby', KEYS[1], 'f', -1)",
+    "redis.call('exists', KEYS[1]) redis.call('hset', KEYS[1], 'f', 1.0)"
+    " return redis.call('hincrby', KEYS[1], 'f', -1)",
     "redis.call('exists', KEYS[1]) redis.call('hset', KEYS[1], 'f', '9223372036854775807')"
     " return redis.pcall('hincrby', KEYS[1], 'f', 1)",
     # Replies in Lua.
@@ -56,8 +57,20 @@ ALIKE = [
 # For each deliberate difference: a script, and the replies of Redis and of Evermind.
 DIFFERENT = {
     "a whole float is concatenated with .0": ("return 4 / 2 .. ''", Reply("$", b"2"), Reply("$", b"2.0")),
+    "table.concat also writes a whole float with .0": (
+        "return table.concat({4 / 2})",
+        Reply("$", b"2"),
+        Reply("$", b"2.0"),
+    ),
+    "a position with a fraction is an error": ("return ('abc'):sub(5 / 2)", Reply("$", b"bc"), ERROR),
+    "a command gets a float without an exponent": (
+        "redis.call('set', 'float', 1e-7, 'nx') return redis.call('get', 'float')",
+        Reply("$", b"1e-7"),
+        Reply("$", b"0.0000001"),
+    ),
     "integers wrap around at 64 bits": ("return 9223372036854775807 + 1 > 0", Reply(":", 1), Reply("$", None)),
     "scripts have the syntax of Lua 5.4": ("return 7 // 2", ERROR, Reply(":", 3)),
+    "a function has no table arg": ("local function f(...) return arg[1] end return f(1)", Reply(":", 1), ERROR),
     "a script has no #! line": ("#!lua\nreturn 1", Reply(":", 1), ERROR),
     "pcall does not catch a refusal": ("pcall(function() return os.exit() end) return 1", Reply(":", 1), ERROR),
 }

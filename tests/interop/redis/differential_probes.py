@@ -44,6 +44,7 @@ def conversations(password):
         yield [hello, "UNSUBSCRIBE", "PUNSUBSCRIBE", "UNSUBSCRIBE +sdown", "PING"]
         yield [hello, "MULTI", "EXEC", "MULTI", "LOCK a", "SET leaked 1 NX", "MULTI", "EXEC", "EXISTS leaked"]
         yield [hello, "MULTI", "MULTI", "WATCH a", "GET a", "EXEC", "MULTI", "SET leaked 1 NX", "QUIT"]
+        yield [hello, "UNWATCH", "WAIT 0 0"]
         yield [hello, "EXISTS leaked", "SCRIPT EXISTS", ["SCRIPT", "LOAD", "return ("]]
         for source in ALIKE:
             yield [hello, ["EVAL", source, 1, "scripted", 30_000], "DEL scripted"]
@@ -52,7 +53,8 @@ def conversations(password):
 def differences(password):
     """Returns for each difference its commands, and the last reply of Redis and of Evermind."""
     fails_late = ["EVAL", "redis.call('set', 'late', 1, 'nx') error('boom')", 0]
-    undone = ["WATCH undone", "SET undone 1 NX", "DEL undone", "MULTI", "EXEC"]
+    undoes = ["EVAL", "redis.call('setnx', 'undone', 1) redis.call('del', 'undone')", 0]
+    undone = ["WATCH undone", undoes, "MULTI", "EXEC"]
     return {
         "SELECT takes 0 to 65,535": (["SELECT 16"], ERROR, OK),
         "the key k of database 1 is the key db1:k of database 0": (

@@ -12,6 +12,9 @@ class Reply(NamedTuple):
     # A list for an aggregate, an integer for ":", None for a null of RESP2, and otherwise bytes.
     value: object
 
+    def __repr__(self):
+        return f"{self.type}{self.value!r}"
+
     @property
     def is_error(self):
         return self.type == "-"
