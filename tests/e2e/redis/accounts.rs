@@ -22,7 +22,7 @@ fn the_terms_of_an_api_key_apply_and_misuse_is_logged() {
     a_script_has_the_terms_of_its_api_key(cluster);
     a_frozen_key_looks_held_and_its_holder_finishes(cluster);
     a_deleted_key_stops_working_on_an_open_connection(cluster);
-    an_unknown_script_is_logged_and_counted(cluster);
+    a_refused_script_is_logged_and_counted(cluster);
     a_redlock_client_with_several_nodes_is_logged(cluster);
 }
 
@@ -109,6 +109,8 @@ fn a_script_has_the_terms_of_its_api_key(cluster: &TestCluster) {
     let elsewhere = "redis.call('select', 1) return redis.call('get', KEYS[1])";
     assert_error(&team.eval(elsewhere, "team/a", ""), "NOPERM", "prefix");
     assert_error(&team.call("WATCH vault"), "NOPERM", "prefix");
+    // A client that pipelines its transaction has not seen that refusal.
+    assert_eq!(team.exec(&["SET team/a v NX PX 600000"]), Reply::Null);
     assert_error(&team.exec(&["GET vault"]), "NOPERM", "prefix");
     assert_error(
         &team.call("EVERMIND.TOKEN vault sesame"),
@@ -117,7 +119,7 @@ fn a_script_has_the_terms_of_its_api_key(cluster: &TestCluster) {
     );
 
     let persist = "return redis.call('persist', KEYS[1])";
-    assert_error(&usual.eval(persist, "vault", ""), "LIMIT", "`long_lease`");
+    assert_error(&usual.eval(persist, "vault", ""), "NOPERM", "`long_lease`");
 }
 
 fn permissions_and_prefixes_apply(cluster: &TestCluster) {
@@ -196,21 +198,20 @@ fn a_deleted_key_stops_working_on_an_open_connection(cluster: &TestCluster) {
     assert_eq!(other.call("GET k"), Reply::text("v"));
 }
 
-fn an_unknown_script_is_logged_and_counted(cluster: &TestCluster) {
-    // `printf 'return 1' | sha1sum`
-    const SHA1: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+fn a_refused_script_is_logged_and_counted(cluster: &TestCluster) {
+    // `printf 'return cjson' | sha1sum`
+    const SHA1: &str = "0b6115b66259b07c0f77dcb7800eec0f96555ac0";
     let mut redis = cluster.redis(1);
-    for _ in 0..2 {
-        let reply = redis.try_call(&["EVAL", "return 1", "0"]).unwrap();
-        assert_error(&reply, "ERR", "script");
-    }
-    assert_error(&redis.call(&format!("EVALSHA {SHA1} 0")), "NOSCRIPT", "");
+    assert_error(&redis.eval("return cjson", "", ""), "ERR", "cjson");
+    assert_error(&redis.call(&format!("EVALSHA {SHA1} 0")), "ERR", "cjson");
+    // A script's own error is no refusal.
+    assert_error(&redis.eval("error('boom')", "", ""), "ERR", "boom");
     assert!(cluster.log_says(1, SHA1, LOGGED_WITHIN));
     let metrics = cluster.client(1).get("/metrics").to_string();
-    let count = "\nevermind_redis_unknown_scripts_total 2\n";
+    let count = "\nevermind_redis_refused_scripts_total 2\n";
     assert!(metrics.contains(count), "{metrics}");
     let log = cluster.node(1).log_text();
-    assert_eq!(log.matches("not a known lock script").count(), 1, "{log}");
+    assert_eq!(log.matches("refused a script").count(), 1, "{log}");
 }
 
 fn a_redlock_client_with_several_nodes_is_logged(cluster: &TestCluster) {

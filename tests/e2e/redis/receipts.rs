@@ -5,6 +5,7 @@ use serde_json::json;
 use super::accounts::connect;
 use super::sources::{ENTER, LEAVE};
 use crate::harness::TestCluster;
+use crate::harness::http::Request;
 use crate::harness::redis::{Connection, Reply, assert_error};
 
 const RECEIPT_MS_MAX: i64 = 600_000;
@@ -22,7 +23,9 @@ fn a_repeated_unlock_counts_once_despite_a_prefix_a_quota_and_a_freeze() {
     let cluster = &TestCluster::start_with_redis(&[]);
     let licence = cluster.licence("latched", &json!({ "limit": 1 }));
     let api_key = cluster.make_key(1, &licence);
-    let native = cluster.client_with(1, &api_key);
+    let terms = json!({ "licenceKey": licence.key, "permissions": ["read", "freeze"] });
+    let created = cluster.client(1).send(&Request::json("/api-key", &terms));
+    let native = cluster.client_with(1, &created.text("apiKey"));
     let mut redis = connect(cluster, &licence, json!({ "prefix": "team/" }));
     for count in 1..=2 {
         assert_eq!(redis.eval(ENTER, "team/a", "me"), Reply::Integer(count));

@@ -27,7 +27,7 @@ fn the_hold_off_refuses_a_renewal_that_may_be_an_acquire() {
         file.display(),
         data_dir.display()
     );
-    cluster.succeeds(&format!("restore --hold-off 10m {paths}"));
+    cluster.succeeds(&format!("backup restore --hold-off 10m {paths}"));
     let mut new = node(cluster, 4, &data_dir, 0);
     let address = redis_address(new.http);
     let listen = ["--redis-listen".into(), address.to_string().into()];
