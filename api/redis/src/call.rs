@@ -86,6 +86,11 @@ impl<'a> Call<'a> {
         &self.targets
     }
 
+    /// Frees the memory of the keys of a call that is refused.
+    pub(crate) fn forget_targets(&mut self) {
+        self.targets.clear();
+    }
+
     /// Returns the keys on which the call keeps its order with other calls, some of them twice.
     pub(crate) fn ordered_targets(&self) -> impl Iterator<Item = &Target> {
         self.targets.keys().chain(&self.declared)

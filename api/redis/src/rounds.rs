@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use evermind_api::{Backend, Clock, Intent, Pipeline, Problem};
 use evermind_lock::conditional::{Compared, Steps, Target, TargetState};
@@ -22,6 +23,12 @@ use crate::transaction::View;
 /// Maximum actions of one call that find other states than it needs. A command without a script
 /// rarely has more than one.
 const CONFLICTS_MAX: u32 = 8;
+/// The time of one run of a call that its connection's turn has paid for.
+const INCLUDED_TIME: Duration = Duration::from_micros(25);
+/// A pipeline pays for further time once it has used this much.
+const UNPAID_TIME_MAX: Duration = Duration::from_micros(200);
+/// The time that starting one operation takes, in µs.
+const OPERATION_US: u128 = 5;
 
 /// A call, and its progress.
 pub(crate) struct Progress<'a> {
@@ -87,6 +94,7 @@ pub(crate) struct Rounds<'a, B> {
     /// The owner label of new grants.
     pub(crate) owner: Option<&'a Owner>,
     pub(crate) began: Instant,
+    pub(crate) unpaid: Duration,
 }
 
 impl<B: Backend> Rounds<'_, B> {
@@ -117,7 +125,9 @@ impl<B: Backend> Rounds<'_, B> {
         let mut proposals = Vec::new();
         for progress in open.iter_mut() {
             let mut proposed = None;
-            if !claims.blocks(progress, false) && self.wait_for_share(progress).await {
+            let may_run = !claims.blocks(progress, false) && self.wait_for_share(progress).await;
+            let began = Instant::now();
+            if may_run {
                 let view = View {
                     read: read.clone(),
                     now_ms: self.pipeline.now_ms(Clock::Current),
@@ -136,6 +146,7 @@ impl<B: Backend> Rounds<'_, B> {
                 claims.add(progress, !is_read);
             }
             proposals.push(proposed);
+            self.pay_for_time(began).await;
         }
 
         let decide = |(steps, is_paid)| self.pipeline.decide(steps, self.owner, is_paid);
@@ -170,8 +181,20 @@ impl<B: Backend> Rounds<'_, B> {
         view: &View,
         claims: &Claims,
     ) -> Option<(Steps, Reply)> {
+        let reserved = progress.call.targets().len().max(1);
         let plan = progress.next_plan.take();
         let Plan { steps, reply } = plan.unwrap_or_else(|| progress.call.plan(self.host(), view));
+        // A short script can use many long keys.
+        if let added @ 1.. = progress.call.targets().len().saturating_sub(reserved)
+            && let Err(problem) = self.pipeline.reserve_keys(added)
+        {
+            progress
+                .intent
+                .get_or_insert(progress.call.intent(steps.as_ref()));
+            progress.call.forget_targets();
+            progress.reply = Some(Err(problem));
+            return None;
+        }
         let Some(steps) = steps else {
             progress.reply = Some(Ok(reply));
             return None;
@@ -196,7 +219,7 @@ impl<B: Backend> Rounds<'_, B> {
     /// Takes the outcome of a call's action. Unless the call `is_next` on its keys, an earlier call
     /// has yet to take effect, so the states that it has found do not count.
     async fn conclude(
-        &self,
+        &mut self,
         progress: &mut Progress<'_>,
         proposed: Proposed,
         compared: Compared,
@@ -209,11 +232,13 @@ impl<B: Backend> Rounds<'_, B> {
             if !self.wait_for_share(progress).await {
                 return;
             }
+            let began = Instant::now();
             let wall_ms = self.pipeline.now_ms(Clock::Wall);
             match progress.call.verify(self.host(), &compared, wall_ms) {
                 Some(plan) if plan.steps.is_none() => reply = Some(plan.reply),
                 plan => progress.next_plan = plan,
             }
+            self.pay_for_time(began).await;
             progress.conflicts += 1;
             if progress.conflicts > CONFLICTS_MAX {
                 reply.get_or_insert(Reply::Error(Error::Refused(
@@ -224,6 +249,17 @@ impl<B: Backend> Rounds<'_, B> {
         }
         progress.states = compared.states;
         progress.reply = reply.map(Ok);
+    }
+
+    /// Lets other tenants have a turn after slow work. The size of a command does not show its work,
+    /// and a node that is short of CPU never reaches a tenant's share of it.
+    async fn pay_for_time(&mut self, began: Instant) {
+        self.unpaid += began.elapsed().saturating_sub(INCLUDED_TIME);
+        if self.unpaid >= UNPAID_TIME_MAX {
+            let cost = std::mem::take(&mut self.unpaid).as_micros() / OPERATION_US;
+            let cost = usize::try_from(cost).unwrap_or(usize::MAX);
+            self.pipeline.wait_for_turn(cost).await;
+        }
     }
 
     /// Waits until the call may run. Returns `false` if it is refused instead.

@@ -103,6 +103,11 @@ impl BatchPermits {
         Ok(permit.grow(1)?)
     }
 
+    /// Reserves `blocks` more blocks of memory, or fails with 429 if the tenant has used up its share.
+    pub(crate) fn reserve(&mut self, blocks: usize) -> Result<(), Problem> {
+        Ok(self.response.grow(blocks)?)
+    }
+
     /// Ties the permits to `bytes`, so that they last until the bytes are written to the socket.
     /// From now on, the response counts with its real size.
     pub(crate) fn hold(mut self, bytes: Vec<u8>) -> Bytes {

@@ -110,6 +110,14 @@ impl<B: Backend> Pipeline<B> {
             .inspect_err(|problem| self.state.refusal_log.note(caller.licence, problem))
     }
 
+    /// Reserves memory for the keys and values of `count` further locks, or fails with 429. Each
+    /// command already has room for one.
+    pub fn reserve_keys(&mut self, count: usize) -> Result<(), Problem> {
+        let licence = self.admitted.caller.licence;
+        let reserved = self.permits.reserve(count);
+        reserved.inspect_err(|problem| self.state.refusal_log.note(licence, problem))
+    }
+
     /// Waits until the tenant may do as much work as starting `cost` further operations.
     pub async fn wait_for_turn(&self, cost: usize) {
         self.state.batches.wait_to_start(self.tenant(), cost).await;

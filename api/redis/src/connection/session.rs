@@ -65,6 +65,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
                     interpreters: &self.listener.interpreters,
                     owner: self.owner.as_ref(),
                     began: tokio::time::Instant::now(),
+                    unpaid: Duration::ZERO,
                 };
                 rounds.run(&mut calls).await;
                 Some(pipeline.finish())

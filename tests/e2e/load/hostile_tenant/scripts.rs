@@ -52,7 +52,7 @@ const ATTACKS: &[(&[&str], &str)] = &[
     (&["while true do pcall(function() local s = 'x' while true do s = s .. s end end) end"], MEMORY),
     (&["local t while true do t = {t, unpack({}, 1, 99)} redis.call('time') end"], MEMORY),
     (&[ZEROS, MANY, "redis.call('exists', many(50))"], "a command with more than"),
-    (&["redis.call('exists', unpack({}, 1, 9000))"], "a command with more than"),
+    (&["redis.call('exists', unpack({}, 1, 600))"], "more than 512 words"),
     (&["for i = 1, 200 do redis.call('set', i, 1, 'nx') end"], "different keys"),
     (&[ZEROS, "return s"], "its reply has more than"),
     (&["local t = {} t[1] = t return t"], "its reply has more than"),
@@ -143,6 +143,22 @@ fn a_script_learns_nothing_of_another_tenant_or_prefix() {
         let reply = format!("{:?}", limited.eval(source, "", ""));
         assert!(!reply.contains("secret"), "{reply}");
     }
+}
+
+#[test]
+fn slow_the_keys_of_short_scripts_count_as_memory() {
+    let cluster = TestCluster::start_with_redis(&[]);
+    let mut redis = cluster.redis(1);
+    let source = "local keys = {} for i = 1, 128 do keys[i] = i end
+        return redis.call('exists', unpack(keys))";
+    let Reply::Text(sha1) = redis.try_call(&["SCRIPT", "LOAD", source]).unwrap() else {
+        panic!("the script is valid");
+    };
+    // A tenant has room for 16,384 keys.
+    let call = encode(&["EVALSHA", &sha1, "0"]);
+    redis.send(&call.repeat(130)).unwrap();
+    let replies: Vec<_> = (0..130).map(|_| redis.receive().unwrap()).collect();
+    assert_error(&replies[129], "TRYAGAIN", "too many batched operations");
 }
 
 fn flood_with(clients: &[Client], source: &str) -> Statuses {
