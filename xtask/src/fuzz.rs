@@ -56,7 +56,7 @@ pub(crate) fn run(workspace: &Workspace, minutes: u64, target: Option<&str>) -> 
     );
     ensure!(
         workspace.has("clang"),
-        "clang is not installed\nhint: apt install clang libclang-rt-dev"
+        "clang is not installed\nhint: apt install clang"
     );
     let targets: Vec<&'static str> = TARGETS
         .into_iter()
