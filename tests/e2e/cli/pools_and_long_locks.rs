@@ -91,9 +91,9 @@ fn a_long_lock_is_listed_by_a_restore_and_by_the_deletion_of_its_api_key() {
     assert_eq!(restored.json()["longLocks"]["count"], 1);
     assert_eq!(restored.json()["freezes"]["freezes"][0]["reason"], "sale");
     for part in [
-        "default   phone  no expiry",
+        "default  phone  no expiry",
         "are lost, and the hold-off",
-        "default   prefix deploy/",
+        "default  prefix deploy/",
         "freezes that were added or changed after",
     ] {
         assert!(restored.stderr.contains(part), "{restored:?}");
