@@ -5,7 +5,8 @@ import type { components, paths } from './generated.js';
 
 declare const process: { env: Record<string, string> };
 
-type Grant = components['schemas']['AcquireResponse'];
+// openapi-fetch drops a property whose only value is null, such as the `message` of a grant.
+type Grant = Omit<components['schemas']['AcquireResponse'], 'message'>;
 
 const key = 'report';
 const MINUTE_MS = 60_000;
