@@ -106,17 +106,30 @@ impl Target {
         let Some(operator) = self.scope.spare_operator().map(Client::fail_fast) else {
             return Err(refusal);
         };
-        let tenant = client.tenant().await.ok().flatten();
-        if tenant.as_deref() != Some(BOOTSTRAP_IDENTITY) {
-            return Err(refusal);
-        }
         let lock = LockOf {
             identity: Some(BOOTSTRAP_IDENTITY),
             key: &self.key,
         };
+        let is_same_lock = match client.tenant().await {
+            Ok(tenant) => tenant.as_deref() == Some(BOOTSTRAP_IDENTITY),
+            // A JWT cannot read its tenant. But fencing tokens are unique in the cluster, so an
+            // equal token proves that both clients mean the same lock.
+            Err(_) => {
+                let own = fencing_token(client, self.lock()).await;
+                own.is_some() && own == fencing_token(&operator, lock).await
+            }
+        };
+        if !is_same_lock {
+            return Err(refusal);
+        }
         say!("evermind: the API key lacks the permission `force`; using the admin token");
         change(&operator, lock).await
     }
+}
+
+/// Returns `None` if the lock is free or cannot be read.
+async fn fencing_token(client: &Client, lock: LockOf<'_>) -> Option<u64> {
+    Some(client.lock_of(lock).await.ok()?.value.fencing_token)
 }
 
 pub(super) fn is_forbidden(error: &Error) -> bool {

@@ -1,4 +1,4 @@
-//! `evermind keys create --issuer` and `evermind keys apply`.
+//! `evermind keys create --issuer`, `evermind keys apply`, and commands that log in with a JWT.
 
 use std::fs;
 
@@ -12,6 +12,7 @@ use crate::harness::command::{Ended, run};
 use crate::harness::process::evermind;
 
 const USAGE: i32 = 2;
+const REFUSED: i32 = 77;
 const ADMIN_TOKEN: &str = "EVERMIND_ADMIN_TOKEN";
 const LICENCE_KEY: &str = "EVERMIND_LICENCE_KEY";
 
@@ -108,4 +109,32 @@ fn keys_apply_makes_the_cluster_equal_to_a_file() {
     let revoked = cluster.admin(1, "GET", &path, &Value::Null).json();
     assert_eq!(revoked["status"], "revoked");
     team.accepts(&cluster.client(1).api_key);
+}
+
+#[test]
+fn a_jwt_falls_back_to_the_admin_token_only_for_a_lock_of_the_tenant_default() {
+    let cluster = TestCluster::start();
+    let other = Team::trusted(&cluster);
+    let mut own = Team::new(&cluster, Issuer::start());
+    own.licence = cluster.licence("own", &json!({ "identity": "default" }));
+    own.trust(&json!({}), &json!({}));
+    let lock = |team: &Team<'_>, arguments: &str| {
+        let mut command = evermind();
+        command.arg("lock").args(arguments.split_whitespace());
+        command.env("EVERMIND_BASE_URL", cluster.urls());
+        command.env("EVERMIND_API_KEY", team.token());
+        command.env(ADMIN_TOKEN, &cluster.admin_token);
+        run(command, SOON)
+    };
+    for team in [&own, &other] {
+        let acquired = lock(team, "acquire k --limit 2 --lease 10m");
+        assert!(acquired.status.success(), "{acquired:?}");
+    }
+
+    lock(&other, "limit k 3").failed(REFUSED, "`force`");
+    for arguments in ["limit k 3", "break k --yes --reason stuck"] {
+        let done = lock(&own, arguments);
+        assert!(done.status.success(), "{done:?}");
+        assert!(done.stderr.contains("using the admin token"), "{done:?}");
+    }
 }
