@@ -20,6 +20,7 @@ use crate::admin::deleted_key;
 use crate::admin::licences::key_table;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Nodes;
+use crate::cli::duration;
 use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
@@ -96,9 +97,9 @@ struct Terms {
     /// Display name of the key
     #[arg(long, value_name = "TEXT")]
     name: Option<String>,
-    /// Expiry date, for example 2027-12-31 [default: never]
-    #[arg(long, value_name = "DATE")]
-    #[arg(help = "Expiry date, such as 2027-12-31 [default: never]", long_help)]
+    /// Expiry: 30d (from now), 2027-12-31 (midnight UTC) or 2027-12-31T12:00:00Z [default: never]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_expiry)]
+    #[arg(help = "End, such as 30d or 2027-12-31 [default: never]", long_help)]
     expires: Option<String>,
     /// Restrict the key to locks whose names start with this prefix
     #[arg(long, value_name = "TEXT")]

@@ -17,6 +17,7 @@ pub(crate) use view::key_table;
 use super::deleted_key;
 use crate::cli::admin_connection::AdminConnection;
 use crate::cli::client_error::to_failure;
+use crate::cli::duration;
 use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
@@ -115,9 +116,9 @@ struct LicenceArgs {
     #[arg(long, value_enum, default_value = "month")]
     #[arg(help = "Quota period", long_help)]
     period: Period,
-    /// Expiry time: 2027-01-31 (midnight UTC) or 2027-01-31T12:00:00Z [default: never]
-    #[arg(long, value_name = "DATE")]
-    #[arg(help = "Expiry, such as 2027-01-31 [default: never]", long_help)]
+    /// Expiry: 30d (from now), 2027-01-31 (midnight UTC) or 2027-01-31T12:00:00Z [default: never]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_expiry)]
+    #[arg(help = "End, such as 30d or 2027-01-31 [default: never]", long_help)]
     expires: Option<String>,
 }
 

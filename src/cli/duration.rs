@@ -1,7 +1,7 @@
 //! Duration parsing and formatting. A duration needs a unit (`30s`, `10m`): the API counts
 //! milliseconds but users mean seconds, and a lease 1,000 times too short would still be granted.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 pub(crate) use evermind_client::format_ms as show;
 
@@ -35,6 +35,16 @@ pub(crate) fn parse_lease(text: &str) -> Result<Duration, String> {
 /// Parses a lock delay, a retry delay or a jitter: up to 1 minute.
 pub(crate) fn parse_delay(text: &str) -> Result<Duration, String> {
     parse_within(text, "0", "1m")
+}
+
+/// Converts a time such as `30d` to the date that far from now. Any other text is returned as it
+/// is, because the server validates dates.
+pub(crate) fn parse_expiry(text: &str) -> Result<String, String> {
+    if humantime::parse_duration(text).is_err() {
+        return Ok(text.to_owned());
+    }
+    let time = parse_within(text, "1s", "100y")?;
+    Ok(humantime::format_rfc3339_seconds(SystemTime::now() + time).to_string())
 }
 
 /// Checks the bounds here, because the server would name them in milliseconds.
@@ -78,6 +88,17 @@ mod tests {
                     .unwrap_err()
                     .contains("between 1ms and 366d")
             );
+        }
+    }
+
+    #[test]
+    fn an_expiry_is_a_date_or_counts_from_now() {
+        assert_eq!(parse_expiry("2027-01-31").unwrap(), "2027-01-31");
+        let date = humantime::parse_rfc3339(&parse_expiry("30d").unwrap()).unwrap();
+        let left = date.duration_since(SystemTime::now()).unwrap();
+        assert!(left.abs_diff(Duration::from_hours(30 * 24)) < Duration::from_mins(1));
+        for text in ["0", "9000y"] {
+            assert!(parse_expiry(text).is_err(), "{text}");
         }
     }
 

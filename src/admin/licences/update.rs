@@ -1,9 +1,10 @@
 //! The flags of `evermind licences update`.
 
-use std::convert::Infallible;
 use std::str::FromStr;
 
 use evermind_client::UpdateLicenceRequest;
+
+use crate::cli::duration;
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
@@ -16,9 +17,9 @@ pub(super) struct Changes {
     #[arg(long, value_name = "N|none")]
     #[arg(help = "New quota of acquire attempts, or `none`", long_help)]
     quota: Option<Quota>,
-    /// New expiry: 2027-01-31 (at midnight UTC), 2027-01-31T12:00:00Z, or `never`
-    #[arg(long, value_name = "DATE|never")]
-    #[arg(help = "New expiry, such as 2027-01-31, or `never`", long_help)]
+    /// New expiry: 30d (from now), 2027-01-31 (at midnight UTC), 2027-01-31T12:00:00Z, or `never`
+    #[arg(long, value_name = "TIME|never")]
+    #[arg(help = "New end, such as 30d or 2027-01-31, or `never`", long_help)]
     expires: Option<Expiry>,
 }
 
@@ -55,10 +56,13 @@ impl FromStr for Quota {
 struct Expiry(Option<String>);
 
 impl FromStr for Expiry {
-    type Err = Infallible;
+    type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, Infallible> {
-        Ok(Self((text != "never").then(|| text.to_owned())))
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "never" => Ok(Self(None)),
+            _ => duration::parse_expiry(text).map(|date| Self(Some(date))),
+        }
     }
 }
 
