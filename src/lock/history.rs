@@ -30,10 +30,14 @@ pub(super) struct Args {
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     #[arg(help = "Omit older records, for example 10m", long_help)]
     since: Option<Duration>,
+    /// List only the locks whose last finished run failed, each with the record of that run
+    #[arg(long)]
+    #[arg(help = "List only the locks whose last run failed", long_help)]
+    failed: bool,
     /// Exit with 0 only if a run succeeded within this time, for example 25h, and otherwise with 1;
     /// at most 90d
     #[arg(long, value_parser = check::parse_time, value_name = "TIME", requires = "key")]
-    #[arg(conflicts_with_all = ["prefix", "since", "page_size", "cursor"])]
+    #[arg(conflicts_with_all = ["prefix", "since", "failed", "page_size", "cursor"])]
     #[arg(help = "Fail unless a run succeeded within this time", long_help)]
     check: Option<Duration>,
     /// Maximum number of records to list, up to 1000 [default: 100]
@@ -67,12 +71,18 @@ async fn list(client: &Client, args: &Args) -> Result<Found, Error> {
         prefix: &args.prefix,
         last: args.since,
         outcome: None,
+        failing: args.failed,
         limit: args.page_size,
         cursor: args.cursor.as_deref(),
     };
     let response = progress::wait_for(client, NO_RESPONSE_YET, client.history(&query)).await?;
     let page = response.value;
-    let nothing = (page.records.is_empty() && page.cursor.is_none()).then_some("no records");
+    let nothing = if args.failed {
+        "no failed runs"
+    } else {
+        "no records"
+    };
+    let nothing = (page.records.is_empty() && page.cursor.is_none()).then_some(nothing);
     let output = Output {
         text: listing::text(&page, args.key.is_none()),
         json: response.body,

@@ -29,6 +29,7 @@ pub(super) async fn read(
             prefix,
             last: Some(last),
             outcome: None,
+            failing: false,
             limit: Some(1_000),
             cursor: cursor.as_deref(),
         };

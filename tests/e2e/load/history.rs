@@ -169,7 +169,9 @@ fn a_check_passes_only_after_a_recent_success() {
     run_job(&client, 0, "failure", None);
     history(&["--check", "25h"]).failed(1, "no success is recorded");
     history(&["--check", "25h"]).failed(1, "lists the runs");
+    assert!(history(&["--failed"]).stdout.contains("failure"));
     run_job(&client, 1, "success", None);
+    assert!(!history(&["--failed"]).stdout.contains("failure"));
     for night in 2..110 {
         run_job(&client, night, "failure", None);
     }

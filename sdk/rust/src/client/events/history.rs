@@ -22,6 +22,8 @@ pub struct HistoryQuery<'a> {
     pub last: Option<Duration>,
     /// Only the grants whose release reported this outcome.
     pub outcome: Option<&'a JobOutcome>,
+    /// Only the run of each lock that finished last, and only if it failed.
+    pub failing: bool,
     /// The maximum number of records: 1 to 1000 (default 100).
     pub limit: Option<u32>,
     /// The [cursor](HistoryPage::cursor) of the previous page.
@@ -52,6 +54,7 @@ impl Client {
                 .outcome
                 .map(|outcome| format!("&outcome={}", encode(outcome.as_str()))),
         );
+        path.extend(query.failing.then_some("&failing=true"));
         path.extend(query.limit.map(|limit| format!("&limit={limit}")));
         path.extend(
             query
