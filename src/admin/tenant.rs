@@ -59,12 +59,14 @@ impl Search<'_> {
     ) -> Result<ExitCode, Failure> {
         let error = match outcome {
             Ok(found) => {
-                if let Some(nothing) = found.nothing
-                    && let Some(place) = self.place().await?
-                {
+                let place = match found.nothing {
+                    Some(_) => self.place().await?,
+                    None => None,
+                };
+                let code = output::print(json, Ok(found.output), failure)?;
+                if let Some((nothing, place)) = found.nothing.zip(place) {
                     say!("hint: {nothing} in {place}; {OTHER_TEAMS}");
                 }
-                let code = output::print(json, Ok(found.output), failure)?;
                 if let Some(cursor) = found.cursor {
                     let cursor = shell::quote(&cursor);
                     say!("hint: for the next page, repeat the command with --cursor {cursor}");

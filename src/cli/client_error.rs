@@ -188,7 +188,11 @@ fn of_code(code: Code) -> (u8, &'static str) {
             NOT_HELD,
             "`evermind lock waiters` lists the current waiters",
         ),
-        Code::KindMismatch | Code::LimitMismatch => (
+        Code::LimitMismatch => (
+            NOT_ACQUIRED,
+            "pass the semaphore's current limit as --limit, or change it with `evermind lock limit KEY N`",
+        ),
+        Code::KindMismatch => (
             NOT_ACQUIRED,
             "`evermind lock show` reports whether this name is in use as a lock or as a semaphore, and the number of permits",
         ),

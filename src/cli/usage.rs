@@ -69,6 +69,8 @@ const URL_FLAGS: &[&str] = &["--endpoints", "--endpoint", "--server", "--addr", 
 
 const RUN: &str = "'evermind lock run KEY -- COMMAND' runs a command under a lock";
 const MEMBERS: &str = "'evermind cluster' lists the members of the cluster";
+const FAILED: &str = "'evermind lock history --failed' lists the locks whose last run failed";
+const COMMAND_LAST: &str = "the command to run and its arguments come last, after '--'";
 const ADD_FREEZE: &str = "'evermind freeze add KEY --reason TEXT' stops new grants on a lock";
 
 /// Adds hidden aliases to `command` and its subcommands.
@@ -123,6 +125,7 @@ fn subcommand_tip(word: &str) -> Option<&'static str> {
         "hold" | "freeze" => ADD_FREEZE,
         "unhold" | "unfreeze" => "'evermind freeze remove KEY' ends a freeze",
         "history" => "'evermind lock history KEY' lists the past holders of a lock",
+        "jobs" | "runs" | "failed" => FAILED,
         "get" | "status" | "info" | "describe" => {
             "'evermind lock show KEY' shows the holders and the queue of a lock"
         }
@@ -151,10 +154,12 @@ fn tip(command: &Command, error: &Error) -> Option<&'static str> {
             _ => None,
         };
     }
-    if error.kind() != ErrorKind::UnknownArgument {
-        return None;
-    }
     let word = error.get(ContextKind::InvalidArg)?.to_string();
+    match error.kind() {
+        ErrorKind::UnknownArgument => {}
+        ErrorKind::MissingRequiredArgument => return missing_argument_tip(&word),
+        _ => return None,
+    }
     let has = |flag| {
         command
             .get_arguments()
@@ -165,6 +170,9 @@ fn tip(command: &Command, error: &Error) -> Option<&'static str> {
         return Some(tip);
     }
     let name = command.get_name();
+    if word == "--failed" && has("prefix") {
+        return Some(FAILED);
+    }
     if name == "evermind" && (word == "--url" || URL_FLAGS.contains(&&*word)) {
         return Some("use '--url URL,…' after the command, as in 'evermind lock list --url URL'");
     }
@@ -172,6 +180,15 @@ fn tip(command: &Command, error: &Error) -> Option<&'static str> {
         return Some("use '--prefix TEXT' for the locks whose names start with this text");
     }
     let runs_command = command.get_arguments().any(Arg::is_last_set);
-    (runs_command && error.get(ContextKind::SuggestedArg).is_none())
-        .then_some("the command to run and its arguments come last, after '--'")
+    (runs_command && error.get(ContextKind::SuggestedArg).is_none()).then_some(COMMAND_LAST)
+}
+
+/// `missing` lists the required arguments that were not given.
+fn missing_argument_tip(missing: &str) -> Option<&'static str> {
+    if missing.contains("<COMMAND>") {
+        return Some(COMMAND_LAST);
+    }
+    missing.contains("--uuid").then_some(
+        "'evermind lock acquire' prints the uuid; without it, 'evermind lock break KEY' frees the lock",
+    )
 }
