@@ -57,6 +57,7 @@ static COMMANDS: &[Command] = &[
     command("mset", (2, MANY), Extend, string::set_all),
     command("setex", (3, 3), Extend, |tx, args| string::set_ex(tx, args, Seconds, "setex")),
     command("psetex", (3, 3), Extend, |tx, args| string::set_ex(tx, args, Milliseconds, "psetex")),
+    command("mget", (1, MANY), Read, string::get_all),
     command("getrange", (3, 3), Read, string::get_range),
     command("hexists", (2, 2), Read, hash::exists),
     command("hget", (2, 2), Read, hash::get),

@@ -19,7 +19,7 @@ from .servers import Evermind, Redis
 COMMANDS_PER_ROUND = 5_000
 # The commands that have only one kind of reply. Every other row of the report must show at least two.
 ONE_CASE = ("PING", "ECHO", "SELECT", "CLIENT SET", "ROLE", "CLUSTER", "SCRIPT", "EVAL")
-ONE_CASE += ("WATCH", "MULTI", "EXEC", "DISCARD")
+ONE_CASE += ("WATCH", "MULTI", "EXEC", "DISCARD", "MGET")
 ALWAYS_ERRORS = ("invalid", "wrong number", "error code only")
 # The generators of a few commands each, with their weights.
 KINDS = {

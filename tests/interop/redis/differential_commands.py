@@ -56,7 +56,7 @@ def delete_if_equal(r):
 
 
 def on_several_keys(r):
-    name = r.random.choice(["DEL", "UNLINK", "EXISTS", "EXISTS"])
+    name = r.random.choice(["DEL", "UNLINK", "EXISTS", "EXISTS", "MGET"])
     keys = r.group() if r.chance(0.2) else r.some_keys()
     if r.chance(0.1):
         keys.append(keys[0])
@@ -97,7 +97,7 @@ WRONG_COUNTS = {
     "PTTL": [0, 2], "PING": [2], "ECHO": [0, 2], "SELECT": [0, 2], "EVAL": [0, 1], "EVALSHA": [0, 1], "AUTH": [0],
     "CLIENT": [0], "SCRIPT": [0], "SUBSCRIBE": [0], "PSUBSCRIBE": [0], "MSETNX": [0, 1, 3], "MSET": [0, 1, 3],
     "GETRANGE": [2, 4], "HGET": [1, 3], "HEXISTS": [1, 3], "HSET": [2, 4], "HINCRBY": [2, 4], "PERSIST": [0, 2],
-    "WATCH": [0],
+    "WATCH": [0], "MGET": [0],
 }
 # fmt: on
 

@@ -34,7 +34,7 @@ def other_conditions(r, key, value):
 
 
 def other_commands(_r, key, value):
-    on_key = [[name, key] for name in ("INCR", "GETDEL", "TYPE", "MGET", "KEYS", "STRLEN", "HGETALL")]
+    on_key = [[name, key] for name in ("INCR", "GETDEL", "TYPE", "KEYS", "STRLEN", "HGETALL")]
     with_value = [[name, key, value] for name in ("APPEND", "GETSET", "HDEL", "LPUSH", "SADD", "PUBLISH")]
     on_server = [["FLUSHDB"], ["FLUSHALL"], ["DBSIZE"], ["SCRIPT", "FLUSH"], ["CLIENT", "LIST"], ["COMMAND", "COUNT"]]
     return [*on_key, *with_value, *on_server, ["PEXPIREAT", key, 1]]

@@ -34,6 +34,15 @@ pub(super) fn get(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> 
     Ok(shown(tx.key(args[0])?)?.map_or(Reply::Null, Reply::Bulk))
 }
 
+/// `MGET key…`. Unlike `GET`, it returns null for a hash.
+pub(super) fn get_all(tx: &mut Transaction, names: Args<'_>) -> Result<Reply, Error> {
+    let values = names.iter().map(|name| match get(tx, &[*name]) {
+        Err(Error::WrongType) => Ok(Reply::Null),
+        value => value,
+    });
+    values.collect::<Result<_, _>>().map(Reply::Array)
+}
+
 /// `GETRANGE key start end`. Negative positions count from the end.
 pub(super) fn get_range(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
     let start = integer(args[1])?;
