@@ -15,17 +15,6 @@ TOOLS = ["pytest==9.0.2", "pytest-asyncio==1.3.0", "pytest-timeout==2.4.0", "PyJ
 FILES = ["tests/test_lock.py", "tests/test_asyncio/test_lock.py"]
 TEST_COUNT = 128
 
-# The tests that must fail, each with a part of its error. A lock's lease can be set, but not reduced by an amount.
-NEGATIVE = "test_extend_lock_negative_additional_time_without_replace_keeps_existing_ttl"
-KNOWN_FAILURES = {
-    name: "a negative time cannot be added"
-    for name in [
-        f"tests/test_lock.py::TestLock::{NEGATIVE}",
-        f"tests/test_asyncio/test_lock.py::TestLock::{NEGATIVE}[single]",
-        f"tests/test_asyncio/test_lock.py::TestLock::{NEGATIVE}[pool]",
-    ]
-}
-
 
 def download(python):
     """Returns the directory of the release in requirements.txt, and the directory of the test tools."""
@@ -60,16 +49,10 @@ def main():
     count = len(report["outcomes"])
     failures = {name: error for name, error in report["outcomes"].items() if error is not None}
     problems = [f"found {count} tests, not {TEST_COUNT}"] if count != TEST_COUNT else []
-    problems += [f"{name} no longer fails" for name in KNOWN_FAILURES if name not in failures]
-    for name, error in failures.items():
-        if name not in KNOWN_FAILURES or KNOWN_FAILURES[name] not in error:
-            problems.append(f"{name} failed: {error}")
+    problems += [f"{name} failed: {error}" for name, error in failures.items()]
     if problems:
         sys.exit("\n".join([*problems, f"FAILED; {to_repeat()}"]))
-    print(
-        f"{count - len(failures)} of redis-py's {count} lock tests passed, "
-        f"{report['adapted']} of them with a plain SET replaced; {len(failures)} failed as expected"
-    )
+    print(f"redis-py's {count} lock tests passed, {report['adapted']} of them with a plain SET replaced")
 
 
 if __name__ == "__main__":
