@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 from ..support.entry import start_suite, to_repeat
 from ..support.http_calls import call, held_keys
-from ..support.process import BINARY, output, until
+from ..support.process import BINARY, run, until
 from .libraries_programs import REDISSON
 from .libraries_scenario import FIRST, LONG_MS, RENEWED_MS, SECOND, SHORT_MS, Scenario, after, post
 from .servers import Evermind, redis_address
@@ -156,7 +156,7 @@ class Redisson(Scenario):
 
 def create_api_key(server, prefix):
     environment = {**server.environment, "EVERMIND_ADMIN_TOKEN": server.admin_token}
-    return json.loads(output(BINARY, "keys", "create", "--prefix", prefix, "--json", env=environment))["apiKey"]
+    return json.loads(run(BINARY, "keys", "create", "--prefix", prefix, "--json", env=environment).stdout)["apiKey"]
 
 
 def check(name, server, uses_sentinel):
