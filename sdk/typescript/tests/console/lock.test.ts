@@ -81,6 +81,20 @@ describe("the console's page of a lock", () => {
     await rows(page, 'History', 'ann@build-7').getByText('Force released').waitFor();
   });
 
+  test('has the queue and the forced release on the first screen', async () => {
+    const tenant = await Tenant.create();
+    await tenant.run(KEY, 'dan@build-1', { outcome: 'success' });
+    await tenant.hold(KEY, 'ann@build-7', { job: 'job-4711' });
+    for (const owner of ['ben@build-8', 'cat@build-9', 'eve@build-2']) await tenant.queue(KEY, owner);
+    const page = await open(shared().adminToken, `lock?identity=${tenant.identity}&key=${KEY}`);
+    await page.setViewportSize({ width: 1360, height: 900 });
+    await lane(page, 'eve@build-2', 'waiting').waitFor();
+    for (const target of [button(page, 'Force release'), rows(page, 'Queue', 'eve@build-2')]) {
+      const { y, height } = (await target.boundingBox()) ?? { y: Infinity, height: 0 };
+      expect(y + height).toBeLessThan(900);
+    }
+  });
+
   test('is reached and used with the keyboard alone', async () => {
     const tenant = await Tenant.create();
     await Promise.all([tenant.hold(KEY, 'ann@build-7'), tenant.hold('other', 'ben@build-8')]);

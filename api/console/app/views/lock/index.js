@@ -137,14 +137,14 @@ export function Lock({ params }) {
     </div>
     ${waiting > 0 && !isElection && blockers && !blockers.deadlocked &&
       html`<${Why} blockers=${blockers} age=${now - blockersAt} freezes=${freezes} waiters=${waiters} />`}
-    <${Runs} requests=${requests} />
-    <${Timeline} requests=${requests} since=${history.since} error=${history.error} now=${now - skew} range=${range} />
-    <${Pool} requests=${current} />
     <${Holders} rows=${allHolders} total=${holding} age=${now - readAt}
       onRelease=${canForce && ((/** @type {Holder} */ release) => setDialog({ release }))} />
     <${Queue} rows=${waiters} total=${waiting} age=${now - queue.at}
       onEvict=${canForce && ((/** @type {Schemas['Waiter']} */ waiter) => setDialog({ evict: { ...waiter, name } }))} />
     ${!canForce && holding > 0 && !deadlock && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
+    <${Pool} requests=${current} />
+    <${Runs} requests=${requests} />
+    <${Timeline} requests=${requests} since=${history.since} error=${history.error} now=${now - skew} range=${range} />
     <${Advice} locks=${statistics.data?.keys.filter(({ key }) => key === name)} />
     <${History} requests=${requests} />
     ${dialog.release && html`<${ForceRelease} name=${name} ...${dialog.release} onClose=${close}
