@@ -240,6 +240,7 @@ impl<'a> Call<'a> {
             Body::Exec(queue, watched) => queue.execute(watched, &mut tx, is_probe),
             Body::Invalid(error) => Err(error.clone()),
         };
+        let reply = reply.and_then(|reply| tx.check_writes().map(|()| reply));
         let reply = reply.unwrap_or_else(|error| {
             tx.roll_back();
             Reply::Error(error)

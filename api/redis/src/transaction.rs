@@ -7,9 +7,10 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use evermind_lock::conditional::{Effect, Expected, InvalidSteps, Target, TargetState};
-use evermind_lock::limits::STEPS_MAX;
+use evermind_lock::limits::{NO_EXPIRY, STEPS_MAX};
 
 pub(crate) use self::key::BufferedKey;
+use crate::data::Data;
 use crate::error::Error;
 use crate::names;
 
@@ -77,6 +78,23 @@ impl Transaction {
 
     pub(crate) fn has_writes(&self) -> bool {
         self.keys.values().any(|key| *key.effect() != Effect::Read)
+    }
+
+    /// Fails if the writes leave a new hash without an expiry. That is the first entry of a map,
+    /// which reads the old entry first, and would otherwise pass for a long lock.
+    pub(crate) fn check_writes(&self) -> Result<(), Error> {
+        let is_map = |key: &BufferedKey| match key.effect() {
+            Effect::Create { value, lease_ms } => {
+                *lease_ms == NO_EXPIRY && matches!(Data::decode(value), Data::Hash { .. })
+            }
+            _ => false,
+        };
+        if self.keys.values().any(is_map) {
+            return Err(Error::NotALock(
+                "a hash without an expiry stores data; keep that data in Redis",
+            ));
+        }
+        Ok(())
     }
 
     /// Forgets the writes. The keys still count as read, because the failure may depend on them.

@@ -111,7 +111,7 @@ class Grammar:
                 "redis.call('pexpire', <key>, <time>)",
                 "redis.call('expire', <key>, <time> / 1000)",
                 "redis.call('pexpire', <key>, -n * n - 1)",
-                "redis.call('persist', <key>)",
+                "(type(redis.pcall('get', key)) == 'table' and 0 or redis.call('persist', key))",
             ]
         )
 
@@ -130,9 +130,11 @@ class Grammar:
 
     def hash_writing(self):
         write = self._pick(["'hset', key, f, <string>", "'hset', key, f, n", "'hincrby', key, f, <integer>"])
+        # A new hash needs an expiry.
+        expire = "redis.call('pexpire', key, <time>)"
         # A string key passes this test too, and the write then fails.
         test = "redis.call('exists', key) == 0 or redis.pcall('hexists', key, f) ~= 0"
-        return f"do local f = {self.field()} if {test} then note({self.call()}({write})) end end"
+        return f"do local f = {self.field()} if {test} then note({self.call()}({write})) {expire} end end"
 
     def key(self):
         return self._pick(["key", "key", "<any_key>"])

@@ -22,10 +22,10 @@ ALIKE = [
     "return redis.call('set', KEYS[1], 'v', 'nx', 'px', ARGV[1] / 2)",
     "return redis.call('set', KEYS[1], 'v', 'nx', 'px', ARGV[1] / 7)",
     "return redis.call('set', KEYS[1], 'v', 'nx', 'ex', math.ceil(ARGV[1] / 7))",
-    "redis.call('exists', KEYS[1]) redis.call('hset', KEYS[1], 'f', 1.0)"
+    "redis.call('exists', KEYS[1]) redis.call('hset', KEYS[1], 'f', 1.0) redis.call('expire', KEYS[1], 600)"
     " return redis.call('hincrby', KEYS[1], 'f', -1)",
     "redis.call('exists', KEYS[1]) redis.call('hset', KEYS[1], 'f', '9223372036854775807')"
-    " return redis.pcall('hincrby', KEYS[1], 'f', 1)",
+    " redis.call('expire', KEYS[1], 600) return redis.pcall('hincrby', KEYS[1], 'f', 1)",
     # Replies in Lua.
     "return {type(redis.call('get', KEYS[1])), type(redis.call('hget', KEYS[1], 'f')), redis.call('pttl', KEYS[1])}",
     "local reply = redis.call('set', KEYS[1], 'v', 'nx', 'px', 30000) return {type(reply), reply.ok, reply}",

@@ -83,6 +83,10 @@ def second_fields(_r, key, _value):
     return after_a_write(key, *(f"{first} redis.pcall('{name}', KEYS[1], 'b', 1)" for name in ("hset", "hincrby")))
 
 
+def maps(_r, key, _value):
+    return after_a_write(key, "redis.call('del', KEYS[1]) redis.call('hset', KEYS[1], 'a', 1)")
+
+
 def large_scripts(_r, key, _value):
     work = ["for _ = 1, 100000 do end", "local s = 'x' for _ = 1, 21 do s = s .. s end", "--[[" + "x" * 8192 + "]]"]
     replies = ["local s = 'x' for _ = 1, 14 do s = s .. s end return s", "return " + "{" * 10 + "}" * 10]
@@ -111,6 +115,7 @@ REFUSALS = {
     "a script that uses another global": other_globals,
     "a script that calls another command": other_commands_in_scripts,
     "a second field of a hash": second_fields,
+    "a new hash without an expiry": maps,
     "a script above a limit": large_scripts,
     "a subscription to a channel of neither Sentinel nor Redisson": other_channels,
     "a transaction with a command that is not on keys, or with more than 32": other_queued_commands,
