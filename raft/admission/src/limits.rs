@@ -149,7 +149,7 @@ pub const WATCHED_LOCKS: FairShareLimit = FairShareLimit {
     key: "tenant",
     capacity: fair(65_536, 16),
     refusal: Refusal::LimitReached(
-        "this identity subscribes to too many locks on this node: wait for fewer locks at once, or use another node",
+        "this tenant subscribes to too many locks on this node: wait for fewer locks at once, or use another node",
     ),
 };
 
