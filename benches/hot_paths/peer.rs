@@ -30,6 +30,11 @@ mod handler {
     pub(crate) type HealthReport = u8;
 }
 
+/// Another such stub.
+mod script {
+    pub(crate) type Script = Vec<u8>;
+}
+
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
