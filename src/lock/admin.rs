@@ -110,14 +110,13 @@ impl Target {
             identity: Some(BOOTSTRAP_IDENTITY),
             key: &self.key,
         };
-        let is_same_lock = match client.tenant().await {
-            Ok(tenant) => tenant.as_deref() == Some(BOOTSTRAP_IDENTITY),
+        let is_same_lock = if let Ok(tenant) = client.tenant().await {
+            tenant.as_deref() == Some(BOOTSTRAP_IDENTITY)
+        } else {
             // A JWT cannot read its tenant. But fencing tokens are unique in the cluster, so an
             // equal token proves that both clients mean the same lock.
-            Err(_) => {
-                let own = fencing_token(client, self.lock()).await;
-                own.is_some() && own == fencing_token(&operator, lock).await
-            }
+            let own = fencing_token(client, self.lock()).await;
+            own.is_some() && own == fencing_token(&operator, lock).await
         };
         if !is_same_lock {
             return Err(refusal);

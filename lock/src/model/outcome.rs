@@ -18,6 +18,7 @@ pub struct Decision {
 impl Decision {
     /// Returns the decision that the table stores for the duplicates of the command.
     #[inline]
+    #[must_use]
     pub fn for_duplicates(&self) -> Self {
         let outcome = match &self.outcome {
             Outcome::Compared(compared) => Outcome::Compared(Compared {

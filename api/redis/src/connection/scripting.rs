@@ -85,7 +85,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
             .with(tenant, |lua| lua.compile(&script).map(drop))
             .inspect_err(|error| {
                 self.listener
-                    .report_if_refused(&self.client, &script, error)
+                    .report_if_refused(&self.client, &script, error);
             })?;
         gateway.keep_script(tenant, sha1, script.source.clone());
         Ok(script)

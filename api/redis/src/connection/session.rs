@@ -145,8 +145,8 @@ impl<B: Backend, S: Socket> Session<B, S> {
 
     /// Logs the pattern of a Redlock client that takes the nodes for independent servers.
     fn warn_if_own_lock(&self, failed: &Progress<'_>) {
-        let mut tries = failed.call.targets().values().zip(&failed.states);
-        let is_own = tries.any(|pair| match pair {
+        let mut found = failed.call.targets().values().zip(&failed.states);
+        let is_own = found.any(|pair| match pair {
             (Some(tried), TargetState::Stored { value, .. }) => {
                 tried.value == *value && Data::decode(value).holder().len() >= TOKEN_BYTES_MIN
             }

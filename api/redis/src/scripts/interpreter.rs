@@ -147,11 +147,11 @@ fn refusal_of(error: mlua::Error) -> Error {
     })
 }
 
-/// Calls `step` with the current run. Its error ends the script, and becomes the reply.
-fn in_run<T>(lua: &Lua, step: impl FnOnce(&mut Running) -> Result<T, Error>) -> mlua::Result<T> {
+/// Calls `work` with the current run. Its error ends the script, and becomes the reply.
+fn in_run<T>(lua: &Lua, work: impl FnOnce(&mut Running) -> Result<T, Error>) -> mlua::Result<T> {
     let stop = || mlua::Error::runtime("the script was refused");
     let mut running = lua.app_data_mut::<Running>().ok_or_else(stop)?;
-    step(&mut running).map_err(|refusal| {
+    work(&mut running).map_err(|refusal| {
         running.refusal.get_or_insert(refusal);
         stop()
     })

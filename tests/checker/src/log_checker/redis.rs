@@ -65,10 +65,10 @@ pub(super) fn check(history: &History, entries: &[Entry], verdict: &mut Verdict)
 fn link<'a>(history: &'a History, entries: &[Entry]) -> Vec<Linked<'a>> {
     let mut calls = Vec::new();
     // For each connection, the states that its calls may have seen since its last `WATCH`.
-    let mut watches = BTreeMap::<&str, Vec<Vec<_>>>::new();
+    let mut seen_by = BTreeMap::<&str, Vec<Vec<_>>>::new();
     for call in history.redis.iter().flatten() {
         let targets = commands::targets(call);
-        let watched = watches.entry(&call.client).or_default();
+        let watched = seen_by.entry(&call.client).or_default();
         let all = 0..entries.len();
         let proposed: Vec<_> = all
             .filter(|at| entries[*at].is_of(call, &targets))
@@ -148,12 +148,12 @@ fn check_charges(calls: &[Linked<'_>], entries: &[Entry], verdict: &mut Verdict)
         broken(verdict, Check::ExactlyOnce, what);
     }
 
-    let charges = |linked: &Linked<'_>| {
+    let own_charges = |linked: &Linked<'_>| {
         let own = linked.proposed.iter().copied();
         own.filter(|at| entries[*at].is_charged())
             .collect::<Vec<_>>()
     };
-    let charges_of: Vec<_> = calls.iter().map(charges).collect();
+    let charges_of: Vec<_> = calls.iter().map(own_charges).collect();
     let attempts = (0..calls.len()).filter(|number| {
         let Linked { call, deciding, .. } = &calls[*number];
         let is_attempt =

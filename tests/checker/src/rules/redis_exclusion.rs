@@ -79,7 +79,7 @@ impl<'a> Belief<'a> {
                 }
                 // A client that adds to a lease never sets it.
                 (RedisOp::AddToLease(own, ms), RedisReply::Integer(1)) if own == value => {
-                    lease_ms += ms
+                    lease_ms += ms;
                 }
                 (
                     RedisOp::Release(own) | RedisOp::Exec(own) | RedisOp::Leave { field: own, .. },
