@@ -62,7 +62,8 @@ pub(crate) struct Call<'a> {
     targets: BTreeMap<Target, Option<Try>>,
     /// The keys that a script names. A later run may use them, so they count for the order.
     declared: Vec<Target>,
-    is_planned: bool,
+    /// True once the call has run with all keys free.
+    is_probed: bool,
 }
 
 impl<'a> Call<'a> {
@@ -77,7 +78,7 @@ impl<'a> Call<'a> {
             database,
             declared: declared.filter_map(Result::ok).collect(),
             targets: BTreeMap::new(),
-            is_planned: false,
+            is_probed: false,
         }
     }
 
@@ -115,7 +116,8 @@ impl<'a> Call<'a> {
     /// Runs the call on `view`.
     pub(crate) fn plan(&mut self, host: Host<'_>, view: &View) -> Plan {
         let (tx, reply) = self.run(host, view.clone(), false);
-        if !std::mem::replace(&mut self.is_planned, true) {
+        if !self.is_probed && !tx.only_releases() {
+            self.is_probed = true;
             self.find_tries(host, view, &tx);
         }
         for target in tx.keys().keys() {
@@ -209,9 +211,12 @@ impl<'a> Call<'a> {
     /// Redisson's watchdog renews all locks of its process together. If other threads keep taking
     /// and releasing some of them, no compare-and-set would ever match, and the rest would expire.
     fn prolongation(&self, tx: &Transaction) -> Option<Steps> {
+        if !self.is_probed || self.targets.len() == 1 {
+            return None;
+        }
         let steps = self.targets.iter().map(|(target, tried)| {
             let key = tx.keys().get(target);
-            let is_renewal = tried.is_none() && target.receipt.is_none() && self.targets.len() > 1;
+            let is_renewal = tried.is_none() && target.receipt.is_none();
             is_renewal.then_some(Step {
                 target: target.clone(),
                 expected: Expected::Any,

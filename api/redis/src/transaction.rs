@@ -80,6 +80,17 @@ impl Transaction {
         self.keys.values().any(|key| *key.effect() != Effect::Read)
     }
 
+    /// Returns `true` if the writes release a lock, and change no lock in another way.
+    pub(crate) fn only_releases(&self) -> bool {
+        let locks = self
+            .keys
+            .iter()
+            .filter(|(target, _)| target.receipt.is_none());
+        let effects = locks.map(|(_, key)| key.effect());
+        let mut writes = effects.filter(|effect| **effect != Effect::Read).peekable();
+        writes.peek().is_some() && writes.all(|effect| *effect == Effect::Release)
+    }
+
     /// Fails if the writes leave a new hash without an expiry. That is the first entry of a map,
     /// which reads the old entry first, and would otherwise pass for a long lock.
     pub(crate) fn check_writes(&self) -> Result<(), Error> {
