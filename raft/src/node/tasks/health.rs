@@ -118,11 +118,11 @@ impl HealthMonitor {
             .map_or(Duration::ZERO, |_| CHECK_EVERY);
         // This node's own operations outlive a term. A leader also answers for all entries.
         let newest = self.writer.lock().newest_sequence();
-        let own = operations.observe(
-            health.last_own_write.load(Ordering::Relaxed),
-            newest,
-            elapsed,
-        );
+        // A short write can pass an MTU black hole that stops the longer requests before it.
+        let stuck = self.writer.lock().oldest_request_sequence();
+        let committed = health.last_own_write.load(Ordering::Relaxed);
+        let committed = stuck.map_or(committed, |stuck| committed.min(stuck - 1));
+        let own = operations.observe(committed, newest, elapsed);
         health
             .overdue_write
             .store(operations.overdue().unwrap_or(0), Ordering::Relaxed);

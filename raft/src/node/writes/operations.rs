@@ -326,6 +326,14 @@ impl Operations {
         Some(self.answered_below + position as u64)
     }
 
+    /// Returns the sequence number of the oldest operation that is not an internal command.
+    pub(crate) fn oldest_request_sequence(&self) -> Option<u64> {
+        let is_request = |open: &OpenOperation| open.expires.is_some();
+        let mut slots = self.open.iter();
+        let position = slots.position(|slot| slot.as_ref().is_some_and(is_request))?;
+        Some(self.answered_below + position as u64)
+    }
+
     pub(crate) fn is_sent(&mut self, sequence: u64) -> bool {
         self.slot(sequence).is_some_and(|open| open.sent.is_some())
     }

@@ -126,6 +126,17 @@ async fn a_node_that_does_not_serve_sends_only_commands_that_give_back() {
 }
 
 #[tokio::test]
+async fn the_oldest_request_is_neither_an_internal_command_nor_overtaken() {
+    let mut operations = Operations::new(1, 1);
+    operations.open_internal(Action::Expire).unwrap();
+    assert_eq!(operations.oldest_request_sequence(), None);
+    let (stuck, _keep_stuck) = open(&mut operations);
+    let (later, _keep_later) = open(&mut operations);
+    operations.decided(later, &granted(), &mut FollowUps::default());
+    assert_eq!(operations.oldest_request_sequence(), Some(stuck.sequence));
+}
+
+#[tokio::test]
 async fn answered_below_never_passes_an_open_operation() {
     let mut operations = Operations::new(1, 1);
     let now = NOW;
