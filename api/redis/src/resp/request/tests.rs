@@ -48,15 +48,15 @@ fn anything_but_a_flat_array_is_refused_at_its_first_line() {
 fn no_input_is_buffered_beyond_the_limit() {
     let word = format!("$1000\r\n{}\r\n", "x".repeat(1_000));
     for input in [
-        "*257\r\n".to_owned(),
-        "*1\r\n$32769\r\n".to_owned(),
-        format!("*33\r\n{}", word.repeat(33)),
+        "*513\r\n".to_owned(),
+        "*1\r\n$65537\r\n".to_owned(),
+        format!("*65\r\n{}", word.repeat(65)),
         "x".repeat(INLINE_BYTES_MAX),
     ] {
         assert_eq!(parse(input.as_bytes()), Err(ProtocolError::TooLarge));
     }
-    let largest = format!("*32\r\n{}", word.repeat(32));
-    assert_eq!(words(largest.as_bytes()).len(), 32);
+    let largest = format!("*64\r\n{}", word.repeat(64));
+    assert_eq!(words(largest.as_bytes()).len(), 64);
 }
 
 #[test]
