@@ -1,4 +1,4 @@
-import { hostname } from 'node:os';
+import { hostname, userInfo } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -39,7 +39,7 @@ describe('a call', () => {
     expect(JSON.parse(node.seen[0]?.body ?? '')).toEqual({
       key: 'k',
       lease: 5_000,
-      owner: `${hostname()}:${process.pid}`,
+      owner: `${process.env['USER'] ?? userInfo().username}@${hostname()}:${process.pid}`,
       uuid: grant.config.uuid,
     });
   });

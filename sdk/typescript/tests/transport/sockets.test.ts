@@ -130,8 +130,8 @@ test('each address of a name is an endpoint, and TLS verifies the name', async (
   onTestFinished(() => void silent.close());
   resolveTo(['127.0.0.2', '127.0.0.1']);
   vi.spyOn(Math, 'random').mockReturnValue(0);
-  const options = (name: string) => ({ apiKey, caFile, endpoint: endpoint.replace('127.0.0.1', name) });
-  await new Evermind({ ...options('locks.test'), timeout: 60_000 }).cluster();
+  const options = (name: string) => ({ caFile, endpoint: endpoint.replace('127.0.0.1', name) });
+  await new Evermind({ ...options('locks.test'), apiKey, timeout: 60_000 }).cluster();
   resolveTo(['127.0.0.1']);
   await expect(createApiKey({ ...options('other.test'), licenceKey: 'evl_x' })).rejects.toThrow(/altnames/);
 });
