@@ -118,8 +118,9 @@ class Redisson(Scenario):
         return max(durations_s)
 
     def refuse(self):
-        """Other kinds of lock, and keys outside the prefix, must fail at their first call."""
-        for kind in ["fair", "read", "write"]:
+        """Other kinds of lock, and keys outside the prefix, must fail at their first call, and at later ones."""
+        # The second call uses EVALSHA, whose errors Redisson interprets.
+        for kind in ["fair", "read", "write"] * 2:
             key = f"{self.name}:{kind}"
             answer = self.program.ask(kind, FIRST, key)
             assert answer.startswith("error") and "Evermind" in answer, f"a {kind} lock was answered with: {answer}"

@@ -182,6 +182,13 @@ fn run_command(tx: &mut Transaction, values: &MultiValue) -> Result<Reply, Error
             tx.database = names::database(number)?;
             Ok(Reply::OK)
         }
-        [name, args @ ..] => Command::find(name, args.len())?.run(tx, args),
+        [name, args @ ..] => match Command::find(name, args.len()) {
+            // Redisson takes "ERR unknown command" for a server without `EVALSHA_RO`, and then
+            // repeats the script for ever.
+            Err(Error::UnknownCommand(name)) => Err(Error::ScriptRefused(format!(
+                "it calls '{name}', but Evermind serves only locks; keep other data in Redis"
+            ))),
+            command => command?.run(tx, args),
+        },
     }
 }

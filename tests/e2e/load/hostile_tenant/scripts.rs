@@ -71,7 +71,7 @@ const ATTACKS: &[(&[&str], &str)] = &[
     (&["return ('').dump(tostring)"], MISSING),
     (&["\x1bLuaT"], "does not compile"),
     (&["end, function()"], "does not compile"),
-    (&["redis.call('config', 'get', '*')"], "unknown command"),
+    (&["redis.call('config', 'get', '*')"], "serves only locks"),
     // State for the next call, and addresses.
     (&["leak = 1"], "readonly"),
     (&["redis.call = nil"], "readonly"),
