@@ -131,7 +131,7 @@ class Grammar:
     def hash_writing(self):
         write = self._pick(["'hset', key, f, <string>", "'hset', key, f, n", "'hincrby', key, f, <integer>"])
         # A new hash needs an expiry.
-        expire = "redis.call('pexpire', key, <time>)"
+        expire = f"redis.call('pexpire', key, {self.time()})"
         # A string key passes this test too, and the write then fails.
         test = "redis.call('exists', key) == 0 or redis.pcall('hexists', key, f) ~= 0"
         return f"do local f = {self.field()} if {test} then note({self.call()}({write})) {expire} end end"
