@@ -78,7 +78,14 @@ class Cluster:
 
     def _start_again(self, node):
         node["pid"] = start(self._stack, node["command"], signal.SIGKILL, **self._options).pid
-        until("the node is back", lambda: self._status(node).get("leader"))
+        until("the node is back", lambda: self._is_ready(node))
+
+    def _is_ready(self, node):
+        try:
+            with send(f"{node['http']}/readyz", self.api_key, tls=self.tls, timeout_s=2) as response:
+                return response.status == 200
+        except (OSError, HTTPException):
+            return False
 
     def _find_leader(self):
         return next((node for node in self.nodes if self._status(node).get("role") == "leader"), None)
