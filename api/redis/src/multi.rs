@@ -107,10 +107,7 @@ impl Queue {
         }
         let replies = self.commands.iter().map(|(command, args)| {
             let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
-            match command.run(tx, &args) {
-                Err(error) if !error.is_refusal() => Ok(Reply::Error(error)),
-                reply => reply,
-            }
+            command.run(tx, &args).or_else(Reply::unless_refused)
         });
         replies.collect::<Result<_, _>>().map(Reply::Array)
     }

@@ -37,6 +37,15 @@ impl Reply {
         Self::Status(Cow::Borrowed(text))
     }
 
+    /// Turns the error of a command in a script or a transaction into its reply. A
+    /// [refusal](Error::is_refusal) stays an error, which ends the whole call.
+    pub(crate) fn unless_refused(error: Error) -> Result<Self, Error> {
+        if error.is_refusal() {
+            return Err(error);
+        }
+        Ok(Self::Error(error))
+    }
+
     /// Returns a bulk string.
     pub(crate) fn text(text: impl Display) -> Self {
         Self::Bulk(text.to_string().into_bytes())

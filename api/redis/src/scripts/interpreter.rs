@@ -160,9 +160,8 @@ fn in_run<T>(lua: &Lua, work: impl FnOnce(&mut Running) -> Result<T, Error>) -> 
 /// `redis.pcall`
 #[allow(clippy::needless_pass_by_value, reason = "mlua's signature")]
 fn execute(lua: &Lua, values: MultiValue) -> mlua::Result<Value> {
-    let reply = in_run(lua, |running| match run_command(&mut running.tx, &values) {
-        Err(error) if !error.is_refusal() => Ok(Reply::Error(error)),
-        reply => reply,
+    let reply = in_run(lua, |running| {
+        run_command(&mut running.tx, &values).or_else(Reply::unless_refused)
     })?;
     convert::to_lua(lua, reply)
 }
