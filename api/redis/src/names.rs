@@ -44,10 +44,14 @@ pub(crate) fn target(database: u16, name: &[u8]) -> Result<Target, Error> {
 fn lock_of_receipt(name: &[u8]) -> Option<&[u8]> {
     let rest = name.strip_prefix(RECEIPT)?;
     let lock = &rest[..rest.iter().rposition(|byte| *byte == b':')?];
-    Some(match lock {
-        [b'{', inner @ .., b'}'] if !inner.contains(&b'{') => inner,
-        _ => lock,
-    })
+    Some(without_added_braces(lock).unwrap_or(lock))
+}
+
+/// Returns the name inside `{name}`, if Redisson may have added those braces. It adds them only to a
+/// name that has none.
+pub(crate) fn without_added_braces(name: &[u8]) -> Option<&[u8]> {
+    let inner = name.strip_prefix(b"{")?.strip_suffix(b"}")?;
+    (!inner.contains(&b'{')).then_some(inner)
 }
 
 #[cfg(test)]

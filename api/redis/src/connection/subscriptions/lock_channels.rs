@@ -16,7 +16,7 @@ use evermind_raft::node::ReleaseWatch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::Error;
-use crate::names::{LOCK_CHANNEL, lock_key};
+use crate::names::{LOCK_CHANNEL, lock_key, without_added_braces};
 use crate::resp::Reply;
 
 const CHANNELS_MAX: usize = 1_024;
@@ -147,8 +147,10 @@ impl LockChannels {
 /// unless the name has one, so the locks `a` and `{a}` share a channel.
 fn lock_names(channel: &[u8]) -> Vec<&[u8]> {
     match channel.strip_prefix(LOCK_CHANNEL) {
-        Some(name @ [b'{', inner @ .., b'}']) if !inner.contains(&b'{') => vec![inner, name],
-        Some(name) if name.contains(&b'{') => vec![name],
+        Some(name) if name.contains(&b'{') => without_added_braces(name)
+            .into_iter()
+            .chain([name])
+            .collect(),
         _ => Vec::new(),
     }
 }
