@@ -97,7 +97,7 @@ pub(crate) struct Record {
     by: Actor,
     action: &'static str,
     /// The object that an administrative change affects, and the change's parameters, as name-value
-    /// pairs.
+    /// pairs. People read them, so the names are the manual's terms, not the fields of the JSON.
     details: Vec<(&'static str, String)>,
     /// The id of the licence, API key or node that the audited change created, if any.
     created: Option<String>,
@@ -125,13 +125,13 @@ impl Record {
         let record = Self::of(sender, by, action.name());
         match action {
             Action::CreateLicence(create) => record
-                .with("identity", &create.identity)
-                .with("limit", &or_none(create.limit))
+                .with("tenant", &create.identity)
+                .with("quota", &or_none(create.limit))
                 .with("expires", &date(create.expires_ms))
                 .with("name", &quoted(&create.name)),
             Action::UpdateLicence(update) => record
                 .with("licence", &licence_id(update.licence))
-                .with_any("limit", update.limit.map(or_none))
+                .with_any("quota", update.limit.map(or_none))
                 .with_any("expires", update.expires_ms.map(date))
                 .with_any("name", update.name.as_ref().map(quoted)),
             Action::CreateApiKey {
@@ -154,25 +154,25 @@ impl Record {
             Action::AdmitName { name, role } => {
                 record.with("name", name).with("role", &wanted_role(*role))
             }
-            Action::AddApiKey { identity, .. } => record.with("identity", identity),
+            Action::AddApiKey { identity, .. } => record.with("tenant", identity),
             Action::RaiseClusterVersion(cluster_version) => {
                 record.with("clusterVersion", &cluster_version)
             }
             Action::ForceRelease(force) => record
-                .with("identity", &force.resource.identity)
+                .with("tenant", &force.resource.identity)
                 .with("lock", &quoted(&force.resource.key))
                 .with("token", &force.fencing_token)
                 .with("reason", &quoted(&force.reason)),
             Action::EvictWaiter(evict) => record
-                .with("identity", &evict.resource.identity)
+                .with("tenant", &evict.resource.identity)
                 .with("lock", &quoted(&evict.resource.key))
                 .with("ticket", &evict.ticket),
             Action::SetLimit(set) => record
-                .with("identity", &set.resource.identity)
+                .with("tenant", &set.resource.identity)
                 .with("lock", &quoted(&set.resource.key))
                 .with("limit", &set.limit),
             Action::CloseSession(close) => record
-                .with("identity", &close.identity)
+                .with("tenant", &close.identity)
                 .with("session", &session_name(close.number)),
             Action::AddFreeze(add) => record
                 .with_target(&add.id)
@@ -190,7 +190,7 @@ impl Record {
 
     fn with_target(self, FreezeId { identity, target }: &FreezeId) -> Self {
         let name = if target.is_prefix() { "prefix" } else { "lock" };
-        self.with("identity", identity)
+        self.with("tenant", identity)
             .with(name, &quoted(&target.text()))
     }
 

@@ -204,7 +204,7 @@ fn before(view: &LicenceView) -> String {
     let expires = view.expires_ms.and_then(dates::format);
     let expires = expires.as_deref().unwrap_or("none");
     format!(
-        "limit={limit},expires={expires},name={}",
+        "quota={limit},expires={expires},name={}",
         quoted(&view.name)
     )
 }

@@ -107,7 +107,7 @@ async fn every_change_is_one_line_without_secrets() {
             Some(r#"{"name":"a","identity":"team","limit":5}"#),
             "create-licence",
             "admin",
-            r#"identity=team limit=5 expires=none name="a""#,
+            r#"tenant=team quota=5 expires=none name="a""#,
             Some("lic_7"),
         ),
         (
@@ -116,7 +116,7 @@ async fn every_change_is_one_line_without_secrets() {
             Some(r#"{"limit":null}"#),
             "update-licence",
             "admin",
-            r#"licence=lic_3 limit=none before=limit=1000,expires=none,name="acme team""#,
+            r#"licence=lic_3 quota=none before=quota=1000,expires=none,name="acme team""#,
             None,
         ),
         (
@@ -333,7 +333,7 @@ async fn every_change_is_an_event_of_the_cluster_and_lines_of_a_file() {
     let expected = json!({
         "id": 1, "time": "2033-05-18T03:33:20Z", "by": "admin", "address": "127.0.0.1",
         "requestId": done.header("x-request-id"), "action": "update-licence",
-        "details": "licence=lic_3 limit=5 before=limit=1000,expires=none,name=\"acme team\"", "outcome": "done",
+        "details": "licence=lic_3 quota=5 before=quota=1000,expires=none,name=\"acme team\"", "outcome": "done",
     });
     assert_eq!(page.json()["events"][0], expected);
     assert_eq!(page.json()["events"][1]["outcome"], "done lic_7");

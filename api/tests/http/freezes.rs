@@ -64,10 +64,10 @@ async fn a_target_has_one_freeze_and_every_change_is_audited() {
     assert_eq!(
         audited.collect::<Vec<_>>(),
         [
-            r#"add-freeze identity=tests prefix="deploy/" owner="ann" expiresIn=60000 reason="sale""#,
-            r#"add-freeze identity=tests prefix="deploy/" owner="key_1" reason="sale""#,
-            r#"add-freeze identity=tests prefix="deploy/" owner="key_1" replace=true reason="outage""#,
-            r#"remove-freeze identity=tests prefix="deploy/""#,
+            r#"add-freeze tenant=tests prefix="deploy/" owner="ann" expiresIn=60000 reason="sale""#,
+            r#"add-freeze tenant=tests prefix="deploy/" owner="key_1" reason="sale""#,
+            r#"add-freeze tenant=tests prefix="deploy/" owner="key_1" replace=true reason="outage""#,
+            r#"remove-freeze tenant=tests prefix="deploy/""#,
         ]
     );
 }

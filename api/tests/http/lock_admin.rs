@@ -97,8 +97,8 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
     assert_eq!(
         details,
         [
-            r#"identity=acme lock="a/b" token=42 reason="it hangs""#,
-            r#"identity=acme lock="a/b" ticket=8"#
+            r#"tenant=acme lock="a/b" token=42 reason="it hangs""#,
+            r#"tenant=acme lock="a/b" ticket=8"#
         ]
     );
     for path in [
@@ -164,7 +164,7 @@ async fn a_semaphore_limit_can_be_changed() {
     assert_eq!(forbidden.status, 403);
     assert_eq!(server.fake.commands(), ["limit 3 of pool"]);
     let audited = server.fake.audited();
-    let (entry, details) = (&audited[0].entry, r#"identity=acme lock="pool" limit=3"#);
+    let (entry, details) = (&audited[0].entry, r#"tenant=acme lock="pool" limit=3"#);
     assert_eq!(
         (entry.action.as_str(), entry.details.as_str()),
         ("set-limit", details)

@@ -223,7 +223,7 @@ async fn a_session_is_closed_by_force_under_its_name() {
     assert_eq!(audited.action.as_str(), "close-session");
     assert_eq!(
         audited.details.as_str(),
-        format!("identity=tests session={other}")
+        format!("tenant=tests session={other}")
     );
 }
 

@@ -25,7 +25,7 @@ const PAIR = /(\w+)=((?:"(?:[^"\\]|\\.)*"|\S)+)/g;
 function Details({ details }) {
   const pairs = [...details.matchAll(PAIR)];
   if (pairs.map(([pair]) => pair).join(' ') !== details) return html`<bdi>${details}</bdi>`;
-  const identity = pairs.find(([, name]) => name === 'identity')?.[2];
+  const identity = pairs.find(([, name]) => name === 'tenant')?.[2];
   return html`<ul class="pairs">
     ${pairs.map(([, name, quoted]) => {
       const value = /^"([^"\\]*)"$/.exec(quoted)?.[1] ?? quoted;
