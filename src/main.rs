@@ -170,6 +170,7 @@ mod tests {
             ("session open --lease 5s", "--ttl TIME"),
             ("ls", "evermind lock list"),
             ("run k -- true", "evermind lock run"),
+            ("lock exec k -- true", "evermind lock run"),
             ("lock unlock k", "evermind lock release"),
             ("lock hold k", "evermind freeze add"),
             ("lock unhold k", "evermind freeze remove"),

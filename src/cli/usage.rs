@@ -117,7 +117,7 @@ fn is_long_flag(error: &Error) -> bool {
 fn subcommand_tip(word: &str) -> Option<&'static str> {
     Some(match word {
         "ls" | "list" | "locks" => "'evermind lock list' lists the held locks",
-        "run" => RUN,
+        "run" | "exec" => RUN,
         "acquire" => "'evermind lock acquire KEY' acquires a lock",
         "unlock" | "release" => {
             "'evermind lock release' releases your own lock, 'evermind freeze remove' ends a freeze, and 'evermind lock break' releases the lock of another client"

@@ -1,4 +1,4 @@
-//! `evermind lock exec`: prepares its own process, then executes the command.
+//! `evermind lock launcher`: prepares its own process, then executes the command.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
