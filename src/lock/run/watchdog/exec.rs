@@ -1,7 +1,8 @@
 //! `evermind lock launcher`: prepares its own process, then executes the command.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use evermind_process::exit::{self, Failure};
@@ -56,20 +57,24 @@ pub(in crate::lock) fn run(args: &Args) -> Result<ExitCode, Failure> {
     // processes that it cannot terminate.
     let error = Command::new(program).args(arguments).stdin(stdin).exec();
     let failure = Failure::new(format!("cannot run {}: {error}", program.display()));
-    let is_script = program
-        .to_string_lossy()
-        .contains([' ', ';', '|', '&', '>']);
     Err(match error.kind() {
-        std::io::ErrorKind::NotFound if is_script => failure
-            .code(exit::NOT_FOUND)
-            .hint("no shell reads the command: to run a script, use `-- sh -c 'SCRIPT'`"),
-        std::io::ErrorKind::NotFound => failure
-            .code(exit::NOT_FOUND)
-            .hint("check that it is installed and in PATH"),
+        std::io::ErrorKind::NotFound => failure.code(exit::NOT_FOUND).hint(not_found_hint(program)),
         _ => failure
             .code(exit::NOT_STARTED)
             .hint("check that the file is executable by this user"),
     })
+}
+
+fn not_found_hint(program: &OsStr) -> &'static str {
+    let text = program.to_string_lossy();
+    // The kernel reports a missing interpreter as if the file itself were missing.
+    if text.contains('/') && Path::new(program).is_file() {
+        "the file exists, but its interpreter does not: check the `#!` line, which must not end with CRLF"
+    } else if text.contains([' ', ';', '|', '&', '>', '=']) {
+        "no shell reads the command: to run a script, use `-- sh -c 'SCRIPT'`"
+    } else {
+        "check that it is installed and in PATH"
+    }
 }
 
 /// Fails if the parent has died. On Linux, its later death kills this process.
@@ -83,4 +88,20 @@ fn die_with(platform: Platform, parent: i32) -> Result<(), Failure> {
         return Err(failure("the watchdog process has died".to_owned()));
     }
     Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hint_names_the_missing_part() {
+        let dir = tempfile::tempdir().unwrap();
+        let script = dir.path().join("nightly job.sh");
+        std::fs::write(&script, "#!/bin/sh\r\n").unwrap();
+        assert!(not_found_hint(script.as_os_str()).contains("CRLF"));
+        assert!(not_found_hint(OsStr::new("TZ=UTC")).contains("sh -c"));
+        assert!(not_found_hint(OsStr::new("no-such-command")).contains("PATH"));
+    }
 }
