@@ -50,7 +50,9 @@ class Redisson(Scenario):
             expect("true", "acquire", FIRST, key, LONG_MS)
             expect(count, "hold-count", FIRST, key)
             tokens.add(self.program.ask("token", FIRST, key))
-        assert tokens == {str(self.listed_token(key))}, f"the tokens are {tokens}"
+        listed = self.listed(key)
+        assert tokens == {str(listed["fencingToken"])}, f"the tokens are {tokens}"
+        assert listed.get("owner") == "billing@web-3", f"the client's name is not the owner: {listed}"
         expect("null", "token", SECOND, key)
         expect("0", "hold-count", SECOND, key)
         expect("false", "is-held", SECOND, key)
@@ -65,9 +67,9 @@ class Redisson(Scenario):
         expect("false", "release", FIRST, key)
         expect("false", "force", SECOND, key)
 
-    def listed_token(self, key):
+    def listed(self, key):
         _, lock = call(f"{self.server.leader()['http']}/v1/locks/{self.native_lock(key)['key']}", self.server.api_key)
-        return lock["fencingToken"]
+        return lock
 
     def watch_many(self):
         prefix, expect = f"{self.name}:watched:", self.program.expect

@@ -150,6 +150,7 @@ public class Main {
           .useSingleServer()
           .setAddress("redis://" + url.getHost() + ":" + url.getPort())
           .setPassword(password)
+          .setClientName("billing@web-3")
           .setDatabase(database)
           .setTimeout(5_000);
       return config;
@@ -159,6 +160,7 @@ public class Main {
             .useSentinelServers()
             .setMasterName("evermind")
             .setPassword(password)
+            .setClientName("billing@web-3")
             .setDatabase(database)
             .setReadMode(ReadMode.MASTER)
             .setTimeout(5_000);
