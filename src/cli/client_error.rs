@@ -233,7 +233,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         Code::InvalidRequest | Code::BodyTooLarge => (USAGE, "see --help for the allowed values"),
         Code::Unauthorized => (
             REFUSED,
-            "set --api-key-file or EVERMIND_API_KEY to a key of the cluster at --url (EVERMIND_BASE_URL); `evermind keys create` creates one",
+            "set --api-key-file or EVERMIND_API_KEY to a key of the cluster at --url (EVERMIND_BASE_URL); `evermind keys create` creates one. After a restart of `evermind dev`, run its new `export` command",
         ),
         Code::MemberNotFound => (NO_SUCH, "`evermind cluster` shows the nodes"),
         Code::ClusterConflict => (OTHER, "`evermind cluster` shows the state of the nodes"),
@@ -346,6 +346,12 @@ mod tests {
             assert_eq!(exit, expected, "{code}");
             assert!(!hint.is_empty());
         }
+    }
+
+    #[test]
+    fn an_unknown_api_key_may_be_from_an_earlier_development_cluster() {
+        let (_, hint) = of_code(Code::Unauthorized);
+        assert!(hint.contains("restart of `evermind dev`"), "{hint}");
     }
 
     #[test]
