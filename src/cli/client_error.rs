@@ -30,22 +30,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
             USAGE,
             "set --ca-file or EVERMIND_CA_FILE to a PEM file, such as the output of `evermind context ca`",
         ),
-        error if error.connect_error() == Some(ConnectError::UnknownIssuer) => (
-            UNAVAILABLE,
-            "set --ca-file or EVERMIND_CA_FILE to the cluster's CA certificate, ca.crt",
-        ),
-        error if error.connect_error() == Some(ConnectError::NotTls) => (
-            UNAVAILABLE,
-            "the node does not use TLS: use http:// instead of https://",
-        ),
-        error if error.connect_error() == Some(ConnectError::ClientCertificate) => (
-            UNAVAILABLE,
-            "set --cert-file and --key-file, or EVERMIND_CERT_FILE and EVERMIND_KEY_FILE, to a client certificate that the gateway trusts",
-        ),
-        error if error.connect_error() == Some(ConnectError::Dns) => (
-            UNAVAILABLE,
-            "check the host names in --url or EVERMIND_BASE_URL, and the name servers in /etc/resolv.conf",
-        ),
+        error if let Some(cause) = error.connect_error() => (UNAVAILABLE, connect_hint(cause)),
         Error::Unreachable { .. } | Error::NoMajority { .. } => (
             UNAVAILABLE,
             "check that the cluster is running at the addresses in --url or EVERMIND_BASE_URL; `evermind dev` starts a local one",
@@ -164,6 +149,28 @@ const RESERVED: &str = "`evermind lock waiters` shows the locks that this reques
 /// The hint shown when the cluster has no quorum. The request may still take effect, because a
 /// former leader may have appended it to the Raft log.
 const NO_MAJORITY: &str = "start the other nodes, or check the network between them; the requested change may still take effect once a majority is up. New nodes need `evermind cluster bootstrap`";
+
+fn connect_hint(cause: ConnectError) -> &'static str {
+    match cause {
+        ConnectError::UnknownIssuer => {
+            "set --ca-file or EVERMIND_CA_FILE to the cluster's CA certificate, ca.crt"
+        }
+        ConnectError::NotTls => "the node does not use TLS: use http:// instead of https://",
+        ConnectError::Dns => {
+            "check the host names in --url or EVERMIND_BASE_URL, and the name servers in /etc/resolv.conf"
+        }
+        ConnectError::CertificateExpired => {
+            "check the clock of this machine; if it is right, renew the node's certificate"
+        }
+        ConnectError::CertificateInvalid => {
+            "check that the node's certificate lists the host in --url or EVERMIND_BASE_URL"
+        }
+        ConnectError::Proxy => "check HTTPS_PROXY and HTTP_PROXY, or list the nodes in NO_PROXY",
+        ConnectError::ClientCertificate => {
+            "set --cert-file and --key-file, or EVERMIND_CERT_FILE and EVERMIND_KEY_FILE, to a client certificate that the gateway trusts"
+        }
+    }
+}
 
 #[allow(clippy::too_many_lines, reason = "a table with one row for each code")]
 fn of_code(code: Code) -> (u8, &'static str) {
@@ -352,6 +359,22 @@ mod tests {
     fn an_unknown_api_key_may_be_from_an_earlier_development_cluster() {
         let (_, hint) = of_code(Code::Unauthorized);
         assert!(hint.contains("restart of `evermind dev`"), "{hint}");
+    }
+
+    #[test]
+    fn a_failed_handshake_does_not_look_like_a_stopped_cluster() {
+        for (cause, word) in [
+            (ConnectError::CertificateExpired, "renew"),
+            (ConnectError::CertificateInvalid, "lists the host"),
+            (ConnectError::Proxy, "NO_PROXY"),
+        ] {
+            let failure = to_failure(Error::Unreachable {
+                endpoint: "https://a:1".to_owned(),
+                why: String::new(),
+                connect_error: Some(cause),
+            });
+            assert!(failure.hint.is_some_and(|hint| hint.contains(word)));
+        }
     }
 
     #[test]
