@@ -1,6 +1,6 @@
 //! Writes command results to stdout.
 
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::os::fd::AsFd as _;
 use std::process::ExitCode;
 
@@ -23,8 +23,11 @@ pub(crate) fn unescaped(bytes: &[u8]) -> Result<(), Failure> {
         .write_all(bytes)
         .and_then(|()| stdout.flush())
         .map_err(|error| {
-            Failure::new(format!("cannot write to stdout: {error}"))
-                .hint("the process reading this output may have exited")
+            let hint = match error.kind() {
+                ErrorKind::BrokenPipe => "the process reading this output may have exited",
+                _ => "check the file that the output is redirected to, and its free space",
+            };
+            Failure::new(format!("cannot write to stdout: {error}")).hint(hint)
         })
 }
 
