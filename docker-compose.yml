@@ -19,6 +19,8 @@
 x-evermind: &evermind
   image: evermind:local
   pull_policy: never
+  # As process 1, a command without a handler would ignore SIGTERM and Ctrl-C.
+  init: true
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -82,6 +82,8 @@ jobs:
           curl --fail --cacert ca.crt --output /dev/null "$(docker compose exec -T cli evermind console --print)"
       - name: Start the same cluster again
         run: |
+          docker compose stop
+          if docker compose ps --all | grep --fixed-strings 'Exited (137)'; then exit 1; fi
           docker compose down
           docker compose up --wait
           docker compose logs bootstrap | grep 'is already running'
