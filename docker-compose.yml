@@ -35,6 +35,8 @@ x-node: &node
   healthcheck:
     test: ["CMD", "/usr/local/bin/evermind", "healthcheck"]
     interval: 5s
+    # `up --wait` fails at an unhealthy node, and a node with a new volume is ready only after 30 s.
+    start_period: 5m
   logging: &logging
     driver: json-file
     options: { max-size: 10m, max-file: "3" }

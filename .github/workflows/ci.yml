@@ -87,6 +87,11 @@ jobs:
           docker compose down
           docker compose up --wait
           docker compose logs bootstrap | grep 'is already running'
+      - name: Lose the volume of one node
+        run: |
+          docker compose down
+          docker volume rm "$(docker compose config --format json | jq -r .name)_n1"
+          docker compose up --wait
       - name: Lose the volumes of all nodes
         run: |
           docker compose down
