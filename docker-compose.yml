@@ -69,13 +69,13 @@ services:
     depends_on: [n1, n2, n3]
     command: ["cluster", "bootstrap"]
     volumes: ["home:/home/evermind"]
-  # Stays up for `exec`, and logs the lock events. `up --wait` accepts that the bootstrap exits only
-  # if another service waits for that.
+  # Stays up for `exec`, and logs the lock events. It uses the admin token, because the API key may be
+  # deleted. `up --wait` accepts that the bootstrap exits only if another service waits for that.
   cli:
     <<: *evermind
     depends_on:
       bootstrap: { condition: service_completed_successfully }
-    command: ["lock", "watch"]
+    command: ["lock", "watch", "--all-tenants"]
     restart: unless-stopped
     logging: *logging
     volumes: ["home:/home/evermind"]

@@ -1,6 +1,7 @@
 //! Rehearses `docker-compose.yml` without an engine: its commands run as processes, in its order.
 
 use std::fs;
+use std::time::Duration;
 
 use super::{Machines, SOON, examples};
 use crate::harness::command::{Running, run};
@@ -61,6 +62,14 @@ fn up_gives_a_ready_cluster_with_the_hosts_urls_and_never_replaces_a_lost_one() 
         environments.push(env.clone());
     }
     assert_eq!(environments[0], environments[1]);
+
+    // `exec` needs the service `cli`, also after the first API key was deleted.
+    let nodes = start_nodes(&machines);
+    machines.succeeds(&bootstrap);
+    machines.succeeds(&["keys", "delete", "key_1"]);
+    let mut cli = Running::start(machines.command(&setting("cli", "command")));
+    assert_eq!(cli.exit(Duration::from_secs(2)), None);
+    drop((cli, nodes));
 
     for machine in 0..3 {
         fs::remove_dir_all(machines.dir.path().join(format!("data-{machine}"))).unwrap();
