@@ -67,7 +67,7 @@ services:
   bootstrap:
     <<: *evermind
     depends_on: [n1, n2, n3]
-    command: ["cluster", "bootstrap"]
+    command: ["cluster", "bootstrap", "--timeout", "1m"]
     volumes: ["home:/home/evermind"]
   # Stays up for `exec`, and logs the lock events. It uses the admin token, because the API key may be
   # deleted. `up --wait` accepts that the bootstrap exits only if another service waits for that.
