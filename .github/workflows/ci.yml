@@ -73,7 +73,8 @@ jobs:
       - run: docker compose up --build --wait
       - name: Take a lock from the host
         run: |
-          eval "$(docker compose exec -T cli evermind context env)"
+          variables=$(docker compose exec -T cli evermind context env)
+          eval "$variables"
           docker compose exec -T cli evermind context ca > ca.crt
           for url in ${EVERMIND_BASE_URL//,/ }; do
             curl --fail-with-body --cacert ca.crt "$url/lock/acquire" \
