@@ -62,6 +62,10 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         return Err(Failure::usage("--public-url needs one URL for each node")
             .hint("separate the URLs with commas, in the order of the nodes"));
     }
+    if let Some(url) = args.public_url.iter().find(|url| !url.is_https()) {
+        return Err(Failure::usage(format!("{url} does not use TLS"))
+            .hint("the nodes accept only TLS: give --public-url with https://"));
+    }
     let out = args.out.display();
     if args.out.symlink_metadata().is_ok() {
         if args.if_missing {

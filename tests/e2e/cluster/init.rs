@@ -112,6 +112,8 @@ fn init_replaces_nothing_and_keeps_the_admin_token_out_of_the_file() {
     let fails = |words: &[&str], why| run(machines.command(words), SOON).failed(2, why);
     fails(&["init", "a", "b", "a"], "listed twice");
     fails(&["init", "x.example:7600"], "the port for clients");
+    fails(&["init", "a", "b", "--public-url=https://x"], "one URL for");
+    fails(&["init", "a", "--public-url=http://x"], "does not use TLS");
     let printed = machines.succeeds(&["init", "a", "b", "c", "--tls-name", "locks.example"]);
     let (file, contexts) = (machines.read("node.toml"), machines.read("contexts.toml"));
     let mode = fs::metadata(machines.dir.path().join("node.toml"))
