@@ -3,9 +3,14 @@
 # A manual run is a dry run: each job that publishes checks its files instead, and needs no secret.
 #
 # The project does not own all of these names: read "Names" in CONTRIBUTING.md first.
-# Set up once: the environment `release`, with this workflow as a trusted publisher of `evermind-server` and
-# `evermind-sdk` on PyPI, and the secret NPM_TOKEN for `evermind` and the scope @evermind-sh.
-# For Maven Central and Go, see "Publishing" in sdk/README.md.
+# Set up once:
+# - The environments `release` and `release-python`. Limit both to the tags v*, or a changed workflow on
+#   any branch could publish.
+# - This workflow as a trusted publisher on PyPI: of `evermind-server` with `release`, and of `evermind-sdk`
+#   with `release-python`. PyPI accepts only one new project for each workflow and environment.
+# - In `release`, the secret NPM_TOKEN for `evermind` and the scope @evermind-sh.
+# - Maven Central and Go: see "Publishing" in sdk/README.md.
+# After the first release, check that the packages `evermind` and `charts/evermind` on GitHub are public.
 name: Release
 
 on:
@@ -137,7 +142,7 @@ jobs:
     needs: [test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 20
-    environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
+    environment: ${{ github.event_name == 'push' && 'release-python' || 'dry-run' }}
     permissions:
       contents: read
       id-token: write
