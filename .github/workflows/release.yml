@@ -153,6 +153,8 @@ jobs:
       - run: |
           pipx run build --outdir dist sdk/python
           pipx run twine check --strict dist/*
+          unzip -l dist/*.whl '*/licenses/LICENSE-APACHE'
+          unzip -l dist/*.whl '*/licenses/LICENSE-MIT'
           python3 -m venv "$RUNNER_TEMP/venv"
           "$RUNNER_TEMP/venv/bin/pip" install dist/*.whl
           "$RUNNER_TEMP/venv/bin/python" -c 'import evermind'
