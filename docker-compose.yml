@@ -8,8 +8,7 @@
 #   docker compose down                                    stop; --volumes also deletes data and keys
 #
 # If the nodes lose their volumes, `up` fails instead of starting a new cluster, because clients may
-# still hold the old locks. `docker compose logs bootstrap` then explains the choices. Run them with
-# `docker compose run --rm bootstrap cluster bootstrap FLAGS`.
+# still hold the old locks. See "If a volume is lost" in docs/start/install.md.
 #
 # To accept Redis lock clients too, at rediss://127.0.0.1:7801, 7802 and 7803, write
 # EVERMIND_REDIS_LISTEN=0.0.0.0:7800 into the file .env before `up`.
