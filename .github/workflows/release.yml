@@ -105,7 +105,7 @@ jobs:
           GH_TOKEN: ${{ github.token }}
 
       - if: matrix.to == 'pypi'
-        run: mkdir dist && mv ./*.whl dist && pipx run twine check --strict dist/*
+        run: mkdir dist && mv ./*.whl dist && pipx run twine==7.0.0 check --strict dist/*
       - if: matrix.to == 'pypi' && env.DRY_RUN == 'false'
         uses: pypa/gh-action-pypi-publish@release/v1
         with:
@@ -151,8 +151,8 @@ jobs:
         with:
           persist-credentials: false
       - run: |
-          pipx run build --outdir dist sdk/python
-          pipx run twine check --strict dist/*
+          pipx run build==1.6.1 --outdir dist sdk/python
+          pipx run twine==7.0.0 check --strict dist/*
           unzip -l dist/*.whl '*/licenses/LICENSE-APACHE'
           unzip -l dist/*.whl '*/licenses/LICENSE-MIT'
           python3 -m venv "$RUNNER_TEMP/venv"
