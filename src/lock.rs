@@ -123,7 +123,7 @@ enum Command {
     Watchdog,
     /// Internal to `lock run`: replaces itself with the command
     #[command(hide = true)]
-    Launcher(run::watchdog::exec::Args),
+    Launcher(run::watchdog::launcher::Args),
     /// Internal to `lock run`: detects signals to the whole process group
     #[command(hide = true)]
     Canary,
@@ -246,7 +246,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Command::Break(args) => force::run(args),
         Command::Watch(args) => single_threaded()?.block_on(watch::run(args)),
         Command::Watchdog => run::watchdog::run(),
-        Command::Launcher(args) => run::watchdog::exec::run(args),
+        Command::Launcher(args) => run::watchdog::launcher::run(args),
         Command::Canary => run::watchdog::run_canary(),
         Command::Acquire { common, .. }
         | Command::Extend { common, .. }

@@ -28,9 +28,9 @@
 
 mod canary;
 mod child;
-pub(in crate::lock) mod exec;
 mod handle;
 mod helper;
+pub(in crate::lock) mod launcher;
 mod link;
 mod messages;
 mod process;
