@@ -106,7 +106,7 @@ fn main() -> ExitCode {
         Command::Tls(args) => tls::run(&args),
         Command::Bench(args) => bench::run(&args),
         Command::Healthcheck(args) => healthcheck::run(&args),
-        Command::Completions(args) => cli::manual::completions(&args, Cli::command()),
+        Command::Completions(args) => cli::manual::completions(&args, &Cli::command()),
         Command::Man(args) => cli::manual::man(&args, Cli::command()),
         Command::Version => {
             cli::output::write(&definition.render_version()).map(|()| ExitCode::SUCCESS)

@@ -30,16 +30,31 @@ pub(crate) struct Man {
     directory: PathBuf,
 }
 
-pub(crate) fn completions(args: &Completions, cli: Command) -> Result<ExitCode, Failure> {
+pub(crate) fn completions(args: &Completions, cli: &Command) -> Result<ExitCode, Failure> {
     output::unescaped(&script(args.shell, cli))?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Returns the script as bytes, because the generator would panic on a closed pipe.
-fn script(shell: Shell, mut cli: Command) -> Vec<u8> {
+fn script(shell: Shell, cli: &Command) -> Vec<u8> {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut cli, "evermind", &mut script);
+    clap_complete::generate(shell, &mut without_hidden(cli), "evermind", &mut script);
     script
+}
+
+/// Copies a command without its hidden subcommands. The generator would offer them, and clap has
+/// no way to remove them.
+fn without_hidden(command: &Command) -> Command {
+    // clap needs static names, and the program ends after it has printed the script.
+    let leak = |text: &str| -> &'static str { text.to_owned().leak() };
+    let subcommands = command.get_subcommands().filter(|it| !it.is_hide_set());
+    Command::new(leak(command.get_name()))
+        .visible_aliases(command.get_visible_aliases().map(leak))
+        .version(command.get_version().map(leak))
+        .about(command.get_about().cloned().unwrap_or_default())
+        .args(command.get_arguments())
+        .groups(command.get_groups())
+        .subcommands(subcommands.map(without_hidden))
 }
 
 pub(crate) fn man(args: &Man, cli: Command) -> Result<ExitCode, Failure> {

@@ -5,12 +5,15 @@ use std::fs;
 use crate::harness::process::evermind;
 
 #[test]
-fn the_completions_of_each_shell_have_the_flags_of_subcommands() {
+fn the_completions_of_each_shell_have_the_flags_and_no_internal_command() {
     for shell in ["bash", "zsh", "fish"] {
         let output = evermind().args(["completions", shell]).output().unwrap();
         assert!(output.status.success(), "{shell}: {output:?}");
         let script = String::from_utf8(output.stdout).unwrap();
         assert!(script.contains("min-hold"), "{shell}");
+        for internal in ["watchdog", "canary", "launcher"] {
+            assert!(!script.contains(internal), "{shell} offers {internal}");
+        }
     }
 }
 
