@@ -150,6 +150,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - name: Make the README's links absolute, because PyPI does not resolve them
+        run: sed -i "s|](\.\./\.\./|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_SHA/|g" sdk/python/README.md
       - run: |
           pipx run build==1.6.1 --outdir dist sdk/python
           pipx run twine==7.0.0 check --strict dist/*
