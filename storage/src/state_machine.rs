@@ -19,6 +19,7 @@ mod observer;
 mod open;
 mod options;
 mod record;
+mod reentrancy_guard;
 mod shared_table;
 mod snapshot;
 mod table;

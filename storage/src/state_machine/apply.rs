@@ -132,8 +132,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        let state = self.table.read();
-        Ok((state.last_applied, state.membership.clone()))
+        self.table
+            .read(|state| Ok((state.last_applied, state.membership.clone())))
     }
 
     async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use evermind_lock::changes::Changes;
 use evermind_lock::table::{LockTable, TableView};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use super::meta::StateMeta;
 use super::observer::Progress;
+use super::reentrancy_guard::ReentrancyGuard;
 use crate::types::{LogId, StoredMembership};
 
 pub(super) struct TableState {
@@ -77,8 +78,9 @@ impl SharedTable {
         }
     }
 
-    pub(super) fn read(&self) -> RwLockReadGuard<'_, TableState> {
-        self.state.read()
+    pub(super) fn read<T>(&self, read: impl FnOnce(&TableState) -> T) -> T {
+        let _guard = cfg!(debug_assertions).then(|| ReentrancyGuard::enter(&self.state));
+        read(&self.state.read())
     }
 
     pub(super) fn write(&self) -> RwLockWriteGuard<'_, TableState> {
@@ -86,22 +88,20 @@ impl SharedTable {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        self.read().progress()
+        self.read(TableState::progress)
     }
 
     /// Returns an immutable view of the lock table, at the cost of one pointer copy per shard.
     pub(super) fn view(&self) -> StateView {
-        let state = self.read();
-        StateView {
+        self.read(|state| StateView {
             meta: state.meta(),
             records: state.table.view(),
-        }
+        })
     }
 
     /// Returns how many times the lock table has been replaced, and the last applied log entry.
     pub(super) fn position(&self) -> (u64, Option<LogId>) {
-        let state = self.read();
-        (state.generation, state.last_applied)
+        self.read(|state| (state.generation, state.last_applied))
     }
 
     /// Returns an immutable view of the lock table, and the keys changed since the last call.
@@ -157,21 +157,19 @@ pub struct StateMachineHandle(pub(super) Arc<SharedTable>);
 
 impl StateMachineHandle {
     /// Calls `read` with the lock table. No log entry is applied meanwhile, so `read` must not
-    /// block or call this method again.
+    /// block. It must not use this handle or a clone of it: a debug build panics if it does.
     pub fn read<T>(&self, read: impl FnOnce(&LockTable) -> T) -> T {
-        read(&self.0.read().table)
+        self.0.read(|state| read(&state.table))
     }
 
     /// Works like [`Self::read`], and also passes the id of the last entry that the table includes.
     pub fn read_at<T>(&self, read: impl FnOnce(&LockTable, Option<LogId>) -> T) -> T {
-        let state = self.0.read();
-        read(&state.table, state.last_applied)
+        self.0.read(|state| read(&state.table, state.last_applied))
     }
 
     /// Returns an immutable view of the table, and its apply progress.
     pub fn view(&self) -> (TableView, Progress) {
-        let state = self.0.read();
-        (state.table.view(), state.progress())
+        self.0.read(|state| (state.table.view(), state.progress()))
     }
 
     /// Returns how far the table has applied the log.
@@ -181,14 +179,48 @@ impl StateMachineHandle {
 
     /// Returns the index of the last applied entry that did more than carry the time.
     pub fn last_change(&self) -> u64 {
-        let state = self.0.read();
-        state
-            .last_applied
-            .map_or(0, |id| id.index.saturating_sub(state.trailing_ticks))
+        self.0.read(|state| {
+            state
+                .last_applied
+                .map_or(0, |id| id.index.saturating_sub(state.trailing_ticks))
+        })
     }
 
     /// Returns the cluster's members as of the newest applied entry.
     pub fn membership(&self) -> StoredMembership {
-        self.0.read().membership.clone()
+        self.0.read(|state| state.membership.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn handle() -> StateMachineHandle {
+        let state = TableState {
+            table: LockTable::new(),
+            last_applied: None,
+            membership: StoredMembership::default(),
+            generation: 0,
+            trailing_ticks: 0,
+        };
+        let (_, synced) = watch::channel(None);
+        StateMachineHandle(Arc::new(SharedTable::new(state, synced, None)))
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "a nested read")]
+    fn a_nested_read_panics_without_a_writer() {
+        let table = handle();
+        table.read(|_| table.clone().progress());
+    }
+
+    #[test]
+    fn a_read_can_follow_another_and_contain_one_of_another_table() {
+        let one = handle();
+        let other = handle();
+        assert_eq!(one.read(|_| other.last_change()), 0);
+        assert_eq!(other.read(|_| one.last_change()), 0);
     }
 }
