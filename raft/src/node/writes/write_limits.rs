@@ -113,8 +113,9 @@ pub(crate) fn forcing_tenant(action: &Action) -> Option<&TenantId> {
 
 impl ConcurrencyLimit {
     /// Returns the limit that applies to cancelling this acquire. Cancellations share a queue with
-    /// releases, so a later release cannot overtake the cancellation and grant the lock to a client
-    /// that has already disconnected.
+    /// releases, so that they do not wait behind acquires. A later release can still overtake a
+    /// cancellation, and grant the lock to the disconnected client. The node then releases that
+    /// grant.
     pub(crate) fn for_cancelling(self) -> Self {
         let class = Class::Release;
         Self { class, ..self }

@@ -1,7 +1,9 @@
 //! Tracks the accepted releases among the open operations.
 //!
-//! A node's operations are proposed in the order of their sequence numbers. So the number of the
-//! newest accepted release is enough to order later commands and reads after all of them.
+//! Operations from different threads can reach the proposer in any order. Each batch therefore
+//! begins with all unsent operations up to the newest accepted release, and a read waits until all
+//! of those have finished. So one sequence number orders later commands and reads after every
+//! accepted release.
 
 use std::collections::VecDeque;
 
