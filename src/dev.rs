@@ -73,6 +73,12 @@ pub(crate) struct Args {
     #[arg(long, value_name = "ORIGIN,…", value_delimiter = ',')]
     #[arg(help = "Allowed CORS origins; * allows any", long_help)]
     cors_origin: Vec<Origin>,
+    /// Worker threads of each node, 1 to 1024. The nodes take the numbers of a list in turn
+    /// [default: half the CPU cores]
+    #[arg(long, env = "EVERMIND_WORKER_THREADS", value_name = "N,…")]
+    #[arg(value_delimiter = ',', value_parser = parse_worker_threads)]
+    #[arg(hide_short_help = true)]
+    worker_threads: Vec<Option<u16>>,
     /// Enable TLS with generated certificates
     #[arg(long)]
     tls: bool,
@@ -84,6 +90,15 @@ pub(crate) struct Args {
     #[arg(long)]
     #[arg(help = "Print one line of JSON when the cluster is ready", long_help)]
     json: bool,
+}
+
+/// Returns `None` for an empty text, because an empty variable counts as unset.
+fn parse_worker_threads(text: &str) -> Result<Option<u16>, &'static str> {
+    match text.parse() {
+        Ok(count @ 1..=1024) => Ok(Some(count)),
+        _ if text.is_empty() => Ok(None),
+        _ => Err("use a number from 1 to 1024, or a list such as 4,1,2"),
+    }
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -128,8 +143,13 @@ async fn run_cluster(
     let (stop, stopped) = watch::channel(Stop::None);
     let mut nodes = Vec::new();
     let mut running = JoinSet::new();
+    let mut worker_threads = args.worker_threads.iter().flatten().cycle();
     for id in 1..=args.nodes {
-        let node = Node::new(id, ports, args.rate_limit, &args.cors_origin, directory)?;
+        let mut node = Node::new(id, ports, args.rate_limit, &args.cors_origin, directory)?;
+        if let Some(count) = worker_threads.next() {
+            node.command
+                .extend(["--worker-threads".to_owned(), count.to_string()]);
+        }
         let (pid, exit) = node.start(stopped.clone())?;
         running.spawn(exit);
         nodes.push((node, pid));

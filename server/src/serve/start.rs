@@ -77,6 +77,7 @@ impl Start<'_> {
             http = %advertise_http,
             peer = %advertise_peer,
             version = env!("CARGO_PKG_VERSION"),
+            worker_threads = tokio::runtime::Handle::current().metrics().num_workers(),
             connections_max = self.connections_max,
             lock_connections_max = self.lock_connections_max,
             "starting"
