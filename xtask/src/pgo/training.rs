@@ -56,6 +56,8 @@ pub(super) fn run(workspace: &Workspace, program: &Path, counts: &Path) -> Resul
     for (name, tls) in [("plain", None), ("tls", Some("--tls"))] {
         let counts = counts.join(name);
         let mut dev = workspace.program(&program, &["dev", "--json", "--port", PORT]);
+        // One worker and several have different schedulers, and users run both.
+        dev.args(["--worker-threads", "2,1,1"]);
         dev.args(tls)
             .envs(WITHOUT_CONTEXTS)
             .env("LLVM_PROFILE_FILE", counts.join("%p.profraw"))
