@@ -3,6 +3,7 @@
 import base64
 import collections
 import http.client
+import itertools
 import json
 import os
 import secrets
@@ -11,6 +12,8 @@ import subprocess
 
 TIMEOUT_S = 10
 METADATA = "m" * 1000
+# The nodes take these numbers in turn, as in tests/harness/src/worker_threads.rs.
+WORKER_THREADS = (os.environ.get("EVERMIND_WORKER_THREADS") or "4,1,2").split(",")
 METRICS_TOKEN = secrets.token_hex(24)
 
 
@@ -50,9 +53,9 @@ class Evermind(System):
         self.tls.check_hostname = False
         self.tls.verify_mode = ssl.CERT_NONE
         self.command("init", *(machine.peer_ip for machine in self.machines), "--out", "node.toml")
-        for machine in self.machines:
+        for machine, workers in zip(self.machines, itertools.cycle(WORKER_THREADS)):
             flags = ["--config", "node.toml", "--data-dir", machine.name, "--metrics-token", METRICS_TOKEN]
-            machine.start(self.binary, "serve", *flags)
+            machine.start(self.binary, "serve", "--worker-threads", workers, *flags)
         self.command("cluster", "bootstrap")
         script = self.command("context", "env") + '\nprintf %s "$EVERMIND_API_KEY"'
         key = subprocess.check_output(["sh", "-c", script], text=True)

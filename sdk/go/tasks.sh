@@ -2,6 +2,8 @@
 # Usage: tasks.sh lint|test|nightly|hosts|driver|counter|overload. The tests take the server from EVERMIND_BIN, or PATH.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
+# For the clusters of the tests, as in tests/harness/src/worker_threads.rs.
+export EVERMIND_WORKER_THREADS=${EVERMIND_WORKER_THREADS:-4,1,2}
 
 # The modules of `lint` and `test`, and the modules that take too long to compile for them.
 modules=(. tests integrations/evermindcron)

@@ -2,6 +2,8 @@
 # The entry point for CI: tasks.sh lint | test | nightly | hosts | release PHASE | driver | overload | counter | format. Needs JDK 17+ and Maven.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
+# For the clusters of the tests, as in tests/harness/src/worker_threads.rs.
+export EVERMIND_WORKER_THREADS=${EVERMIND_WORKER_THREADS:-4,1,2}
 
 repository=$HOME/.m2/repository
 json=$repository/com/grack/nanojson/1.10/nanojson-1.10.jar

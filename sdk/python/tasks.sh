@@ -4,6 +4,8 @@
 # The tests take the server from EVERMIND_BIN, or else from PATH.
 set -euo pipefail
 cd "$(dirname "$0")"
+# For the clusters of the tests, as in tests/harness/src/worker_threads.rs.
+export EVERMIND_WORKER_THREADS=${EVERMIND_WORKER_THREADS:-4,1,2}
 # Without cached bytecode, every process of the tests would compile its modules again.
 unset PYTHONDONTWRITEBYTECODE
 

@@ -1,5 +1,8 @@
 import { defineConfig } from 'vitest/config';
 
+// For the clusters of the tests, as in tests/harness/src/worker_threads.rs.
+process.env['EVERMIND_WORKER_THREADS'] ??= '4,1,2';
+
 export default defineConfig({
   test: {
     include: ['tests/**/*.test.ts'],

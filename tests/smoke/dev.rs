@@ -10,6 +10,7 @@ use crate::harness::http::Request;
 use crate::harness::ports::{DEV_REDIS_OFFSET, Ports};
 use crate::harness::process::build_warning;
 use crate::harness::redis::{Connection, Reply};
+use crate::harness::worker_threads;
 use crate::permit::Permit;
 
 #[test]
@@ -39,6 +40,8 @@ fn the_json_output_has_everything_to_use_the_cluster() {
                 .is_some_and(|words| words.len() > 1),
             "{node}"
         );
+        let log = std::fs::read_to_string(format!("{}.log", node["dataDir"].as_str().unwrap()));
+        worker_threads::assert_started_with(n.into(), &log.unwrap());
         let mut fields: Vec<&String> = node.as_object().unwrap().keys().collect();
         fields.sort();
         assert_eq!(

@@ -62,7 +62,9 @@ func Launch(flags ...string) (*Server, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer time.AfterFunc(startMax, cancel).Stop()
 	cmd := exec.CommandContext(ctx, cmp.Or(os.Getenv("EVERMIND_BIN"), "evermind"), args...)
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "EVERMIND_") })
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "EVERMIND_") && !strings.HasPrefix(v, "EVERMIND_WORKER_THREADS=")
+	})
 	cmd.Env = append(cmd.Env, "XDG_CONFIG_HOME="+filepath.Join(dir, "config"), "XDG_RUNTIME_DIR="+dir)
 	// SIGTERM lets the command remove its data. After a kill, its nodes stop by themselves.
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

@@ -17,6 +17,7 @@ use crate::harness::http::Request;
 use crate::harness::ports::{DEV_REDIS_OFFSET, Ports};
 use crate::harness::process::{evermind, has_ended};
 use crate::harness::until;
+use crate::harness::worker_threads;
 
 fn kill_nine(pid: u32) {
     nix::sys::signal::kill(
@@ -201,6 +202,7 @@ fn slow_a_data_directory_can_be_reused() {
 pub(super) fn fixture(runtime_dir: &Path, more: &[&str]) -> Dev {
     let mut command = evermind();
     command.args(["dev", "--json", "--port", "0"]).args(more);
+    command.env(worker_threads::VARIABLE, worker_threads::list());
     command.env("XDG_RUNTIME_DIR", runtime_dir);
     // A killed `dev` cannot delete its data.
     command.env("TMPDIR", runtime_dir);

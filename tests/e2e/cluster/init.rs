@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::harness::command::{Ended, Running, run};
 use crate::harness::ports::Ports;
 use crate::harness::process::evermind;
-use crate::harness::{TestCluster, until};
+use crate::harness::{TestCluster, until, worker_threads};
 
 const SOON: Duration = Duration::from_mins(1);
 
@@ -57,6 +57,8 @@ impl Machines {
         let mut command = self.command(words);
         command.env("EVERMIND_NAME", self.ip(machine));
         command.env("EVERMIND_DATA_DIR", format!("data-{machine}"));
+        let workers = worker_threads::of_node(machine as u64 + 1);
+        command.env(worker_threads::VARIABLE, workers);
         command
     }
 

@@ -83,7 +83,7 @@ impl Cluster {
                 let node_dir = dir.join(format!("node-{id}"));
                 std::fs::create_dir_all(&node_dir).expect("a directory for a node");
                 let data_dir = node_dir.join("data");
-                let arguments = deployment.serve_arguments(machine, &data_dir);
+                let arguments = deployment.serve_arguments(id, machine, &data_dir);
                 let log = dir.join(format!("node-{id}.stderr"));
                 NodeProcess::new(id, machine.http, data_dir, log, arguments)
             })

@@ -11,6 +11,7 @@ use crate::client::Client;
 use crate::command::Running;
 use crate::ports::Ports;
 use crate::process::{evermind, has_ended};
+use crate::worker_threads;
 
 pub const READY_WITHIN: Duration = Duration::from_secs(40);
 pub const ENDS_WITHIN: Duration = Duration::from_secs(15);
@@ -24,6 +25,7 @@ pub struct Dev {
 pub fn dev(ports: &Ports, data_dir: Option<&Path>) -> Command {
     let mut command = evermind();
     command.args(["dev", "--json", "--port", &ports.port(0).to_string()]);
+    command.env(worker_threads::VARIABLE, worker_threads::list());
     if let Some(dir) = data_dir {
         command.arg("--data-dir").arg(dir);
     }

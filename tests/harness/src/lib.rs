@@ -32,6 +32,7 @@ pub mod terminal;
 pub mod tls;
 pub mod until;
 pub mod waiter;
+pub mod worker_threads;
 
 pub use caller::Caller;
 pub use cluster::TestCluster;

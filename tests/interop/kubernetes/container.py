@@ -8,6 +8,7 @@ import subprocess
 import threading
 import time
 
+from ..support.cluster import worker_threads
 from ..support.process import run
 
 ENTRYPOINT = "/usr/local/bin/evermind"
@@ -24,6 +25,9 @@ class Container:
         self.is_ready = False
         security = pod.spec["securityContext"]
         variables = dict(pod.kubelet.variables)
+        ordinal = pod.name.rpartition("-")[2]
+        if ordinal.isdigit():
+            variables["EVERMIND_WORKER_THREADS"] = worker_threads(int(ordinal))
         expand = lambda text: re.sub(r"\$\((\w+)\)", lambda m: variables.get(m[1], m[0]), text)
         for variable in spec.get("env", []):
             if "valueFrom" in variable:

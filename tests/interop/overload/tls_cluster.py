@@ -6,7 +6,7 @@ import signal
 import ssl
 import time
 
-from ..support.cluster import clean_environment
+from ..support.cluster import clean_environment, worker_threads
 from ..support.http_calls import held_keys, send
 from ..support.process import output, start, until
 
@@ -70,6 +70,7 @@ class TlsCluster:
     def _serve(self, stack, host):
         command = [self._binary, "serve", "--config", "node.toml", "--name", host, "--data-dir", host]
         command += ["--listen", f"{host}:{HTTP_PORT}", "--peer-listen", f"{host}:{PEER_PORT}"]
+        command += ["--worker-threads", worker_threads(self._hosts.index(host))]
         return start(stack, command, signal.SIGKILL, **self._options)
 
     def _metric(self, node, series):

@@ -9,7 +9,7 @@ import signal
 import socket
 from contextlib import ExitStack
 
-from ..support.cluster import clean_environment
+from ..support.cluster import clean_environment, worker_threads
 from ..support.process import BINARY, free_port, output, start, until
 from .failover_link import Link
 from .resp import Connection
@@ -87,7 +87,7 @@ class EvermindCluster:
             command = [BINARY, "serve", "--name", name, "--data-dir", str(directory / name)]
             command += ["--listen", f"127.0.0.1:{http_ports[nth]}", "--redis-listen", f"127.0.0.1:{port}"]
             command += ["--peer-listen", "{}:{}".format(*peers[nth]), "--advertise-peer", seeds[nth]]
-            command += ["--seeds", ",".join(seeds)]
+            command += ["--seeds", ",".join(seeds), "--worker-threads", worker_threads(nth)]
             process = start(stack, command, signal.SIGKILL, env=environment | credentials, stderr=log)
             self._nodes[port] = (process, links[nth])
             self.names[port] = name

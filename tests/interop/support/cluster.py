@@ -2,14 +2,25 @@
 
 import json
 import os
+import re
 import select
 import signal
 import ssl
 from contextlib import contextmanager
 from http.client import HTTPException
+from pathlib import Path
 
 from .http_calls import send
 from .process import BINARY, TIMEOUT_S, log_directory, read_line, start, until
+
+# The nodes take these numbers in turn, as in tests/harness/src/worker_threads.rs.
+WORKER_THREADS = os.environ.get("EVERMIND_WORKER_THREADS") or "4,1,2"
+
+
+def worker_threads(index):
+    """Returns the value of `--worker-threads` for a node. The first node has the index 0."""
+    counts = WORKER_THREADS.split(",")
+    return counts[index % len(counts)]
 
 
 def clean_environment(directory):
@@ -33,9 +44,13 @@ class Cluster:
         log = stack.enter_context(open(f"{directory}/stderr.log", "ab"))
         self._options = {"env": {**clean, **dict(variables)}, "stderr": log}
         command = [BINARY, "dev", "--port", "0", "--nodes", str(nodes), "--json", "--data-dir", f"{directory}/data"]
+        command += ["--worker-threads", WORKER_THREADS]
         command += ["--tls"] * uses_tls
         dev = json.loads(read_line("evermind dev", start(stack, command, signal.SIGTERM, **self._options)))
         self.nodes, self.api_key, self.admin_token = dev["nodes"], dev["apiKey"], dev["adminToken"]
+        for index, node in enumerate(self.nodes):
+            started = re.search(r"worker_threads\W+(\d+)", Path(f"{node['dataDir']}.log").read_text())
+            assert started and started[1] == worker_threads(index), f"node {node['id']} has other workers: {started}"
         self.urls = [node["http"] for node in self.nodes]
         self.environment = {**clean, "EVERMIND_API_KEY": self.api_key, "EVERMIND_BASE_URL": ",".join(dev["endpoints"])}
         self.environment["EVERMIND_REDIS_URL"] = dev["redisUrl"]

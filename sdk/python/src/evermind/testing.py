@@ -70,7 +70,11 @@ class DevCluster:
         with contextlib.ExitStack() as stack:
             home = stack.enter_context(tempfile.TemporaryDirectory(prefix="evermind-"))
             log = stack.enter_context(tempfile.TemporaryFile())
-            env = {name: text for name, text in os.environ.items() if name[:9] != "EVERMIND_"}
+            env = {
+                name: text
+                for name, text in os.environ.items()
+                if not name.startswith("EVERMIND_") or name == "EVERMIND_WORKER_THREADS"
+            }
             server = subprocess.Popen(
                 [binary, *self._arguments],
                 env={**env, "XDG_CONFIG_HOME": home, "XDG_RUNTIME_DIR": home},

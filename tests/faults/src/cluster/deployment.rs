@@ -14,6 +14,7 @@ use evermind_harness::cluster::Secrets;
 use evermind_harness::command::run;
 use evermind_harness::process::evermind;
 use evermind_harness::tls::{self, Trust};
+use evermind_harness::worker_threads;
 
 use crate::setup::Setup;
 
@@ -95,10 +96,16 @@ impl Deployment {
         self.ca = Some((file, tls::trust(addresses, &pem)));
     }
 
-    pub(super) fn serve_arguments(&self, machine: &Machine, data_dir: &Path) -> Vec<OsString> {
+    pub(super) fn serve_arguments(
+        &self,
+        id: u64,
+        machine: &Machine,
+        data_dir: &Path,
+    ) -> Vec<OsString> {
         let mut arguments = self.arguments.clone();
         for (flag, value) in [
             ("--data-dir", data_dir.into()),
+            ("--worker-threads", worker_threads::of_node(id).into()),
             ("--listen", machine.http.to_string().into()),
             ("--redis-listen", machine.redis.to_string().into()),
             ("--peer-listen", machine.peer.to_string().into()),

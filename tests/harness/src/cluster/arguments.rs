@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use crate::worker_threads;
+
 /// The credentials of a test cluster.
 #[derive(Debug)]
 pub struct Secrets {
@@ -60,6 +62,7 @@ pub fn serve_arguments(serve: &Serve<'_>) -> Vec<OsString> {
         ("--advertise-http", format!("http://{}", serve.http).into()),
         ("--peer-listen", serve.peer.to_string().into()),
         ("--advertise-peer", serve.peer.to_string().into()),
+        ("--worker-threads", worker_threads::of_node(serve.id).into()),
         ("--seeds", serve.members.into()),
         (
             "--cluster-secret-file",

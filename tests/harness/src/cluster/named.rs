@@ -16,6 +16,7 @@ use super::{NODES, SPARES, TestCluster};
 use crate::command::run;
 use crate::ports::Ports;
 use crate::process::NodeProcess;
+use crate::worker_threads;
 
 const HTTP_PORT: u16 = 7600;
 pub(super) const PEER_PORT: u16 = 7610;
@@ -30,7 +31,7 @@ impl TestCluster {
     }
 
     /// Runs `evermind init` for machines 1 to 3, and starts nothing. All five machines get the same
-    /// `serve` arguments, including `more`, except for their names and data directories.
+    /// `serve` arguments, including `more`, except for their names, data directories and workers.
     pub fn prepare_named(more: &[&str]) -> Self {
         let dir = tempfile::Builder::new().prefix("evermind-test-").tempdir();
         let (dir, ports) = (dir.unwrap(), Ports::reserve());
@@ -42,6 +43,7 @@ impl TestCluster {
             for (flag, value) in [
                 ("--config", dir.path().join("node.toml").into()),
                 ("--name", ip.to_string().into()),
+                ("--worker-threads", worker_threads::of_node(machine).into()),
                 ("--data-dir", data_dir.clone().into()),
             ] {
                 arguments.extend([flag.into(), value]);

@@ -30,7 +30,9 @@ export interface TestServer extends AsyncDisposable {
 export async function startServer(options: TestServerOptions = {}): Promise<TestServer> {
   const binary = options.binary ?? process.env['EVERMIND_BIN'] ?? 'evermind';
   // The server must not read the user's settings, and the user's commands must not find it.
-  const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('EVERMIND_'));
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => !name.startsWith('EVERMIND_') || name === 'EVERMIND_WORKER_THREADS',
+  );
   const env = { ...Object.fromEntries(inherited), XDG_CONFIG_HOME: devNull, XDG_RUNTIME_DIR: devNull };
   const server = spawn(binary, ['dev', '--json', '--port', '0', '--nodes', '1'], { env });
   let log = '';

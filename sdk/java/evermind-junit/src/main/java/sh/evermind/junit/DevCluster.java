@@ -68,7 +68,9 @@ public final class DevCluster implements AutoCloseable {
     try {
       Path directory = Files.createTempDirectory("evermind-junit-");
       ProcessBuilder builder = new ProcessBuilder(command);
-      builder.environment().keySet().removeIf(name -> name.startsWith("EVERMIND_"));
+      var names = builder.environment().keySet();
+      names.removeIf(
+          name -> name.startsWith("EVERMIND_") && !name.equals("EVERMIND_WORKER_THREADS"));
       builder.environment().put("XDG_CONFIG_HOME", directory.toString());
       builder.environment().put("XDG_RUNTIME_DIR", directory.toString());
       builder.redirectError(directory.resolve("stderr").toFile());
