@@ -40,6 +40,9 @@ pub struct Limits {
     /// connection can renew and release, but its acquire gets 429. By default, only
     /// [`Self::connections_max`] applies.
     pub lock_connections_max: usize,
+    /// The number of worker threads that can run at the same time. The CPU time for large reads,
+    /// and for the scripts of each tenant, is proportional to it. The default is 1.
+    pub parallelism: NonZeroU32,
     /// The timeout for reading a request's headers. For the first request it starts when the
     /// connection opens, and for a later request when the first byte arrives.
     pub head_timeout: Duration,
@@ -78,6 +81,7 @@ impl Default for Limits {
         Self {
             connections_max: 50_000,
             lock_connections_max: usize::MAX,
+            parallelism: NonZeroU32::MIN,
             head_timeout: Duration::from_secs(5),
             body_timeout: Duration::from_secs(10),
             idle_timeout: Duration::from_secs(75),

@@ -7,9 +7,7 @@ mod place;
 mod tls_source;
 
 use std::net::SocketAddr;
-use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::thread::available_parallelism;
 use std::time::Duration;
 
 use evermind_api::{
@@ -27,6 +25,7 @@ pub use self::local_node::LocalNode;
 use self::place::{Place, default_ip, missing};
 use self::tls_source::tls_source;
 use crate::backup::Schedule;
+use crate::cpu_limit;
 use crate::open_files::CONNECTIONS;
 use crate::settings::peer_address::{HTTP_PORT, PEER_PORT, PeerAddress};
 use crate::settings::rate_limit::RateLimit;
@@ -328,7 +327,7 @@ fn worker_threads(threads: Option<u16>) -> Result<usize, Failure> {
         Some(threads) if (1..=1024).contains(&threads) => Ok(threads.into()),
         Some(_) => Err(Failure::usage("--worker-threads must be 1 to 1024")
             .hint("omit it to use half the CPU cores")),
-        None => Ok((available_parallelism().map_or(1, NonZeroUsize::get) / 2).max(1)),
+        None => Ok((cpu_limit::cores() / 2).clamp(1, 1024)),
     }
 }
 

@@ -1,6 +1,6 @@
-//! Derives the room for the clients of locks from the CPU time that the node may use.
+//! Derives limits from the CPU time that the node may use.
 
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::Path;
 use std::thread::available_parallelism;
 
@@ -11,13 +11,25 @@ use crate::open_files::CONNECTIONS;
 /// the handshakes of a failover need the rest: see `docs/internals/lab/2026-12-31-fleets.md`.
 const CONNECTIONS_PER_CORE: usize = 8000;
 
+/// Returns the number of whole cores that this process may use, at least 1.
+pub(crate) fn cores() -> usize {
+    available_parallelism().map_or(1, NonZeroUsize::get)
+}
+
+/// Returns the number of worker threads that can run at the same time.
+pub(crate) fn parallelism(worker_threads: usize) -> NonZeroU32 {
+    let running = u32::try_from(worker_threads.min(cores())).ok();
+    running
+        .and_then(NonZeroU32::new)
+        .expect("a node has 1 to 1024 workers")
+}
+
 /// Returns the number of connections of lock clients that this process has the CPU time for. The
 /// number is at least 128.
 pub(crate) fn lock_connections_max() -> usize {
     // The standard library rounds a quota to whole cores, and containers often have a fraction.
-    let cores = available_parallelism().map_or(1, NonZeroUsize::get);
     let quota = quota_millicores(|path| std::fs::read_to_string(path).ok());
-    connections(quota.unwrap_or(usize::MAX).min(cores * 1000))
+    connections(quota.unwrap_or(usize::MAX).min(cores() * 1000))
 }
 
 fn connections(millicores: usize) -> usize {
@@ -101,6 +113,12 @@ mod tests {
         assert_eq!(quota(memberships, &files("150000")), Some(1500));
         assert_eq!(quota(memberships, &files("-1")), None);
         assert_eq!(quota("3:cpuset:/\n", &files("150000")), None);
+    }
+
+    #[test]
+    fn workers_beyond_the_cores_add_no_cpu_time() {
+        assert_eq!(parallelism(1).get(), 1);
+        assert_eq!(parallelism(cores() + 1).get() as usize, cores());
     }
 
     #[test]

@@ -155,6 +155,7 @@ pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<
     let limits = Limits {
         connections_max,
         lock_connections_max,
+        parallelism: cpu_limit::parallelism(config.worker_threads),
         ..Limits::default()
     };
     let log_kept = LogKept {

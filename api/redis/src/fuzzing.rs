@@ -1,5 +1,6 @@
 //! The parts of the listener that do no I/O, for the targets in `tests/fuzz/`.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use evermind_lock::conditional::{Compared, Steps, Target, TargetState};
@@ -92,7 +93,7 @@ impl Runner {
     /// Returns a runner that has no interpreter yet.
     pub fn new(tenant: TenantId) -> Self {
         Self {
-            interpreters: Interpreters::default(),
+            interpreters: Interpreters::new(NonZeroU32::MIN),
             tenant,
         }
     }

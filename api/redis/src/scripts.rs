@@ -8,6 +8,7 @@ mod convert;
 mod interpreter;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ use crate::error::Error;
 const IDLE_INTERPRETERS_MAX: usize = 256;
 /// The CPU time of a script that its connection's turn has paid for.
 const INCLUDED_CPU: Duration = Duration::from_micros(25);
-/// A tenant's scripts get one part in this many of a core, beyond [`INCLUDED_CPU`].
+/// A tenant's scripts get one part in this many of each worker thread, beyond [`INCLUDED_CPU`].
 const CPU_SHARE_DIVISOR: u32 = 4;
 /// The time by which a tenant may be ahead of its share.
 const BURST: Duration = Duration::from_millis(8);
@@ -86,8 +87,8 @@ struct Share {
 }
 
 /// The interpreters of a node, and the CPU time that each tenant has used in them.
-#[derive(Default)]
 pub(crate) struct Interpreters {
+    parallelism: NonZeroU32,
     /// The most recently used is last.
     idle: Mutex<VecDeque<(TenantId, Interpreter)>>,
     /// Tenants are never deleted, and their number is bounded.
@@ -95,6 +96,15 @@ pub(crate) struct Interpreters {
 }
 
 impl Interpreters {
+    /// Creates the state of a node on which `parallelism` worker threads can run at once.
+    pub(crate) fn new(parallelism: NonZeroU32) -> Self {
+        Self {
+            parallelism,
+            idle: Mutex::default(),
+            shares: Mutex::default(),
+        }
+    }
+
     /// Waits until `tenant` is within its share of the CPU. Call it before [`Self::with`].
     /// Fails if that is more than [`SHARE_TIMEOUT`] after the caller's work `began`.
     pub(crate) async fn wait_for_share(
@@ -132,15 +142,20 @@ impl Interpreters {
         let result = work(&mut interpreter);
         self.put_back(tenant, interpreter);
         if let Some(excess) = stopwatch.beyond(INCLUDED_CPU) {
-            let now = Instant::now();
-            let mut shares = self.shares.lock();
-            let share = shares.entry(tenant.clone()).or_insert_with(|| Share {
-                used_until: now,
-                queue: Arc::default(),
-            });
-            share.used_until = now.max(share.used_until) + excess * CPU_SHARE_DIVISOR;
+            self.charge(tenant, excess);
         }
         result
+    }
+
+    fn charge(&self, tenant: &TenantId, cpu: Duration) {
+        let now = Instant::now();
+        let mut shares = self.shares.lock();
+        let share = shares.entry(tenant.clone()).or_insert_with(|| Share {
+            used_until: now,
+            queue: Arc::default(),
+        });
+        let recovery = cpu * CPU_SHARE_DIVISOR / self.parallelism.get();
+        share.used_until = now.max(share.used_until) + recovery;
     }
 
     fn take(&self, tenant: &TenantId) -> Option<Interpreter> {
@@ -157,6 +172,23 @@ impl Interpreters {
         idle.push_back((tenant.clone(), interpreter));
         if idle.len() > IDLE_INTERPRETERS_MAX {
             idle.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tenant_gets_a_quarter_of_each_worker() {
+        let tenant = TenantId::new("one").unwrap();
+        for (workers, recovery_ms) in [(1, 1_600), (4, 400), (32, 50)] {
+            let interpreters = Interpreters::new(NonZeroU32::new(workers).unwrap());
+            let began = Instant::now();
+            interpreters.charge(&tenant, Duration::from_millis(400));
+            assert!(interpreters.wait_for_share(&tenant, began).await.is_ok());
+            assert_eq!((began.elapsed() + BURST).as_millis(), recovery_ms);
         }
     }
 }

@@ -6,6 +6,7 @@
 //! a tenant also pauses when it exceeds an equal share of the budget.
 
 use std::collections::HashMap;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use evermind_admission::RoundRobin;
 use evermind_admission::limits::LARGE_READS;
 use evermind_lock::names::TenantId;
 use parking_lot::Mutex;
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
 /// The amount by which large reads may overrun their time budget before they pause. Timers have a
@@ -34,6 +36,7 @@ const SAVED_MAX: Duration = Duration::from_secs(1);
 /// Divides a node's time budget for large reads fairly between tenants.
 pub(crate) struct TimeBudget {
     queue: RoundRobin,
+    parallelism: u32,
     /// The time at which the time budget will have recovered from the cost of all earlier large
     /// reads.
     paid_at: Mutex<Instant>,
@@ -53,9 +56,14 @@ struct Step {
 }
 
 impl TimeBudget {
-    pub(crate) fn new() -> Self {
+    /// Creates the budget of a node on which `parallelism` worker threads can run at once.
+    pub(crate) fn new(parallelism: NonZeroU32) -> Self {
+        let parallelism = parallelism.get();
+        // The fewest concurrent steps that can use the whole budget.
+        let concurrency = parallelism.div_ceil(LARGE_READS.time_divisor);
         Self {
-            queue: RoundRobin::default(),
+            queue: RoundRobin::new(concurrency as usize),
+            parallelism,
             paid_at: Mutex::new(Instant::now()),
             latest: Mutex::default(),
             contenders: Arc::default(),
@@ -79,6 +87,10 @@ impl TimeBudget {
         fixed_cost: Duration,
         step: impl FnOnce() -> T,
     ) -> T {
+        // A larger budget pauses rarely or never, but the worker must still poll its sockets.
+        if self.parallelism > 1 {
+            yield_now().await;
+        }
         let key = tenant.cloned();
         let pause = async {
             let contender = Arc::clone(&self.contenders);
@@ -98,8 +110,9 @@ impl TimeBudget {
         let began = Instant::now();
         let result = step();
         let cost = began.elapsed().min(STEP_COST_MAX) + fixed_cost;
-        let recovery = cost * LARGE_READS.time_divisor;
-        *self.paid_at.lock() = began.max(paid_at) + recovery;
+        let recovery = cost * LARGE_READS.time_divisor / self.parallelism;
+        let mut paid_at = self.paid_at.lock();
+        *paid_at = began.max(*paid_at) + recovery;
         let latest = Step {
             charged_from,
             recovery,
@@ -139,7 +152,7 @@ mod tests {
 
     /// Runs one step for each name at once. Returns the time until all are done.
     async fn elapsed(names: impl Iterator<Item = String>) -> Duration {
-        let budget = &TimeBudget::new();
+        let budget = &TimeBudget::new(NonZeroU32::MIN);
         let began = Instant::now();
         let step = |name: String| async move {
             let tenant = TenantId::new(&name).unwrap();
@@ -158,9 +171,33 @@ mod tests {
         assert!(many + AHEAD_MAX >= 20 * STEP * 4, "{many:?}");
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn the_budget_is_a_quarter_of_each_worker() {
+        for workers in [1, 2, 4, 32] {
+            let budget = TimeBudget::new(NonZeroU32::new(workers).unwrap());
+            let began = Instant::now();
+            let tenants = ["a", "b", "c", "d"].map(|name| TenantId::new(name).unwrap());
+            let steps = tenants.iter().cycle().take(100 * workers as usize);
+            let cost = Duration::from_millis(10);
+            join_all(steps.map(|tenant| budget.charge(Some(tenant), cost, || ()))).await;
+            let elapsed_ms = began.elapsed().as_millis();
+            assert!(
+                (3_900..=4_100).contains(&elapsed_ms),
+                "{workers}: {elapsed_ms}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_step_that_needs_no_pause_lets_other_tasks_run() {
+        let budget = TimeBudget::new(NonZeroU32::new(8).unwrap());
+        let other = tokio::spawn(async {});
+        assert!(budget.run(None, || other.is_finished()).await);
+    }
+
     #[tokio::test]
     async fn new_requests_are_charged_even_if_their_steps_take_no_time() {
-        let budget = TimeBudget::new();
+        let budget = TimeBudget::new(NonZeroU32::MIN);
         let began = Instant::now();
         join_all((0..101).map(|_| budget.begin(None, || ()))).await;
         assert!(began.elapsed() + AHEAD_MAX >= Duration::from_millis(100));
@@ -169,7 +206,7 @@ mod tests {
     #[tokio::test]
     async fn another_identity_does_not_wait_for_the_backlog() {
         let [busy, other] = ["busy", "other"].map(|name| TenantId::new(name).unwrap());
-        let budget = TimeBudget::new();
+        let budget = TimeBudget::new(NonZeroU32::MIN);
         let done = Cell::new(0);
         let step = || {
             std::thread::sleep(STEP);
@@ -183,7 +220,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn identities_share_the_time_whatever_the_length_of_their_steps() {
-        let budget = TimeBudget::new();
+        let budget = TimeBudget::new(NonZeroU32::MIN);
         let end = Instant::now() + Duration::from_secs(8);
         let used_ms = async |step_ms: u64| {
             let tenant = TenantId::new(&step_ms.to_string()).unwrap();

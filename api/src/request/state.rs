@@ -133,7 +133,7 @@ impl<B: Backend> AppState<B> {
             requests: FairShare::new(requests(limits.connections_max)),
             batches: BatchLimits::new(),
             list_responses: FairShare::new(LIST_RESPONSES),
-            time_budget: TimeBudget::new(),
+            time_budget: TimeBudget::new(limits.parallelism),
             waits_end: StopSignal::default(),
             streams_end: StopSignal::default(),
             queued_batches: watch::Sender::new(()),

@@ -73,7 +73,7 @@ pub struct SemaphoreLimit {
 pub struct RoundRobinLimit {
     /// The jobs that take turns, as the manual describes them.
     pub name: &'static str,
-    /// All jobs together may use `1 / time_divisor` of one thread's time. The caller measures its
-    /// jobs, and pauses while it holds the permit.
+    /// All jobs together may use `1 / time_divisor` of each thread that can run them. The caller
+    /// measures its jobs, and pauses while it holds the permit.
     pub time_divisor: u32,
 }

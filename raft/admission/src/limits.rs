@@ -214,6 +214,6 @@ pub const LISTINGS: RoundRobinLimit = RoundRobinLimit {
 /// Steps of large reads, on the threads that also serve lock operations. Sending their results
 /// takes about as much time again.
 pub const LARGE_READS: RoundRobinLimit = RoundRobinLimit {
-    name: "steps of large reads: opening and serving event streams, and encoding listings, statistics and locks with many holders",
+    name: "steps of large reads: opening and serving event streams, and encoding listings, statistics and locks with many holders; the share applies to each worker thread",
     time_divisor: 4,
 };

@@ -25,9 +25,9 @@ pub(crate) struct Listener<B> {
 impl<B: Backend> Listener<B> {
     pub(crate) fn new(gateway: Gateway<B>, port: u16) -> Self {
         Self {
+            interpreters: Interpreters::new(gateway.limits().parallelism),
             gateway,
             port,
-            interpreters: Interpreters::default(),
             last_id: AtomicI64::new(0),
             warnings: LogThrottle::new(),
             stopping: CancellationToken::new(),
