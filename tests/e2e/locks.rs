@@ -1,6 +1,7 @@
 //! Lock semantics on a real cluster: queues, sessions, shared locks and disconnects.
 
 mod at_the_leader;
+mod concurrent_order;
 mod deadlocks;
 #[cfg(target_os = "linux")]
 mod disconnected_clients;
