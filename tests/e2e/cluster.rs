@@ -12,6 +12,8 @@ mod followers;
 mod init;
 mod isolated_nodes;
 mod logouts;
+#[cfg(target_os = "linux")]
+mod machine_sizes;
 mod members;
 mod names;
 mod older_copies;

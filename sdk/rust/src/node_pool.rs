@@ -95,7 +95,7 @@ impl NodePool {
                 endpoints,
                 counters: Counters::default(),
                 timer: Arc::default(),
-                wait_slots: Semaphore::new(wait_slots()),
+                wait_slots: Semaphore::new(wait_slots(open_files_max())),
                 release_slots: Semaphore::new(BACKGROUND_RELEASES_MAX),
                 pending_releases: PendingReleases::default(),
                 last_error: Mutex::default(),
@@ -208,9 +208,25 @@ impl NodePool {
 }
 
 /// A waiting acquire has up to 3 connections, so 25 % of the descriptors remain for other uses.
-fn wait_slots() -> usize {
-    let open_files = getrlimit(Resource::RLIMIT_NOFILE).map_or(OPEN_FILES_USUAL, |(soft, _)| {
+fn wait_slots(open_files_max: usize) -> usize {
+    WAIT_SLOTS_MAX.min(open_files_max / 4)
+}
+
+fn open_files_max() -> usize {
+    getrlimit(Resource::RLIMIT_NOFILE).map_or(OPEN_FILES_USUAL, |(soft, _)| {
         usize::try_from(soft).unwrap_or(usize::MAX)
-    });
-    WAIT_SLOTS_MAX.min(open_files / 4)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_slots_follow_the_open_file_limit() {
+        assert_eq!(
+            [256, 1 << 20, usize::MAX].map(wait_slots),
+            [64, 1_000, 1_000]
+        );
+    }
 }

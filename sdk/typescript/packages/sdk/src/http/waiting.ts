@@ -12,9 +12,10 @@ const POLL_MAX = 30_000;
 /** Limits the acquires that wait at a server. All clients share it, as they share the descriptors. */
 let slots: Slots | undefined;
 
-function slotCount(): number {
+/** Returns the number of acquires that may wait at a server, for a limit on open files. */
+export function slotCount(openFiles = 1_024): number {
   // Bun allows only 256 open requests in a process, including extensions and releases.
-  return 'Bun' in globalThis ? 80 : Math.min(1_000, Math.floor((openFilesMax() ?? 1_024) / 4));
+  return 'Bun' in globalThis ? 80 : Math.min(1_000, Math.floor(openFiles / 4));
 }
 
 /** The part of the transport that a waiting acquire uses. */
@@ -33,7 +34,7 @@ export interface Runner {
 export async function runWaiting(runner: Runner, call: Call): Promise<Reply> {
   const { key, keys, anyOf } = (call.body ?? {}) as Record<string, unknown>;
   const end = monotonic() + (call.window ?? 0);
-  const waits = (slots ??= new Slots(slotCount()));
+  const waits = (slots ??= new Slots(slotCount(openFilesMax())));
   let slot: Slot | undefined;
   const claim = () => (slot ??= waits.claim(runner.tenant + String(anyOf ?? keys ?? key))).granted;
   try {
