@@ -1,6 +1,6 @@
 //! The alerts in `deploy/observe`, in a real Prometheus that scrapes a real cluster.
 //!
-//! Run by `cargo xtask check prometheus`. Many cycles on other keys need an optimised server:
+//! Run by `just prometheus`. Many cycles on other keys need an optimised server:
 //! `EVERMIND_CYCLES=1000000 EVERMIND_BIN=target/release/evermind cargo test --test alerts a_job`.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]

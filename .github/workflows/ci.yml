@@ -9,7 +9,7 @@ on:
   workflow_call:
     inputs:
       release:
-        description: Also run the nightly parts, except for `packages`, which the release runs itself.
+        description: Also run the nightly checks, except for `packages`, which the release runs itself.
         type: boolean
         default: false
 
@@ -21,48 +21,71 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  ci:
-    name: ${{ matrix.part }}
+  # One job for each group of the default run, and one for each further check of the justfile.
+  plan:
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ (matrix.part == 'nightly' || matrix.part == 'sdks' || matrix.part == 'packages') && 240 || 45 }}
+    timeout-minutes: 10
+    outputs:
+      checks: ${{ steps.list.outputs.checks }}
+    steps:
+      - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - id: list
+        shell: bash
+        env:
+          FURTHER: ${{ (github.event_name == 'schedule' || inputs.release) && 'nightly' || 'counts' }}
+          EXCLUDED: ${{ inputs.release && 'packages' || '' }}
+        run: |
+          checks=$(.ci/run --list full "$FURTHER" |
+            jq -Rcn '["lints", "server", "client-lints", "clients", inputs] - [env.EXCLUDED]')
+          echo "checks=$checks" >> "$GITHUB_OUTPUT"
+
+  ci:
+    name: ${{ matrix.check }}
+    needs: plan
+    runs-on: ubuntu-latest
+    timeout-minutes: ${{ (github.event_name == 'schedule' || inputs.release) && 240 || 60 }}
     strategy:
       fail-fast: false
       matrix:
-        # The parts of .ci/run. `faults-full` includes `faults`.
-        part: [lint, test, test-full, clients-lint, clients, clients-full, docs, faults-full, sim, upgrade, mutants, counts, nightly, slow-faults, sdks, fleet, redis, packages, kubernetes]
-        exclude:
-          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'nightly' }}
-          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'slow-faults' }}
-          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'fleet' }}
-          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'sdks' }}
-          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'redis' }}
-          - part: ${{ github.event_name == 'schedule' && 'none' || 'packages' }}
-          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'kubernetes' }}
+        check: ${{ fromJSON(needs.plan.outputs.checks) }}
     container:
       image: rust:1.95-bookworm
       # Faults need network namespaces, TUN and loop devices.
       options: --privileged
     env:
       EVERMIND_CI_CACHE: /var/cache/evermind-ci
+      CACHED_PATHS: |
+        /var/cache/evermind-ci
+        /usr/local/cargo/registry
     steps:
       - uses: actions/checkout@v5
         with:
           # The upgrade test builds the last release from the history.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/cache@v4
+      # Every job starts with the dependencies that `server` has compiled. A cache for each job
+      # would exceed the repository's quota.
+      - id: cache
+        uses: actions/cache/restore@v4
         with:
-          path: |
-            /var/cache/evermind-ci
-            /usr/local/cargo/registry
-          key: ${{ matrix.part }}-${{ hashFiles('.ci/run', 'rust-toolchain.toml', '**/Cargo.lock', 'Cargo.toml') }}
-          restore-keys: ${{ matrix.part }}-
+          path: ${{ env.CACHED_PATHS }}
+          key: ci-${{ hashFiles('.ci/run', 'rust-toolchain.toml', '**/Cargo.lock', 'Cargo.toml') }}
+          restore-keys: ci-
       # For the programs that .ci/run installs from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run ${{ matrix.part }}
+      - run: .ci/run ${{ matrix.check }}
+      - if: matrix.check == 'server' && steps.cache.outputs.cache-hit != 'true'
+        uses: actions/cache/save@v4
+        with:
+          path: ${{ env.CACHED_PATHS }}
+          key: ${{ steps.cache.outputs.cache-primary-key }}
 
   # The commands at the top of docker-compose.yml, with a real engine.
   compose:

@@ -1,4 +1,4 @@
-//! Backups in a real S3-compatible server. Run by `cargo xtask check s3`.
+//! Backups in a real S3-compatible server. Run by `just s3`.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

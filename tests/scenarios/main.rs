@@ -1,7 +1,7 @@
 //! Operating procedures and accidents, with real processes and the steps that the docs name.
 //!
 //! Most scenarios wait for real timeouts, so they run nightly, one at a time:
-//! `cargo xtask check scenarios`. The quick ones are in `tests/e2e/cluster`.
+//! `just scenarios`. The quick ones are in `tests/e2e/cluster`.
 //! The modules `members` and `upgrade` name their own commands.
 
 #![allow(

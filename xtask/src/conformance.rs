@@ -1,14 +1,66 @@
 //! Runs the conformance suite of the clients (`tests/conformance`).
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
+use std::thread;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use crate::process;
+use crate::drivers::{self, LANGUAGES};
 use crate::workspace::Workspace;
+
+/// The number of clients that run the suite at once. The cases spend most of their time waiting,
+/// but some have time limits that a crowded machine would miss.
+const CONCURRENT_SUITES: usize = 2;
+
+/// The arguments of `cargo xtask conformance`.
+#[derive(clap::Args)]
+pub(crate) struct Conformance {
+    /// The clients to test.
+    #[arg(value_name = "LANGUAGE", value_parser = LANGUAGES, default_values = LANGUAGES)]
+    languages: Vec<String>,
+    /// Run only every Nth case.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    every: usize,
+}
+
+impl Conformance {
+    /// Runs the suite with each client. Returns `false` if a case failed or was skipped.
+    pub(crate) fn run(&self, workspace: &Workspace) -> Result<bool> {
+        let runner = Runner::build(workspace)?;
+        let mut commands = Vec::new();
+        for language in &self.languages {
+            commands.push(drivers::build(workspace, language)?);
+        }
+        let every = format!("--every={}", self.every);
+        let mut results = Vec::new();
+        for commands in commands.chunks(CONCURRENT_SUITES) {
+            thread::scope(|scope| {
+                let runs: Vec<_> = (commands.iter())
+                    .map(|driver| scope.spawn(|| runner.run(driver, &[&every])))
+                    .collect();
+                results.extend(runs.into_iter().map(|run| run.join().expect("no panic")));
+            });
+        }
+        let mut is_clean = true;
+        for (language, outcomes) in self.languages.iter().zip(results) {
+            let mut outcomes = outcomes?;
+            let count = outcomes.len();
+            outcomes.retain(|outcome| outcome.verdict != "passed");
+            println!(
+                "{language}: {} of {count} cases passed",
+                count - outcomes.len()
+            );
+            for outcome in &outcomes {
+                println!("{}: {}: {}", outcome.verdict, outcome.case, outcome.detail);
+            }
+            is_clean &= count > 0 && outcomes.is_empty();
+        }
+        Ok(is_clean)
+    }
+}
 
 /// The built runner, with the server that it starts.
 pub(crate) struct Runner {
@@ -51,21 +103,4 @@ impl Runner {
         });
         Ok(outcomes.collect())
     }
-}
-
-/// Returns the command of the Rust driver that was built in the directory `target`.
-pub(crate) fn rust_driver(target: &Path) -> Vec<OsString> {
-    vec![target.join("debug/examples/conformance").into()]
-}
-
-/// Builds the SDK of the working tree at `root`, and returns the command of its driver.
-pub(crate) fn typescript_driver(root: &Path) -> Result<Vec<OsString>> {
-    let directory = root.join("sdk/typescript");
-    let mut build = Command::new(directory.join("node_modules/.bin/tsdown"));
-    // Generating type declarations takes most of the time. Existing declarations are kept.
-    build.args(["--no-dts", "--no-clean"]);
-    build.current_dir(directory.join("packages/sdk"));
-    process::output(build)?;
-    let driver = directory.join("conformance/driver.mjs");
-    Ok(vec!["node".into(), driver.into()])
 }

@@ -34,7 +34,7 @@ const TOOLS: [(&str, &str); 9] = [
 ];
 
 /// The arguments of `cargo xtask dist`.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct Dist {
     /// The cargo profile.
     #[arg(long, value_enum, default_value_t)]
@@ -43,12 +43,15 @@ pub(crate) struct Dist {
     /// them must run on this machine.
     #[arg(long, value_name = "FILE")]
     binary: Vec<PathBuf>,
+    /// Build even if the published results are too old for a release.
+    #[arg(long)]
+    skip_claims: bool,
 }
 
 impl Dist {
     /// Returns `true` unless the packages are only a trial.
     pub(crate) fn is_for_release(&self) -> bool {
-        self.profile == Profile::Dist
+        self.profile == Profile::Dist && !self.skip_claims
     }
 }
 

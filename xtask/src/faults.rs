@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Args;
 
+use crate::drivers::{self, LANGUAGES};
 use crate::porcupine;
 use crate::process;
-use crate::stages::clients::drivers;
 use crate::workspace::Workspace;
 
 #[derive(Args)]
@@ -61,12 +61,13 @@ pub(crate) fn run(workspace: &Workspace, faults: &Faults) -> Result<bool> {
 
 /// Builds the driver of every client library, and returns the file with their commands.
 fn write_drivers(workspace: &Workspace) -> Result<PathBuf> {
-    workspace.build_binaries()?;
-    let (drivers, missing) = drivers(workspace)?;
-    ensure!(missing.is_empty(), "{}", missing.join("\n"));
     let mut commands = BTreeMap::new();
-    for (language, words) in &drivers {
-        let words: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();
+    for language in LANGUAGES {
+        let words = drivers::build(workspace, language)?;
+        let words: Vec<_> = words
+            .iter()
+            .map(|word| word.display().to_string())
+            .collect();
         commands.insert(language, words);
     }
     let path = workspace.target_dir()?.join("drivers.json");

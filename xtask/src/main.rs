@@ -1,10 +1,12 @@
-//! The project's tasks: `cargo xtask check`, `cargo xtask sim`, `cargo xtask dist`.
+//! The project's development programs, such as `cargo xtask sim` and `cargo xtask dist`. The
+//! `justfile` lists the checks that call them.
 
 mod bench;
 mod claims;
 mod conformance;
 mod counts;
 mod dist;
+mod drivers;
 mod faults;
 mod files;
 mod fuzz;
@@ -14,8 +16,8 @@ mod porcupine;
 mod process;
 mod sim;
 mod site;
-mod stages;
 mod tidy;
+mod upgrade;
 mod workspace;
 
 use std::process::ExitCode;
@@ -23,7 +25,6 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-use crate::stages::{Extent, upgrade};
 use crate::workspace::Workspace;
 
 /// Evermind's development tasks.
@@ -36,17 +37,12 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run the lints, and the tests that need more than `cargo test` does.
-    Check {
-        /// The stages to run.
-        #[arg(value_name = "STAGE", value_parser = stages::names(), default_values = stages::DEFAULT)]
-        stages: Vec<String>,
-        /// Fail if a tool is missing, instead of skipping its checks.
-        #[arg(long)]
-        strict: bool,
-    },
-    /// Check the project's rules: dependencies, import cycles and module files.
+    /// Check the project's rules: dependencies, import cycles, module files and references.
     Tidy,
+    /// Run the conformance suite with the client libraries.
+    Conformance(conformance::Conformance),
+    /// Test the statistics of the advice, in the simulator's optimised build.
+    Advice,
     /// Measure Evermind, alone or compared with other lock services.
     Bench(bench::Bench),
     /// Inject faults into real processes, and check the responses that their clients received.
@@ -71,16 +67,15 @@ enum Command {
     /// Show how much code has changed since the results in docs/ were measured.
     Claims,
     /// Test a rolling upgrade from an earlier version to this one.
-    Upgrade {
-        /// The earlier version: a commit, or the path of a binary. Default: this version, which is
-        /// then upgraded to a build with a cluster version for tests.
-        #[arg(long, value_name = "COMMIT|FILE")]
-        from: Option<String>,
-    },
+    Upgrade(upgrade::Upgrade),
     /// Build the server with profile-guided optimisation, and print the path of the binary.
     Pgo,
     /// Build the documentation site in target/site, and print the path of its front page.
-    Site,
+    Site {
+        /// Check the table of contents, the code blocks and the links instead.
+        #[arg(long)]
+        check: bool,
+    },
     /// Build every package in target/packages: archives, wheels, npm, .deb, .rpm, image and
     /// checksums. With the profile `dist`, fails if `claims` does.
     Dist(dist::Dist),
@@ -101,14 +96,6 @@ fn main() -> ExitCode {
 fn run(cli: &Cli) -> Result<bool> {
     let workspace = Workspace::find()?;
     match &cli.command {
-        Command::Check { stages, strict } => {
-            let extent = if *strict {
-                Extent::All
-            } else {
-                Extent::Installed
-            };
-            Ok(stages::run(&workspace, extent, stages))
-        }
         Command::Tidy => {
             println!("{}", tidy::check(&workspace)?);
             Ok(true)
@@ -121,14 +108,20 @@ fn run(cli: &Cli) -> Result<bool> {
         Command::Counts(arguments) => counts::run(&workspace, arguments),
         Command::Bounds(arguments) => counts::bounds::run(&workspace, arguments),
         Command::Claims => claims::run(&workspace),
-        Command::Upgrade { from } => upgrade::run(&workspace, from.as_deref()).map(|()| true),
+        Command::Conformance(arguments) => arguments.run(&workspace),
+        Command::Advice => sim::test_advice(&workspace).map(|()| true),
+        Command::Upgrade(arguments) => arguments.run(&workspace).map(|()| true),
         Command::Pgo => {
             let host = workspace.compiler("host")?;
             let binary = pgo::build(&workspace, &["build"], &host, &[])?;
             println!("{}", binary.display());
             Ok(true)
         }
-        Command::Site => {
+        Command::Site { check: true } => {
+            println!("{}", site::check(&workspace)?);
+            Ok(true)
+        }
+        Command::Site { check: false } => {
             let site = site::build(&workspace)?;
             println!("{}", site.join("index.html").display());
             Ok(true)

@@ -7,7 +7,6 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::process;
-use crate::stages::need::GO;
 use crate::workspace::Workspace;
 
 /// Seeded bugs of the server that break the rules of an exclusive lock.
@@ -22,9 +21,8 @@ const DRIFT_PER_MILLE: &str = "100";
 /// Tests and builds the checker. Returns the path of its binary.
 pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
     ensure!(
-        GO.is_met(workspace),
-        "the Porcupine checker needs Go\nhint: {}",
-        GO.install
+        workspace.has("go"),
+        "the Porcupine checker needs Go 1.21 or newer\nhint: see https://go.dev/doc/install"
     );
     let binary = workspace.target_dir()?.join("porcupine");
     let go = |verb| workspace.program("go", &["-C", "tests/porcupine", verb, "-buildvcs=false"]);

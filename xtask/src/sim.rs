@@ -71,6 +71,13 @@ pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
     Ok(workspace.target_dir()?.join("sim/sim/evermind-sim"))
 }
 
+/// Runs the statistical tests of the advice. They share the simulator's optimised build.
+pub(crate) fn test_advice(workspace: &Workspace) -> Result<()> {
+    let mut command = cargo(workspace, "test")?;
+    command.args(["--test", "advice", "--", "--nocapture", "--test-threads=1"]);
+    process::run(command)
+}
+
 /// Prepares a cargo command for the simulator's package, with its profile, flags and target folder.
 pub(crate) fn cargo(workspace: &Workspace, verb: &str) -> Result<Command> {
     let mut flags = std::env::var("RUSTFLAGS").unwrap_or_default();

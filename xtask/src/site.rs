@@ -4,6 +4,8 @@
 //! between pages need no change. A source file that a page links to becomes a page too, because a
 //! reader of the site has no source tree.
 
+mod check;
+
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
@@ -13,6 +15,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use pulldown_cmark::{Event, Options, Parser, Tag};
 
+pub(crate) use self::check::check;
 use crate::workspace::Workspace;
 use crate::{files, process};
 

@@ -6,6 +6,7 @@ mod direction;
 mod features;
 mod layout;
 mod mutants;
+mod references;
 mod sources;
 mod tree;
 
@@ -23,6 +24,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<String> {
     features::check(workspace)?;
     let imports = cycles::check(workspace)?;
     mutants::check(workspace)?;
+    let references = references::check(workspace)?;
     let files = process::output(workspace.program("git", &["ls-files", "-z"]))?;
     let files: Vec<&str> = files.split_terminator('\0').collect();
     ensure!(
@@ -37,6 +39,6 @@ pub(crate) fn check(workspace: &Workspace) -> Result<String> {
         problems.join("\n")
     );
     Ok(format!(
-        "{names} packages absent, no test doubles or seeded bugs shipped, {edges} dependencies and {imports} imports in one direction"
+        "{names} packages absent, no test doubles or seeded bugs shipped, {edges} dependencies and {imports} imports in one direction, {references} references"
     ))
 }

@@ -44,7 +44,7 @@ pub(crate) const ELSEWHERE: &[Elsewhere] = &[
     Elsewhere {
         number: 41,
         fault: "upgrade N-1 <-> N",
-        command: "cargo xtask check upgrade",
+        command: "just upgrade",
     },
     Elsewhere {
         number: 42,

@@ -114,7 +114,7 @@ def select(pages, arguments):
                 continue
             if not arguments.nightly:
                 for line, reason in (block.nightly for block in blocks if block.nightly):
-                    left_out[f"{page.name}:{line} ({reason}); run .ci/run sdks"] = None
+                    left_out[f"{page.name}:{line} ({reason}); run .ci/run guides-nightly"] = None
                 blocks = [block for block in blocks if not block.nightly]
             if any(block.is_command for block in blocks):
                 runs.append(Run(page, language, blocks))

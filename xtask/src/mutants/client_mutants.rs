@@ -14,9 +14,9 @@ use std::thread;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::conformance::{Runner, rust_driver, typescript_driver};
+use crate::conformance::Runner;
+use crate::drivers::{rust_driver, scripted_driver, typescript_driver};
 use crate::process;
-use crate::stages::ports::{GO, JAVA, PYTHON};
 use crate::workspace::Workspace;
 
 /// The clients, with their patches and the way to run their tests.
@@ -39,17 +39,19 @@ const CLIENTS: &[Client] = &[
     Client {
         name: "python",
         patches: "sdk/python/mutants",
-        test: |testbed, cases| run_cases(testbed, &PYTHON.driver(&testbed.copy)?, cases),
+        test: |testbed, cases| {
+            run_cases(testbed, &scripted_driver(&testbed.copy, "python")?, cases)
+        },
     },
     Client {
         name: "go",
         patches: "sdk/go/mutants",
-        test: |testbed, cases| run_cases(testbed, &GO.driver(&testbed.copy)?, cases),
+        test: |testbed, cases| run_cases(testbed, &scripted_driver(&testbed.copy, "go")?, cases),
     },
     Client {
         name: "java",
         patches: "sdk/java/mutants",
-        test: |testbed, cases| run_cases(testbed, &JAVA.driver(&testbed.copy)?, cases),
+        test: |testbed, cases| run_cases(testbed, &scripted_driver(&testbed.copy, "java")?, cases),
     },
 ];
 

@@ -1,23 +1,16 @@
-//! Checks the text of the repository: spelling, and the files that pages and comments refer to.
+//! Checks the files that pages and comments refer to.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 
-use super::to_found;
 use crate::process;
-use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
-pub(super) fn spelling(workspace: &Workspace, _: Extent) -> Result<Found> {
-    to_found(process::run(
-        workspace.program("typos", &["--format", "brief"]),
-    ))
-}
-
 /// Fails if a page links to a file that does not exist, or if a page or a comment names one.
-pub(super) fn references(workspace: &Workspace, _: Extent) -> Result<Found> {
+/// Returns the number of references.
+pub(super) fn check(workspace: &Workspace) -> Result<usize> {
     let files = process::output(workspace.program("git", &["ls-files"]))?;
     let top: Vec<&str> = files
         .lines()
@@ -49,7 +42,7 @@ pub(super) fn references(workspace: &Workspace, _: Extent) -> Result<Found> {
     if !missing.is_empty() {
         bail!("these files do not exist:\n{}", missing.join("\n"));
     }
-    Ok(Found::Passed(format!("{checked} references")))
+    Ok(checked)
 }
 
 /// Link targets, and paths in backquotes that begin with one of the directories in `top`. Paths on
@@ -110,7 +103,7 @@ mod tests {
     fn a_file_that_does_not_exist_is_missing() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         assert!(exists(root, "src/main.rs", "Cargo.toml"));
-        assert!(exists(root, "src/main.rs", "stages.rs"));
+        assert!(exists(root, "src/main.rs", "tidy.rs"));
         assert!(!exists(root, "src/main.rs", "src/gone.rs"));
     }
 }

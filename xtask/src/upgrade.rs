@@ -6,7 +6,6 @@ use std::process::Command;
 use anyhow::{Context, Result, anyhow};
 
 use crate::process;
-use crate::stages::stage::{Extent, Found};
 use crate::workspace::{NEXT_VERSION, Workspace};
 
 /// The commit of the last published release.
@@ -15,34 +14,27 @@ const RELEASE: Option<&str> = None;
 /// The operating procedure that needs two binaries.
 const ROLLING_UPGRADE: &str = "procedures::a_rolling_upgrade";
 
-/// Tests the upgrade to the version for tests, and the upgrade from the last release.
-pub(super) fn stage(workspace: &Workspace, _: Extent) -> Result<Found> {
-    run(workspace, None)?;
-    let Some(release) = RELEASE else {
-        return Ok(Found::Passed(format!("to {NEXT_VERSION}")));
-    };
-    run(workspace, Some(release))?;
-    Ok(Found::Passed(format!("from {}", &release[..7])))
+/// The arguments of `cargo xtask upgrade`.
+#[derive(clap::Args)]
+pub(crate) struct Upgrade {
+    /// The earlier version: a commit, or the path of a binary. Default: the last release, if there
+    /// is one, and also this version, which is upgraded to a build with a cluster version for tests.
+    #[arg(long, value_name = "COMMIT|FILE")]
+    from: Option<String>,
+    /// Run only the manual's procedure for a rolling upgrade, under load.
+    #[arg(long, conflicts_with = "from")]
+    procedure: bool,
 }
 
-/// Runs the operating procedures and accidents of `tests/scenarios`.
-pub(super) fn scenarios(workspace: &Workspace, _: Extent) -> Result<Found> {
-    // The upgrade is a stage of its own, and the membership changes need an optimised server.
-    let filters = [
-        "--skip=upgrade::",
-        "--skip=members::",
-        "--skip",
-        ROLLING_UPGRADE,
-    ];
-    process::run(scenario_tests(workspace, &[], &filters))?;
-    upgrade_to_next_version(workspace, ROLLING_UPGRADE)?;
-    Ok(Found::Passed(String::new()))
-}
-
-/// Tests the upgrade from a commit, or from a binary if `from` is the path of a file. Without
-/// `from`, tests the cluster version for tests, and the upgrade to it.
-pub(crate) fn run(workspace: &Workspace, from: Option<&str>) -> Result<()> {
-    let Some(from) = from else {
+impl Upgrade {
+    /// Runs the selected tests.
+    pub(crate) fn run(&self, workspace: &Workspace) -> Result<()> {
+        if self.procedure {
+            return upgrade_to_next_version(workspace, ROLLING_UPGRADE);
+        }
+        if let Some(from) = &self.from {
+            return upgrade_from(workspace, from);
+        }
         let test = ["test", "--locked", "--features", NEXT_VERSION];
         for targets in [
             &["--test", "spec"][..],
@@ -50,8 +42,13 @@ pub(crate) fn run(workspace: &Workspace, from: Option<&str>) -> Result<()> {
         ] {
             process::run(workspace.cargo(&[&test, targets].concat()))?;
         }
-        return upgrade_to_next_version(workspace, "upgrade::");
-    };
+        upgrade_to_next_version(workspace, "upgrade::")?;
+        RELEASE.map_or(Ok(()), |release| upgrade_from(workspace, release))
+    }
+}
+
+/// Tests the upgrade from a commit, or from a binary if `from` is the path of a file.
+fn upgrade_from(workspace: &Workspace, from: &str) -> Result<()> {
     let previous = match std::fs::canonicalize(from) {
         Ok(binary) if binary.is_file() => binary,
         _ => build(workspace, from)?,

@@ -8,10 +8,14 @@ use serde_json::Value;
 
 use crate::process;
 use crate::site::{self, SUMMARY};
-use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
-pub(super) fn check(workspace: &Workspace, _: Extent) -> Result<Found> {
+/// Builds and checks the site, and returns a summary.
+pub(crate) fn check(workspace: &Workspace) -> Result<String> {
+    ensure!(
+        workspace.has("lychee"),
+        "lychee is not installed\nhint: cargo install --locked lychee@0.23.0"
+    );
     let pages = site::pages(workspace.root())?;
     let mut problems = Vec::new();
     let tracked = process::output(workspace.program("git", &["ls-files", "docs/*.md"]))?;
@@ -45,10 +49,7 @@ pub(super) fn check(workspace: &Workspace, _: Extent) -> Result<Found> {
     ensure!(output.status.success(), "lychee: {report}");
     let links = report["successful"].as_u64().unwrap_or_default();
     ensure!(links > 1000, "control: only {links} links were checked");
-    Ok(Found::Passed(format!(
-        "{} pages, {links} links",
-        pages.len()
-    )))
+    Ok(format!("{} pages, {links} links", pages.len()))
 }
 
 /// Returns the line of each fenced code block that names no language.

@@ -1,0 +1,459 @@
+# Every check of the project. `just` lists them, and `just fmt clippy` runs two of them.
+#
+# `.ci/run` installs their tools, and runs them by group. Its default run has the groups lints,
+# server, client-lints and clients; `--full` and `--nightly` add the groups of those names.
+#
+# A check that leaves something out prints a line that starts with "not run: ".
+
+set shell := ["bash", "-euo", "pipefail", "-c"]
+set script-interpreter := ["bash", "-euo", "pipefail"]
+set ignore-comments
+
+target := absolute_path(env("CARGO_TARGET_DIR", "target"))
+with_debug := "EVERMIND_BIN=" + quote(target / "debug/evermind")
+with_release := "EVERMIND_BIN=" + quote(target / "release/evermind")
+at_full_size := "EVERMIND_FULL_SIZE=1 EVERMIND_BIN=" + quote(target / "dist/evermind")
+slow_tests := 'test(/::slow_\w+$/)'
+
+# The first line of a script whose commands are independent. All of them run, and any can fail the check.
+# Do not join them with `&&`, whose left side does not trigger the trap.
+keep_going := """set +e; trap 'echo "failed: $BASH_COMMAND" >&2; status=1' ERR; trap 'exit ${status:-$?}' EXIT"""
+
+_list:
+    @just --list --unsorted
+
+_debug:
+    cargo build --locked --quiet --bins --examples
+
+_release:
+    cargo build --locked --release -p evermind
+
+_dist:
+    cargo build --locked --profile dist -p evermind
+
+# The format of the Rust code
+[group("lints")]
+fmt:
+    cargo fmt --all --check
+
+# The rules of ARCHITECTURE.md, and the files that pages and comments name
+[group("lints")]
+tidy:
+    cargo xtask tidy
+
+# The spelling of all text
+[group("lints")]
+spelling:
+    typos --format brief
+
+# The manual's table of contents, links and anchors
+[group("lints")]
+site:
+    cargo xtask site --check
+
+# Every file whose first line names a shell
+[group("lints"), script]
+shell:
+    mapfile -t scripts < <(git grep --no-color -nIE '^#!.*sh( -eu)?$' | awk -F: '$2 == 1 { print $1 }')
+    [[ " ${scripts[*]} " == *" .ci/run "* ]] || { echo "the search did not find .ci/run" >&2; exit 1; }
+    shellcheck "${scripts[@]}"
+
+# docker-compose.yml and .dockerignore, without a Docker daemon
+[group("lints"), script]
+compose:
+    services=$(docker-compose --file docker-compose.yml config --services)
+    for service in init n1 n2 n3 bootstrap cli; do
+        grep -qx "$service" <<<"$services" || { echo "docker-compose.yml has no service $service" >&2; exit 1; }
+    done
+    sed -n '/\*\*/p' .dockerignore | while read -r pattern; do
+        dropped=$(git ls-files -- ":(glob)$pattern/**")
+        [[ -z $dropped ]] || { echo "the pattern $pattern in .dockerignore drops $dropped" >&2; exit 1; }
+    done
+
+# The syntax of the systemd unit, and an exposure of at most 2.0 out of 10
+[group("lints"), script]
+systemd:
+    # `verify` requires that the program exists, and only warns of an unknown setting.
+    copy=$(mktemp -d)
+    trap 'rm -r "$copy"' EXIT
+    sed 's/=evermind serve/=true serve/' deploy/evermind.service >"$copy/evermind.service"
+    systemd-analyze verify --man=no "$copy/evermind.service" 2>&1 | tee "$copy/warnings"
+    [[ ! -s $copy/warnings ]]
+    systemd-analyze security --offline=true --threshold=20 deploy/evermind.service | tail -n 1
+
+# The alerting rules, and their unit tests
+[group("lints")]
+alerts:
+    promtool check rules deploy/observe/alerts.yaml
+    promtool test rules deploy/observe/alerts.test.yaml
+
+# The licences, sources and duplicates of the dependencies
+[group("lints")]
+deny:
+    cargo deny --workspace --all-features --locked check --hide-inclusion-graph bans licenses sources
+
+# Known vulnerabilities of the dependencies, if their database can be reached
+[group("lints"), script]
+advisories:
+    status=0
+    output=$(cargo deny --workspace --all-features --locked check advisories 2>&1) || status=$?
+    echo "$output" >&2
+    [[ $output == *"failed to fetch advisory database"* ]] || exit "$status"
+    echo "not run: advisories (the database could not be reached)"
+
+# The lints of the Rust code
+[group("lints")]
+clippy:
+    cargo clippy --workspace --locked --all-targets -- -D warnings
+    # `--all-targets` leaves out the tests with `test = false`, and cargo ignores named targets beside it.
+    cargo clippy --workspace --locked --test={alerts,advice,e2e,s3,scenarios} -- -D warnings
+
+# The README's `cargo test`: the rules, the API, simulated clusters and smoke tests
+[group("server")]
+test:
+    # An ignored test would look like a passed one, and no test has a time limit here.
+    timeout --foreground 30m cargo test --locked --quiet --no-fail-fast -- --include-ignored
+
+# The end-to-end tests, except for the slow ones
+[group("server")]
+e2e:
+    cargo nextest run --locked --test e2e --run-ignored all -E 'not {{ slow_tests }}'
+
+# Four real faults: a killed leader, a one-way partition, a power cut and a frozen disk (root)
+[group("server")]
+faults-sample:
+    cargo xtask faults --ci --row={2,13,25,43}
+
+# The format, types, lints and packages of the TypeScript client, and the console's lints
+[group("client-lints")]
+typescript-lint:
+    sdk/typescript/tasks.sh lint
+
+# The format, types and lints of the Python client
+[group("client-lints")]
+python-lint:
+    sdk/python/tasks.sh lint
+
+# The format and lints of the Go client
+[group("client-lints")]
+go-lint:
+    sdk/go/tasks.sh lint
+
+# The format and lints of the Java client
+[group("client-lints")]
+java-lint:
+    sdk/java/tasks.sh lint
+
+# The tests of the TypeScript client and the console, except for the slow ones
+[group("clients")]
+typescript: _debug
+    {{ with_debug }} sdk/typescript/tasks.sh test
+
+# The tests of the Python client
+[group("clients")]
+python: _debug
+    {{ with_debug }} sdk/python/tasks.sh test
+
+# The tests of the Go client
+[group("clients")]
+go: _debug
+    {{ with_debug }} sdk/go/tasks.sh test
+
+# The tests of the Java client
+[group("clients")]
+java: _debug
+    {{ with_debug }} sdk/java/tasks.sh test
+
+# A quarter of the conformance suite, with every client
+[group("clients")]
+conformance-sample:
+    cargo xtask conformance --every 4
+
+# The Redis lock libraries for Python and Node.js
+[group("clients")]
+redis-sample: _debug
+    {{ with_debug }} python3 -m tests.interop.redis.libraries --quick
+
+# The code blocks of the README, and the markers and included files of every page
+[group("clients")]
+readme: _debug
+    {{ with_debug }} python3 -m tests.interop.docs --static
+    {{ with_debug }} python3 -m tests.interop.docs README.md
+
+# 256 cases of each property of the lock rules
+[group("full")]
+properties:
+    PROPTEST_CASES=256 cargo nextest run --locked -E 'package(evermind-lock) | package(evermind-checker)'
+
+# The slow end-to-end tests
+[group("full")]
+e2e-slow:
+    cargo nextest run --locked --test e2e --run-ignored all -E '{{ slow_tests }}'
+
+# The alerts in a real Prometheus
+[group("full")]
+prometheus:
+    cargo test --locked --test alerts
+
+# Backups in a real S3 server
+[group("full")]
+s3:
+    cargo test --locked --test s3 -- --skip nightly_
+
+# 17 real faults (root)
+[group("full")]
+faults:
+    cargo xtask faults --ci
+
+# The slow tests of the TypeScript client and the console
+[group("full")]
+typescript-slow: _debug
+    {{ with_debug }} sdk/typescript/tasks.sh slow
+
+# The whole conformance suite, with every client
+[group("full")]
+conformance:
+    cargo xtask conformance
+
+# One fenced counter that all clients increment under faults
+[group("full")]
+counter: _debug
+    {{ with_debug }} python3 -m tests.interop.counter --seconds 25
+
+# The documentation of the crates
+[group("full")]
+rustdoc:
+    # No crate is published, so the readers are contributors, who need the private items.
+    RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links' \
+        cargo doc --workspace --no-deps --document-private-items --locked
+
+# The code blocks of the tutorial and the guides
+[group("full"), script]
+guides: _debug
+    {{ keep_going }}
+    go -C sdk/go/examples/guides vet ./...
+    {{ with_debug }} python3 -m tests.interop.docs
+
+# 100 replaced nodes and 100 fresh seeds in the optimised simulator
+[group("full"), script]
+sim:
+    {{ keep_going }}
+    cargo xtask sim --replacements 100
+    # From 100 seeds on, a run also fails if an action, a refusal or a kind of fault never occurred.
+    cargo xtask sim --seeds 100
+
+# The interleavings of threads in raft/loom
+[group("full")]
+loom:
+    cargo test --locked --manifest-path raft/loom/Cargo.toml --target-dir {{ quote(target / "loom") }}
+
+# The statistics of the advice
+[group("full")]
+advice:
+    cargo xtask advice
+
+# A rolling upgrade to the cluster version that only tests have, and from the last release
+[group("full")]
+upgrade:
+    PROPTEST_CASES=32 cargo xtask upgrade
+
+# The seeded bugs in the server
+[group("full")]
+mutants:
+    cargo xtask mutants --server
+
+# The corpus of every fuzz target, with sanitizers
+[group("full")]
+fuzz-corpus:
+    cargo xtask fuzz --replay
+
+# The instruction counts of the hot paths
+[group("nightly")]
+counts:
+    cargo xtask counts
+
+# A type check of the fuzz targets and of the comparison with other systems
+[group("nightly")]
+other-workspaces:
+    cargo check --locked --all-targets --manifest-path tests/fuzz/Cargo.toml --target-dir {{ quote(target) }}
+    cargo check --locked --all-targets --manifest-path benches/compare/Cargo.toml --target-dir {{ quote(target) }}
+
+# Every fuzz target, for its minimum of executions
+[group("nightly")]
+fuzz:
+    cargo xtask fuzz
+
+# 1,000 fresh seeds, and 200 with regions
+[group("nightly"), script]
+sim-nightly:
+    {{ keep_going }}
+    cargo xtask sim --seeds 1000
+    cargo xtask sim --regions --seeds 200
+
+# The statistics of the advice, with 1,000 seeds
+[group("nightly")]
+advice-nightly:
+    EVERMIND_ADVICE_SEEDS=1000 cargo xtask advice
+
+# The most expensive log entries, and the memory of a tenant
+[group("nightly"), script]
+bounds:
+    {{ keep_going }}
+    cargo xtask bounds
+    cargo xtask bounds in_full_cluster
+    cargo xtask bounds --instructions
+
+# The test of S3 that takes minutes
+[group("nightly")]
+s3-nightly:
+    cargo test --locked --test s3 nightly_
+
+# Operating procedures, accidents and membership changes, under load
+[group("nightly"), script]
+scenarios: _release
+    {{ keep_going }}
+    cargo test --locked --test scenarios -- --nocapture --test-threads=1 \
+        --skip=upgrade:: --skip=members:: --skip=procedures::a_rolling_upgrade
+    cargo xtask upgrade --procedure
+    {{ with_release }} cargo test --locked --test scenarios members::grow -- --nocapture
+
+# A hostile tenant and a flood of tokens, at full size
+[group("nightly"), script]
+hostile-tenant: _dist
+    {{ keep_going }}
+    {{ at_full_size }} cargo test --locked --test e2e hostile_tenant:: -- --nocapture
+    {{ at_full_size }} cargo test --locked --test e2e tokens::flood:: -- --nocapture
+
+# The disk use, the history, the order of operations and the console, at full size
+[group("nightly"), script]
+load: _dist
+    {{ keep_going }}
+    {{ at_full_size }} cargo test --locked --test e2e disk_use:: -- --nocapture
+    {{ at_full_size }} cargo test --locked --test e2e load::history:: -- --nocapture
+    {{ at_full_size }} cargo test --locked --test e2e at_the_leader:: -- --nocapture --test-threads 1
+    {{ at_full_size }} cargo test --locked --test e2e concurrent_order:: -- --test-threads 1
+    {{ at_full_size }} npm --prefix sdk/typescript run test:console
+
+# 20 minutes of load, without growth of the memory or the disk use
+[group("nightly")]
+soak: _dist
+    {{ at_full_size }} cargo test --locked --test e2e soak:: -- --nocapture
+
+# Disks, links and CPUs that stay slow: the gaps beside etcd, and the first alert (root)
+[group("nightly"), script]
+slow-faults: _release
+    {{ keep_going }}
+    {{ with_release }} benches/slow_faults/main.py gaps
+    {{ with_release }} benches/slow_faults/main.py recovery --faults link-128kbit
+    {{ with_release }} benches/slow_faults/main.py alerts
+
+# The Rust client with OpenTelemetry
+[group("nightly")]
+rust-opentelemetry: _debug
+    {{ with_debug }} cargo test --locked -p evermind-client --features opentelemetry otel
+
+# The TypeScript client in real frameworks
+[group("nightly")]
+typescript-nightly: _debug
+    {{ with_debug }} sdk/typescript/tasks.sh nightly
+
+# The Python client in real frameworks, and with other versions of Python
+[group("nightly")]
+python-nightly: _debug
+    {{ with_debug }} sdk/python/tasks.sh nightly
+
+# The Go client in real frameworks
+[group("nightly")]
+go-nightly: _debug
+    {{ with_debug }} sdk/go/tasks.sh nightly
+
+# The Java client in real frameworks, and with the newest Java
+[group("nightly")]
+java-nightly: _debug
+    {{ with_debug }} sdk/java/tasks.sh nightly
+
+# Every client under overload
+[group("nightly")]
+overload: _debug _release
+    {{ with_release }} python3 -m tests.interop.overload --runs 5
+
+# Five minutes of the fenced counter
+[group("nightly")]
+counter-nightly: _debug
+    {{ with_debug }} python3 -m tests.interop.counter --seconds 300
+
+# The slow code blocks of the guides
+[group("nightly")]
+guides-nightly: _debug
+    {{ with_debug }} python3 -m tests.interop.docs --nightly
+
+# The clients from two OpenAPI generators
+[group("nightly")]
+openapi: _debug
+    {{ with_debug }} python3 -m tests.interop.openapi
+
+# Every row of the real faults, with all clients (root)
+[group("nightly")]
+faults-nightly:
+    # Row 40 compares latencies, so the server is optimised. It keeps its assertions.
+    env CARGO_PROFILE_RELEASE_{DEBUG_ASSERTIONS,OVERFLOW_CHECKS}=true cargo xtask faults --all --clients --release
+
+# The seeded bugs in the lock rules and in the clients
+[group("nightly"), script]
+mutants-nightly: _debug
+    {{ keep_going }}
+    RUSTFLAGS='--cfg evermind_mutants' cargo test --locked -p evermind-lock --test mutants
+    sdk/typescript/tasks.sh install
+    {{ with_debug }} cargo xtask mutants --clients
+
+# Thousands of separate clients through faults (root)
+[group("nightly"), script]
+fleet: _release
+    {{ keep_going }}
+    {{ with_release }} python3 -m tests.interop.fleet --clients 8000
+    {{ with_release }} python3 -m tests.interop.fleet --clients 5500 --fault kill stop
+    {{ with_release }} python3 -m tests.interop.fleet --clients 5500 --fault restart
+    {{ with_release }} python3 -m tests.interop.fleet --clients 4000 --max-connections 1500 --fault kill
+    {{ with_release }} python3 -m tests.interop.fleet --clients 8000 --node-cores 0.15 --rate 100 --fault kill
+
+# Waits of ten minutes behind real proxies
+[group("nightly")]
+proxies: _release
+    {{ with_release }} python3 -m tests.interop.proxies
+
+# All Redis lock libraries, also in a failover
+[group("nightly"), script]
+redis-libraries: _debug
+    {{ keep_going }}
+    {{ with_debug }} python3 -m tests.interop.redis.libraries --control
+    {{ with_debug }} python3 -m tests.interop.redis.libraries --failover
+    {{ with_debug }} python3 -m tests.interop.redis.libraries_redisson
+    {{ with_debug }} python3 -m tests.interop.redis.libraries_redis_py
+
+# The replies and a failover, beside a real Redis
+[group("nightly"), script]
+redis-comparison: _debug
+    {{ keep_going }}
+    {{ with_debug }} python3 -m tests.interop.redis.differential
+    {{ with_debug }} python3 -m tests.interop.redis.failover
+
+# Every package, built, installed and run, and a type check for macOS (root)
+[group("nightly"), script]
+packages:
+    {{ keep_going }}
+    cargo xtask dist --skip-claims
+    bash deploy/packages/smoke.sh {{ quote(target / "packages") }}
+    cargo-zigbuild check --locked --package evermind --target aarch64-apple-darwin
+
+# The Helm chart on a real API server (root)
+[group("nightly"), script]
+kubernetes: _debug
+    {{ keep_going }}
+    helm lint --strict deploy/helm/evermind \
+        --set metrics.serviceMonitor=true,metrics.prometheusRule=true,tls.certManagerIssuer.name=ca,redis.enabled=true
+    python3 -m tests.interop.kubernetes {{ quote(target / "debug/evermind") }}
+
+# The clients with the tokens of real issuers (root)
+[group("nightly")]
+tokens: _debug
+    {{ with_debug }} python3 -m tests.interop.tokens
