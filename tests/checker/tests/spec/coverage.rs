@@ -328,7 +328,8 @@ fn the_histories_reach_every_action_and_outcome() {
         Mix::TrustRules,
     ];
     for _ in 0..300 {
-        for mix in mixes {
+        // The rarest outcomes need a semaphore whose limit changes while requests wait.
+        for mix in mixes.into_iter().chain([Mix::Semaphore; 4]) {
             let history = histories(mix).new_tree(&mut runner).unwrap().current();
             compare(&history, |action, step, model| {
                 missing.reach_entry(action, step, model);
