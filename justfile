@@ -106,13 +106,18 @@ advisories:
 clippy:
     cargo clippy --workspace --locked --all-targets -- -D warnings
     # `--all-targets` leaves out the tests with `test = false`, and cargo ignores named targets beside it.
-    cargo clippy --workspace --locked --test={alerts,advice,e2e,s3,scenarios} -- -D warnings
+    cargo clippy --workspace --locked --test={alerts,advice,e2e,limits,s3,scenarios,seeds} -- -D warnings
 
-# The README's `cargo test`: the rules, the API, simulated clusters and smoke tests
+# The README's `cargo test`, with twice as many cases of each property
 [group("server")]
 test:
     # An ignored test would look like a passed one, and no test has a time limit here.
-    timeout --foreground 30m cargo test --locked --quiet --no-fail-fast -- --include-ignored
+    PROPTEST_CASES=32 timeout --foreground 30m cargo test --locked --quiet --no-fail-fast -- --include-ignored
+
+# Lock tables that are filled to their limits, and three more simulated seeds
+[group("server")]
+test-slow:
+    timeout --foreground 30m cargo test --locked --quiet --no-fail-fast --test limits --test seeds -- --include-ignored
 
 # The end-to-end tests, except for the slow ones
 [group("server")]

@@ -1,10 +1,9 @@
-//! The rules of the locks through the public interface: scripts, fairness, bounds.
+//! The rules of the locks through the public interface: scripts, fairness, formats.
 
 #![allow(clippy::unwrap_used)]
 
 mod actions;
 mod backlog;
-mod bounds;
 mod deadlocks;
 mod fairness;
 mod formats;
@@ -13,7 +12,6 @@ mod line;
 mod log;
 mod long_locks;
 mod masses;
-mod pools;
 mod receipts;
 mod resumed;
 mod script;

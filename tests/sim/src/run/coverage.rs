@@ -169,8 +169,8 @@ const SITUATIONS: &[&str] = &[
     "waits without a deadlock",
 ];
 
-const BOUNDS: &str = "lock/tests/rules/bounds.rs";
-const POOLS: &str = "lock/tests/rules/pools.rs";
+const BOUNDS: &str = "lock/tests/limits/bounds.rs";
+const POOLS: &str = "lock/tests/limits/pools.rs";
 const TENANTS: &str = "lock/tests/rules/tenants.rs";
 const POOL_USAGE: &str = "lock/src/state/tenant_usage.rs";
 

@@ -14,6 +14,7 @@ mod net_peer_missing;
 mod rerun_hint;
 mod rng;
 mod run;
+mod run_clean;
 mod slow_parts;
 mod trace;
 mod verdict;

@@ -1,0 +1,22 @@
+//! Complete runs of further seeds. Run with `cargo test --test seeds`.
+
+#[path = "simulator/run_clean.rs"]
+mod run_clean;
+
+use self::run_clean::run_clean;
+
+#[test]
+fn seed_6_has_no_violations() {
+    run_clean(6);
+}
+
+#[test]
+fn seed_7_has_no_violations() {
+    run_clean(7);
+}
+
+#[test]
+fn a_seed_with_freezes_has_no_violations() {
+    let report = run_clean(62);
+    assert!(report.reached["freeze removed"] > 0, "{report:?}");
+}
