@@ -72,19 +72,41 @@ impl TimeBudget {
 
     /// Runs one step of a large read once the time budget allows it. Cancel-safe.
     pub(crate) async fn run<T>(&self, tenant: Option<&TenantId>, step: impl FnOnce() -> T) -> T {
-        self.charge(tenant, WRITE_COST, step).await
+        self.charge(tenant, WRITE_COST, 1, step).await
     }
 
     /// Runs the first step of a large read. Works like [`Self::run`], but charges the time budget
     /// `REQUEST_COST` instead of `WRITE_COST`. Cancel-safe.
     pub(crate) async fn begin<T>(&self, tenant: Option<&TenantId>, step: impl FnOnce() -> T) -> T {
-        self.charge(tenant, REQUEST_COST, step).await
+        self.charge(tenant, REQUEST_COST, 1, step).await
+    }
+
+    /// Works like [`Self::begin`], for a step that holds the lock of the table. No entry is applied
+    /// meanwhile, so the step pays for the time of every worker. Cancel-safe.
+    pub(crate) async fn begin_exclusive<T>(
+        &self,
+        tenant: Option<&TenantId>,
+        step: impl FnOnce() -> T,
+    ) -> T {
+        self.charge(tenant, REQUEST_COST, self.parallelism, step)
+            .await
+    }
+
+    /// Works like [`Self::run`], and pays for every worker as [`Self::begin_exclusive`] does.
+    pub(crate) async fn run_exclusive<T>(
+        &self,
+        tenant: Option<&TenantId>,
+        step: impl FnOnce() -> T,
+    ) -> T {
+        self.charge(tenant, WRITE_COST, self.parallelism, step)
+            .await
     }
 
     async fn charge<T>(
         &self,
         tenant: Option<&TenantId>,
         fixed_cost: Duration,
+        blocked_workers: u32,
         step: impl FnOnce() -> T,
     ) -> T {
         // A larger budget pauses rarely or never, but the worker must still poll its sockets.
@@ -110,7 +132,7 @@ impl TimeBudget {
         let began = Instant::now();
         let result = step();
         let cost = began.elapsed().min(STEP_COST_MAX) + fixed_cost;
-        let recovery = cost * LARGE_READS.time_divisor / self.parallelism;
+        let recovery = cost * blocked_workers * LARGE_READS.time_divisor / self.parallelism;
         let mut paid_at = self.paid_at.lock();
         *paid_at = began.max(*paid_at) + recovery;
         let latest = Step {
@@ -179,13 +201,24 @@ mod tests {
             let tenants = ["a", "b", "c", "d"].map(|name| TenantId::new(name).unwrap());
             let steps = tenants.iter().cycle().take(100 * workers as usize);
             let cost = Duration::from_millis(10);
-            join_all(steps.map(|tenant| budget.charge(Some(tenant), cost, || ()))).await;
+            join_all(steps.map(|tenant| budget.charge(Some(tenant), cost, 1, || ()))).await;
             let elapsed_ms = began.elapsed().as_millis();
             assert!(
                 (3_900..=4_100).contains(&elapsed_ms),
                 "{workers}: {elapsed_ms}"
             );
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn more_workers_give_no_more_time_with_the_lock_of_the_table() {
+        let budget = TimeBudget::new(NonZeroU32::new(8).unwrap());
+        let began = Instant::now();
+        for _ in 0..=1_000 {
+            budget.begin_exclusive(None, || ()).await;
+            budget.run_exclusive(None, || ()).await;
+        }
+        assert!(began.elapsed() + AHEAD_MAX >= 1_000 * (REQUEST_COST + WRITE_COST) * 4);
     }
 
     #[tokio::test]
@@ -228,7 +261,7 @@ mod tests {
             let mut used_ms = 0;
             while Instant::now() < end {
                 budget
-                    .charge(Some(&tenant), cost, || used_ms += step_ms)
+                    .charge(Some(&tenant), cost, 1, || used_ms += step_ms)
                     .await;
             }
             used_ms

@@ -54,7 +54,7 @@ impl Rounds {
     async fn finish(&mut self, backend: &impl Backend, budget: &TimeBudget) {
         while let Some(identity) = read(backend, |t| t.next_identity_with_waits(self.last())) {
             let search = || read(backend, |table| Some(table.deadlocks(&identity, "")));
-            let found = budget.run(None, search).await;
+            let found = budget.run_exclusive(None, search).await;
             let result = found.map_or((0, false), |found| (found.count, found.is_complete));
             self.current.insert(identity, result);
         }

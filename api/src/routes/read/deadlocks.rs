@@ -186,7 +186,7 @@ async fn search<B: Backend, T>(
     read: impl FnOnce(&LockTable) -> T + Send,
 ) -> T {
     let step = || state.find_local(|table| Some(read(table)));
-    let found = state.time_budget.begin(payer, step).await;
+    let found = state.time_budget.begin_exclusive(payer, step).await;
     found.expect("a stale read is ready at once, and never fails")
 }
 
