@@ -1,7 +1,8 @@
 // Package evermindtest starts a real Evermind cluster for tests.
 //
 // It runs "evermind dev" from $EVERMIND_BIN, or else from PATH, with one node on a free loopback
-// port. The user's own contexts and EVERMIND_* variables have no effect on it.
+// port. The user's own contexts and EVERMIND_* variables have no effect on it, except for
+// EVERMIND_WORKER_THREADS.
 package evermindtest
 
 import (

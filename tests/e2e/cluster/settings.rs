@@ -17,6 +17,7 @@ use crate::harness::http::{Answer, Connection, Request};
 use crate::harness::ports::Ports;
 use crate::harness::process::{NodeProcess, evermind};
 use crate::harness::until;
+use crate::harness::worker_threads;
 
 const SOON: Duration = Duration::from_mins(1);
 const OLD: &str = "0123456789abcdef0123456789abcdef";
@@ -42,9 +43,13 @@ impl Machine {
     }
 
     fn configure(&self, token: &str, more: &str) {
+        let mut workers = format!("worker-threads = {}", worker_threads::of_node(1));
+        if more.contains("worker-threads") {
+            workers.clear();
+        }
         let text = format!(
             "seeds = ['127.0.0.1:{}']\nlisten = '{}'\ndata-dir = '{}'\n\
-             bootstrap-api-key = '{API_KEY}'\nadmin-token = '{token}'\n{more}",
+             bootstrap-api-key = '{API_KEY}'\nadmin-token = '{token}'\n{workers}\n{more}",
             self.ports.port(1),
             self.node.http,
             self.node.data_dir.display()

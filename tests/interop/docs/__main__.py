@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-from ..support.cluster import Cluster, clean_environment
+from ..support.cluster import Cluster, clean_environment, worker_threads
 from ..support.database import Database
 from ..support.entry import start_suite, to_repeat
 from ..support.process import BINARY, ROOT, output, temporary_directory
@@ -83,6 +83,7 @@ class Runner:
         environment = Cluster(stack, nodes=1).environment if run.page.has_cluster else clean_environment(directory)
         environment["PATH"] = os.pathsep.join([*map(str, paths), os.environ["PATH"]])
         environment |= {"EVERMIND": str(self._clone), "TMPDIR": str(directory)}
+        environment["EVERMIND_WORKER_THREADS"] = worker_threads(0)
         # Without cached bytecode, every Python program would compile the client again.
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
         # The package managers keep their registries, although the configuration directory has moved.

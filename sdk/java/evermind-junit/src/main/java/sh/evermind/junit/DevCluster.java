@@ -26,6 +26,8 @@ import sh.evermind.Evermind;
  * <p>The binary is {@code EVERMIND_BIN}, or else {@code evermind} in the {@code PATH}. It does not
  * see the user's configuration or {@code EVERMIND_*} variables. It stops with {@link #close} or
  * when the JVM exits, and on systems with {@code /bin/sh} also when the JVM is killed.
+ *
+ * <p>{@code EVERMIND_WORKER_THREADS} is the exception, and sets the worker threads of the nodes.
  */
 public final class DevCluster implements AutoCloseable {
   private static final int START_MAX_SECONDS = 60;
