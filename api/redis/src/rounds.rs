@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::call::{Body, Call, Host, Plan};
 use crate::error::Error;
 use crate::resp::Reply;
-use crate::scripts::Interpreters;
+use crate::scripts::{Interpreters, ScriptPermit};
 use crate::transaction::View;
 
 /// Maximum actions of one call that find other states than it needs. A command without a script
@@ -125,9 +125,13 @@ impl<B: Backend> Rounds<'_, B> {
         let mut proposals = Vec::new();
         for progress in open.iter_mut() {
             let mut proposed = None;
-            let may_run = !claims.blocks(progress, false) && self.wait_for_share(progress).await;
+            let permit = if claims.blocks(progress, false) {
+                None
+            } else {
+                self.wait_for_share(progress).await
+            };
             let began = Instant::now();
-            if may_run {
+            if let Some(_permit) = permit {
                 let view = View {
                     read: read.clone(),
                     now_ms: self.pipeline.now_ms(Clock::Current),
@@ -229,15 +233,16 @@ impl<B: Backend> Rounds<'_, B> {
         let mut reply = proposed.reply.filter(|_| compared.is_applied);
         progress.has_written = reply.is_some();
         if reply.is_none() && is_next {
-            if !self.wait_for_share(progress).await {
+            let Some(permit) = self.wait_for_share(progress).await else {
                 return;
-            }
+            };
             let began = Instant::now();
             let wall_ms = self.pipeline.now_ms(Clock::Wall);
             match progress.call.verify(self.host(), &compared, wall_ms) {
                 Some(plan) if plan.steps.is_none() => reply = Some(plan.reply),
                 plan => progress.next_plan = plan,
             }
+            drop(permit);
             self.pay_for_time(began).await;
             progress.conflicts += 1;
             if progress.conflicts > CONFLICTS_MAX {
@@ -262,15 +267,16 @@ impl<B: Backend> Rounds<'_, B> {
         }
     }
 
-    /// Waits until the call may run. Returns `false` if it is refused instead.
-    async fn wait_for_share(&self, progress: &mut Progress<'_>) -> bool {
-        let tenant = self.pipeline.tenant();
-        if matches!(progress.call.body, Body::Script { .. })
-            && let Err(error) = self.interpreters.wait_for_share(tenant, self.began).await
-        {
-            progress.reply = Some(Ok(Reply::Error(error)));
+    /// Waits until the call may run. Returns `None` if it is refused instead.
+    async fn wait_for_share(&self, progress: &mut Progress<'_>) -> Option<ScriptPermit> {
+        if !matches!(progress.call.body, Body::Script { .. }) {
+            return Some(ScriptPermit::default());
         }
-        progress.reply.is_none()
+        let tenant = self.pipeline.tenant();
+        let permit = self.interpreters.wait_for_share(tenant, self.began).await;
+        permit
+            .map_err(|error| progress.reply = Some(Ok(Reply::Error(error))))
+            .ok()
     }
 
     fn host(&self) -> Host<'_> {

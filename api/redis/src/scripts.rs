@@ -17,6 +17,7 @@ use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use evermind_api::Intent;
 use evermind_lock::names::TenantId;
 use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use self::budget::Stopwatch;
@@ -78,12 +79,24 @@ impl Script {
 }
 
 /// A tenant's use of the CPU.
-#[derive(Clone)]
 struct Share {
     /// The time until which the tenant has used its share: a theoretical arrival time of GCRA.
     used_until: Instant,
-    /// The connections that wait. Only the first has a timer, or all would wake for each script.
-    queue: Arc<tokio::sync::Mutex<()>>,
+    /// The connections that wait. Only those with a permit have a timer, or all would wake for each
+    /// script.
+    queue: Arc<Semaphore>,
+}
+
+impl Share {
+    fn paused_until(&self) -> Option<Instant> {
+        (self.used_until > Instant::now() + BURST).then(|| self.used_until - BURST)
+    }
+}
+
+/// The right to run one script.
+#[derive(Default)]
+pub(crate) struct ScriptPermit {
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// The interpreters of a node, and the CPU time that each tenant has used in them.
@@ -105,34 +118,49 @@ impl Interpreters {
         }
     }
 
-    /// Waits until `tenant` is within its share of the CPU. Call it before [`Self::with`].
+    /// Waits until `tenant` is within its share of the CPU. Hold the result during [`Self::with`]:
+    /// time is charged only afterwards, so the tenant's other scripts would start on every worker.
     /// Fails if that is more than [`SHARE_TIMEOUT`] after the caller's work `began`.
     pub(crate) async fn wait_for_share(
         &self,
         tenant: &TenantId,
         began: Instant,
-    ) -> Result<(), Error> {
-        let Some(Share { queue, .. }) = self.exceeded_share(tenant) else {
-            return Ok(());
+    ) -> Result<ScriptPermit, Error> {
+        let Some(queue) = self.queue_if_throttled(tenant) else {
+            return Ok(ScriptPermit::default());
         };
         let waiting = async {
-            let _first = queue.lock().await;
-            while let Some(share) = self.exceeded_share(tenant) {
-                sleep_until(share.used_until - BURST).await;
+            let permit = queue.acquire_owned().await.ok();
+            while let Some(until) = self.paused_until(tenant) {
+                sleep_until(until).await;
             }
+            ScriptPermit { _permit: permit }
         };
         let deadline = began + SHARE_TIMEOUT;
-        if Instant::now() < deadline && timeout_at(deadline, waiting).await.is_ok() {
-            return Ok(());
+        if Instant::now() < deadline
+            && let Ok(permit) = timeout_at(deadline, waiting).await
+        {
+            return Ok(permit);
         }
         let reason = "the scripts of this tenant need more than their share of the CPU";
         Err(Error::Refused("TRYAGAIN", reason.into()))
     }
 
-    fn exceeded_share(&self, tenant: &TenantId) -> Option<Share> {
+    /// Returns the number of scripts that a throttled tenant can run at once.
+    fn throttled_scripts_max(&self) -> usize {
+        self.parallelism.get().div_ceil(CPU_SHARE_DIVISOR) as usize
+    }
+
+    /// A tenant is throttled from the time that it exceeds its share until its queue is empty.
+    fn queue_if_throttled(&self, tenant: &TenantId) -> Option<Arc<Semaphore>> {
         let shares = self.shares.lock();
         let share = shares.get(tenant)?;
-        (share.used_until > Instant::now() + BURST).then(|| share.clone())
+        let is_in_use = share.queue.available_permits() < self.throttled_scripts_max();
+        (is_in_use || share.paused_until().is_some()).then(|| Arc::clone(&share.queue))
+    }
+
+    fn paused_until(&self, tenant: &TenantId) -> Option<Instant> {
+        self.shares.lock().get(tenant)?.paused_until()
     }
 
     /// Calls `work` with an interpreter of `tenant`, and charges the time to it.
@@ -152,7 +180,7 @@ impl Interpreters {
         let mut shares = self.shares.lock();
         let share = shares.entry(tenant.clone()).or_insert_with(|| Share {
             used_until: now,
-            queue: Arc::default(),
+            queue: Arc::new(Semaphore::new(self.throttled_scripts_max())),
         });
         let recovery = cpu * CPU_SHARE_DIVISOR / self.parallelism.get();
         share.used_until = now.max(share.used_until) + recovery;
@@ -178,7 +206,22 @@ impl Interpreters {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_throttled_tenant_runs_on_a_quarter_of_the_workers() {
+        let tenant = TenantId::new("one").unwrap();
+        let interpreters = Interpreters::new(NonZeroU32::new(8).unwrap());
+        interpreters.charge(&tenant, Duration::from_millis(400));
+        let wait = || interpreters.wait_for_share(&tenant, Instant::now());
+        let running = [wait().await, wait().await];
+        assert!(running.iter().all(Result::is_ok));
+        assert!(wait().now_or_never().is_none());
+        drop(running);
+        assert!(wait().now_or_never().is_some());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_tenant_gets_a_quarter_of_each_worker() {

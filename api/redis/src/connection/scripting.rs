@@ -80,7 +80,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
             source: source.into(),
         };
         let interpreters = &self.listener.interpreters;
-        interpreters.wait_for_share(tenant, Instant::now()).await?;
+        let _permit = interpreters.wait_for_share(tenant, Instant::now()).await?;
         interpreters
             .with(tenant, |lua| lua.compile(&script).map(drop))
             .inspect_err(|error| {
