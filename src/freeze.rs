@@ -80,7 +80,7 @@ fn list(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
         if !scope.json && !freezes.is_empty() {
             let holders = Holders {
                 client,
-                identity: scope.tenant.as_deref(),
+                tenant: scope.tenant.as_deref(),
                 target,
             };
             text += &holders.waiting_behind(&freezes).await;
@@ -100,9 +100,9 @@ fn list(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
 }
 
 fn remove(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
-    let (target, identity) = (target.required()?, scope.tenant.as_deref());
+    let (target, tenant) = (target.required()?, scope.tenant.as_deref());
     let remove = async |client: &Client| {
-        let removal = client.remove_freeze(identity, target);
+        let removal = client.remove_freeze(tenant, target);
         let response = progress::wait_for(client, NO_RESPONSE_YET, removal).await?;
         let remaining = show::section("These freezes still apply", &response.value.remaining);
         let output = Output {
@@ -114,7 +114,7 @@ fn remove(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> 
     scope.run(remove, |error| match &error {
         Error::Refused(problem) if !problem.remaining.is_empty() => {
             let other = problem.remaining[0].target();
-            let command = show::remove_command(identity, other);
+            let command = show::remove_command(tenant, other);
             let hint = format!("`{command}` ends the freeze of {other}");
             to_failure(error).hint(hint)
         }
@@ -126,10 +126,10 @@ fn remove(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> 
 /// result. A failure is only a warning.
 pub(crate) async fn covering(
     client: &Client,
-    identity: Option<&str>,
+    tenant: Option<&str>,
     target: FreezeTarget<'_>,
 ) -> Vec<Freeze> {
-    match tokio::time::timeout(COVERING_TIMEOUT, client.freezes(identity, target)).await {
+    match tokio::time::timeout(COVERING_TIMEOUT, client.freezes(tenant, target)).await {
         Ok(Ok(response)) => return response.value.freezes,
         Ok(Err(error)) => say!("warning: cannot read the freezes: {error}"),
         Err(_) => say!("warning: cannot read the freezes: {NO_RESPONSE_YET}"),
@@ -148,10 +148,10 @@ pub(crate) fn under(prefix: &str) -> FreezeTarget<'_> {
 /// Returns the freeze of exactly this target.
 async fn find(
     client: &Client,
-    identity: Option<&str>,
+    tenant: Option<&str>,
     target: FreezeTarget<'_>,
 ) -> Result<Option<Freeze>, Error> {
-    let freezes = client.freezes(identity, target).await?.value.freezes;
+    let freezes = client.freezes(tenant, target).await?.value.freezes;
     Ok(freezes.into_iter().find(|freeze| freeze.target() == target))
 }
 

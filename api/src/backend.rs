@@ -24,8 +24,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// An acquire in progress.
     type Pending: PendingAcquire;
 
-    /// Proposes an acquire to Raft. `identity` is the lock namespace of the caller's API key.
-    fn acquire(&self, identity: &TenantId, acquire: Acquire) -> Self::Pending;
+    /// Proposes an acquire to Raft. `tenant` is the lock namespace of the caller's API key.
+    fn acquire(&self, tenant: &TenantId, acquire: Acquire) -> Self::Pending;
 
     /// Proposes any action other than an acquire to Raft, and waits for the state machine's result.
     /// Fails if there is no leader, the node is overloaded or stopping, the cluster version is too
@@ -33,11 +33,11 @@ pub trait Backend: Clone + Send + Sync + 'static {
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
     /// Works like [`Backend::decide`], for an extend, a release or a session command that a client
-    /// of `identity` sent. If that tenant already has many operations in progress, `action` is
+    /// of `tenant` sent. If that tenant already has many operations in progress, `action` is
     /// queued before it is proposed.
     fn decide_for(
         &self,
-        _identity: &TenantId,
+        _tenant: &TenantId,
         action: Action,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
         self.decide(action)
@@ -47,7 +47,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// before its commit: see [`Node::release`].
     fn release(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send;
@@ -67,7 +67,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     fn list(
         &self,
         consistency: Consistency,
-        identity: &TenantId,
+        tenant: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,
@@ -182,8 +182,8 @@ pub struct NodeStatus {
 impl Backend for Node {
     type Pending = Acquisition;
 
-    fn acquire(&self, identity: &TenantId, acquire: Acquire) -> Acquisition {
-        Node::acquire(self, identity, acquire)
+    fn acquire(&self, tenant: &TenantId, acquire: Acquire) -> Acquisition {
+        Node::acquire(self, tenant, acquire)
     }
 
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send {
@@ -192,19 +192,19 @@ impl Backend for Node {
 
     fn decide_for(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         action: Action,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
-        Node::decide_for(self, identity, action)
+        Node::decide_for(self, tenant, action)
     }
 
     fn release(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
-        Node::release(self, identity, release, on_accepted)
+        Node::release(self, tenant, release, on_accepted)
     }
 
     #[inline]
@@ -223,13 +223,13 @@ impl Backend for Node {
     async fn list(
         &self,
         consistency: Consistency,
-        identity: &TenantId,
+        tenant: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
         self.wait_for(consistency).await?;
-        self.lock_snapshot(identity, prefix, after, size).await
+        self.lock_snapshot(tenant, prefix, after, size).await
     }
 
     fn events(&self) -> Events {

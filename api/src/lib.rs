@@ -37,7 +37,7 @@ pub use backend::{Backend, Clock, Condition, Events, NodeStatus, PendingAcquire}
 pub use contract::admin_tokens::{AdminTokens, InvalidTokens};
 pub use contract::dates::parse as parse_date;
 pub use contract::problem::Problem;
-pub use contract::secrets::{BOOTSTRAP_IDENTITY, Secret, SecretKind, chosen_key_fault, hash};
+pub use contract::secrets::{BOOTSTRAP_TENANT, Secret, SecretKind, chosen_key_fault, hash};
 pub use contract::trust_rules::check_trust_rule;
 pub use evermind_advice::history::{JOB_PREFIXES_MAX, JobPrefix};
 pub use evermind_raft::peer::SCRIPT_BYTES_MAX;

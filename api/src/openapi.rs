@@ -14,7 +14,7 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::tag::TagBuilder;
 use utoipa::openapi::{Components, InfoBuilder, LicenseBuilder, OpenApi, RefOr};
 
-use crate::request::parameters::Identity;
+use crate::request::parameters::Tenant;
 use crate::routes::operations;
 
 const ABOUT: &str = "A distributed lock server with leases, queues and fencing tokens. Every node \
@@ -105,11 +105,11 @@ fn for_operator(path: &str, mut operation: Operation) -> (String, Operation) {
         .operation_id
         .get_or_insert_default()
         .push_str("AsOperator");
-    let identity = Identity::into_params(|| None).remove(0);
+    let tenant = Tenant::into_params(|| None).remove(0);
     operation
         .parameters
         .get_or_insert_default()
-        .insert(0, RefOr::T(identity));
+        .insert(0, RefOr::T(tenant));
     let path = path.replace("/v1/locks", "/admin/locks/{identity}");
     let path = path.replace("/v1/waiters", "/admin/waiters/{identity}");
     let path = path.replace("/v1/freezes", "/admin/freezes/{identity}");

@@ -64,8 +64,8 @@ pub(crate) fn renew_licence(w: &mut World) -> Action {
 }
 
 pub(crate) fn create_licence(w: &mut World) -> Action {
-    let identity = w.tenant().identity;
-    Action::CreateLicence(w.new_licence(identity, None))
+    let tenant = w.tenant().id;
+    Action::CreateLicence(w.new_licence(tenant, None))
 }
 
 pub(crate) fn create_api_key(w: &mut World) -> Action {
@@ -91,10 +91,10 @@ pub(crate) fn issue_api_key(w: &mut World) -> Action {
 
 /// The new key displaces the oldest.
 pub(crate) fn add_api_key(w: &mut World) -> Action {
-    let identity = w.tenant().identity;
+    let tenant = w.tenant().id;
     let add = |w: &mut World| Action::AddApiKey {
         hash: KeyHash(bytes(w.number())),
-        identity: identity.clone(),
+        tenant: tenant.clone(),
     };
     for _ in 0..API_KEYS_PER_LICENCE_MAX {
         let add = add(w);
@@ -219,9 +219,9 @@ pub(crate) fn remove_member(w: &mut World) -> Action {
 pub(crate) fn rewind_date(w: &mut World) -> Action {
     // The backlog needs tenants too.
     for _ in 0..LICENCES_MAX - 256 {
-        let identity = w.identity();
+        let tenant = w.tenant_id();
         let expires_ms = w.scattered_ms();
-        let create = w.new_licence(identity, Some(expires_ms));
+        let create = w.new_licence(tenant, Some(expires_ms));
         let secret = create.key;
         w.must(Action::CreateLicence(create));
         for _ in 0..API_KEYS_MAX / LICENCES_MAX {

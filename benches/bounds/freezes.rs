@@ -3,7 +3,7 @@
 use evermind_lock::command::{Action, AddFreeze, RemoveFreeze};
 use evermind_lock::freeze::{FreezeId, FreezeTarget};
 use evermind_lock::limits::{
-    FREEZES_PER_IDENTITY_MAX, KEY_BYTES_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_IDENTITY_MAX,
+    FREEZES_PER_TENANT_MAX, KEY_BYTES_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_TENANT_MAX,
 };
 use evermind_lock::names::{Key, Reason};
 use evermind_lock::outcome::Outcome;
@@ -15,8 +15,8 @@ use crate::world::{SHORT_MS, Tenant, World, key, long_key, text};
 const QUEUES: usize = 10_000;
 
 fn id(tenant: &Tenant, target: FreezeTarget) -> FreezeId {
-    let identity = tenant.identity.clone();
-    FreezeId { identity, target }
+    let tenant = tenant.id.clone();
+    FreezeId { tenant, target }
 }
 
 fn add(tenant: &Tenant, target: FreezeTarget, duration_ms: u64) -> Action {
@@ -39,7 +39,7 @@ fn remove_all(tenant: &Tenant) -> Action {
 /// the long keys only near their ends.
 fn tenant_with_prefixes(w: &mut World) -> Tenant {
     let tenant = w.tenant();
-    for number in 2..PREFIX_FREEZES_PER_IDENTITY_MAX {
+    for number in 2..PREFIX_FREEZES_PER_TENANT_MAX {
         let prefix = Key::new(&format!("{}!", text(number, KEY_BYTES_MAX - 1))).unwrap();
         w.must(add(&tenant, FreezeTarget::Prefix(prefix), NO_EXPIRY));
     }
@@ -92,7 +92,7 @@ pub(crate) fn expire_all_freezes(w: &mut World) -> Action {
     for _ in 0..32 {
         let tenant = w.tenant();
         let freeze = |number| add(&tenant, FreezeTarget::Key(long_key(number)), SHORT_MS);
-        (0..FREEZES_PER_IDENTITY_MAX).find(|number| w.apply(freeze(*number)) != Outcome::Done);
+        (0..FREEZES_PER_TENANT_MAX).find(|number| w.apply(freeze(*number)) != Outcome::Done);
     }
     Action::Expire
 }

@@ -5,9 +5,9 @@ use evermind_lock::command::{
     LockKeys, LockMode, Release, Resume, SessionCommand, SessionStep, SetLimit,
 };
 use evermind_lock::limits::{
-    CLEANUP_BUDGET, COMMAND_BUDGET, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
+    CLEANUP_BUDGET, COMMAND_BUDGET, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_TENANT_MAX,
     HOLDERS_PER_RESOURCE_MAX, KEEP_ALIVES_PER_ENTRY_MAX, KEYS_PER_REQUEST_MAX, LEASE_MS_MAX,
-    PERMITS_MAX, REASON_BYTES_MAX, SESSIONS_PER_IDENTITY_MAX, WAITERS_PER_RESOURCE_MAX,
+    PERMITS_MAX, REASON_BYTES_MAX, SESSIONS_PER_TENANT_MAX, WAITERS_PER_RESOURCE_MAX,
 };
 use evermind_lock::names::{Key, Reason};
 
@@ -219,10 +219,10 @@ fn force(tenant: &Tenant, key: Key, fencing_token: u64) -> Action {
 }
 
 pub(crate) fn force_64_keys_with_all_records(w: &mut World) -> Action {
-    let count = FORCED_RELEASES_MAX / FORCED_RELEASES_PER_IDENTITY_MAX + 2;
+    let count = FORCED_RELEASES_MAX / FORCED_RELEASES_PER_TENANT_MAX + 2;
     let tenants: Vec<_> = (0..count).map(|_| w.tenant()).collect();
     for tenant in &tenants {
-        for number in 0..FORCED_RELEASES_PER_IDENTITY_MAX {
+        for number in 0..FORCED_RELEASES_PER_TENANT_MAX {
             let (held, token) = (
                 w.request(tenant, long_key(number)),
                 w.table.next_fencing_token(),
@@ -307,7 +307,7 @@ pub(crate) fn force_close_hands_over_64_keys(w: &mut World) -> Action {
     w.crowded_keys(&tenant, &tenant, Some(id));
     Action::CloseSession(CloseSession {
         caller: Some(tenant.key),
-        identity: tenant.identity,
+        tenant: tenant.id,
         number: w.table.session_report(id).unwrap().number,
     })
 }
@@ -317,7 +317,7 @@ pub(crate) fn keep_1000_sessions(w: &mut World) -> Action {
     let mut all = Vec::new();
     for _ in 0..7 {
         let tenant = w.tenant();
-        for number in 0..SESSIONS_PER_IDENTITY_MAX {
+        for number in 0..SESSIONS_PER_TENANT_MAX {
             let id = w.session(&tenant, LEASE_MS_MAX);
             if number.is_multiple_of(100) && all.len() < KEEP_ALIVES_PER_ENTRY_MAX {
                 w.holders(&tenant, &key(0), 1, Lifetime::Session(id));

@@ -136,8 +136,8 @@ impl World {
     pub(crate) fn fill_api_keys(&mut self) {
         let mut slots = Vec::new();
         loop {
-            let (identity, expires_ms) = (self.identity(), self.scattered_ms());
-            let create = self.new_licence(identity, Some(expires_ms));
+            let (tenant, expires_ms) = (self.tenant_id(), self.scattered_ms());
+            let create = self.new_licence(tenant, Some(expires_ms));
             let secret = create.key;
             if matches!(
                 self.apply(Action::CreateLicence(create)),

@@ -4,7 +4,7 @@ use evermind_lock::command::{Action, KeyId, LockKeys};
 use evermind_lock::conditional::{Conditional, Effect, Expected, ReceiptId, Step, Steps, Target};
 use evermind_lock::limits::{
     KEY_BYTES_MAX, KEYS_PER_REQUEST_MAX, LEASE_MS_MAX, RECEIPT_BYTES_MAX, RECEIPT_MS_MAX,
-    RECEIPTS_MAX, RECEIPTS_PER_IDENTITY_MAX, STEP_BYTES_MAX, STEPS_MAX,
+    RECEIPTS_MAX, RECEIPTS_PER_TENANT_MAX, STEP_BYTES_MAX, STEPS_MAX,
 };
 use evermind_lock::names::{Key, LockValue};
 use evermind_lock::outcome::Outcome;
@@ -130,9 +130,9 @@ pub(crate) fn release_hands_over_128_values(w: &mut World) -> Action {
 /// Each receipt has the longest key, and evicts a receipt of another tenant.
 pub(crate) fn receipts_in_full_table(w: &mut World) -> Action {
     const EACH: usize = STEP_BYTES_MAX / (KEY_BYTES_MAX + RECEIPT_BYTES_MAX) - 1;
-    for _ in 0..RECEIPTS_MAX / RECEIPTS_PER_IDENTITY_MAX {
+    for _ in 0..RECEIPTS_MAX / RECEIPTS_PER_TENANT_MAX {
         let tenant = w.tenant();
-        for first in (0..RECEIPTS_PER_IDENTITY_MAX).step_by(EACH) {
+        for first in (0..RECEIPTS_PER_TENANT_MAX).step_by(EACH) {
             change(w, receipts(&tenant, first..first + EACH));
         }
     }

@@ -9,8 +9,9 @@ use evermind_lock::command::{
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
 use evermind_lock::limits::{
-    HOLDER_BYTES_MAX, IDENTITY_BYTES_MAX, KEY_BYTES_MAX, KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX,
-    LEASE_MS_MAX, METADATA_BYTES_MAX, OWNER_BYTES_MAX, SEVERAL_WINDOW_MS_MAX, TURNS_PER_ROUND_MAX,
+    HOLDER_BYTES_MAX, KEY_BYTES_MAX, KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX, LEASE_MS_MAX,
+    METADATA_BYTES_MAX, OWNER_BYTES_MAX, SEVERAL_WINDOW_MS_MAX, TENANT_BYTES_MAX,
+    TURNS_PER_ROUND_MAX,
 };
 use evermind_lock::names::{Holder, Key, LicenceName, Metadata, Owner, Resource, TenantId};
 use evermind_lock::outcome::Outcome;
@@ -40,7 +41,7 @@ pub(crate) struct World {
 /// A licence, with an API key that has every permission.
 #[derive(Clone)]
 pub(crate) struct Tenant {
-    pub(crate) identity: TenantId,
+    pub(crate) id: TenantId,
     pub(crate) licence: LicenceId,
     pub(crate) secret: KeyHash,
     pub(crate) key: KeyId,
@@ -148,37 +149,37 @@ impl World {
     }
 
     pub(crate) fn tenant(&mut self) -> Tenant {
-        let identity = self.identity();
-        self.licence(identity, None)
+        let id = self.tenant_id();
+        self.licence(id, None)
     }
 
-    pub(crate) fn identity(&mut self) -> TenantId {
-        TenantId::new(&text(self.number(), IDENTITY_BYTES_MAX)).unwrap()
+    pub(crate) fn tenant_id(&mut self) -> TenantId {
+        TenantId::new(&text(self.number(), TENANT_BYTES_MAX)).unwrap()
     }
 
     /// Returns a second licence of the tenant, which expires with the measured entry.
     pub(crate) fn expiring(&mut self, tenant: &Tenant) -> Tenant {
-        self.licence(tenant.identity.clone(), Some(MEASURED_MS))
+        self.licence(tenant.id.clone(), Some(MEASURED_MS))
     }
 
-    fn licence(&mut self, identity: TenantId, expires_ms: Option<u64>) -> Tenant {
-        let create = self.new_licence(identity.clone(), expires_ms);
+    fn licence(&mut self, id: TenantId, expires_ms: Option<u64>) -> Tenant {
+        let create = self.new_licence(id.clone(), expires_ms);
         let secret = create.key;
         let Outcome::LicenceCreated(licence) = self.must(Action::CreateLicence(create)) else {
             unreachable!("the outcome of creating a licence");
         };
         Tenant {
-            identity,
+            id,
             licence,
             secret,
             key: self.api_key(secret, None).unwrap(),
         }
     }
 
-    pub(crate) fn new_licence(&mut self, identity: TenantId, ms: Option<u64>) -> CreateLicence {
+    pub(crate) fn new_licence(&mut self, tenant: TenantId, ms: Option<u64>) -> CreateLicence {
         CreateLicence {
             name: LicenceName::new("team").unwrap(),
-            identity,
+            tenant,
             key: KeyHash(bytes(self.number())),
             limit: None,
             period: Period::Month,
@@ -256,8 +257,8 @@ impl World {
 
 impl Tenant {
     pub(crate) fn resource(&self, key: Key) -> Resource {
-        let identity = self.identity.clone();
-        Resource { identity, key }
+        let tenant = self.id.clone();
+        Resource { tenant, key }
     }
 }
 

@@ -147,7 +147,7 @@ impl Bench {
         bench.apply([Action::RaiseClusterVersion(CLUSTER_VERSION_MAX)]);
         bench.apply([Action::AddApiKey {
             hash: KeyHash([1; 32]),
-            identity: TenantId::new("default").unwrap(),
+            tenant: TenantId::new("default").unwrap(),
         }]);
         let holder = bench.holder.clone();
         bench.apply((0..OTHERS).map(|n| acquire_of(&key("other", n), &holder, DAY_MS)));
@@ -277,7 +277,7 @@ fn reattach() -> Round {
                 sequence,
             },
             resource: Resource {
-                identity: TenantId::new("default").unwrap(),
+                tenant: TenantId::new("default").unwrap(),
                 key: key.clone(),
             },
             holder,

@@ -122,7 +122,7 @@ mod tests {
         changes.members.insert(1);
         changes.idempotency.insert(IdempotencyId {
             digest: KeyDigest([1; 16]),
-            identity: TenantId::new("acme").expect("allowed"),
+            tenant: TenantId::new("acme").expect("allowed"),
             operation: OperationKind::Acquire,
         });
         let keys: Vec<_> = changes.keys().collect();

@@ -96,7 +96,7 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::EvictWaiter(evict) => force::evict(t, evict)?,
         Action::AddFreeze(add) => freeze::add(t, add)?,
         Action::RemoveFreeze(remove) => freeze::remove(t, remove)?,
-        Action::AddApiKey { hash, identity } => accounts::add_api_key(t, hash, &identity)?,
+        Action::AddApiKey { hash, tenant } => accounts::add_api_key(t, hash, &tenant)?,
         Action::UpdateLicence(update) => accounts::update_licence(t, update)?,
         Action::RewindDate(wall_ms) => accounts::rewind_date(t, wall_ms)?,
         Action::RevokeLicence(id) => accounts::revoke_licence(t, id)?,

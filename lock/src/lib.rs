@@ -25,8 +25,8 @@
 //!     events
 //! };
 //!
-//! let (hash, identity) = (KeyHash([7; 32]), TenantId::new("acme")?);
-//! apply(Action::AddApiKey { hash, identity });
+//! let (hash, tenant) = (KeyHash([7; 32]), TenantId::new("acme")?);
+//! apply(Action::AddApiKey { hash, tenant });
 //!
 //! let acquire = |holder: Holder| {
 //!     Action::Acquire(Acquire {

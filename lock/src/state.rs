@@ -199,7 +199,7 @@ impl State {
         };
         self.lock_events.push(LockEvent {
             change: LockChange::SessionEnded(session.end()),
-            resource: Resource::of_identity(session.identity),
+            resource: Resource::of_tenant(session.tenant),
             at_ms: self.now_ms,
             held_ms: None,
             details: Some(Box::new(EventDetails::Client(
@@ -388,14 +388,10 @@ impl State {
             .min()
     }
 
-    /// Returns `true` if `identity` (any tenant if `None`) has an expired or closed session that is
+    /// Returns `true` if `tenant` (any tenant if `None`) has an expired or closed session that is
     /// not yet removed.
-    pub(crate) fn has_ended_session(&self, identity: Option<&TenantId>) -> bool {
-        self.sessions
-            .index
-            .ends
-            .due(identity, self.now_ms)
-            .is_some()
+    pub(crate) fn has_ended_session(&self, tenant: Option<&TenantId>) -> bool {
+        self.sessions.index.ends.due(tenant, self.now_ms).is_some()
     }
 
     /// Returns `true` if any expiry or grant is overdue.

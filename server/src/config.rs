@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use evermind_api::{
-    AdminTokens, BOOTSTRAP_IDENTITY, JOB_PREFIXES_MAX, JobPrefix, MetricsAccess, Origin,
+    AdminTokens, BOOTSTRAP_TENANT, JOB_PREFIXES_MAX, JobPrefix, MetricsAccess, Origin,
     chosen_key_fault, hash,
 };
 use evermind_lock::command::KeyHash;
@@ -272,9 +272,8 @@ fn hashed_key(key: &str) -> Result<(KeyHash, TenantId), Failure> {
         return Err(Failure::usage(format!("--bootstrap-api-key: {fault}"))
             .hint("to create one: printf 'evk_%s\\n' \"$(openssl rand -hex 32)\" > api-key"));
     }
-    let identity =
-        TenantId::new(BOOTSTRAP_IDENTITY).expect("BOOTSTRAP_IDENTITY is a valid identity");
-    Ok((hash(key.as_bytes()), identity))
+    let tenant = TenantId::new(BOOTSTRAP_TENANT).expect("BOOTSTRAP_TENANT is a valid tenant");
+    Ok((hash(key.as_bytes()), tenant))
 }
 
 fn parse_tokens(flag: &str, text: &str) -> Result<AdminTokens, Failure> {

@@ -30,7 +30,7 @@ pub(super) async fn valid_key(
     let licence = CreateLicenceRequest {
         name: NAME.to_owned(),
         // The tenant of the bootstrap API key, so that both see the same locks.
-        identity: Some(evermind_api::BOOTSTRAP_IDENTITY.to_owned()),
+        identity: Some(evermind_api::BOOTSTRAP_TENANT.to_owned()),
         ..CreateLicenceRequest::default()
     };
     let admin = directory.trusted_by(Client::admin(urls(), admin_token).map_err(to_failure)?)?;

@@ -169,22 +169,18 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
 }
 
 async fn add(args: &Args, client: &Client, target: FreezeTarget<'_>) -> Result<ExitCode, Failure> {
-    let (identity, json) = (args.scope.tenant.as_deref(), args.scope.json);
+    let (tenant, json) = (args.scope.tenant.as_deref(), args.scope.json);
     // The freeze of a mistyped tenant would succeed, and stop nothing.
     args.scope.search().check().await?;
     let mut old = None;
     if args.replace {
-        match progress::wait_for(client, NO_RESPONSE_YET, find(client, identity, target)).await {
+        match progress::wait_for(client, NO_RESPONSE_YET, find(client, tenant, target)).await {
             Ok(found) => old = found,
             Err(error) => return output::print(json, Err(error), failure),
         }
     }
     let request = args.request(target, old.as_ref())?;
-    let added = progress::wait_for(
-        client,
-        NO_RESPONSE_YET,
-        client.add_freeze(identity, &request),
-    );
+    let added = progress::wait_for(client, NO_RESPONSE_YET, client.add_freeze(tenant, &request));
     let verb = old.map_or("froze", |_| "changed the freeze of");
     let output = added.await.map(|response| Output {
         text: args.summary(verb, &response.value),
@@ -194,7 +190,7 @@ async fn add(args: &Args, client: &Client, target: FreezeTarget<'_>) -> Result<E
 
     let holders = Holders {
         client,
-        identity,
+        tenant,
         target,
     };
     if !json {

@@ -26,7 +26,7 @@ const POLL_EVERY: Duration = Duration::from_millis(500);
 
 pub(super) struct Holders<'a> {
     pub(super) client: &'a Client,
-    pub(super) identity: Option<&'a str>,
+    pub(super) tenant: Option<&'a str>,
     pub(super) target: FreezeTarget<'a>,
 }
 
@@ -108,7 +108,7 @@ impl Holders<'_> {
             FreezeTarget::Key(key) => (Some(key), ""),
         };
         let query = HistoryQuery {
-            identity: self.identity,
+            identity: self.tenant,
             key,
             prefix,
             limit: Some(limit),
@@ -177,7 +177,7 @@ impl Holders<'_> {
     async fn poll(&self) -> Result<(bool, Option<LockInfo>), Error> {
         // In this order, the freeze proves that no client got a lock after the locks were read.
         let first = self.running(1).await?.into_iter().next();
-        let freeze = find(self.client, self.identity, self.target).await?;
+        let freeze = find(self.client, self.tenant, self.target).await?;
         Ok((freeze.is_some(), first))
     }
 
@@ -196,7 +196,7 @@ impl Holders<'_> {
         };
         let (mut locks, mut cursor) = (Vec::new(), None::<String>);
         loop {
-            let page = (self.client).list_of(self.identity, prefix, cursor.as_deref(), None, false);
+            let page = (self.client).list_of(self.tenant, prefix, cursor.as_deref(), None, false);
             let page = page.await?.value;
             locks.extend(page.locks.into_iter().filter(is_running));
             cursor = page.cursor;
@@ -208,7 +208,7 @@ impl Holders<'_> {
 
     fn lock<'a>(&'a self, key: &'a str) -> LockOf<'a> {
         LockOf {
-            identity: self.identity,
+            identity: self.tenant,
             key,
         }
     }

@@ -69,10 +69,10 @@ pub(super) fn arguments(target: FreezeTarget<'_>) -> String {
 
 /// Returns the command that ends the freeze of `target`. It is safe to paste, although another
 /// client has chosen the target.
-pub(crate) fn remove_command(identity: Option<&str>, target: FreezeTarget<'_>) -> String {
-    let identity = identity.map(|identity| format!("--tenant {} ", quote(identity)));
-    let identity = identity.unwrap_or_default();
-    format!("evermind freeze remove {identity}{}", arguments(target))
+pub(crate) fn remove_command(tenant: Option<&str>, target: FreezeTarget<'_>) -> String {
+    let tenant = tenant.map(|tenant| format!("--tenant {} ", quote(tenant)));
+    let tenant = tenant.unwrap_or_default();
+    format!("evermind freeze remove {tenant}{}", arguments(target))
 }
 
 #[cfg(test)]
@@ -83,14 +83,14 @@ mod tests {
 
     #[test]
     fn the_command_that_ends_a_freeze_is_safe_to_paste() {
-        for (identity, target, arguments) in [
+        for (tenant, target, arguments) in [
             (None, All, "--all"),
             (None, Key("a; rm b"), "'a; rm b'"),
             (None, Prefix("-a"), "--prefix=-a"),
             (Some("shop"), Key("--all"), "--tenant shop -- --all"),
         ] {
             let expected = format!("evermind freeze remove {arguments}");
-            assert_eq!(remove_command(identity, target), expected);
+            assert_eq!(remove_command(tenant, target), expected);
         }
     }
 }

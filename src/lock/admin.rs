@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use evermind_api::BOOTSTRAP_IDENTITY;
+use evermind_api::BOOTSTRAP_TENANT;
 use evermind_client::{Client, Code, Error, LockOf, WaiterInfo};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
@@ -107,11 +107,11 @@ impl Target {
             return Err(refusal);
         };
         let lock = LockOf {
-            identity: Some(BOOTSTRAP_IDENTITY),
+            identity: Some(BOOTSTRAP_TENANT),
             key: &self.key,
         };
         let is_same_lock = if let Ok(tenant) = client.tenant().await {
-            tenant.as_deref() == Some(BOOTSTRAP_IDENTITY)
+            tenant.as_deref() == Some(BOOTSTRAP_TENANT)
         } else {
             // A JWT cannot read its tenant. But fencing tokens are unique in the cluster, so an
             // equal token proves that both clients mean the same lock.

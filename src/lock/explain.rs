@@ -239,9 +239,9 @@ fn name(party: &WaitParty) -> String {
 
 /// Returns a `lock` command that is safe to paste: another client has chosen the key.
 pub(super) fn command(target: &Target, verb: &str, key: &str) -> String {
-    let identity = target.scope.tenant.as_deref();
-    let identity = identity.map(|identity| format!(" --tenant {}", quote(identity)));
+    let tenant = target.scope.tenant.as_deref();
+    let tenant = tenant.map(|tenant| format!(" --tenant {}", quote(tenant)));
     let end = if key.starts_with('-') { " --" } else { "" };
-    let identity = identity.unwrap_or_default();
-    format!("evermind lock {verb}{identity}{end} {}", quote(key))
+    let tenant = tenant.unwrap_or_default();
+    format!("evermind lock {verb}{tenant}{end} {}", quote(key))
 }

@@ -31,13 +31,13 @@ pub(super) struct Args {
 }
 
 pub(super) async fn held(client: &Client, args: &Args) -> Result<Found, Error> {
-    let (identity, cursor) = (args.scope.tenant.as_deref(), args.cursor.as_deref());
-    let page = client.list_of(identity, &args.prefix, cursor, args.page_size, args.stale);
+    let (tenant, cursor) = (args.scope.tenant.as_deref(), args.cursor.as_deref());
+    let page = client.list_of(tenant, &args.prefix, cursor, args.page_size, args.stale);
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
     let page = response.value;
     let mut freezes = Vec::new();
     if cursor.is_none() && !args.stale && !args.scope.json {
-        freezes = freeze::covering(client, identity, freeze::under(&args.prefix)).await;
+        freezes = freeze::covering(client, tenant, freeze::under(&args.prefix)).await;
     }
     let nothing = (page.locks.is_empty() && page.cursor.is_none() && freezes.is_empty())
         .then_some("no locks");

@@ -65,8 +65,8 @@ impl Scope {
     }
 
     fn of(&self) -> SessionsOf<'_> {
-        let identity = self.tenant.as_deref();
-        identity.map_or(SessionsOf::OwnIdentity, SessionsOf::Identity)
+        let tenant = self.tenant.as_deref();
+        tenant.map_or(SessionsOf::OwnIdentity, SessionsOf::Identity)
     }
 
     /// Reads all pages of the listing, and returns the sessions that `--api-key-id` selects.
@@ -182,8 +182,8 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
     let search = args.scope.search();
     let closed = runtime.block_on(force_close(&client, args));
     if let (Some(name), Ok([])) = (&args.name, closed.as_deref()) {
-        let identity = args.scope.tenant.as_ref();
-        let flag = identity.map_or(String::new(), |id| {
+        let tenant = args.scope.tenant.as_ref();
+        let flag = tenant.map_or(String::new(), |id| {
             format!(" --tenant {}", shell::quote(id))
         });
         let failure = Failure::new(format!("no open session is named {name}"))

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_identity_and_all_identities_have_a_bounded_share() {
+    async fn a_tenant_and_all_tenants_have_a_bounded_share() {
         // The last step is not paid for yet.
         let one = elapsed((0..21).map(|_| "one".to_owned())).await;
         assert!(one + AHEAD_MAX >= 20 * STEP * 4, "{one:?}");
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_identity_does_not_wait_for_the_backlog() {
+    async fn another_tenant_does_not_wait_for_the_backlog() {
         let [busy, other] = ["busy", "other"].map(|name| TenantId::new(name).unwrap());
         let budget = TimeBudget::new(NonZeroU32::MIN);
         let done = Cell::new(0);
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn identities_share_the_time_whatever_the_length_of_their_steps() {
+    async fn tenants_share_the_time_whatever_the_length_of_their_steps() {
         let budget = TimeBudget::new(NonZeroU32::MIN);
         let end = Instant::now() + Duration::from_secs(8);
         let used_ms = async |step_ms: u64| {

@@ -143,12 +143,12 @@ impl Browsers {
     fn new_login(
         &self,
         seal: &Seal,
-        (authorization, identity): (&HeaderValue, Option<&str>),
+        (authorization, tenant): (&HeaderValue, Option<&str>),
     ) -> Result<String, getrandom::Error> {
         let mut id = LogInId::default();
         getrandom::fill(&mut id)?;
         let expires_ms = (self.wall_ms)() + LOGIN_LIFETIME_MS;
-        let team = identity.map_or([0; 32], |identity| hash(identity.as_bytes()).0);
+        let team = tenant.map_or([0; 32], |tenant| hash(tenant.as_bytes()).0);
         let contents = [
             &expires_ms.to_be_bytes(),
             &team[..8],

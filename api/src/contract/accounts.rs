@@ -15,7 +15,7 @@ use super::dates::{self, DATE_FORMS};
 use super::decode::in_range;
 use super::ids::{key_id, licence_id};
 use super::problem::Problem;
-use super::secrets::{is_secret, new_identity};
+use super::secrets::{is_secret, new_tenant};
 use super::trust_rules::trust_rule_info;
 
 const PERMISSION_WORDS: [(&str, Permission); 5] = [
@@ -75,12 +75,12 @@ pub(crate) fn new_licence(
     key: KeyHash,
     now_ms: u64,
 ) -> Result<CreateLicence, Problem> {
-    let identity = request.identity.clone().map_or_else(new_identity, Ok)?;
-    let identity = TenantId::new(&identity);
+    let tenant = request.identity.clone().map_or_else(new_tenant, Ok)?;
+    let tenant = TenantId::new(&tenant);
     let name = LicenceName::new(&request.name);
     Ok(CreateLicence {
         name: name.map_err(|error| Problem::invalid_name("name", &error))?,
-        identity: identity.map_err(|error| Problem::invalid(format!("identity: {error}")))?,
+        tenant: tenant.map_err(|error| Problem::invalid(format!("identity: {error}")))?,
         key,
         limit: quota(request.limit)?,
         period: match request.period {
@@ -152,7 +152,7 @@ pub(crate) fn licence_info(view: &LicenceView, keys: Option<&LicenceKeys>) -> Li
     LicenceInfo {
         id: licence_id(view.id),
         name: view.name.to_string(),
-        identity: view.identity.to_string(),
+        identity: view.tenant.to_string(),
         status: match view.status {
             LicenceStatus::Active => protocol::LicenceStatus::Active,
             LicenceStatus::Expired => protocol::LicenceStatus::Expired,

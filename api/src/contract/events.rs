@@ -32,7 +32,7 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
     let resource = &event.resource;
     let mut reply = EventReply {
         cursor: Some(cursor),
-        identity: is_for_operator.then(|| resource.identity.as_str()),
+        identity: is_for_operator.then(|| resource.tenant.as_str()),
         key: event.freeze().is_none().then(|| resource.key.as_str()),
         owner: description.and_then(owner),
         metadata: description.and_then(metadata),

@@ -57,7 +57,7 @@ fn target(key: Option<&str>, prefix: Option<&str>, all: bool) -> Result<FreezeTa
 pub(crate) fn new_freeze(
     request: &FreezeRequest,
     caller: Option<KeyId>,
-    identity: TenantId,
+    tenant: TenantId,
     default_owner: Option<Owner>,
 ) -> Result<AddFreeze, Problem> {
     let (key, prefix) = (request.key.as_deref(), request.prefix.as_deref());
@@ -65,7 +65,7 @@ pub(crate) fn new_freeze(
     let reason = Reason::new(&request.reason);
     Ok(AddFreeze {
         caller,
-        id: FreezeId { identity, target },
+        id: FreezeId { tenant, target },
         owner: optional_name("owner", request.owner.as_deref(), Owner::new)?.or(default_owner),
         reason: reason.map_err(|error| Problem::invalid_name("reason", &error))?,
         duration_ms: request.expires_in_ms.unwrap_or(NO_EXPIRY),

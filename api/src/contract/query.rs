@@ -120,7 +120,8 @@ pub(crate) struct FreezesQuery {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DeadlocksQuery {
-    pub(crate) identity: Option<TenantId>,
+    #[serde(rename = "identity")]
+    pub(crate) tenant: Option<TenantId>,
     /// The last tenant that the previous page has searched.
     #[serde(rename = "cursor")]
     pub(crate) after: Option<TenantId>,
@@ -133,7 +134,8 @@ pub(crate) struct DeadlocksQuery {
 #[serde(deny_unknown_fields)]
 pub(crate) struct SessionsQuery {
     /// The tenant whose sessions are listed. Only an operator can set this parameter.
-    pub(crate) identity: Option<TenantId>,
+    #[serde(rename = "identity")]
+    pub(crate) tenant: Option<TenantId>,
     /// The tenant and the number of the last session on the previous page.
     #[serde(default, rename = "cursor", deserialize_with = "parse_session_cursor")]
     pub(crate) after: Option<(TenantId, u64)>,
@@ -216,16 +218,16 @@ fn licence_cursor<'de, D: Deserializer<'de>>(input: D) -> Result<Option<LicenceI
 }
 
 /// Returns the cursor of the page after this session. It is opaque to clients.
-pub(super) fn session_cursor((identity, number): &(TenantId, u64)) -> String {
-    format!("{identity}.{number}")
+pub(super) fn session_cursor((tenant, number): &(TenantId, u64)) -> String {
+    format!("{tenant}.{number}")
 }
 
 fn parse_session_cursor<'de, D: Deserializer<'de>>(
     input: D,
 ) -> Result<Option<(TenantId, u64)>, D::Error> {
     let parse = |text: &str| {
-        let (identity, number) = text.split_once('.')?;
-        Some((TenantId::new(identity).ok()?, number.parse().ok()?))
+        let (tenant, number) = text.split_once('.')?;
+        Some((TenantId::new(tenant).ok()?, number.parse().ok()?))
     };
     parameter(input, CURSOR, parse).map(Some)
 }

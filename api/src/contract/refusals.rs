@@ -471,13 +471,13 @@ fn limit(which: Limit) -> String {
             "waiters for one lock",
             limits::WAITERS_PER_RESOURCE_MAX as u64,
         ),
-        Limit::WaitersPerIdentity => (
+        Limit::WaitersPerTenant => (
             "waiters of one tenant",
-            limits::WAITERS_PER_IDENTITY_MAX as u64,
+            limits::WAITERS_PER_TENANT_MAX as u64,
         ),
-        Limit::LocksPerIdentity => (
+        Limit::LocksPerTenant => (
             "locks held by one tenant",
-            limits::LOCKS_PER_IDENTITY_MAX as u64,
+            limits::LOCKS_PER_TENANT_MAX as u64,
         ),
         Limit::Locks => ("locks held in the cluster", limits::LOCKS_MAX as u64),
         Limit::AttachmentsPerWaiter => (
@@ -498,7 +498,7 @@ fn limit(which: Limit) -> String {
         ),
         Limit::Clients => (
             "Evermind-Clients of one tenant",
-            limits::CLIENTS_PER_IDENTITY_MAX as u64,
+            limits::CLIENTS_PER_TENANT_MAX as u64,
         ),
         Limit::ClientOperations => (
             "unsettled operations of one Evermind-Client",
@@ -506,11 +506,11 @@ fn limit(which: Limit) -> String {
         ),
         Limit::Sessions => (
             "sessions of one tenant",
-            limits::SESSIONS_PER_IDENTITY_MAX as u64,
+            limits::SESSIONS_PER_TENANT_MAX as u64,
         ),
         Limit::PinnedLimits => (
             "semaphores per tenant with a limit that was changed in the last 24 h",
-            limits::PINNED_LIMITS_PER_IDENTITY_MAX as u64,
+            limits::PINNED_LIMITS_PER_TENANT_MAX as u64,
         ),
         Limit::ClaimsPerSession => (
             "locks of one session",
@@ -518,7 +518,7 @@ fn limit(which: Limit) -> String {
         ),
         Limit::Descriptions => (
             "bytes of owner labels and metadata per tenant",
-            limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX as u64,
+            limits::DESCRIPTION_BYTES_PER_TENANT_MAX as u64,
         ),
         Limit::OpenOperations => ("pending requests per node", limits::OPEN_OPERATIONS_MAX),
         Limit::ApiKeys => ("API keys in the cluster", limits::API_KEYS_MAX as u64),
@@ -536,8 +536,8 @@ fn limit(which: Limit) -> String {
 fn too_many_freezes() -> String {
     format!(
         "limit reached: at most {} freezes of one tenant, {} of them for prefixes, and {} in the cluster; an API key with a prefix gets only half of the tenant's limits: remove unused freezes",
-        limits::FREEZES_PER_IDENTITY_MAX,
-        limits::PREFIX_FREEZES_PER_IDENTITY_MAX,
+        limits::FREEZES_PER_TENANT_MAX,
+        limits::PREFIX_FREEZES_PER_TENANT_MAX,
         limits::FREEZES_MAX,
     )
 }

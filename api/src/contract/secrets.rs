@@ -12,14 +12,14 @@ use std::sync::LazyLock;
 use crate::limits::SECRET_BYTES_MAX;
 
 /// The tenant of a cluster's first API key.
-pub const BOOTSTRAP_IDENTITY: &str = "default";
+pub const BOOTSTRAP_TENANT: &str = "default";
 
 /// The minimum length of an API key that an operator has chosen.
 const CHOSEN_BYTES_MIN: usize = 16;
 const RANDOM_BYTES: usize = 32;
 /// The length of a key without its prefix: 36 bytes in base32.
 const DIGITS: usize = 58;
-const IDENTITY_BYTES: usize = 10;
+const TENANT_BYTES: usize = 10;
 
 static BASE32: LazyLock<Encoding> = LazyLock::new(|| {
     let mut base32 = Specification::new();
@@ -156,8 +156,8 @@ pub fn hash(text: &[u8]) -> KeyHash {
 }
 
 /// Generates a tenant id for a licence that was created without one.
-pub(crate) fn new_identity() -> Result<String, getrandom::Error> {
-    let mut bytes = [0; IDENTITY_BYTES];
+pub(crate) fn new_tenant() -> Result<String, getrandom::Error> {
+    let mut bytes = [0; TENANT_BYTES];
     getrandom::fill(&mut bytes)?;
     Ok(format!("id-{}", BASE32.encode(&bytes)))
 }

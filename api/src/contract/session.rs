@@ -59,7 +59,7 @@ pub(crate) fn page<'a>(
 ) -> SessionsPage<&'a str, &'a RawValue> {
     let info = |session: &'a SessionView| SessionInfo {
         name: session_name(session.number),
-        identity: is_for_operator.then(|| session.identity.as_str()),
+        identity: is_for_operator.then(|| session.tenant.as_str()),
         api_key: key_id(session.api_key),
         ttl_ms: session.ttl_ms,
         expires_in_ms: session.expires_in_ms,

@@ -94,7 +94,7 @@ impl<B: Backend> GatewayClient<B> {
         self.login = Some(Login {
             api_key: api_key.into(),
             key_id: caller.id,
-            tenant: caller.identity,
+            tenant: caller.tenant,
             token,
         });
         Ok(())
@@ -156,7 +156,7 @@ impl<B: Backend> GatewayClient<B> {
         let found = self.login.as_ref().and_then(|login| {
             self.state.find_local(|table| {
                 let caller = table.api_key_by_id(login.key_id)?;
-                let state = table.target_state(&caller.identity, &key.clone().into());
+                let state = table.target_state(&caller.tenant, &key.clone().into());
                 Some((caller.terms, state))
             })
         });

@@ -56,7 +56,7 @@ impl<B: Backend> Pipeline<B> {
         let caller = &admitted.caller;
         let permits = state
             .batches
-            .reserve(&caller.identity, count, may_acquire(caller))
+            .reserve(&caller.tenant, count, may_acquire(caller))
             .inspect_err(|problem| state.refusal_log.note(caller.licence, problem))?;
         Ok(Self {
             state: Arc::clone(state),
@@ -68,7 +68,7 @@ impl<B: Backend> Pipeline<B> {
 
     /// Returns the tenant of the connection's API key.
     pub fn tenant(&self) -> &TenantId {
-        &self.admitted.caller.identity
+        &self.admitted.caller.tenant
     }
 
     /// Returns a function that reads this node's copy of the tenant's locks, which may be stale.
@@ -77,7 +77,7 @@ impl<B: Backend> Pipeline<B> {
     pub fn reader(&self) -> impl Fn(&Target) -> TargetState + Send + Sync + use<B> {
         let state = Arc::clone(&self.state);
         let caller = &self.admitted.caller;
-        let tenant = caller.identity.clone();
+        let tenant = caller.tenant.clone();
         let may_acquire = may_acquire(caller);
         let prefix = caller.terms.as_ref().and_then(|terms| terms.prefix.clone());
         move |target| {
@@ -140,7 +140,7 @@ impl<B: Backend> Pipeline<B> {
             steps,
             is_paid,
         });
-        let deciding = pin!(state.backend.decide_for(&caller.identity, action));
+        let deciding = pin!(state.backend.decide_for(&caller.tenant, action));
         let decided = respond::decision(state.limits.answer_margin, deciding).await;
         decided
             .and_then(|Decision { log_index, outcome }| match outcome {

@@ -52,11 +52,11 @@ impl Rounds {
 
     /// Searches the remaining tenants of the current round. Cancel-safe.
     async fn finish(&mut self, backend: &impl Backend, budget: &TimeBudget) {
-        while let Some(identity) = read(backend, |t| t.next_identity_with_waits(self.last())) {
-            let search = || read(backend, |table| Some(table.deadlocks(&identity, "")));
+        while let Some(tenant) = read(backend, |t| t.next_tenant_with_waits(self.last())) {
+            let search = || read(backend, |table| Some(table.deadlocks(&tenant, "")));
             let found = budget.run_exclusive(None, search).await;
             let result = found.map_or((0, false), |found| (found.count, found.is_complete));
-            self.current.insert(identity, result);
+            self.current.insert(tenant, result);
         }
         self.previous = std::mem::take(&mut self.current);
     }
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unfinished_round_keeps_the_results_of_the_identities_that_it_has_not_reached() {
+    fn an_unfinished_round_keeps_the_results_of_the_tenants_that_it_has_not_reached() {
         let results = |all: &[(&str, usize, bool)]| {
             let result = |&(name, count, is_complete): &(&str, _, _)| {
                 (TenantId::new(name).unwrap(), (count, is_complete))

@@ -51,17 +51,17 @@ fn write_report(page: &mut Page, prefixes: &[JobPrefix], report: &JobReport, now
         page.count(JOB_WAITERS, &labels(job), job.waiters as u64);
     }
     for prefix in prefixes {
-        let names = [prefix.identity.as_str(), prefix.prefix.as_str()];
+        let names = [prefix.tenant.as_str(), prefix.prefix.as_str()];
         let jobs = report.jobs.iter();
-        let covered = jobs.filter(|job| prefix.covers(&job.identity, &job.key));
+        let covered = jobs.filter(|job| prefix.covers(&job.tenant, &job.key));
         page.count(JOBS_EXPORTED, &names, covered.count() as u64);
     }
     for (prefix, omitted) in prefixes.iter().zip(&report.omitted) {
-        let names = [prefix.identity.as_str(), prefix.prefix.as_str()];
+        let names = [prefix.tenant.as_str(), prefix.prefix.as_str()];
         page.count(JOBS_OMITTED, &names, *omitted as u64);
     }
 }
 
 fn labels(job: &Job) -> [&str; 2] {
-    [job.identity.as_str(), job.key.as_str()]
+    [job.tenant.as_str(), job.key.as_str()]
 }

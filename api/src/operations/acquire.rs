@@ -85,7 +85,7 @@ pub(crate) async fn acquire<B: Backend>(
         acquire.claim.description.owner = default_owner;
     }
     let began = Instant::now();
-    let mut pending = state.backend.acquire(&caller.identity, acquire);
+    let mut pending = state.backend.acquire(&caller.tenant, acquire);
     // A uuid that already has a ticket can be queued for an instant even without a window.
     if window_ms > 0 && !matches!(if_queued, IfQueued::Wait) {
         pending.report_queued();
@@ -114,7 +114,7 @@ pub(crate) async fn acquire<B: Backend>(
                 note_wait(state, caller, &config, lasted, granted.attempts);
             }
             Reply {
-                advice: advice(state, &caller.identity, &config.key),
+                advice: advice(state, &caller.tenant, &config.key),
                 body: Acquired::Granted(grant(state, wanted, granted, details.terms, config)),
                 log_index,
             }
@@ -261,17 +261,17 @@ async fn decision<B: Backend>(
     }
 }
 
-pub(super) fn resource(identity: &TenantId, key: &Key) -> Resource {
+pub(super) fn resource(tenant: &TenantId, key: &Key) -> Resource {
     Resource {
-        identity: identity.clone(),
+        tenant: tenant.clone(),
         key: key.clone(),
     }
 }
 
 /// Returns the value of `Evermind-Advice`: a recommended lease, if that lease differs significantly
 /// from the lease that clients request for this lock.
-fn advice<B: Backend>(state: &AppState<B>, identity: &TenantId, key: &Key) -> Option<String> {
-    let resource = state.advises.then(|| resource(identity, key))?;
+fn advice<B: Backend>(state: &AppState<B>, tenant: &TenantId, key: &Key) -> Option<String> {
+    let resource = state.advises.then(|| resource(tenant, key))?;
     let lease_ms = state
         .events
         .statistics
@@ -289,7 +289,7 @@ fn note_wait<B: Backend>(
     attempts: u32,
 ) {
     let wait = Wait {
-        identity: &caller.identity,
+        tenant: &caller.tenant,
         key: &config.key,
         key_count: config.keys.as_ref().map_or(1, KeySet::count),
         settings: RetrySettings {

@@ -30,9 +30,9 @@ pub(crate) async fn extend<B: Backend>(
     let soft_fail = wanted.soft_fail;
     let soften = |problem: Problem| problem.soften(soft_fail);
     let caller = caller.key().map_err(soften)?;
-    let resource = resource(&caller.identity, wanted.keys.first());
+    let resource = resource(&caller.tenant, wanted.keys.first());
     let action = Action::Extend(wanted.action(caller.id, idempotency));
-    let extending = pin!(state.backend.decide_for(&caller.identity, action));
+    let extending = pin!(state.backend.decide_for(&caller.tenant, action));
     let decision = respond::decision(state.limits.answer_margin, extending).await;
     let Decision { log_index, outcome } = decision.map_err(soften)?;
     match outcome {
@@ -79,13 +79,13 @@ pub(crate) async fn release<B: Backend>(
     let caller = caller.key().map_err(soften)?;
     let release = wanted.action(caller.id, idempotency);
     let backend = &state.backend;
-    let identity = &caller.identity;
+    let tenant = &caller.tenant;
     let releasing = match acceptance {
         Some(acceptance) => {
             let accept = |at| acceptance.accept_one(Accepted::Releases(at));
-            Either::Left(backend.release(identity, release, accept))
+            Either::Left(backend.release(tenant, release, accept))
         }
-        None => Either::Right(backend.decide_for(identity, Action::Release(release))),
+        None => Either::Right(backend.decide_for(tenant, Action::Release(release))),
     };
     let releasing = pin!(releasing);
     let decision = respond::decision(state.limits.answer_margin, releasing).await;

@@ -122,9 +122,9 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
         head: &mut Parts,
         state: &Arc<AppState<B>>,
     ) -> Result<Self, Problem> {
-        let TargetTenant(who, identity) = TargetTenant::from_request_parts(head, state).await?;
+        let TargetTenant(who, tenant) = TargetTenant::from_request_parts(head, state).await?;
         let key = key_in_query(head)?;
-        Ok(Self(who, Resource { identity, key }))
+        Ok(Self(who, Resource { tenant, key }))
     }
 }
 
@@ -140,28 +140,28 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetTenant {
     ) -> Result<Self, Problem> {
         if !head.uri.path().starts_with("/admin/") {
             let Reader(admitted) = Reader::from_request_parts(head, state).await?;
-            let identity = admitted.caller.identity.clone();
-            return Ok(Self(Principal::Key(Box::new(admitted)), identity));
+            let tenant = admitted.caller.tenant.clone();
+            return Ok(Self(Principal::Key(Box::new(admitted)), tenant));
         }
         let Operator(name) = Operator::from_request_parts(head, state).await?;
-        Ok(Self(Principal::Operator(name), identity_in_path(head)?))
+        Ok(Self(Principal::Operator(name), tenant_in_path(head)?))
     }
 }
 
 /// The tenant (lock namespace) in a path like `/admin/locks/{identity}`.
-pub(crate) struct IdentityPath(pub(crate) TenantId);
+pub(crate) struct TenantPath(pub(crate) TenantId);
 
-impl<S: Sync> FromRequestParts<S> for IdentityPath {
+impl<S: Sync> FromRequestParts<S> for TenantPath {
     type Rejection = Problem;
 
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Problem> {
-        identity_in_path(head).map(Self)
+        tenant_in_path(head).map(Self)
     }
 }
 
-fn identity_in_path(head: &Parts) -> Result<TenantId, Problem> {
-    let identity = TenantId::new(third_segment(head));
-    identity.map_err(|error| Problem::invalid(error.to_string()))
+fn tenant_in_path(head: &Parts) -> Result<TenantId, Problem> {
+    let tenant = TenantId::new(third_segment(head));
+    tenant.map_err(|error| Problem::invalid(error.to_string()))
 }
 
 /// Defines extractors for path parameters. A malformed value is rejected with the given error.

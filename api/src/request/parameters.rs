@@ -1,7 +1,7 @@
 //! Describes path, query and header parameters for the `OpenAPI` document.
 
 use evermind_advice::advice::Goal;
-use evermind_lock::limits::{IDENTITY_BYTES_MAX, KEY_BYTES_MAX, REASON_BYTES_MAX};
+use evermind_lock::limits::{KEY_BYTES_MAX, REASON_BYTES_MAX, TENANT_BYTES_MAX};
 use evermind_protocol::EventType;
 use serde_json::Value;
 use utoipa::IntoParams;
@@ -44,10 +44,10 @@ parameters! {
         query("prefix", name("The prefix whose freeze ends.", KEY_BYTES_MAX, PRINTABLE)),
         query("all", text("If true, the freeze of every key ends. Other freezes stay.")
             .schema_type(Type::Boolean));
-    Identity = path("identity", identity("The tenant that the lock, freeze or session belongs to."));
-    IdentityFilter = query("identity", identity("Only include the sessions of this tenant."));
-    DeadlockFilter = query("identity", identity("Only include the deadlocks of this tenant.")),
-        query("cursor", identity("The `cursor` of the previous page."));
+    Tenant = path("identity", tenant("The tenant that the lock, freeze or session belongs to."));
+    TenantFilter = query("identity", tenant("Only include the sessions of this tenant."));
+    DeadlockFilter = query("identity", tenant("Only include the deadlocks of this tenant.")),
+        query("cursor", tenant("The `cursor` of the previous page."));
     Ticket = path("ticket", count("The waiter's ticket (queue sequence number)."));
     SessionName = path("name", text("The session's public name, for example `ses_7`."));
     LicenceId = path("id", text("The licence id, for example `lic_7`."));
@@ -183,8 +183,8 @@ fn key() -> ObjectBuilder {
     name(about, KEY_BYTES_MAX, PRINTABLE)
 }
 
-fn identity(about: &str) -> ObjectBuilder {
-    name(about, IDENTITY_BYTES_MAX, "^[A-Za-z0-9_-]+$")
+fn tenant(about: &str) -> ObjectBuilder {
+    name(about, TENANT_BYTES_MAX, "^[A-Za-z0-9_-]+$")
 }
 
 fn limit() -> Parameter {

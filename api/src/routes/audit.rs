@@ -125,7 +125,7 @@ impl Record {
         let record = Self::of(sender, by, action.name());
         match action {
             Action::CreateLicence(create) => record
-                .with("tenant", &create.identity)
+                .with("tenant", &create.tenant)
                 .with("quota", &or_none(create.limit))
                 .with("expires", &date(create.expires_ms))
                 .with("name", &quoted(&create.name)),
@@ -154,25 +154,25 @@ impl Record {
             Action::AdmitName { name, role } => {
                 record.with("name", name).with("role", &wanted_role(*role))
             }
-            Action::AddApiKey { identity, .. } => record.with("tenant", identity),
+            Action::AddApiKey { tenant, .. } => record.with("tenant", tenant),
             Action::RaiseClusterVersion(cluster_version) => {
                 record.with("clusterVersion", &cluster_version)
             }
             Action::ForceRelease(force) => record
-                .with("tenant", &force.resource.identity)
+                .with("tenant", &force.resource.tenant)
                 .with("lock", &quoted(&force.resource.key))
                 .with("token", &force.fencing_token)
                 .with("reason", &quoted(&force.reason)),
             Action::EvictWaiter(evict) => record
-                .with("tenant", &evict.resource.identity)
+                .with("tenant", &evict.resource.tenant)
                 .with("lock", &quoted(&evict.resource.key))
                 .with("ticket", &evict.ticket),
             Action::SetLimit(set) => record
-                .with("tenant", &set.resource.identity)
+                .with("tenant", &set.resource.tenant)
                 .with("lock", &quoted(&set.resource.key))
                 .with("limit", &set.limit),
             Action::CloseSession(close) => record
-                .with("tenant", &close.identity)
+                .with("tenant", &close.tenant)
                 .with("session", &session_name(close.number)),
             Action::AddFreeze(add) => record
                 .with_target(&add.id)
@@ -188,9 +188,9 @@ impl Record {
         }
     }
 
-    fn with_target(self, FreezeId { identity, target }: &FreezeId) -> Self {
+    fn with_target(self, FreezeId { tenant, target }: &FreezeId) -> Self {
         let name = if target.is_prefix() { "prefix" } else { "lock" };
-        self.with("tenant", identity)
+        self.with("tenant", tenant)
             .with(name, &quoted(&target.text()))
     }
 

@@ -87,7 +87,7 @@ pub(crate) async fn decide<B: Backend>(
     let operations = match &bytes {
         Ok(bytes) => {
             let cost = bytes.len() / SPLIT_BYTES_PER_OPERATION;
-            state.batches.start(&key.identity, cost).await?;
+            state.batches.start(&key.tenant, cost).await?;
             request::split(bytes)
         }
         Err(problem) => Err(problem.clone()),
@@ -103,7 +103,7 @@ pub(crate) async fn decide<B: Backend>(
         let room = connection(&head).check_room();
         room.inspect_err(|problem| state.refusal_log.note(key.licence, problem))?;
     }
-    state.batches.start(&key.identity, operations.len()).await?;
+    state.batches.start(&key.tenant, operations.len()).await?;
     mutant!(BatchResultsReversed: operations.reverse());
 
     // 3. Apply the rate limit to each operation, valid or not. If it refuses them all, one error
@@ -129,7 +129,7 @@ pub(crate) async fn decide<B: Backend>(
     let may_hold = may_acquire(key);
     let permits = state
         .batches
-        .reserve(&key.identity, operations.len(), may_hold)
+        .reserve(&key.tenant, operations.len(), may_hold)
         .inspect_err(|problem| state.refusal_log.note(key.licence, problem))?;
 
     // 5. Start the operations in order, and encode their results in order. Only a valid operation

@@ -37,7 +37,8 @@ struct Visitor {
     operator: Option<Arc<str>>,
     /// The tenant (lock namespace) of the API key, if the user logged in with one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    identity: Option<String>,
+    #[serde(rename = "identity")]
+    tenant: Option<String>,
     /// The prefix of the API key, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     prefix: Option<String>,
@@ -88,7 +89,7 @@ async fn visitor<B: Backend>(
     let permissions = permissions_of(state, &key);
     Ok(Visitor {
         operator: None,
-        identity: Some(key.identity.to_string()),
+        tenant: Some(key.tenant.to_string()),
         prefix: prefix.map(|prefix| prefix.as_str().to_owned()),
         permissions: permission_words(permissions).collect(),
     })
@@ -116,7 +117,7 @@ pub(crate) async fn ticket<B: Backend>(
         return Err(Problem::new(Code::Forbidden, detail));
     }
     let visitor = visitor(&state, &headers, &connection).await?;
-    let who = (&headers[AUTHORIZATION], visitor.identity.as_deref());
+    let who = (&headers[AUTHORIZATION], visitor.tenant.as_deref());
     Ok(json(&ConsoleTicket {
         ticket: state.browsers.ticket(who)?,
         expires_in_ms: TICKET_LIFETIME_MS,
@@ -167,7 +168,7 @@ pub(crate) async fn log_in<B: Backend>(
     // The origin reveals a proxy that terminates TLS.
     let is_secure =
         connection.is_tls || origin.is_some_and(|origin| origin.starts_with("https://"));
-    let who = (&authorization, visitor.identity.as_deref());
+    let who = (&authorization, visitor.tenant.as_deref());
     // The new cookie replaces an earlier one. A cluster without a leader must still let its operator in.
     let _ = end_login(&state, &headers).await;
     let cookie = state.browsers.log_in(who, is_secure)?;

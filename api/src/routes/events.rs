@@ -66,7 +66,7 @@ struct Feed<B> {
     format: Format,
     /// The tenant that is charged for the time spent on reading this stream's events. `None` if
     /// the client is an operator.
-    identity: Option<TenantId>,
+    tenant: Option<TenantId>,
     snapshot: Option<Snapshot>,
     subscription: Subscription,
     /// The newest event position that was sent to the client.
@@ -114,9 +114,9 @@ pub(crate) async fn watch<B: Backend>(
     browser: Option<Extension<Browser>>,
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
-    let identity = Some(&admitted.caller.identity);
+    let tenant = Some(&admitted.caller.tenant);
     let parse = move || decode::query::<EventsQuery>(query.as_deref());
-    let query = state.time_budget.begin(identity, parse).await?;
+    let query = state.time_budget.begin(tenant, parse).await?;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
     let who = (Principal::Key(Box::new(admitted)), browser);
     answer(state, who, query, &headers).await
@@ -164,25 +164,22 @@ async fn answer<B: Backend>(
         let detail = "this cursor belongs to another cluster, or predates a restore from backup: list the current locks, and watch again without a cursor";
         return Err(Problem::new(Code::CursorGone, detail));
     }
-    let identity = match &who {
-        Principal::Key(admitted) => Some(admitted.caller.identity.clone()),
+    let tenant = match &who {
+        Principal::Key(admitted) => Some(admitted.caller.tenant.clone()),
         Principal::Operator(_) => None,
     };
     respond::check_ready(&state)?;
     let format = Format::of(headers);
     let mut after = after.map(|after| after.position);
     let mut locks = None;
-    if let (true, Some(identity)) = (query.snapshot, &identity) {
-        let permit = state.list_responses.take(identity)?;
+    if let (true, Some(tenant)) = (query.snapshot, &tenant) {
+        let permit = state.list_responses.take(tenant)?;
         // An exact match sorts before all longer keys with this prefix.
         let size = PageSize::snapshot(if query.is_exact { 1 } else { usize::MAX });
-        let snapshot = state.backend.list(
-            Consistency::Linearizable,
-            identity,
-            &query.prefix,
-            None,
-            size,
-        );
+        let snapshot =
+            state
+                .backend
+                .list(Consistency::Linearizable, tenant, &query.prefix, None, size);
         let (mut page, position) = respond::read(state.limits.answer_margin, snapshot).await?;
         if page.next_after.is_some() && !query.is_exact {
             let detail = "the snapshot exceeds 4 MiB: use a longer `prefix`. Alternatively, get a cursor with `wait=0`, list the locks page by page, and then watch with `after=<cursor>`";
@@ -196,7 +193,7 @@ async fn answer<B: Backend>(
         (locks, after) = (Some(Snapshot::new(page.locks, permit)), Some(position));
     }
     let filter = EventFilter {
-        identity: identity.clone(),
+        tenant: tenant.clone(),
         prefix: query.prefix.clone(),
         is_exact: query.is_exact,
         has_optional: OPTIONAL_TYPES.iter().any(|kind| query.has(kind)),
@@ -215,7 +212,7 @@ async fn answer<B: Backend>(
         token: has_token.then(|| secret.into()),
         browser: browser.map(|Extension(browser)| browser),
         query,
-        identity,
+        tenant,
         snapshot: locks,
         marked: None,
         led: Instant::now(),
@@ -295,7 +292,7 @@ impl<B: Backend> Feed<B> {
     /// give the client a newer cursor.
     async fn poll(&mut self, until: Instant) -> Result<Bytes, Problem> {
         let state = Arc::clone(&self.state);
-        let identity = self.identity.clone();
+        let tenant = self.tenant.clone();
         loop {
             let is_last = tokio::select! {
                 biased;
@@ -308,7 +305,7 @@ impl<B: Backend> Feed<B> {
                 }
             };
             let step = || self.respond(is_last);
-            if let Some(response) = state.time_budget.run(identity.as_ref(), step).await? {
+            if let Some(response) = state.time_budget.run(tenant.as_ref(), step).await? {
                 return Ok(response);
             }
         }
@@ -349,10 +346,10 @@ impl<B: Backend> Feed<B> {
             return None;
         }
         let state = Arc::clone(&self.state);
-        let identity = self.identity.clone();
+        let tenant = self.tenant.clone();
         if let Some(snapshot) = &mut self.snapshot {
             let step = || snapshot.next_part(self.format);
-            let text = state.time_budget.run(identity.as_ref(), step).await;
+            let text = state.time_budget.run(tenant.as_ref(), step).await;
             if !text.is_empty() {
                 return Some(text.into());
             }
@@ -376,7 +373,7 @@ impl<B: Backend> Feed<B> {
                 () = self.subscription.changed() => {}
             }
             let step = || self.next_part(is_progress_due);
-            let text = state.time_budget.run(identity.as_ref(), step).await;
+            let text = state.time_budget.run(tenant.as_ref(), step).await;
             if !text.is_empty() {
                 return Some(text.into());
             }

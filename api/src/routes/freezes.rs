@@ -44,7 +44,7 @@ use crate::request::{body, respond};
     extensions(("x-errors" = json!("AlreadyFrozen LimitReached NotReady OutcomeUnknown"))),
 ))]
 pub(crate) async fn add<B: Backend>(
-    TargetTenant(who, identity): TargetTenant,
+    TargetTenant(who, tenant): TargetTenant,
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
     request: Request<Body>,
@@ -52,11 +52,11 @@ pub(crate) async fn add<B: Backend>(
     let bytes = body::take(request, state.limits.body_timeout).await?;
     let wanted: FreezeRequest = decode::body(&bytes)?;
     let soften = |problem: Problem| problem.soften(wanted.soft_fail);
-    let add = new_freeze(&wanted, who.key(), identity, default_owner(&who)).map_err(soften)?;
+    let add = new_freeze(&wanted, who.key(), tenant, default_owner(&who)).map_err(soften)?;
     who.may(&state, Permission::Freeze, add.id.target.text())
         .map_err(soften)?;
     if who.key().is_none() {
-        let checked = check_tenant(&state, &add.id.identity).await;
+        let checked = check_tenant(&state, &add.id.tenant).await;
         checked.map_err(soften)?;
     }
     let (id, action) = (add.id.clone(), Action::AddFreeze(add.clone()));
@@ -71,17 +71,17 @@ pub(crate) async fn add<B: Backend>(
 }
 
 /// Refuses a tenant that no licence has. Its freeze would succeed, and stop nothing.
-async fn check_tenant<B: Backend>(state: &AppState<B>, identity: &TenantId) -> Result<(), Problem> {
+async fn check_tenant<B: Backend>(state: &AppState<B>, tenant: &TenantId) -> Result<(), Problem> {
     let is_known = |table: &LockTable| {
         let licences = table.licences(None, LICENCES_MAX, 0);
-        licences.iter().any(|licence| licence.identity == *identity)
+        licences.iter().any(|licence| licence.tenant == *tenant)
     };
     if respond::read_table(state, Consistency::Linearizable, is_known).await? {
         return Ok(());
     }
     Err(Problem::invalid(format!(
         "no licence has the tenant {:?}, so nothing was frozen; hint: `GET /admin/licences` lists the tenants",
-        identity.as_str()
+        tenant.as_str()
     )))
 }
 
@@ -100,7 +100,7 @@ fn default_owner(who: &Principal) -> Option<Owner> {
 /// Returns the freeze of exactly this target. A node has applied every entry that it answers for.
 fn find<B: Backend>(state: &AppState<B>, id: &FreezeId) -> Option<FreezeView> {
     state.find_local(|table| {
-        let mut freezes = table.freezes(&id.identity);
+        let mut freezes = table.freezes(&id.tenant);
         freezes.find(|freeze| freeze.target == id.target)
     })
 }
@@ -143,7 +143,7 @@ fn name_existing<B: Backend>(state: &AppState<B>, id: &FreezeId, problem: Proble
     extensions(("x-errors" = json!("InvalidRequest"))),
 ))]
 pub(crate) async fn list<B: Backend>(
-    TargetTenant(who, identity): TargetTenant,
+    TargetTenant(who, tenant): TargetTenant,
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<FreezesQuery>,
 ) -> Result<Response<Body>, Problem> {
@@ -167,11 +167,11 @@ pub(crate) async fn list<B: Backend>(
         };
         check_terms(&admitted.caller, permission, text)?;
     }
-    let payer = who.key().map(|_| &identity);
+    let payer = who.key().map(|_| &tenant);
     let permit = state.list_responses.take(payer)?;
     let read = |table: &LockTable| {
         let checked = who.key().map_or(Ok(()), |key| table.check_key(key));
-        checked.map(|()| table.freezes(&identity).collect::<Vec<_>>())
+        checked.map(|()| table.freezes(&tenant).collect::<Vec<_>>())
     };
     let all = respond::read_table(&state, query.consistency, read).await??;
     let encode = || {
@@ -204,14 +204,14 @@ fn covering(all: &[FreezeView], text: &str, is_prefix: bool) -> Vec<Freeze> {
     extensions(("x-errors" = json!("InvalidRequest FreezeNotFound NotReady OutcomeUnknown"))),
 ))]
 pub(crate) async fn remove<B: Backend>(
-    TargetTenant(who, identity): TargetTenant,
+    TargetTenant(who, tenant): TargetTenant,
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
     Query(query): Query<TargetQuery>,
 ) -> Result<Response<Body>, Problem> {
     let target = query.target()?;
     who.may(&state, Permission::Freeze, target.text())?;
-    let id = FreezeId { identity, target };
+    let id = FreezeId { tenant, target };
     let action = Action::RemoveFreeze(RemoveFreeze {
         caller: who.key(),
         id: id.clone(),
@@ -233,7 +233,7 @@ pub(crate) async fn remove<B: Backend>(
 }
 
 fn remaining<B: Backend>(state: &AppState<B>, id: &FreezeId) -> Vec<Freeze> {
-    let all = state.find_local(|table| Some(table.freezes(&id.identity).collect::<Vec<_>>()));
+    let all = state.find_local(|table| Some(table.freezes(&id.tenant).collect::<Vec<_>>()));
     let target = &id.target;
     covering(&all.unwrap_or_default(), target.text(), target.is_prefix())
 }

@@ -18,7 +18,7 @@ use self::contract::{HistoryQuery, history_page};
 use crate::backend::{Backend, Clock};
 use crate::contract::encode::{json_bytes, ok};
 use crate::contract::problem::Problem;
-use crate::request::extract::{IdentityPath, Operator, Query, Reader};
+use crate::request::extract::{Operator, Query, Reader, TenantPath};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::respond;
@@ -46,7 +46,7 @@ pub(crate) async fn own<B: Backend>(
     if !evermind_lock::mutant!(HistoryIgnoresScope) {
         check_terms(caller, Permission::Read, query.key_or_prefix())?;
     }
-    answer(&state, Some(caller.id), &caller.identity, query).await
+    answer(&state, Some(caller.id), &caller.tenant, query).await
 }
 
 /// Read the recent grants and waits of any tenant
@@ -54,29 +54,29 @@ pub(crate) async fn own<B: Backend>(
 /// Returns the same response as `/v1/history`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/history/{identity}", operation_id = "getHistoryAsOperator",
-    params(param::Identity, param::KeyFilter, param::Prefix, param::HistoryFilter, param::Page),
+    params(param::Tenant, param::KeyFilter, param::Prefix, param::HistoryFilter, param::Page),
     responses((status = 200, description = "A page of records",
         body = ref("#/components/schemas/History"))),
     extensions(("x-errors" = json!("InvalidRequest CursorGone"))),
 ))]
 pub(crate) async fn any<B: Backend>(
     _: Operator,
-    IdentityPath(identity): IdentityPath,
+    TenantPath(tenant): TenantPath,
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<HistoryQuery>,
 ) -> Result<Response<Body>, Problem> {
-    answer(&state, None, &identity, query).await
+    answer(&state, None, &tenant, query).await
 }
 
 /// Reads a page for the API key `caller`, or for an operator if it is `None`.
 async fn answer<B: Backend>(
     state: &AppState<B>,
     caller: Option<KeyId>,
-    identity: &TenantId,
+    tenant: &TenantId,
     query: HistoryQuery,
 ) -> Result<Response<Body>, Problem> {
     let cluster = &state.events.cluster_id;
-    let payer = caller.map(|_| identity);
+    let payer = caller.map(|_| tenant);
     let permit = state.list_responses.take(payer)?;
     // After a linearizable read, this node has also applied the entries of any other node's cursor.
     let check = |table: &LockTable| caller.map_or(Ok(()), |key| table.check_key(key));
@@ -85,7 +85,7 @@ async fn answer<B: Backend>(
         cluster_ms: state.backend.now_ms(Clock::Current),
         wall_ms: state.backend.now_ms(Clock::Wall),
     };
-    let query = query.resolve(identity, cluster, now().wall_ms)?;
+    let query = query.resolve(tenant, cluster, now().wall_ms)?;
     let history = state.backend.history().await?;
     let begin = || history.begin(query);
     let mut reading = state.time_budget.begin(payer, begin).await;

@@ -62,13 +62,13 @@ async fn create_licence<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let secret = Secret::new(SecretKind::LicenceKey)?;
     let licence = new_licence(wanted, secret.hash(), state.wall_ms())?;
-    let identity = licence.identity.to_string();
+    let tenant = licence.tenant.to_string();
     let action = Action::CreateLicence(licence);
     let reply = move |outcome| match outcome {
         Outcome::LicenceCreated(id) => {
             let mut response = json(&NewLicenceKey {
                 id: licence_id(id),
-                identity,
+                identity: tenant,
                 licence_key: secret.text().to_owned(),
             });
             *response.status_mut() = StatusCode::CREATED;

@@ -25,7 +25,7 @@ use crate::contract::lock_replies::{lock_info, locks_page, waiters_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{ForceQuery, LocksQuery, WaitersQuery};
 use crate::request::auth::{permissions_of, prefix_of};
-use crate::request::extract::{IdentityPath, Operator, Principal, Query, TargetLock, TicketPath};
+use crate::request::extract::{Operator, Principal, Query, TargetLock, TenantPath, TicketPath};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::state::AppState;
@@ -90,20 +90,20 @@ impl Principal {
 /// Returns the same response as `/v1/locks`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/locks/{identity}", operation_id = "listLocksAsOperator",
-    params(param::Identity, param::KeyFilter, param::Prefix, param::Page, param::Consistency),
+    params(param::Tenant, param::KeyFilter, param::Prefix, param::Page, param::Consistency),
     responses((status = 200, description = "A page of locks, or one lock if `key` is set",
         body = ref("#/components/schemas/LocksPageOrLock"))),
     extensions(("x-errors" = json!("InvalidRequest LockNotFound"))),
 ))]
 pub(crate) async fn locks<B: Backend>(
     _: Operator,
-    IdentityPath(identity): IdentityPath,
+    TenantPath(tenant): TenantPath,
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<LocksQuery>,
 ) -> Result<Response<Body>, Problem> {
     let (prefix, after, limit, consistency) = match query {
         LocksQuery::One(key, consistency) => {
-            let resource = Resource { identity, key };
+            let resource = Resource { tenant, key };
             let wall_ms = state.wall_ms();
             let read = |table: &LockTable| held_lock(table, &resource, wall_ms);
             let (view, freeze) = respond::read_table(&state, consistency, read).await??;
@@ -121,7 +121,7 @@ pub(crate) async fn locks<B: Backend>(
     let size = PageSize::listing(limit);
     let read = state
         .backend
-        .list(consistency, &identity, &prefix, after.as_ref(), size);
+        .list(consistency, &tenant, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     let encode = || json_bytes(&locks_page(&page, ""));
     let bytes = state.time_budget.run(None, encode).await;
@@ -148,7 +148,7 @@ pub(crate) async fn waiters<B: Backend>(
         check_terms(&admitted.caller, Permission::Read, resource.key.as_str())?;
         prefix = prefix_of(&admitted.caller);
     }
-    let payer = who.key().map(|_| &resource.identity);
+    let payer = who.key().map(|_| &resource.tenant);
     let permit = state.list_responses.take(payer)?;
     let WaitersQuery {
         after,

@@ -17,7 +17,7 @@ use crate::contract::encode::{json_bytes, ok};
 use crate::contract::problem::Problem;
 use crate::contract::query::SessionsQuery;
 use crate::contract::session;
-use crate::request::extract::{IdentityPath, Operator, Principal, Query, Reader, SessionNamePath};
+use crate::request::extract::{Operator, Principal, Query, Reader, SessionNamePath, TenantPath};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::respond;
@@ -44,20 +44,20 @@ pub(crate) async fn list<B: Backend>(
     Query(query): Query<SessionsQuery>,
 ) -> Result<Response<Body>, Problem> {
     let caller = &admitted.caller;
-    if query.identity.is_some() {
+    if query.tenant.is_some() {
         let detail = "`identity` requires the admin token and the path /admin/sessions";
         return Err(Problem::invalid(detail));
     }
     check_terms(caller, Permission::Read, ALL_LOCKS)?;
-    let permit = state.list_responses.take(&caller.identity)?;
-    let identity = Some(&caller.identity);
+    let permit = state.list_responses.take(&caller.tenant)?;
+    let tenant = Some(&caller.tenant);
     let read = |table: &LockTable| {
         let checked = table.check_key(caller.id);
-        checked.map(|()| table.list_sessions(identity, query.after.as_ref(), query.limit))
+        checked.map(|()| table.list_sessions(tenant, query.after.as_ref(), query.limit))
     };
     let page = respond::read_table(&state, query.consistency, read).await??;
     let encode = || json_bytes(&session::page(&page, false));
-    let bytes = state.time_budget.run(identity, encode).await;
+    let bytes = state.time_budget.run(tenant, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -66,7 +66,7 @@ pub(crate) async fn list<B: Backend>(
 /// Works like `/v1/sessions`, but requires the admin token. Each session includes its tenant.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/sessions", operation_id = "listSessionsAsOperator",
-    params(param::IdentityFilter, param::Page, param::Consistency),
+    params(param::TenantFilter, param::Page, param::Consistency),
     responses((status = 200, description = "A page of sessions",
         body = ref("#/components/schemas/SessionsPage"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
@@ -77,9 +77,9 @@ pub(crate) async fn list_all<B: Backend>(
     Query(query): Query<SessionsQuery>,
 ) -> Result<Response<Body>, Problem> {
     let permit = state.list_responses.take(None)?;
-    let identity = query.identity.as_ref();
+    let tenant = query.tenant.as_ref();
     let after = query.after.as_ref();
-    let read = |table: &LockTable| table.list_sessions(identity, after, query.limit);
+    let read = |table: &LockTable| table.list_sessions(tenant, after, query.limit);
     let page = respond::read_table(&state, query.consistency, read).await?;
     let encode = || json_bytes(&session::page(&page, true));
     let bytes = state.time_budget.run(None, encode).await;
@@ -110,9 +110,9 @@ pub(crate) async fn close_own<B: Backend>(
             "the path must end in a session's name, such as ses_7; to close a session by its id, use POST /v1/sessions/close",
         ));
     };
-    let identity = admitted.caller.identity.clone();
+    let tenant = admitted.caller.tenant.clone();
     let who = Principal::Key(Box::new(admitted));
-    force_close(&state, &who, sender, identity, number).await
+    force_close(&state, &who, sender, tenant, number).await
 }
 
 /// Close a session by force
@@ -122,19 +122,19 @@ pub(crate) async fn close_own<B: Backend>(
 /// should check fencing tokens.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/admin/sessions/{identity}/{name}", operation_id = "closeSessionAsOperator",
-    params(param::Identity, param::SessionName),
+    params(param::Tenant, param::SessionName),
     responses((status = 204, description = "The session is closed")),
     extensions(("x-errors" = json!("InvalidRequest SessionNotFound ClusterConflict NotReady
         OutcomeUnknown"))),
 ))]
 pub(crate) async fn close<B: Backend>(
     Operator(name): Operator,
-    IdentityPath(identity): IdentityPath,
+    TenantPath(tenant): TenantPath,
     SessionNamePath(number): SessionNamePath,
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
 ) -> Result<Response<Body>, Problem> {
-    force_close(&state, &Principal::Operator(name), sender, identity, number).await
+    force_close(&state, &Principal::Operator(name), sender, tenant, number).await
 }
 
 /// Closes a session by force, and records that in the audit log. `number` is the number in the
@@ -143,13 +143,13 @@ async fn force_close<B: Backend>(
     state: &Arc<AppState<B>>,
     who: &Principal,
     sender: Sender,
-    identity: TenantId,
+    tenant: TenantId,
     number: u64,
 ) -> Result<Response<Body>, Problem> {
     who.may_force(state, ALL_LOCKS)?;
     let action = Action::CloseSession(CloseSession {
         caller: who.key(),
-        identity,
+        tenant,
         number,
     });
     let record = Record::new(sender, who.actor(), &action);

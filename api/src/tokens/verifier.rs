@@ -51,7 +51,7 @@ impl Verifier {
         if Arc::ptr_eq(&self.rules, rules) {
             return None;
         }
-        let tenant = |id: &KeyId| Some((*id, table.api_key_by_id(*id)?.identity));
+        let tenant = |id: &KeyId| Some((*id, table.api_key_by_id(*id)?.tenant));
         Some((Arc::clone(rules), rules.keys().filter_map(tenant).collect()))
     }
 

@@ -40,13 +40,13 @@ async fn a_new_licence_key_is_shown_once() {
     let issued = server
         .admin("POST", "/admin/licences", Some(r#"{"name":"b"}"#))
         .await;
-    let identity = issued.json()["identity"].as_str().unwrap().to_owned();
-    assert_eq!(identity.len(), "id-".len() + 16);
+    let tenant = issued.json()["identity"].as_str().unwrap().to_owned();
+    assert_eq!(tenant.len(), "id-".len() + 16);
     assert_eq!(
         server.fake.commands(),
         [
             "create licence acme team acme Some(1000) None Some(32474736000000)".to_owned(),
-            format!("create licence b {identity} None Month None"),
+            format!("create licence b {tenant} None Month None"),
         ]
     );
 }

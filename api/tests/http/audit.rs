@@ -247,9 +247,9 @@ async fn the_access_log_omits_a_key_in_the_query() {
 #[tokio::test]
 async fn long_names_do_not_displace_other_details() {
     let server = Server::start(Answer::Grant).await;
-    let identity = "i".repeat(64);
+    let tenant = "i".repeat(64);
     let key = "%22".repeat(512);
-    let lock = format!("/admin/locks/{identity}?key={key}");
+    let lock = format!("/admin/locks/{tenant}?key={key}");
     let reason = "r".repeat(256);
     // Each is written as an escape sequence of 8 bytes.
     let name = "\u{200b}".repeat(42);
@@ -262,7 +262,7 @@ async fn long_names_do_not_displace_other_details() {
         ),
         (
             "DELETE",
-            format!("/admin/waiters/{identity}/8?key={key}"),
+            format!("/admin/waiters/{tenant}/8?key={key}"),
             None,
             "…\" ticket=8".into(),
         ),

@@ -24,9 +24,9 @@ fn happens(fake: &Fake, log_index: u64, key: &str, change: LockChange) {
     happens_to(fake, log_index, "tests", key, change);
 }
 
-fn happens_to(fake: &Fake, log_index: u64, identity: &str, key: &str, change: LockChange) {
+fn happens_to(fake: &Fake, log_index: u64, tenant: &str, key: &str, change: LockChange) {
     let resource = Resource {
-        identity: TenantId::new(identity).unwrap(),
+        tenant: TenantId::new(tenant).unwrap(),
         key: Key::new(key).unwrap(),
     };
     let description = evermind_lock::command::Description {

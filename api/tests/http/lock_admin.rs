@@ -55,7 +55,7 @@ async fn an_acquire_can_have_an_owner_and_metadata() {
 }
 
 #[tokio::test]
-async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
+async fn the_operator_reads_and_releases_the_locks_of_every_tenant() {
     let server = Server::start(Answer::Grant).await;
     for holder in ["holder", "first", "second"] {
         server.fake.claim(ACME, "a/b", holder);

@@ -202,12 +202,12 @@ async fn a_session_is_closed_by_force_under_its_name() {
         .admin("GET", "/admin/locks/acme?key=ci%2Fjob", None)
         .await;
     assert_eq!(free.status, 404);
-    for (identity, name, status) in [
+    for (tenant, name, status) in [
         ("acme", other, 404),
         ("tests", "7", 404),
         ("tests", other, 204),
     ] {
-        let path = format!("/admin/sessions/{identity}/{name}");
+        let path = format!("/admin/sessions/{tenant}/{name}");
         assert_eq!(
             server.admin("DELETE", &path, None).await.status,
             status,

@@ -10,9 +10,9 @@ use crate::support::fake::{Answer, Fake};
 use crate::support::server::Server;
 
 /// `count` clients hold the lock for 20 ms each, with the default settings.
-fn used(fake: &Fake, identity: &str, key: &str, count: u64) {
+fn used(fake: &Fake, tenant: &str, key: &str, count: u64) {
     let resource = Resource {
-        identity: TenantId::new(identity).unwrap(),
+        tenant: TenantId::new(tenant).unwrap(),
         key: Key::new(key).unwrap(),
     };
     for token in 0..count {
@@ -149,7 +149,7 @@ async fn a_grant_names_a_better_lease_if_the_operator_wants_that() {
 pub(crate) fn happens(fake: &Fake, at_ms: u64, key: &str, change: LockChange) {
     let event = LockEvent {
         resource: Resource {
-            identity: TenantId::new("acme").unwrap(),
+            tenant: TenantId::new("acme").unwrap(),
             key: Key::new(key).unwrap(),
         },
         change,

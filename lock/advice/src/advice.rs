@@ -178,7 +178,7 @@ mod tests {
     fn lock(grants: u32) -> LockSummary {
         LockSummary {
             resource: Resource {
-                identity: TenantId::new("a").unwrap(),
+                tenant: TenantId::new("a").unwrap(),
                 key: Key::new("k").unwrap(),
             },
             reach_ms: 1_000_000,

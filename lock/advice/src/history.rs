@@ -35,7 +35,7 @@ pub use self::query::{Filter, Position, Query};
 pub use self::reading::{Page, Reading};
 pub use self::record::Entry;
 use self::store::Store;
-pub use self::store::{AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_IDENTITY_MAX, Image};
+pub use self::store::{AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_TENANT_MAX, Image};
 pub use self::time::Moment;
 
 /// The time for which new prefixes wait for the readers. Writing an image takes far longer.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use evermind_lock::limits::LEASE_MS_MAX;
 #[cfg(test)]
-use evermind_lock::limits::{IDENTITY_BYTES_MAX, KEY_BYTES_MAX};
+use evermind_lock::limits::{KEY_BYTES_MAX, TENANT_BYTES_MAX};
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, LockUse, WaitEnd};
 use evermind_lock::names::Resource;
 use evermind_lock::outcome::HeldReason;
@@ -261,7 +261,7 @@ impl LockRecord {
     #[cfg(test)]
     pub(super) fn heap_bytes(&self) -> usize {
         // The longest tenant and key, plus their reference counts.
-        let name = KEY_BYTES_MAX + IDENTITY_BYTES_MAX + 64;
+        let name = KEY_BYTES_MAX + TENANT_BYTES_MAX + 64;
         let arrivals = self.arrivals.as_ref();
         name + self.current.heap_bytes()
             + self.last.heap_bytes()

@@ -26,7 +26,7 @@ const SEARCH_EVERY: u32 = 64;
 #[derive(Debug, Clone, Copy)]
 struct Usage {
     lock: u64,
-    identity: u64,
+    tenant: u64,
     /// Number of acquires of the lock, halved every 15 minutes.
     uses: u32,
 }
@@ -118,10 +118,10 @@ impl LockStatistics {
         if is_full && (self.until_search > 0 || uses < 2) {
             return None;
         }
-        let identity = self.hasher.hash_one(&event.resource.identity);
+        let tenant = self.hasher.hash_one(&event.resource.tenant);
         let usage = Usage {
             lock,
-            identity,
+            tenant,
             uses: uses.saturating_sub(1),
         };
         let record = || LockRecord::new(event.resource.clone(), event.at_ms);
@@ -131,7 +131,7 @@ impl LockStatistics {
             let old = std::mem::replace(&mut self.uses[slot], usage);
             self.slots.remove(&old.lock);
             self.shares
-                .entry(old.identity)
+                .entry(old.tenant)
                 .and_modify(|share| *share -= 1);
             self.shares.retain(|_, share| *share > 0);
             self.with_arrivals.retain(|other| *other != slot);
@@ -143,21 +143,21 @@ impl LockStatistics {
             self.records.len() - 1
         };
         self.slots.insert(lock, slot);
-        *self.shares.entry(identity).or_default() += 1;
+        *self.shares.entry(tenant).or_default() += 1;
         Some(slot)
     }
 
     /// Returns the index of the lock record to evict to make room for `new`. Prefers the tenant
     /// with the most records, so that a busy tenant cannot erase other tenants' statistics.
     fn victim(&self, new: Usage) -> Option<usize> {
-        let own = self.shares.get(&new.identity).copied().unwrap_or(0);
+        let own = self.shares.get(&new.tenant).copied().unwrap_or(0);
         let (largest, most) = self.shares.iter().max_by_key(|(_, share)| **share)?;
         let is_owed = own + 1 < *most;
         let may_go = |old: &Usage| {
             if is_owed {
-                old.identity == *largest
+                old.tenant == *largest
             } else {
-                old.uses <= new.uses && (old.identity == new.identity || old.uses == 0 || own == 0)
+                old.uses <= new.uses && (old.tenant == new.tenant || old.uses == 0 || own == 0)
             }
         };
         let candidates = self.uses.iter().enumerate().filter(|(_, old)| may_go(old));
@@ -204,18 +204,18 @@ impl LockStatistics {
     }
 
     /// Returns the statistics of the lock at index `slot`, below [`Self::len`]. Returns `None`
-    /// unless the lock belongs to `identity` and its key starts with `prefix`.
+    /// unless the lock belongs to `tenant` and its key starts with `prefix`.
     pub fn summary(
         &mut self,
         slot: usize,
-        identity: &TenantId,
+        tenant: &TenantId,
         prefix: &str,
         now_ms: u64,
     ) -> Option<LockSummary> {
         let reach_ms = self.reach_ms(now_ms);
         let record = self.records.get_mut(slot)?;
         let resource = &record.resource;
-        let is_asked = resource.identity == *identity && resource.key.as_str().starts_with(prefix);
+        let is_asked = resource.tenant == *tenant && resource.key.as_str().starts_with(prefix);
         is_asked
             .then(|| LockSummary::new(record, now_ms, reach_ms, self.failovers.longest_ms(now_ms)))
     }

@@ -144,11 +144,11 @@ pub fn run(jobs: &[Job], asked: AcquireParams, watch: &mut dyn FnMut(&LockEvent)
         jobs,
         watch,
     };
-    let (hash, identity) = (
+    let (hash, tenant) = (
         KeyHash([7; 32]),
-        TenantId::new("replay").expect("a valid identity"),
+        TenantId::new("replay").expect("a valid tenant"),
     );
-    run.apply(Action::AddApiKey { hash, identity });
+    run.apply(Action::AddApiKey { hash, tenant });
     for (number, job) in jobs.iter().enumerate() {
         run.advance(job.at_ms);
         run.acquire(number);

@@ -20,12 +20,12 @@ pub use self::settings::{Cost, RetrySettings};
 /// Length of a counting period. Reports cover the current and the previous period.
 const PERIOD: Duration = Duration::from_hours(1);
 /// Maximum number of tenants whose retry costs are counted in one hour.
-const IDENTITIES_MAX: usize = 1_024;
+const TENANTS_MAX: usize = 1_024;
 
 /// An acquire that waited for a lock and was granted or timed out.
 pub struct Wait<'a> {
     /// Tenant that owns the lock.
-    pub identity: &'a TenantId,
+    pub tenant: &'a TenantId,
     /// Key of the lock; the first key of a multi-key request.
     pub key: &'a Key,
     /// Number of keys in the request. Each key is billed.
@@ -77,10 +77,10 @@ impl RetryCosts {
         let mut periods = self.0.lock();
         periods.turn(now);
         let known = &mut periods.current;
-        if known.len() >= IDENTITIES_MAX && !known.contains_key(wait.identity) {
+        if known.len() >= TENANTS_MAX && !known.contains_key(wait.tenant) {
             return;
         }
-        let known = known.entry(wait.identity.clone()).or_default();
+        let known = known.entry(wait.tenant.clone()).or_default();
         let cost = Cost {
             waits: 1,
             refused: wait.waited_ms.is_none().into(),
@@ -92,10 +92,10 @@ impl RetryCosts {
     }
 
     /// Returns the time span covered (up to 2 hours) and the quota used by waiting acquires,
-    /// grouped by retry settings. Includes only the keys of `identity` that start with `prefix`.
+    /// grouped by retry settings. Includes only the keys of `tenant` that start with `prefix`.
     pub fn of(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         prefix: &str,
         now: Instant,
     ) -> (Duration, BTreeMap<RetrySettings, Cost>) {
@@ -110,7 +110,7 @@ impl RetryCosts {
             .iter()
             .map(|(_, last)| last)
             .chain([&periods.current]);
-        let own = both.filter_map(|period| period.get(identity));
+        let own = both.filter_map(|period| period.get(tenant));
         let mut costs = BTreeMap::<_, Cost>::new();
         for (settings, cost) in own.flat_map(|own| own.under(prefix)) {
             costs
@@ -150,11 +150,11 @@ mod tests {
         jitter_ms: 0,
     };
 
-    fn note(costs: &RetryCosts, identity: &TenantId, settings: RetrySettings, waited_ms: u64) {
+    fn note(costs: &RetryCosts, tenant: &TenantId, settings: RetrySettings, waited_ms: u64) {
         let window_ms = u64::from(settings.attempts) * settings.delay_ms;
         costs.note(
             &Wait {
-                identity,
+                tenant,
                 key: &Key::new("k").unwrap(),
                 key_count: 1,
                 settings,
@@ -216,11 +216,11 @@ mod tests {
     #[test]
     fn the_memory_is_bounded() {
         let costs = RetryCosts::new(Instant::now());
-        for number in 0..=u32::try_from(IDENTITIES_MAX).unwrap() {
-            let identity = TenantId::new(&number.to_string()).unwrap();
-            note(&costs, &identity, DEFAULT, 100);
+        for number in 0..=u32::try_from(TENANTS_MAX).unwrap() {
+            let tenant = TenantId::new(&number.to_string()).unwrap();
+            note(&costs, &tenant, DEFAULT, 100);
         }
         let periods = costs.0.lock();
-        assert_eq!(periods.current.len(), IDENTITIES_MAX);
+        assert_eq!(periods.current.len(), TENANTS_MAX);
     }
 }

@@ -60,17 +60,17 @@ impl SharedStatistics {
         (statistics.reach_ms(now_ms), statistics.len())
     }
 
-    /// Returns the statistics of the lock at index `slot`, if it belongs to `identity` and its key
+    /// Returns the statistics of the lock at index `slot`, if it belongs to `tenant` and its key
     /// starts with `prefix`. Reads only one lock, because the Raft apply loop needs the same mutex.
     pub fn summary(
         &self,
         slot: usize,
-        identity: &TenantId,
+        tenant: &TenantId,
         prefix: &str,
         now_ms: u64,
     ) -> Option<LockSummary> {
         let mut statistics = self.statistics.lock();
-        statistics.summary(slot, identity, prefix, now_ms)
+        statistics.summary(slot, tenant, prefix, now_ms)
     }
 
     /// Returns the recommended lease for a lock, in ms; `None` if no change is advised.

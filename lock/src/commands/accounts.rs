@@ -42,9 +42,9 @@ pub(super) fn revoke_licence(t: &mut Transition<'_>, id: LicenceId) -> Result {
     Ok(())
 }
 
-pub(super) fn add_api_key(t: &mut Transition<'_>, hash: KeyHash, identity: &TenantId) -> Result {
+pub(super) fn add_api_key(t: &mut Transition<'_>, hash: KeyHash, tenant: &TenantId) -> Result {
     let accounts = &mut t.state.accounts;
-    let dropped = accounts.add_configured_key(hash, identity, t.state.wall_ms)?;
+    let dropped = accounts.add_configured_key(hash, tenant, t.state.wall_ms)?;
     end_waits(t, dropped);
     Ok(())
 }

@@ -40,7 +40,7 @@ pub(super) fn run(
         return Err(Refusal::Forbidden(Missing::LongLease));
     }
     let resource = Resource {
-        identity: caller.identity.clone(),
+        tenant: caller.tenant.clone(),
         key: key.clone(),
     };
     if acquire.claim.options.mode != LockMode::Exclusive {
@@ -245,7 +245,7 @@ fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Ref
     let admitted = if let Some(id) = claim.options.session {
         let session = state
             .sessions
-            .usable(id, &request.resource.identity, state.now_ms)?;
+            .usable(id, &request.resource.tenant, state.now_ms)?;
         if state.sessions.claim_count(id) >= CLAIMS_PER_SESSION_MAX {
             return Err(Refusal::LimitReached(Limit::ClaimsPerSession));
         }

@@ -36,7 +36,7 @@ pub(super) fn run(
         caller.check_key(&step.target.key)?;
     }
     let resource_of = |step: &Step| Resource {
-        identity: caller.identity.clone(),
+        tenant: caller.tenant.clone(),
         key: step.target.key.clone(),
     };
     let lock_steps = || steps.iter().filter(|step| step.target.receipt.is_none());

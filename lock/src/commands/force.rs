@@ -122,6 +122,6 @@ fn authorized(
     };
     let (accounts, wall_ms) = (&mut t.state.accounts, t.state.wall_ms);
     let caller = accounts.caller(caller, Permission::Force, Some(&resource.key), wall_ms)?;
-    let (identity, key) = (caller.identity.clone(), resource.key);
-    Ok((Resource { identity, key }, Some(caller)))
+    let (tenant, key) = (caller.tenant.clone(), resource.key);
+    Ok((Resource { tenant, key }, Some(caller)))
 }

@@ -35,7 +35,7 @@ pub(super) fn add(t: &mut Transition<'_>, add: AddFreeze) -> Result<(), Refusal>
             record.sweep = Some(Sweep::Waiters(0));
         }
     });
-    t.state.note_freeze(&id.identity, LockChange::Frozen, view);
+    t.state.note_freeze(&id.tenant, LockChange::Frozen, view);
     Ok(())
 }
 
@@ -73,7 +73,7 @@ fn authorized(
         return Err(Refusal::Forbidden(Missing::Prefix));
     }
     let id = FreezeId {
-        identity: caller.identity,
+        tenant: caller.tenant,
         target: id.target,
     };
     Ok((id, caller.prefix.is_some()))

@@ -39,8 +39,8 @@ pub(crate) fn is_capped(
     if !caller.has_quota {
         return false;
     }
-    let count = state.requests.count_of(&caller.identity) as u128;
-    let max = state.accounts.request_records_max(&caller.identity);
+    let count = state.requests.count_of(&caller.tenant) as u128;
+    let max = state.accounts.request_records_max(&caller.tenant);
     let exists = |(resource, holder)| {
         let lock = state.locks.get(resource);
         lock.is_some_and(|lock| lock.grants.of(holder).is_some() || lock.queue.of(holder).is_some())
@@ -66,7 +66,7 @@ pub(super) fn look_up(
         return Ok(Lookup::New(None));
     };
     let now_ms = t.now_ms();
-    let scope = (&caller.identity, caller.prefix.as_ref());
+    let scope = (&caller.tenant, caller.prefix.as_ref());
     let is_capped = is_capped(t.state, caller, operation, claim);
     t.state
         .requests
@@ -90,9 +90,9 @@ pub(super) fn run_once(
     let key = request.keys.first();
     t.expire_due(request.caller, key, request.holder);
     let caller = authorize(t, request.caller, key, request.keys.set())?;
-    let identity = caller.identity.clone();
+    let tenant = caller.tenant.clone();
     let key = key.clone();
-    let mut resource = Resource { identity, key };
+    let mut resource = Resource { tenant, key };
     // A client that cancels a request for a pool may not know its member.
     if request.kind == OperationKind::Release
         && let Some(member) = t.state.granted_member(&resource, request.holder)

@@ -36,8 +36,8 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
             idempotency,
         } => match look_up(t, &caller, OperationKind::OpenSession, None, idempotency)? {
             Lookup::New(slot) => {
-                let identity = caller.identity.clone();
-                let session = Session::new(identity, command.caller, ttl_ms, description, now_ms);
+                let tenant = caller.tenant.clone();
+                let session = Session::new(tenant, command.caller, ttl_ms, description, now_ms);
                 let outcome = open(t, &caller, id, session)?;
                 if let Some(slot) = slot {
                     t.state
@@ -49,7 +49,7 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
             // A retry never opens a session, even after the original one has ended: the client would
             // mistake the new session for the one that held its locks.
             Lookup::Answered(Answer::SessionOpened(id)) => {
-                let original = t.state.sessions.usable(id, &caller.identity, now_ms)?;
+                let original = t.state.sessions.usable(id, &caller.tenant, now_ms)?;
                 let expires_in_ms = original.ends_ms - now_ms;
                 Ok(Outcome::SessionOpenedBefore { id, expires_in_ms })
             }
@@ -57,7 +57,7 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
             Lookup::Answered(_) | Lookup::Open(..) => Ok(Outcome::Stale),
         },
         SessionStep::KeepAlive => {
-            let session = t.state.sessions.usable(id, &caller.identity, now_ms);
+            let session = t.state.sessions.usable(id, &caller.tenant, now_ms);
             crate::mutant!(KeepAliveOfEndedSession: if session.is_err() { return Ok(opened(t, 1_000)) });
             let ttl_ms = session?.ttl_ms;
             crate::mutant!(KeepAliveNotApplied, one in 2: return Ok(opened(t, ttl_ms)));
@@ -70,7 +70,7 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
         SessionStep::Close => {
             t.state
                 .sessions
-                .live(id, &caller.identity, now_ms)
+                .live(id, &caller.tenant, now_ms)
                 .ok_or(NOT_FOUND)?;
             close(t, id, false);
             Ok(Outcome::Done)
@@ -81,7 +81,7 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
 /// Closes a session, identified by its public number. The caller must be an operator or an API key
 /// with the `force` permission.
 pub(super) fn force_close(t: &mut Transition<'_>, command: CloseSession) -> Result<(), Refusal> {
-    let mut identity = command.identity;
+    let mut tenant = command.tenant;
     if let Some(key) = command.caller {
         let accounts = &mut t.state.accounts;
         let wall_ms = t.state.wall_ms;
@@ -90,11 +90,11 @@ pub(super) fn force_close(t: &mut Transition<'_>, command: CloseSession) -> Resu
             // The session may hold any lock of the tenant.
             return Err(Refusal::Forbidden(Missing::Prefix));
         }
-        identity = caller.identity;
+        tenant = caller.tenant;
     }
     let sessions = &t.state.sessions;
-    let id = sessions.with_number(identity.clone(), command.number);
-    let id = id.filter(|id| sessions.live(*id, &identity, t.now_ms()).is_some());
+    let id = sessions.with_number(tenant.clone(), command.number);
+    let id = id.filter(|id| sessions.live(*id, &tenant, t.now_ms()).is_some());
     close(t, id.ok_or(NOT_FOUND)?, true);
     Ok(())
 }
@@ -118,7 +118,7 @@ fn open(
     let sessions = &t.state.sessions;
     let now_ms = t.now_ms();
     // A duplicate of the command finds its session open.
-    if let Some(existing) = sessions.live(id, &session.identity, now_ms) {
+    if let Some(existing) = sessions.live(id, &session.tenant, now_ms) {
         let expires_in_ms = existing.ends_ms - now_ms;
         return Ok(opened(t, expires_in_ms));
     }

@@ -102,7 +102,7 @@ pub enum Action {
         /// The hash of the API key.
         hash: KeyHash,
         /// The tenant (lock namespace) that the API key can access.
-        identity: TenantId,
+        tenant: TenantId,
     },
     /// Creates a licence.
     CreateLicence(CreateLicence),
@@ -406,7 +406,7 @@ pub struct CreateLicence {
     /// The licence's display name. Need not be unique.
     pub name: LicenceName,
     /// The tenant (lock namespace) of the licence's API keys. Licences may share one.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The hash of the licence key.
     pub key: KeyHash,
     /// The quota in acquire attempts per period, up to [`crate::limits::ALLOWANCE_MAX`]; `None` is

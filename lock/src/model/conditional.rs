@@ -55,7 +55,7 @@ impl Step {
 /// A receipt is a short value that records a change of a lock, so that a client can recognise a
 /// command that it has sent twice. It has no fencing token, history or queue, and neither a quota
 /// nor a freeze applies to it. It lasts at most [`crate::limits::RECEIPT_MS_MAX`], and beyond
-/// [`crate::limits::RECEIPTS_PER_IDENTITY_MAX`] the tenant's receipt that expires first is dropped.
+/// [`crate::limits::RECEIPTS_PER_TENANT_MAX`] the tenant's receipt that expires first is dropped.
 /// A new receipt also drops that one if it has expired. Beyond [`crate::limits::RECEIPTS_MAX`], the
 /// tenant that has the most receipts loses its first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

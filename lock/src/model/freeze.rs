@@ -49,7 +49,7 @@ impl FreezeTarget {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FreezeId {
     /// The tenant (lock namespace) whose keys are frozen.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The frozen keys.
     pub target: FreezeTarget,
 }

@@ -108,7 +108,7 @@ impl Resource {
     #[must_use]
     pub fn with_key(&self, key: &Key) -> Self {
         Self {
-            identity: self.identity.clone(),
+            tenant: self.tenant.clone(),
             key: key.clone(),
         }
     }

@@ -160,7 +160,7 @@ pub(crate) struct DeletedKey {
 pub struct Licence {
     pub(crate) name: LicenceName,
     /// The tenant (lock namespace) of the licence's API keys. Licences may share one.
-    pub(crate) identity: TenantId,
+    pub(crate) tenant: TenantId,
     /// The hash of the licence key, or `None` for a built-in licence, which has no licence key. API
     /// keys that are set in the node configuration belong to a built-in licence.
     pub(crate) key: Option<KeyHash>,
@@ -242,7 +242,7 @@ pub struct LicenceView {
     /// The licence's display name. Need not be unique.
     pub name: LicenceName,
     /// The tenant (lock namespace) that the licence's API keys can access.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The quota in acquire attempts per period; `None` is unlimited.
     pub limit: Option<u64>,
     /// The interval at which the quota resets.
@@ -286,7 +286,7 @@ pub struct FoundKey {
     /// The licence that the API key belongs to.
     pub licence: LicenceId,
     /// The tenant (lock namespace) that the API key can access.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The status of the API key's licence.
     pub status: LicenceStatus,
     /// The key's restrictions, if it has any.

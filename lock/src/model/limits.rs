@@ -1,7 +1,7 @@
 //! The limits of the lock table. They apply to the whole cluster.
 
 /// Maximum bytes in the id of a tenant.
-pub const IDENTITY_BYTES_MAX: usize = 64;
+pub const TENANT_BYTES_MAX: usize = 64;
 /// Maximum bytes in a lock key.
 pub const KEY_BYTES_MAX: usize = 512;
 /// Maximum keys that one request locks together.
@@ -37,7 +37,7 @@ pub const IDEMPOTENCY_KEYS_MAX: usize = 1_048_576;
 /// Maximum clients that use sequence numbers, in total.
 pub const CLIENTS_MAX: usize = 4_194_304;
 /// Maximum clients that use sequence numbers, per tenant.
-pub const CLIENTS_PER_IDENTITY_MAX: usize = 1_048_576;
+pub const CLIENTS_PER_TENANT_MAX: usize = 1_048_576;
 /// Retention of a client's record after its last operation, in ms.
 pub const CLIENT_SILENCE_MS: u64 = 60_000;
 /// Maximum time from the arrival of a client's first request until it is applied, in ms.
@@ -66,7 +66,7 @@ pub const OPEN_OPERATIONS_MAX: u64 = 65_536;
 /// Maximum waiters in the queue of one lock.
 pub const WAITERS_PER_RESOURCE_MAX: usize = 10_000;
 /// Maximum waiters per tenant, across all its locks.
-pub const WAITERS_PER_IDENTITY_MAX: usize = 131_072;
+pub const WAITERS_PER_TENANT_MAX: usize = 131_072;
 /// Maximum waiters in total. A multi-key waiter counts once for each key.
 pub const WAITERS_MAX: usize = 262_144;
 /// Maximum bytes of memory for all grants and waiters: 2 GiB. Each grant or waiter is counted as
@@ -94,7 +94,7 @@ pub const SESSION_MS_MIN: u64 = 1_000;
 /// Maximum sessions in total.
 pub const SESSIONS_MAX: usize = 131_072;
 /// Maximum sessions per tenant.
-pub const SESSIONS_PER_IDENTITY_MAX: usize = 16_384;
+pub const SESSIONS_PER_TENANT_MAX: usize = 16_384;
 /// Maximum bytes in the owners and metadata of all sessions.
 pub const SESSION_TEXT_BYTES_MAX: usize = 32 << 20;
 /// Maximum locks that one session holds or waits for.
@@ -107,15 +107,15 @@ pub const PINNED_LIMIT_MS: u64 = 86_400_000;
 /// Maximum semaphore limit overrides (set by an administrative request) in total.
 pub const PINNED_LIMITS_MAX: usize = 131_072;
 /// Maximum semaphore limit overrides (set by an administrative request) per tenant.
-pub const PINNED_LIMITS_PER_IDENTITY_MAX: usize = 16_384;
+pub const PINNED_LIMITS_PER_TENANT_MAX: usize = 16_384;
 /// Maximum duration of a freeze that has an end, in ms (366 days).
 pub const FREEZE_MS_MAX: u64 = LONG_LEASE_MS_MAX;
 /// Maximum freezes in total. An ended freeze counts until its queues have been swept.
 pub const FREEZES_MAX: usize = 16_384;
 /// Maximum freezes per tenant.
-pub const FREEZES_PER_IDENTITY_MAX: usize = 1_024;
+pub const FREEZES_PER_TENANT_MAX: usize = 1_024;
 /// Maximum freezes of prefixes per tenant. Each of its grants is compared with all of them.
-pub const PREFIX_FREEZES_PER_IDENTITY_MAX: usize = 128;
+pub const PREFIX_FREEZES_PER_TENANT_MAX: usize = 128;
 /// Maximum holders of a shared lock or semaphore. Further requests wait even if permits are free.
 /// This bounds the work when all holders expire at once.
 pub const HOLDERS_PER_RESOURCE_MAX: usize = 2_048;
@@ -128,7 +128,7 @@ pub const MAX_HOLD_LEASES: u64 = 10;
 /// Applies if [`MAX_HOLD_LEASES`] would give a shorter limit.
 pub const MAX_HOLD_MS_MIN: u64 = 60_000;
 /// Maximum locks held per tenant.
-pub const LOCKS_PER_IDENTITY_MAX: usize = 2_097_152;
+pub const LOCKS_PER_TENANT_MAX: usize = 2_097_152;
 /// Maximum locks held in total. The memory of a node is sized for this.
 pub const LOCKS_MAX: usize = 4_194_304;
 /// Maximum open HTTP requests that wait for the result of one queue entry.
@@ -186,13 +186,13 @@ pub const RECEIPT_MS_MAX: u64 = 600_000;
 /// Maximum receipts in total. At the limit, the tenant that has the most loses one.
 pub const RECEIPTS_MAX: usize = 65_536;
 /// Maximum receipts per tenant. Redisson deletes a receipt once it has the reply to its unlock.
-pub const RECEIPTS_PER_IDENTITY_MAX: usize = 16_384;
+pub const RECEIPTS_PER_TENANT_MAX: usize = 16_384;
 /// Bytes of memory overhead counted for each holder's or waiter's owner label and metadata.
 pub const DESCRIPTION_OVERHEAD_BYTES: usize = 128;
 /// Maximum bytes in the owner labels and metadata of all holders and waiters: 256 MiB.
 pub const DESCRIPTION_BYTES_MAX: usize = 256 << 20;
 /// Maximum bytes in the owner labels and metadata of one tenant: 64 MiB.
-pub const DESCRIPTION_BYTES_PER_IDENTITY_MAX: usize = 64 << 20;
+pub const DESCRIPTION_BYTES_PER_TENANT_MAX: usize = 64 << 20;
 /// Maximum bytes in the reason of a forced release or a freeze.
 pub const REASON_BYTES_MAX: usize = 256;
 /// Maximum bytes in the message of a job's outcome.
@@ -202,7 +202,7 @@ pub const FORCED_RELEASE_MS: u64 = 600_000;
 /// Maximum forced releases that are stored so that they can be reported to the former holders.
 pub const FORCED_RELEASES_MAX: usize = 16_384;
 /// Maximum forced-release records per tenant, so that no tenant can evict all others' records.
-pub const FORCED_RELEASES_PER_IDENTITY_MAX: usize = 4_096;
+pub const FORCED_RELEASES_PER_TENANT_MAX: usize = 4_096;
 /// Maximum forced-release records per lock.
 pub const FORCED_RELEASES_PER_LOCK_MAX: usize = 16;
 /// Maximum logouts from the console that are stored for one tenant, or for all operators.

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::collections::{HashKey, ShardKey};
 use crate::limits::{
-    AUDIT_TEXT_BYTES_MAX, IDENTITY_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX,
-    LICENCE_NAME_BYTES_MAX, METADATA_BYTES_MAX, OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX,
-    REASON_BYTES_MAX,
+    AUDIT_TEXT_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX, LICENCE_NAME_BYTES_MAX,
+    METADATA_BYTES_MAX, OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX, REASON_BYTES_MAX,
+    TENANT_BYTES_MAX,
 };
 
 mod error;
@@ -90,8 +90,8 @@ macro_rules! name {
 name!(
     /// The id of a tenant, which has its own namespace of locks: `[A-Za-z0-9_-]{1,64}`.
     TenantId,
-    Identity,
-    |text| (1..=IDENTITY_BYTES_MAX).contains(&text.len())
+    Tenant,
+    |text| (1..=TENANT_BYTES_MAX).contains(&text.len())
         && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
 );
 name!(
@@ -183,16 +183,16 @@ impl FromStr for NodeName {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resource {
     /// The tenant (lock namespace) that owns the lock.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The lock's key within the tenant.
     pub key: Key,
 }
 
 impl Resource {
     /// Returns a placeholder with an empty key, for events that concern a tenant but no lock.
-    pub fn of_identity(identity: TenantId) -> Self {
+    pub fn of_tenant(tenant: TenantId) -> Self {
         Self {
-            identity,
+            tenant,
             key: Key(ArcStr::new()),
         }
     }
@@ -200,6 +200,6 @@ impl Resource {
 
 impl ShardKey for Resource {
     fn shard_hash(&self, key: HashKey) -> u64 {
-        key.hash([self.identity.as_str(), self.key.as_str()].map(str::as_bytes))
+        key.hash([self.tenant.as_str(), self.key.as_str()].map(str::as_bytes))
     }
 }

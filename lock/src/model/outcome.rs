@@ -335,10 +335,10 @@ pub struct CurrentGrant {
 pub enum Limit {
     /// The lock has too many waiters: [`crate::limits::WAITERS_PER_RESOURCE_MAX`].
     WaitersPerResource,
-    /// The tenant has too many waiters: [`crate::limits::WAITERS_PER_IDENTITY_MAX`].
-    WaitersPerIdentity,
-    /// The tenant holds too many locks: [`crate::limits::LOCKS_PER_IDENTITY_MAX`].
-    LocksPerIdentity,
+    /// The tenant has too many waiters: [`crate::limits::WAITERS_PER_TENANT_MAX`].
+    WaitersPerTenant,
+    /// The tenant holds too many locks: [`crate::limits::LOCKS_PER_TENANT_MAX`].
+    LocksPerTenant,
     /// The cluster holds too many locks: [`crate::limits::LOCKS_MAX`].
     Locks,
     /// Too many requests share a queue entry: [`crate::limits::ATTACHMENTS_PER_WAITER_MAX`].
@@ -358,22 +358,22 @@ pub enum Limit {
     /// A waiter has too many idempotency keys: [`crate::limits::IDEMPOTENCY_KEYS_PER_WAITER_MAX`].
     IdempotencyKeysPerWaiter,
     /// Too many clients use sequence numbers, in the cluster or in one tenant:
-    /// [`crate::limits::CLIENTS_MAX`] and [`crate::limits::CLIENTS_PER_IDENTITY_MAX`].
+    /// [`crate::limits::CLIENTS_MAX`] and [`crate::limits::CLIENTS_PER_TENANT_MAX`].
     Clients,
     /// A limit on the operations stored for deduplication was reached:
     /// [`crate::limits::CLIENT_OPERATIONS_MAX`], [`crate::limits::CLIENT_WAITS_MAX`] or
     /// [`crate::limits::CLIENT_OPERATIONS_IN_ALL_MAX`].
     ClientOperations,
     /// Owner labels and metadata use too much memory: [`crate::limits::DESCRIPTION_BYTES_MAX`] and
-    /// [`crate::limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX`].
+    /// [`crate::limits::DESCRIPTION_BYTES_PER_TENANT_MAX`].
     Descriptions,
     /// A session limit was reached: [`crate::limits::SESSIONS_MAX`],
-    /// [`crate::limits::SESSIONS_PER_IDENTITY_MAX`] or [`crate::limits::SESSION_TEXT_BYTES_MAX`].
+    /// [`crate::limits::SESSIONS_PER_TENANT_MAX`] or [`crate::limits::SESSION_TEXT_BYTES_MAX`].
     Sessions,
     /// The session holds or waits for too many locks: [`crate::limits::CLAIMS_PER_SESSION_MAX`].
     ClaimsPerSession,
     /// The cluster or the tenant has too many semaphore limit overrides:
-    /// [`crate::limits::PINNED_LIMITS_MAX`] and [`crate::limits::PINNED_LIMITS_PER_IDENTITY_MAX`].
+    /// [`crate::limits::PINNED_LIMITS_MAX`] and [`crate::limits::PINNED_LIMITS_PER_TENANT_MAX`].
     PinnedLimits,
     /// The tenant has used its share of the cluster's waiter limit, [`crate::limits::WAITERS_MAX`].
     Waiters,
@@ -393,8 +393,8 @@ pub enum Limit {
     /// large.
     TrustRules,
     /// A limit on freezes was reached: [`crate::limits::FREEZES_MAX`],
-    /// [`crate::limits::FREEZES_PER_IDENTITY_MAX`] or
-    /// [`crate::limits::PREFIX_FREEZES_PER_IDENTITY_MAX`].
+    /// [`crate::limits::FREEZES_PER_TENANT_MAX`] or
+    /// [`crate::limits::PREFIX_FREEZES_PER_TENANT_MAX`].
     Freezes,
 }
 

@@ -113,7 +113,7 @@ pub struct IdempotencyId {
     /// this field usually differs.
     pub digest: KeyDigest,
     /// The tenant that owns the API key.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The operation that the key was sent with.
     pub operation: OperationKind,
 }
@@ -122,7 +122,7 @@ impl ShardKey for IdempotencyId {
     fn shard_hash(&self, key: HashKey) -> u64 {
         // The digest is hashed again: a client can search for digests that begin alike. The
         // operation kind is not hashed: it has only four values, so few ids collide.
-        key.hash([self.identity.as_str().as_bytes(), &self.digest.0])
+        key.hash([self.tenant.as_str().as_bytes(), &self.digest.0])
     }
 }
 
@@ -133,12 +133,12 @@ pub struct ClientKey {
     /// differs.
     pub client: ClientId,
     /// The tenant that owns the API key.
-    pub identity: TenantId,
+    pub tenant: TenantId,
 }
 
 impl ShardKey for ClientKey {
     fn shard_hash(&self, key: HashKey) -> u64 {
-        key.hash([self.identity.as_str().as_bytes(), &self.client.0])
+        key.hash([self.tenant.as_str().as_bytes(), &self.client.0])
     }
 }
 

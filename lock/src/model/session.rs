@@ -45,7 +45,7 @@ pub struct CloseSession {
     /// not be restricted to a prefix, and can close only its own tenant's sessions.
     pub caller: Option<KeyId>,
     /// The tenant that owns the session.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The session's public number: see [`crate::view::SessionView::number`].
     pub number: u64,
 }
@@ -53,7 +53,7 @@ pub struct CloseSession {
 /// The replicated state of a client session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    pub(crate) identity: TenantId,
+    pub(crate) tenant: TenantId,
     /// The public number that listings show instead of the secret id.
     pub(crate) number: u64,
     pub(crate) api_key: KeyId,
@@ -72,7 +72,7 @@ pub struct Session {
 impl Session {
     /// Returns a new session. Its number is assigned when it is stored.
     pub(crate) fn new(
-        identity: TenantId,
+        tenant: TenantId,
         api_key: KeyId,
         ttl_ms: u64,
         description: Description,
@@ -80,7 +80,7 @@ impl Session {
     ) -> Self {
         let ttl_ms = ttl_ms.clamp(SESSION_MS_MIN, LEASE_MS_MAX);
         Self {
-            identity,
+            tenant,
             number: 0,
             api_key,
             opened_ms: now_ms,

@@ -153,7 +153,7 @@ pub struct LocksPage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionView {
     /// The tenant that owns the session.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The public number: unique in the cluster, and higher for a later session.
     pub number: u64,
     /// The API key that opened the session.

@@ -45,7 +45,7 @@ pub(crate) struct Accounts {
 
 pub(crate) struct Caller {
     pub(crate) licence: LicenceId,
-    pub(crate) identity: TenantId,
+    pub(crate) tenant: TenantId,
     /// The prefix that every lock key of this API key must have, if any.
     pub(crate) prefix: Option<Key>,
     pub(crate) has_quota: bool,
@@ -162,7 +162,7 @@ impl Accounts {
         }
         let caller = Caller {
             licence: known.licence,
-            identity: licence.identity.clone(),
+            tenant: licence.tenant.clone(),
             prefix,
             has_quota: licence.limit.is_some(),
             allows_long_leases: permissions.allow(Permission::LongLease),
@@ -193,15 +193,15 @@ impl Accounts {
         Ok(caller)
     }
 
-    pub(crate) fn identity_of(&self, key: KeyId) -> Option<&TenantId> {
+    pub(crate) fn tenant_of(&self, key: KeyId) -> Option<&TenantId> {
         let known = self.index.keys.get(&key)?;
         let licence = self.licences.get(&known.licence)?;
-        Some(&licence.identity)
+        Some(&licence.tenant)
     }
 
     /// Returns the number of deduplication records that the quotas of a tenant allow.
-    pub(crate) fn request_records_max(&self, identity: &TenantId) -> u128 {
-        let attempts = self.index.allowances.get(identity).copied().unwrap_or(0);
+    pub(crate) fn request_records_max(&self, tenant: &TenantId) -> u128 {
+        let attempts = self.index.allowances.get(tenant).copied().unwrap_or(0);
         u128::from(REQUEST_RECORDS_MIN) + attempts * u128::from(REQUEST_RECORDS_PER_ATTEMPT)
     }
 
@@ -243,7 +243,7 @@ impl Accounts {
         Some(FoundKey {
             id: key.id,
             licence: key.licence,
-            identity: licence.identity.clone(),
+            tenant: licence.tenant.clone(),
             status: licence.status(wall_ms),
             terms: self.key_terms.get(&key.id).cloned(),
         })
@@ -276,11 +276,11 @@ impl Accounts {
 
     /// Returns `true` if an API key from the node configuration would be refused, because the key
     /// was deleted or the tenant's built-in licence is revoked or expired.
-    pub(crate) fn is_refused(&self, hash: &KeyHash, identity: &TenantId, wall_ms: u64) -> bool {
+    pub(crate) fn is_refused(&self, hash: &KeyHash, tenant: &TenantId, wall_ms: u64) -> bool {
         if self.index.deleted.contains(hash) {
             return true;
         }
-        let id = self.index.built_in.get(identity);
+        let id = self.index.built_in.get(tenant);
         let licence = id.and_then(|id| self.licences.get(id));
         licence.is_some_and(|licence| !licence.status(wall_ms).is_active())
     }
@@ -291,7 +291,7 @@ impl Accounts {
         Some(LicenceView {
             id,
             name: licence.name.clone(),
-            identity: licence.identity.clone(),
+            tenant: licence.tenant.clone(),
             limit: licence.limit,
             period: licence.period,
             expires_ms: licence.expires_ms,

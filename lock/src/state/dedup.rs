@@ -33,15 +33,15 @@ impl Requests {
     }
 
     /// Returns the number of a tenant's idempotency keys, clients, and operations of clients.
-    pub(crate) fn count_of(&self, identity: &TenantId) -> usize {
-        self.keys.count_of(identity) + self.clients.count_of(identity)
+    pub(crate) fn count_of(&self, tenant: &TenantId) -> usize {
+        self.keys.count_of(tenant) + self.clients.count_of(tenant)
     }
 
-    /// Looks up a request that was sent with an API key of this `identity` and `prefix`. If
+    /// Looks up a request that was sent with an API key of this `tenant` and `prefix`. If
     /// `is_capped`, a request that needs a new record is refused.
     pub(crate) fn look_up(
         &mut self,
-        (identity, prefix): (&TenantId, Option<&Key>),
+        (tenant, prefix): (&TenantId, Option<&Key>),
         operation: OperationKind,
         request: Idempotency,
         is_capped: bool,
@@ -50,7 +50,7 @@ impl Requests {
         match request.name {
             RequestName::Key(key) => {
                 let id = IdempotencyId {
-                    identity: identity.clone(),
+                    tenant: tenant.clone(),
                     operation,
                     digest: KeyDigest::of(&key, prefix),
                 };
@@ -59,7 +59,7 @@ impl Requests {
             }
             RequestName::Client(operation) => {
                 let clients = &mut self.clients;
-                clients.look_up(identity, &operation, request.fingerprint, is_capped, now_ms)
+                clients.look_up(tenant, &operation, request.fingerprint, is_capped, now_ms)
             }
         }
     }
@@ -68,7 +68,7 @@ impl Requests {
     /// `during_ms`, and have room for it.
     pub(crate) fn is_new(
         &self,
-        (identity, prefix): (&TenantId, Option<&Key>),
+        (tenant, prefix): (&TenantId, Option<&Key>),
         operation: OperationKind,
         request: &Idempotency,
         during_ms: Range<u64>,
@@ -76,7 +76,7 @@ impl Requests {
         match &request.name {
             RequestName::Key(key) => {
                 let id = IdempotencyId {
-                    identity: identity.clone(),
+                    tenant: tenant.clone(),
                     operation,
                     digest: KeyDigest::of(key, prefix),
                 };
@@ -85,9 +85,7 @@ impl Requests {
                     .look_up(id, request.fingerprint, false, during_ms.start);
                 matches!(found, Ok(Lookup::New(_)))
             }
-            RequestName::Client(operation) => {
-                self.clients.is_new(identity, operation, during_ms.end)
-            }
+            RequestName::Client(operation) => self.clients.is_new(tenant, operation, during_ms.end),
         }
     }
 
@@ -254,17 +252,17 @@ enum At {
 
 impl At {
     fn of(resource: &Resource, id: &RequestId) -> Self {
-        let identity = resource.identity.clone();
+        let tenant = resource.tenant.clone();
         let operation = OperationKind::Acquire;
         match id {
             RequestId::Digest(digest) => Self::Key(IdempotencyId {
                 digest: *digest,
-                identity,
+                tenant,
                 operation,
             }),
             RequestId::Client(client, sequence) => {
                 let client = ClientKey {
-                    identity,
+                    tenant,
                     client: *client,
                 };
                 Self::Client(client, (*sequence).into())

@@ -10,7 +10,7 @@ use crate::collections::FairQueue;
 use crate::ensure::ensure;
 use crate::freeze::{FreezeId, FreezeRecord, FreezeTarget, Sweep};
 use crate::limits::{
-    FREEZES_MAX, FREEZES_PER_IDENTITY_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_IDENTITY_MAX,
+    FREEZES_MAX, FREEZES_PER_TENANT_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_TENANT_MAX,
 };
 use crate::names::{Resource, TenantId};
 
@@ -54,8 +54,8 @@ impl Freezes {
 
     /// Returns `true` if the tenant has a freeze or a sweep.
     #[inline]
-    pub(crate) fn has_any(&self, identity: &TenantId) -> bool {
-        !self.is_empty() && self.usage.own(identity) > 0
+    pub(crate) fn has_any(&self, tenant: &TenantId) -> bool {
+        !self.is_empty() && self.usage.own(tenant) > 0
     }
 
     #[inline]
@@ -63,34 +63,34 @@ impl Freezes {
         Some(self.ends.first(None)?.1)
     }
 
-    pub(crate) fn of_tenant(&self, identity: &TenantId) -> impl Iterator<Item = Entry<'_>> {
+    pub(crate) fn of_tenant(&self, tenant: &TenantId) -> impl Iterator<Item = Entry<'_>> {
         let first = FreezeId {
-            identity: identity.clone(),
+            tenant: tenant.clone(),
             target: FreezeTarget::All,
         };
         let records = self.records.range(first..);
-        records.take_while(move |(id, _)| id.identity == *identity)
+        records.take_while(move |(id, _)| id.tenant == *tenant)
     }
 
-    fn prefixes(&self, identity: &TenantId) -> impl Iterator<Item = Entry<'_>> {
-        self.of_tenant(identity)
+    fn prefixes(&self, tenant: &TenantId) -> impl Iterator<Item = Entry<'_>> {
+        self.of_tenant(tenant)
             .take_while(|(id, _)| id.target.is_prefix())
     }
 
     /// Returns the records whose targets include a lock, in the order of their ids.
     pub(crate) fn covering(&self, resource: &Resource) -> impl Iterator<Item = Entry<'_>> {
         let own = self.records.get_key_value(&FreezeId {
-            identity: resource.identity.clone(),
+            tenant: resource.tenant.clone(),
             target: FreezeTarget::Key(resource.key.clone()),
         });
-        self.prefixes(&resource.identity)
+        self.prefixes(&resource.tenant)
             .filter(|(id, _)| id.target.covers(resource.key.as_str()))
             .chain(own)
     }
 
     #[inline]
     pub(crate) fn is_frozen(&self, resource: &Resource) -> bool {
-        self.has_any(&resource.identity) && self.has_freeze_over(resource)
+        self.has_any(&resource.tenant) && self.has_freeze_over(resource)
     }
 
     #[inline(never)]
@@ -102,13 +102,13 @@ impl Freezes {
     /// Returns `true` if the limits allow a record for this target. A caller that is confined to a
     /// prefix gets only half of the tenant's limits, so that it cannot prevent a wider freeze.
     pub(crate) fn has_room_for(&self, id: &FreezeId, is_confined: bool) -> bool {
-        let identity = &id.identity;
+        let tenant = &id.tenant;
         let share = |limit: usize| if is_confined { limit / 2 } else { limit };
         let has_room_for_prefix =
-            || self.prefixes(identity).count() < share(PREFIX_FREEZES_PER_IDENTITY_MAX);
+            || self.prefixes(tenant).count() < share(PREFIX_FREEZES_PER_TENANT_MAX);
         self.records.contains_key(id)
-            || self.usage.own(identity) < share(FREEZES_PER_IDENTITY_MAX)
-                && self.usage.has_room(identity, 1, FREEZES_MAX)
+            || self.usage.own(tenant) < share(FREEZES_PER_TENANT_MAX)
+                && self.usage.has_room(tenant, 1, FREEZES_MAX)
                 && (!id.target.is_prefix() || has_room_for_prefix())
     }
 
@@ -133,22 +133,22 @@ impl Freezes {
         changed
     }
 
-    fn index(&mut self, FreezeId { identity, target }: &FreezeId, record: &FreezeRecord) {
-        self.usage.change(identity, 0, 1);
+    fn index(&mut self, FreezeId { tenant, target }: &FreezeId, record: &FreezeRecord) {
+        self.usage.change(tenant, 0, 1);
         if let Some(end_ms) = end_ms(record) {
-            self.ends.insert(identity, end_ms, target.clone());
+            self.ends.insert(tenant, end_ms, target.clone());
         }
         if record.sweep.is_some() {
-            self.sweeps.insert(identity, 0, target.clone());
+            self.sweeps.insert(tenant, 0, target.clone());
         }
     }
 
-    fn unindex(&mut self, FreezeId { identity, target }: &FreezeId, record: &FreezeRecord) {
-        self.usage.change(identity, 1, 0);
+    fn unindex(&mut self, FreezeId { tenant, target }: &FreezeId, record: &FreezeRecord) {
+        self.usage.change(tenant, 1, 0);
         if let Some(end_ms) = end_ms(record) {
-            self.ends.remove(identity, end_ms, target.clone());
+            self.ends.remove(tenant, end_ms, target.clone());
         }
-        self.sweeps.remove(identity, 0, target.clone());
+        self.sweeps.remove(tenant, 0, target.clone());
     }
 
     /// Returns `true` if a freeze covers a lock, or a sweep has yet to reach it.
@@ -161,12 +161,12 @@ impl Freezes {
     }
 
     /// Returns `true` if a sweep has yet to reach a waiter of this tenant.
-    pub(crate) fn will_sweep(&self, identity: &TenantId, waiter: &Waiter) -> bool {
+    pub(crate) fn will_sweep(&self, tenant: &TenantId, waiter: &Waiter) -> bool {
         let is_ahead =
             |sweep: &Sweep| matches!(sweep, Sweep::Waiters(after) if *after < waiter.ticket);
         waiter.granted_keys().is_some()
             && self
-                .of_tenant(identity)
+                .of_tenant(tenant)
                 .any(|(_, record)| record.sweep.as_ref().is_some_and(is_ahead))
     }
 
@@ -177,7 +177,7 @@ impl Freezes {
 
     pub(crate) fn check(&self) -> Result<(), String> {
         ensure!(
-            self.records.len() <= FREEZES_MAX && self.usage.largest() <= FREEZES_PER_IDENTITY_MAX,
+            self.records.len() <= FREEZES_MAX && self.usage.largest() <= FREEZES_PER_TENANT_MAX,
             "there are too many freezes"
         );
         for record in self.records.values() {

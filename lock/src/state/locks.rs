@@ -354,7 +354,7 @@ impl Locks {
                 (sessions[1], usage[1]) = (lock.contended_session(), Usage::of(lock, resource));
                 ((changed, before, after, stored.clone()), !lock.is_empty())
             });
-        (self.index.usages).change(&resource.identity, usage[0], usage[1]);
+        (self.index.usages).change(&resource.tenant, usage[0], usage[1]);
         if sessions[0] != sessions[1] {
             self.note_contention(&stored, sessions);
         }

@@ -11,7 +11,7 @@ use super::changed::Changed;
 use crate::collections::{CowMap, HashKey, ShardKey};
 use crate::conditional::{Effect, ReceiptId, TargetState};
 use crate::ensure::ensure;
-use crate::limits::{RECEIPT_BYTES_MAX, RECEIPT_MS_MAX, RECEIPTS_MAX, RECEIPTS_PER_IDENTITY_MAX};
+use crate::limits::{RECEIPT_BYTES_MAX, RECEIPT_MS_MAX, RECEIPTS_MAX, RECEIPTS_PER_TENANT_MAX};
 use crate::names::{LockValue, Resource, TenantId};
 
 /// The key of a receipt.
@@ -59,7 +59,7 @@ impl Receipts {
     pub(crate) fn restore(records: CowMap<ReceiptKey, Receipt>) -> Self {
         let mut ends = BTreeMap::<_, Ends>::new();
         for (key, receipt) in records.iter() {
-            let own = ends.entry(key.resource.identity.clone()).or_default();
+            let own = ends.entry(key.resource.tenant.clone()).or_default();
             own.insert((receipt.expires_at_ms, key.clone()));
         }
         let sizes = ends.iter().map(|(tenant, own)| (own.len(), tenant.clone()));
@@ -93,7 +93,7 @@ impl Receipts {
             Effect::Read | Effect::Prolong { .. } => {}
             Effect::Create { value, lease_ms } => {
                 self.remove(&key);
-                self.make_room(&key.resource.identity, now_ms);
+                self.make_room(&key.resource.tenant, now_ms);
                 let receipt = Receipt {
                     value: value.clone(),
                     expires_at_ms: expiry_ms(*lease_ms),
@@ -117,8 +117,7 @@ impl Receipts {
     /// the table is still full, removes the first receipt of the tenant that has the most.
     fn make_room(&mut self, tenant: &TenantId, now_ms: u64) {
         let is_due = |own: &Ends| {
-            own.len() >= RECEIPTS_PER_IDENTITY_MAX
-                || own.first().is_some_and(|(ms, _)| *ms < now_ms)
+            own.len() >= RECEIPTS_PER_TENANT_MAX || own.first().is_some_and(|(ms, _)| *ms < now_ms)
         };
         if self.ends.get(tenant).is_some_and(is_due) {
             self.remove_first(tenant);
@@ -138,7 +137,7 @@ impl Receipts {
 
     fn insert(&mut self, key: ReceiptKey, receipt: Receipt) {
         let end = (receipt.expires_at_ms, key.clone());
-        self.change_ends(&key.resource.identity, |own| own.insert(end));
+        self.change_ends(&key.resource.tenant, |own| own.insert(end));
         self.records.insert(key.clone(), receipt);
         self.changed.added(key);
     }
@@ -146,7 +145,7 @@ impl Receipts {
     fn remove(&mut self, key: &ReceiptKey) -> Option<Receipt> {
         let receipt = self.records.remove(key)?;
         let end = (receipt.expires_at_ms, key.clone());
-        self.change_ends(&key.resource.identity, |own| own.remove(&end));
+        self.change_ends(&key.resource.tenant, |own| own.remove(&end));
         self.changed.dropped(key.clone());
         Some(receipt)
     }
@@ -170,7 +169,7 @@ impl Receipts {
     pub(crate) fn check(&self) -> Result<(), String> {
         let largest = self.sizes.last().map_or(0, |(size, _)| *size);
         ensure!(
-            self.records.len() <= RECEIPTS_MAX && largest <= RECEIPTS_PER_IDENTITY_MAX,
+            self.records.len() <= RECEIPTS_MAX && largest <= RECEIPTS_PER_TENANT_MAX,
             "too many receipts are stored"
         );
         let mut receipts = self.records.iter();

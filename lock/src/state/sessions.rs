@@ -15,7 +15,7 @@ use crate::collections::{CowMap, FairQueue, HashKey};
 use crate::ensure::ensure;
 use crate::ids::{KeyId, SessionId};
 use crate::limits::{
-    CLAIMS_PER_SESSION_MAX, SESSION_TEXT_BYTES_MAX, SESSIONS_MAX, SESSIONS_PER_IDENTITY_MAX,
+    CLAIMS_PER_SESSION_MAX, SESSION_TEXT_BYTES_MAX, SESSIONS_MAX, SESSIONS_PER_TENANT_MAX,
 };
 use crate::names::{Resource, TenantId};
 use crate::outcome::{Limit, Refusal};
@@ -40,7 +40,7 @@ pub(crate) struct Index {
     pub(crate) urgent: FairQueue<TenantId, SessionId>,
     by_number: BTreeMap<(TenantId, u64), SessionId>,
     claims: BTreeMap<SessionId, Claims>,
-    of_identity: TenantUsage,
+    of_tenant: TenantUsage,
     of_api_key: TenantUsage<KeyId>,
     text_bytes: TenantUsage,
 }
@@ -53,29 +53,29 @@ impl Index {
     fn add(&mut self, id: SessionId, session: &Session) {
         self.count(session, 0, 1);
         self.by_number
-            .insert((session.identity.clone(), session.number), id);
+            .insert((session.tenant.clone(), session.number), id);
         self.schedule(id, session);
     }
 
     fn schedule(&mut self, id: SessionId, session: &Session) {
-        self.ends.insert(&session.identity, last_ms(session), id);
+        self.ends.insert(&session.tenant, last_ms(session), id);
         if self.claims.get(&id).is_some_and(Claims::are_urgent) {
-            self.urgent.insert(&session.identity, last_ms(session), id);
+            self.urgent.insert(&session.tenant, last_ms(session), id);
         }
     }
 
     fn unschedule(&mut self, id: SessionId, session: &Session) {
-        self.ends.remove(&session.identity, last_ms(session), id);
-        self.urgent.remove(&session.identity, last_ms(session), id);
+        self.ends.remove(&session.tenant, last_ms(session), id);
+        self.urgent.remove(&session.tenant, last_ms(session), id);
     }
 
     fn count(&mut self, session: &Session, removed: usize, added: usize) {
-        let identity = &session.identity;
+        let tenant = &session.tenant;
         let bytes = session.description.text_bytes();
-        self.of_identity.change(identity, removed, added);
+        self.of_tenant.change(tenant, removed, added);
         self.of_api_key.change(&session.api_key, removed, added);
         self.text_bytes
-            .change(identity, removed * bytes, added * bytes);
+            .change(tenant, removed * bytes, added * bytes);
     }
 }
 
@@ -112,25 +112,25 @@ impl Sessions {
     }
 
     /// Returns a session of this tenant that has neither expired nor been closed.
-    pub(crate) fn live(&self, id: SessionId, identity: &TenantId, now_ms: u64) -> Option<&Session> {
+    pub(crate) fn live(&self, id: SessionId, tenant: &TenantId, now_ms: u64) -> Option<&Session> {
         let session = self.records.get(&id)?;
-        (session.identity == *identity && session.over_ms() > now_ms).then_some(session)
+        (session.tenant == *tenant && session.over_ms() > now_ms).then_some(session)
     }
 
     /// Returns a live session that can still be kept alive and acquire locks.
     pub(crate) fn usable(
         &self,
         id: SessionId,
-        identity: &TenantId,
+        tenant: &TenantId,
         now_ms: u64,
     ) -> Result<&Session, Refusal> {
-        let session = self.live(id, identity, now_ms);
+        let session = self.live(id, tenant, now_ms);
         let session = session.filter(|session| !session.runs_out);
         session.ok_or(Refusal::SessionNotFound { attempts: 0 })
     }
 
-    pub(crate) fn with_number(&self, identity: TenantId, number: u64) -> Option<SessionId> {
-        self.index.by_number.get(&(identity, number)).copied()
+    pub(crate) fn with_number(&self, tenant: TenantId, number: u64) -> Option<SessionId> {
+        self.index.by_number.get(&(tenant, number)).copied()
     }
 
     /// Returns the sessions that follow the cursor `after`, ordered by tenant and session number.
@@ -161,15 +161,15 @@ impl Sessions {
     /// a prefix gets only part of its tenant's session limit, to leave room for other API keys.
     pub(crate) fn limit(&self, new: &Session, has_prefix: bool) -> Option<Limit> {
         let index = &self.index;
-        let identity = &new.identity;
-        let left = SESSIONS_PER_IDENTITY_MAX.saturating_sub(index.of_identity.own(identity));
+        let tenant = &new.tenant;
+        let left = SESSIONS_PER_TENANT_MAX.saturating_sub(index.of_tenant.own(tenant));
         let bytes = new.description.text_bytes();
         if left == 0
-            || !index.of_identity.has_room(identity, 1, SESSIONS_MAX)
+            || !index.of_tenant.has_room(tenant, 1, SESSIONS_MAX)
             || bytes > 0
                 && !index
                     .text_bytes
-                    .has_room(identity, bytes, SESSION_TEXT_BYTES_MAX)
+                    .has_room(tenant, bytes, SESSION_TEXT_BYTES_MAX)
         {
             Some(Limit::Sessions)
         } else if has_prefix && index.of_api_key.own(&new.api_key) >= left {
@@ -201,7 +201,7 @@ impl Sessions {
         self.index.count(&session, 1, 0);
         self.index
             .by_number
-            .remove(&(session.identity.clone(), session.number));
+            .remove(&(session.tenant.clone(), session.number));
         self.changed.insert(id);
         Some(session)
     }

@@ -37,7 +37,7 @@ impl LockTable {
                 .authenticate(release.caller, Permission::Acquire, Some(key), wall_ms);
         let (caller, _) = caller.ok()?;
         let resource = Resource {
-            identity: caller.identity.clone(),
+            tenant: caller.tenant.clone(),
             key: key.clone(),
         };
         let lock = state.locks.get(&resource)?;
@@ -58,7 +58,7 @@ impl LockTable {
         // 3. Deduplication will neither refuse the request nor replay an earlier outcome.
         if let Some(request) = &release.idempotency {
             let kind = OperationKind::Release;
-            let scope = (&caller.identity, caller.prefix.as_ref());
+            let scope = (&caller.tenant, caller.prefix.as_ref());
             let during_ms = now_ms..now_ms + ACCEPTED_LEFT_MS_MIN;
             if is_capped(state, &caller, kind, Some((&resource, holder)))
                 || !state.requests.is_new(scope, kind, request, during_ms)

@@ -30,7 +30,7 @@ impl LockTable {
     /// waiters are in or behind. Reads only locks whose keys start with `prefix`, which the key of
     /// `resource` must do. Can take milliseconds in a large table.
     pub fn blockers(&self, resource: &Resource, prefix: &str) -> Blockers {
-        let reader = |steps| Reader::new(&self.state, &resource.identity, prefix, steps);
+        let reader = |steps| Reader::new(&self.state, &resource.tenant, prefix, steps);
         let (chain, is_truncated) = chain::of(&reader(CHAIN_STEPS_MAX), &resource.key);
         let reader = reader(SEARCH_STEPS_MAX);
         let found = Graph::of_lock(&reader, &resource.key).deadlock_of(&resource.key);
@@ -45,9 +45,9 @@ impl LockTable {
 
     /// Returns the deadlocks among a tenant's locks whose keys start with `prefix`. Can take
     /// milliseconds in a large table.
-    pub fn deadlocks(&self, identity: &TenantId, prefix: &str) -> Deadlocks {
-        let reader = Reader::new(&self.state, identity, prefix, SEARCH_STEPS_MAX);
-        let (cycles, count) = Graph::of_identity(&reader).deadlocks();
+    pub fn deadlocks(&self, tenant: &TenantId, prefix: &str) -> Deadlocks {
+        let reader = Reader::new(&self.state, tenant, prefix, SEARCH_STEPS_MAX);
+        let (cycles, count) = Graph::of_tenant(&reader).deadlocks();
         Deadlocks {
             cycles,
             count,
@@ -57,7 +57,7 @@ impl LockTable {
 
     /// Returns the first tenant after `after` that may have a deadlock: one of its sessions
     /// waits, holds permits, or holds a lock that has a waiter.
-    pub fn next_identity_with_waits(&self, after: Option<&TenantId>) -> Option<TenantId> {
+    pub fn next_tenant_with_waits(&self, after: Option<&TenantId>) -> Option<TenantId> {
         self.state.sessions.index.urgent.next_group(after).cloned()
     }
 }

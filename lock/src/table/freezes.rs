@@ -11,9 +11,9 @@ fn view(id: &FreezeId, record: &FreezeRecord, now_ms: u64) -> Option<FreezeView>
 
 impl LockTable {
     /// Returns the freezes of a tenant, first those of prefixes and then those of keys, each in byte
-    /// order. There are at most [`crate::limits::FREEZES_PER_IDENTITY_MAX`].
-    pub fn freezes(&self, identity: &TenantId) -> impl Iterator<Item = FreezeView> {
-        let records = self.state.freezes.of_tenant(identity);
+    /// order. There are at most [`crate::limits::FREEZES_PER_TENANT_MAX`].
+    pub fn freezes(&self, tenant: &TenantId) -> impl Iterator<Item = FreezeView> {
+        let records = self.state.freezes.of_tenant(tenant);
         records.filter_map(|(id, record)| view(id, record, self.now_ms()))
     }
 
@@ -30,6 +30,6 @@ impl TableView {
     /// Returns the freezes of all tenants, ordered by tenant.
     pub fn freezes(&self) -> impl Iterator<Item = (&TenantId, FreezeView)> {
         let records = self.freezes.iter();
-        records.filter_map(|(id, record)| Some((&id.identity, view(id, record, self.now_ms())?)))
+        records.filter_map(|(id, record)| Some((&id.tenant, view(id, record, self.now_ms())?)))
     }
 }

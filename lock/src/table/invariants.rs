@@ -154,7 +154,7 @@ impl LockTable {
         );
         ensure!(
             waiter.is_suspended == self.state.must_suspend(resource, waiter)
-                || self.state.freezes.will_sweep(&resource.identity, waiter),
+                || self.state.freezes.will_sweep(&resource.tenant, waiter),
             "the suspension of waiter {holder} does not match the freezes"
         );
         for name in &waiter.request_ids {

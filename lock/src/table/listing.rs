@@ -100,7 +100,7 @@ impl TableView {
     /// `after`. A `size` of 0 locks counts as 1. Can take milliseconds in a large table.
     pub fn locks(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,
@@ -117,12 +117,12 @@ impl TableView {
             _ => Bound::Included(first),
         };
         let from = from.map(|key| Resource {
-            identity: identity.clone(),
+            tenant: tenant.clone(),
             key,
         });
         // Each shard yields its locks in order. Merge them: `heads` has the next key of each shard.
         let is_wanted = |(resource, _): &(&Resource, _)| {
-            resource.identity == *identity && resource.key.as_str().starts_with(prefix)
+            resource.tenant == *tenant && resource.key.as_str().starts_with(prefix)
         };
         let shards = self.locks.shards_from(from.as_ref());
         let mut shards: Vec<_> = shards

@@ -135,16 +135,16 @@ impl LockTable {
 
     /// Returns `true` if [`crate::command::Action::AddApiKey`] would be refused, because the key
     /// was deleted or the tenant's built-in licence is revoked or expired.
-    pub fn is_refused(&self, hash: &KeyHash, identity: &TenantId) -> bool {
+    pub fn is_refused(&self, hash: &KeyHash, tenant: &TenantId) -> bool {
         let accounts = &self.state.accounts;
-        accounts.is_refused(hash, identity, self.wall_ms())
+        accounts.is_refused(hash, tenant, self.wall_ms())
     }
 
     /// Returns the state of a tenant's lock or receipt, as a conditional action would find it now.
     /// If the removal of an expired grant is overdue, its lock counts as foreign.
-    pub fn target_state(&self, identity: &TenantId, target: &Target) -> TargetState {
+    pub fn target_state(&self, tenant: &TenantId, target: &Target) -> TargetState {
         let resource = Resource {
-            identity: identity.clone(),
+            tenant: tenant.clone(),
             key: target.key.clone(),
         };
         self.state.target_state(&resource, target.receipt)

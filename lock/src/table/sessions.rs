@@ -10,20 +10,20 @@ use crate::view::{PAGE_BYTES, SessionReport, SessionView, SessionsPage, shown_by
 const EXAMINED_MAX: usize = 4_096;
 
 impl LockTable {
-    /// Returns a page of the open sessions of `identity`, or of all tenants if `identity` is
+    /// Returns a page of the open sessions of `tenant`, or of all tenants if `tenant` is
     /// `None`. The page starts after the cursor `after`, and is limited to `limit` sessions (0
     /// counts as 1) and about 1 MiB. A short or empty page does not mean that the listing is
     /// complete.
     pub fn list_sessions(
         &self,
-        identity: Option<&TenantId>,
+        tenant: Option<&TenantId>,
         after: Option<&(TenantId, u64)>,
         limit: usize,
     ) -> SessionsPage {
-        let start = identity.map(|identity| (identity.clone(), 0));
+        let start = tenant.map(|tenant| (tenant.clone(), 0));
         let all = self.state.sessions.after(start.max(after.cloned()));
         let mut all = all
-            .take_while(|(session, _)| identity.is_none_or(|wanted| session.identity == *wanted))
+            .take_while(|(session, _)| tenant.is_none_or(|wanted| session.tenant == *wanted))
             .peekable();
         let mut sessions = Vec::new();
         let mut bytes = 0;
@@ -34,7 +34,7 @@ impl LockTable {
             if session.over_ms() > now_ms {
                 bytes += shown_bytes(&session.description, None);
                 sessions.push(SessionView {
-                    identity: session.identity.clone(),
+                    tenant: session.tenant.clone(),
                     number: session.number,
                     api_key: session.api_key,
                     ttl_ms: session.ttl_ms,
@@ -51,7 +51,7 @@ impl LockTable {
         let last = last.filter(|_| all.peek().is_some());
         SessionsPage {
             sessions,
-            next_after: last.map(|session| (session.identity.clone(), session.number)),
+            next_after: last.map(|session| (session.tenant.clone(), session.number)),
         }
     }
 

@@ -291,10 +291,10 @@ impl LockTable {
     ) -> Result<LockTable, RestoreError> {
         let mut view = LockTable::with_hash_key(hash_key).view();
         let mut has_meta = false;
-        let mut identities = Identities::default();
+        let mut tenants = Tenants::default();
         let mut leads = Vec::new();
         for (key, record) in records {
-            view.add(key, record, &mut has_meta, &mut identities, &mut leads)?;
+            view.add(key, record, &mut has_meta, &mut tenants, &mut leads)?;
         }
         add_copies(&mut view.locks, leads).map_err(RestoreError::Contradiction)?;
         if !has_meta {
@@ -328,7 +328,7 @@ impl TableView {
         key: RecordKey,
         record: Record,
         has_meta: &mut bool,
-        identities: &mut Identities,
+        tenants: &mut Tenants,
         leads: &mut Vec<(Resource, SharedLock)>,
     ) -> Result<(), RestoreError> {
         let is_duplicate = match (key.clone(), record) {
@@ -343,7 +343,7 @@ impl TableView {
                 !std::mem::replace(&mut self.roster, Arc::new(roster)).is_empty()
             }
             (RecordKey::Lock(mut resource), Record::Lock(lock)) => {
-                resource.identity = identities.shared(resource.identity);
+                resource.tenant = tenants.shared(resource.tenant);
                 let lock = SharedLock::new(lock);
                 if lock.may_have_multi_key() {
                     leads.push((resource.clone(), lock.clone()));
@@ -355,11 +355,11 @@ impl TableView {
                 node_records.insert(node, Arc::new(record)).is_some()
             }
             (RecordKey::Idempotency(mut id), Record::Idempotency(record)) => {
-                id.identity = identities.shared(id.identity);
+                id.tenant = tenants.shared(id.tenant);
                 self.add_dedup_record(id, record)
             }
             (RecordKey::Licence(id), Record::Licence(mut licence)) => {
-                licence.identity = identities.shared(licence.identity);
+                licence.tenant = tenants.shared(licence.tenant);
                 self.licences.insert(id, licence).is_some()
             }
             (RecordKey::ApiKey(hash), Record::ApiKey(key)) => {
@@ -388,7 +388,7 @@ impl TableView {
             }
             (RecordKey::Audit(id), Record::Audit(event)) => self.audit.insert(id, event).is_some(),
             (RecordKey::Description(mut id), Record::Description(description)) => {
-                id.resource.identity = identities.shared(id.resource.identity);
+                id.resource.tenant = tenants.shared(id.resource.tenant);
                 self.descriptions.insert(id, description).is_some()
             }
             (RecordKey::ForcedRelease(id), Record::ForcedRelease(forced)) => {
@@ -396,12 +396,12 @@ impl TableView {
                 releases.insert(id, forced).is_some()
             }
             (RecordKey::Session(id), Record::Session(mut session)) => {
-                session.identity = identities.shared(session.identity);
+                session.tenant = tenants.shared(session.tenant);
                 self.sessions.insert(id, session).is_some()
             }
             (RecordKey::PinnedLimit(mut resource), Record::PinnedLimit(pinned)) => {
                 crate::mutant!(PinLostOverSnapshot: return Ok(()));
-                resource.identity = identities.shared(resource.identity);
+                resource.tenant = tenants.shared(resource.tenant);
                 self.pinned_limits.insert(resource, pinned).is_some()
             }
             (RecordKey::Member(node), Record::Member(member)) if member.node == node => {
@@ -409,8 +409,8 @@ impl TableView {
                 members.insert(node, member).is_some()
             }
             (RecordKey::Client(mut key), Record::Client(mut client)) => {
-                key.identity = identities.shared(key.identity);
-                client.share_identity(&key.identity);
+                key.tenant = tenants.shared(key.tenant);
+                client.share_tenant(&key.tenant);
                 self.clients.insert(key, client).is_some()
             }
             (key, _) => return Err(RestoreError::Misnamed(Box::new(key))),
@@ -438,7 +438,7 @@ impl TableView {
     /// Adds an idempotency record. Returns `true` if the id was already present.
     fn add_dedup_record(&mut self, id: IdempotencyId, mut record: IdempotencyRecord) -> bool {
         crate::mutant!(IdempotencyForgottenBySnapshot: if !record.request.is_open() { return false });
-        record.request.share_identity(&id.identity);
+        record.request.share_tenant(&id.tenant);
         self.idempotency.insert(id, record).is_some()
     }
 
@@ -484,15 +484,15 @@ impl TableView {
 
 /// An interner, so that the records of one tenant share one allocation of its name.
 #[derive(Default)]
-struct Identities(BTreeSet<TenantId>);
+struct Tenants(BTreeSet<TenantId>);
 
-impl Identities {
-    fn shared(&mut self, identity: TenantId) -> TenantId {
-        if let Some(known) = self.0.get(&identity) {
+impl Tenants {
+    fn shared(&mut self, tenant: TenantId) -> TenantId {
+        if let Some(known) = self.0.get(&tenant) {
             return known.clone();
         }
-        self.0.insert(identity.clone());
-        identity
+        self.0.insert(tenant.clone());
+        tenant
     }
 }
 

@@ -12,7 +12,7 @@ use crate::view::PageSize;
 
 const LEASES: u64 = 200_000;
 
-fn identity() -> TenantId {
+fn tenant() -> TenantId {
     TenantId::new("acme").unwrap()
 }
 
@@ -54,7 +54,7 @@ fn full_table(leases: u64) -> LockTable {
         operation: None,
         action: Action::AddApiKey {
             hash: KeyHash([1; 32]),
-            identity: identity(),
+            tenant: tenant(),
         },
     };
     let at = EntryContext {
@@ -97,7 +97,7 @@ fn a_view_is_whole_and_shares_what_does_not_change() {
 
     // The view has not changed.
     let resource = Resource {
-        identity: identity(),
+        tenant: tenant(),
         key: Key::new("key/7").unwrap(),
     };
     assert_eq!(table.lock(&resource).unwrap().waiting, 1);
@@ -160,7 +160,7 @@ fn a_listing_is_in_order_and_complete() {
     loop {
         let page = table
             .view()
-            .locks(&identity(), "key/12", after.as_ref(), PageSize::listing(50));
+            .locks(&tenant(), "key/12", after.as_ref(), PageSize::listing(50));
         keys.extend(page.locks.into_iter().map(|lock| lock.key));
         let Some(next) = page.next_after else {
             break;

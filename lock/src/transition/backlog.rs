@@ -16,9 +16,9 @@ use crate::names::{Key, Resource, TenantId};
 use crate::state::State;
 use crate::state::locks::{Due, LockQueue};
 
-fn resource(identity: &TenantId, key: &Key) -> Resource {
+fn resource(tenant: &TenantId, key: &Key) -> Resource {
     Resource {
-        identity: identity.clone(),
+        tenant: tenant.clone(),
         key: key.clone(),
     }
 }
@@ -36,18 +36,18 @@ enum Work {
 
 impl State {
     /// Returns the next overdue grant or expiry that a client is waiting for. Searches only
-    /// `identity`, or all tenants if it is `None`.
+    /// `tenant`, or all tenants if it is `None`.
     #[inline]
-    fn urgent(&self, identity: Option<&TenantId>) -> Option<Work> {
+    fn urgent(&self, tenant: Option<&TenantId>) -> Option<Work> {
         let index = &self.locks.index;
-        if let Some((identity, _, (_, key))) = index.grantable.first(identity) {
-            return Some(Work::Lock(Due::Grant(resource(identity, key))));
+        if let Some((tenant, _, (_, key))) = index.grantable.first(tenant) {
+            return Some(Work::Lock(Due::Grant(resource(tenant, key))));
         }
         let first = |queue: &LockQueue, due: fn(Resource, u64) -> Due| {
-            let (identity, deadline_ms, (number, key)) = queue.due(identity, self.now_ms)?;
-            Some((deadline_ms, due(resource(identity, key), *number)))
+            let (tenant, deadline_ms, (number, key)) = queue.due(tenant, self.now_ms)?;
+            Some((deadline_ms, due(resource(tenant, key), *number)))
         };
-        let session = self.sessions.index.urgent.due(identity, self.now_ms);
+        let session = self.sessions.index.urgent.due(tenant, self.now_ms);
         let session = session.and_then(|(_, ms, id)| Some((ms, self.sessions.next_claim(*id)?)));
         let wait = first(&index.waits, Due::Wait);
         let lease = first(&index.contended, Due::Lease);
@@ -56,21 +56,21 @@ impl State {
         let all = [wait, session, lease].into_iter().flatten();
         let next = all.min_by_key(|(deadline_ms, _)| *deadline_ms);
         let before_ms = next.as_ref().map_or(self.now_ms, |(ms, _)| *ms);
-        match self.freezes.ends.due(identity, before_ms) {
-            Some((identity, _, target)) => Some(Work::FreezeEnd(FreezeId {
-                identity: identity.clone(),
+        match self.freezes.ends.due(tenant, before_ms) {
+            Some((tenant, _, target)) => Some(Work::FreezeEnd(FreezeId {
+                tenant: tenant.clone(),
                 target: target.clone(),
             })),
             None => next.map(|(_, due)| Work::Lock(due)).or_else(|| {
                 // Last, because a client can start one sweep after another.
-                let (identity, ..) = self.freezes.sweeps.first(identity)?;
-                Some(Work::Sweep(identity.clone()))
+                let (tenant, ..) = self.freezes.sweeps.first(tenant)?;
+                Some(Work::Sweep(tenant.clone()))
             }),
         }
     }
 
     /// Returns the tenants with overdue work that a client is waiting for. May contain duplicates.
-    fn urgent_identities(&self) -> Vec<TenantId> {
+    fn urgent_tenants(&self) -> Vec<TenantId> {
         let index = &self.locks.index;
         let now_ms = self.now_ms;
         let max = TURNS_PER_ROUND_MAX;
@@ -87,25 +87,25 @@ impl State {
     }
 
     /// Returns the earliest overdue expiry that no client is waiting for, given that nothing is
-    /// urgent. Searches only `identity`, or all tenants if it is `None`.
+    /// urgent. Searches only `tenant`, or all tenants if it is `None`.
     #[inline]
-    fn routine(&self, identity: Option<&TenantId>) -> Option<Work> {
+    fn routine(&self, tenant: Option<&TenantId>) -> Option<Work> {
         let index = &self.locks.index;
-        let session = self.sessions.index.ends.due(identity, self.now_ms);
+        let session = self.sessions.index.ends.due(tenant, self.now_ms);
         let before_ms = session.map_or(self.now_ms, |(_, ms, _)| ms);
-        let ticket = index.tickets.due(identity, before_ms);
+        let ticket = index.tickets.due(tenant, before_ms);
         let before_ms = ticket.map_or(before_ms, |(_, (ms, _), _)| ms);
-        if let Some((identity, (_, token), key)) = index.uncontended.due(identity, before_ms) {
-            Some(Work::Lock(Due::Lease(resource(identity, key), token)))
-        } else if let Some((identity, (_, ticket), key)) = ticket {
-            Some(Work::Lock(Due::Wait(resource(identity, key), ticket)))
+        if let Some((tenant, (_, token), key)) = index.uncontended.due(tenant, before_ms) {
+            Some(Work::Lock(Due::Lease(resource(tenant, key), token)))
+        } else if let Some((tenant, (_, ticket), key)) = ticket {
+            Some(Work::Lock(Due::Wait(resource(tenant, key), ticket)))
         } else {
             session.map(|(.., id)| Work::Session(*id))
         }
     }
 
     /// Returns the tenants with any overdue grant or expiry. May contain duplicates.
-    fn due_identities(&self) -> Vec<TenantId> {
+    fn due_tenants(&self) -> Vec<TenantId> {
         let index = &self.locks.index;
         let routine = self
             .sessions
@@ -118,9 +118,9 @@ impl State {
                     .uncontended
                     .due_groups(self.now_ms, TURNS_PER_ROUND_MAX),
             );
-        let mut identities = self.urgent_identities();
-        identities.extend(routine.cloned());
-        identities
+        let mut tenants = self.urgent_tenants();
+        tenants.extend(routine.cloned());
+        tenants
     }
 
     /// Returns `true` if the routine backlog consists of the leases of a single tenant.
@@ -139,18 +139,18 @@ struct Round(Vec<TenantId>);
 
 impl Round {
     /// Returns the next piece of work, taking tenants in round-robin order. Each new round consists
-    /// of the tenants that `identities` returns, sorted by name. `log_index` determines which
+    /// of the tenants that `tenants` returns, sorted by name. `log_index` determines which
     /// tenant starts the round.
     fn next<T>(
         &mut self,
         log_index: u64,
-        identities: impl Fn() -> Vec<TenantId>,
+        tenants: impl Fn() -> Vec<TenantId>,
         work: impl Fn(&TenantId) -> Option<T>,
     ) -> Option<T> {
         if let Some(next) = std::iter::from_fn(|| self.0.pop()).find_map(|id| work(&id)) {
             return Some(next);
         }
-        self.0 = identities();
+        self.0 = tenants();
         self.0.sort();
         self.0.dedup();
         let first = log_index.checked_rem(self.0.len() as u64)?;
@@ -233,7 +233,7 @@ impl Transition<'_> {
         }
         round.next(
             self.log_index,
-            || state.due_identities(),
+            || state.due_tenants(),
             |id| state.urgent(Some(id)).or_else(|| state.routine(Some(id))),
         )
     }
@@ -243,7 +243,7 @@ impl Transition<'_> {
         match work {
             Work::Lock(due) => self.process(due, copied),
             Work::FreezeEnd(id) => self.end_freeze(&id, FreezeEnd::Expired),
-            Work::Sweep(identity) => self.sweep(identity),
+            Work::Sweep(tenant) => self.sweep(tenant),
             Work::Session(id) => {
                 if let Some(due) = self.state.sessions.next_claim(id) {
                     self.process(due, copied);

@@ -18,7 +18,7 @@ impl State {
     /// Resolves a lock key within the API key's tenant; `None` if the API key is unknown.
     pub(crate) fn resource(&self, caller: KeyId, key: &Key) -> Option<Resource> {
         Some(Resource {
-            identity: self.accounts.identity_of(caller)?.clone(),
+            tenant: self.accounts.tenant_of(caller)?.clone(),
             key: key.clone(),
         })
     }
@@ -126,7 +126,7 @@ impl Transition<'_> {
     pub(crate) fn expire_due_sharers(&mut self, resource: &Resource) {
         let state = &*self.state;
         let lock = state.locks.get(resource);
-        let Some(lock) = lock.filter(|_| state.has_ended_session(Some(&resource.identity))) else {
+        let Some(lock) = lock.filter(|_| state.has_ended_session(Some(&resource.tenant))) else {
             return;
         };
         let over = lock

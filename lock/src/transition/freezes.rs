@@ -19,7 +19,7 @@ impl State {
     #[inline]
     pub(crate) fn is_any_frozen(&self, lead: &Resource, keys: Option<&KeySet>) -> bool {
         crate::mutant!(FreezeMissesLaterKeys: let keys = None::<&KeySet>);
-        self.freezes.has_any(&lead.identity)
+        self.freezes.has_any(&lead.tenant)
             && lead.each(keys).any(|lock| self.freezes.is_frozen(&lock))
     }
 
@@ -50,12 +50,12 @@ impl State {
 
     pub(crate) fn note_freeze(
         &mut self,
-        identity: &TenantId,
+        tenant: &TenantId,
         change: LockChange,
         freeze: FreezeView,
     ) {
         self.lock_events.push(LockEvent {
-            resource: Resource::of_identity(identity.clone()),
+            resource: Resource::of_tenant(tenant.clone()),
             change,
             at_ms: self.now_ms,
             held_ms: None,
@@ -66,20 +66,20 @@ impl State {
     }
 
     /// Returns the first lock and the ticket of a tenant's next multi-key waiter.
-    fn next_multi_key_wait(&self, identity: &TenantId, after: u64) -> Option<(Resource, u64)> {
-        let from = Excluded((identity.clone(), after));
+    fn next_multi_key_wait(&self, tenant: &TenantId, after: u64) -> Option<(Resource, u64)> {
+        let from = Excluded((tenant.clone(), after));
         let mut waits = self.locks.index.multi_key_waits.range((from, Unbounded));
-        let ((tenant, ticket), key) = waits.next()?;
+        let ((found, ticket), key) = waits.next()?;
         let lead = Resource {
-            identity: tenant.clone(),
+            tenant: found.clone(),
             key: key.clone(),
         };
-        (tenant == identity).then_some((lead, *ticket))
+        (found == tenant).then_some((lead, *ticket))
     }
 
     /// Returns the next parked lock of a target.
     fn next_parked(&self, id: &FreezeId, after: Option<&Key>) -> Option<Resource> {
-        let lowest = Resource::of_identity(id.identity.clone());
+        let lowest = Resource::of_tenant(id.tenant.clone());
         let from = match (after, &id.target) {
             (Some(key), _) => Excluded(lowest.with_key(key)),
             (None, FreezeTarget::Prefix(key) | FreezeTarget::Key(key)) => {
@@ -88,7 +88,7 @@ impl State {
             (None, FreezeTarget::All) => Included(lowest),
         };
         let next = self.locks.index.parked.range((from, Unbounded)).next()?;
-        (next.identity == id.identity && id.target.covers(next.key.as_str())).then(|| next.clone())
+        (next.tenant == id.tenant && id.target.covers(next.key.as_str())).then(|| next.clone())
     }
 }
 
@@ -131,24 +131,24 @@ impl Transition<'_> {
         let freeze = ended.expect("only a stored freeze is ended");
         let view = freeze.view(&id.target, self.now_ms());
         self.state
-            .note_freeze(&id.identity, LockChange::Unfrozen(why), view);
+            .note_freeze(&id.tenant, LockChange::Unfrozen(why), view);
     }
 
     /// Performs one step of one of a tenant's sweeps. The sweeps take turns from one entry to the next.
     ///
     /// The multi-key waiters come first, in the order of their tickets, so that the parked queues
     /// have them back in place before they continue.
-    pub(super) fn sweep(&mut self, identity: TenantId) {
-        let targets: Vec<_> = self.state.freezes.sweeps.items(&identity).collect();
+    pub(super) fn sweep(&mut self, tenant: TenantId) {
+        let targets: Vec<_> = self.state.freezes.sweeps.items(&tenant).collect();
         let turn =
             usize::try_from(self.log_index % targets.len() as u64).expect("below the length");
         let target = targets[turn].clone();
-        let id = &FreezeId { identity, target };
+        let id = &FreezeId { tenant, target };
         let record = &self.state.freezes.records()[id];
         let has_ended = record.freeze.is_none();
         let next = match record.sweep.clone().expect("the target has a sweep") {
             Sweep::Waiters(after) => {
-                if let Some((lead, ticket)) = self.state.next_multi_key_wait(&id.identity, after) {
+                if let Some((lead, ticket)) = self.state.next_multi_key_wait(&id.tenant, after) {
                     if !self.update_suspension(&lead, ticket) {
                         self.spend_keys(self.state.locks.key_count_of_wait(&lead, ticket));
                     }
@@ -174,7 +174,7 @@ impl Transition<'_> {
     /// Ends the overdue freezes of a lock, and unparks it ahead of the sweep, so that a command sees
     /// its current state.
     pub(super) fn expire_due_freezes(&mut self, resource: &Resource) {
-        if !self.state.freezes.has_any(&resource.identity) {
+        if !self.state.freezes.has_any(&resource.tenant) {
             return;
         }
         let now_ms = self.now_ms();
@@ -194,7 +194,7 @@ impl Transition<'_> {
     /// Resumes a waiter and unparks its queues ahead of the sweep, so that it does not time out for a
     /// freeze that has ended. Returns `true` if anything changed: the waiter may be granted now.
     pub(super) fn restart_queues_of(&mut self, lead: &Resource, ticket: u64) -> bool {
-        if !self.state.freezes.has_any(&lead.identity) {
+        if !self.state.freezes.has_any(&lead.tenant) {
             return false;
         }
         let mut has_changed = self.update_suspension(lead, ticket);

@@ -5,7 +5,7 @@ use evermind_lock::limits;
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 use evermind_lock::view::PageSize;
 
-use crate::log::{Log, identity, operation, parse};
+use crate::log::{Log, operation, parse, tenant};
 
 impl Log {
     /// Returns the number of commands that succeed, and the outcome of the first that does not.
@@ -42,18 +42,18 @@ fn waiters_of_one_resource_are_bounded() {
 }
 
 #[test]
-fn waiters_of_one_identity_are_bounded() {
+fn waiters_of_one_tenant_are_bounded() {
     let mut log = Log::new();
     let per_resource = limits::WAITERS_PER_RESOURCE_MAX;
-    for waiter in 0..limits::WAITERS_PER_IDENTITY_MAX {
+    for waiter in 0..limits::WAITERS_PER_TENANT_MAX {
         let key = format!("k{}", waiter / per_resource);
         if waiter % per_resource == 0 {
             log.wait(&key, "holder");
         }
         assert_eq!(log.wait(&key, &format!("w{waiter}")), Outcome::Queued);
     }
-    let refused = limit(Limit::WaitersPerIdentity);
-    let last = format!("k{}", limits::WAITERS_PER_IDENTITY_MAX / per_resource);
+    let refused = limit(Limit::WaitersPerTenant);
+    let last = format!("k{}", limits::WAITERS_PER_TENANT_MAX / per_resource);
     assert_eq!(log.wait(&last, "last"), refused);
     log.table.check_invariants();
 }
@@ -227,13 +227,13 @@ fn sessions_their_locks_and_pinned_limits_are_bounded() {
     let sessions = log.fill(|n| format!("session open {n}"));
     assert_eq!(
         sessions,
-        (limits::SESSIONS_PER_IDENTITY_MAX, limit(Limit::Sessions))
+        (limits::SESSIONS_PER_TENANT_MAX, limit(Limit::Sessions))
     );
     let pins = log.fill(|n| format!("set-limit pool{n} 2"));
     assert_eq!(
         pins,
         (
-            limits::PINNED_LIMITS_PER_IDENTITY_MAX,
+            limits::PINNED_LIMITS_PER_TENANT_MAX,
             limit(Limit::PinnedLimits)
         )
     );
@@ -255,12 +255,12 @@ fn holders_descriptions_and_the_pages_that_show_them_are_bounded() {
     assert_eq!(
         described,
         (
-            limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX / each,
+            limits::DESCRIPTION_BYTES_PER_TENANT_MAX / each,
             limit(Limit::Descriptions)
         )
     );
 
-    let list = |prefix, size| log.table.view().locks(&identity(), prefix, None, size);
+    let list = |prefix, size| log.table.view().locks(&tenant(), prefix, None, size);
     let page = list("k", PageSize::listing(1_000));
     assert_eq!((page.locks.len(), page.next_after.is_some()), (10, true));
     assert_eq!(
@@ -283,7 +283,7 @@ fn owners_of_values_count_for_each_key() {
     };
     let (count, refused) = log.fill(|number| put("create,v,10000", number));
     let each_bytes = limits::DESCRIPTION_OVERHEAD_BYTES + limits::KEY_BYTES_MAX + owner.len();
-    let fitting = limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX / (8 * each_bytes);
+    let fitting = limits::DESCRIPTION_BYTES_PER_TENANT_MAX / (8 * each_bytes);
     assert_eq!((count, refused), (fitting, limit(Limit::Descriptions)));
     // The refusal has granted no key, and a renewal needs no room.
     assert_eq!(log.table.live_leases(), 1_000 + 8 * count);

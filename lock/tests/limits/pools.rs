@@ -55,7 +55,7 @@ fn the_waiters_of_two_tenants_leave_room_for_a_third() {
         let mut outcomes = (0..limits::WAITERS_MAX).map(|number| wait(caller, number));
         outcomes.find(is_refused)
     };
-    assert_eq!(fill(1), Some(limit(Limit::WaitersPerIdentity)));
+    assert_eq!(fill(1), Some(limit(Limit::WaitersPerTenant)));
     assert_eq!(fill(2), Some(limit(Limit::Waiters)));
     assert!(matches!(wait(3, 0), Outcome::Granted(_)));
     assert_eq!(wait(3, 1), Outcome::Queued);

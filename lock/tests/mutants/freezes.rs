@@ -6,7 +6,7 @@ use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::mutant::Mutant;
 use evermind_lock::names::{Key, Reason};
 
-use crate::scenario::{Scenario, acquire, identity, run_twice};
+use crate::scenario::{Scenario, acquire, run_twice, tenant};
 
 /// The key of [`Scenario::acquire`], and a later one.
 const KEYS: [&str; 2] = ["boiler", "pump"];
@@ -15,7 +15,7 @@ fn freeze(scenario: &mut Scenario, key: &str) {
     scenario.next(Action::AddFreeze(AddFreeze {
         caller: None,
         id: FreezeId {
-            identity: identity(),
+            tenant: tenant(),
             target: FreezeTarget::Key(Key::new(key).expect("allowed")),
         },
         owner: None,

@@ -53,7 +53,7 @@ impl Scenario {
         };
         let add = Action::AddApiKey {
             hash: KeyHash([1; 32]),
-            identity: identity(),
+            tenant: tenant(),
         };
         scenario.own(add);
         scenario
@@ -270,7 +270,7 @@ pub(crate) fn left_ms(outcome: &Outcome) -> Option<u64> {
     }
 }
 
-pub(crate) fn identity() -> TenantId {
+pub(crate) fn tenant() -> TenantId {
     TenantId::new("acme").expect("allowed")
 }
 
@@ -280,7 +280,7 @@ fn key() -> Key {
 
 fn resource() -> Resource {
     Resource {
-        identity: identity(),
+        tenant: tenant(),
         key: key(),
     }
 }

@@ -143,7 +143,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
         ]),
         "close-session" => Action::CloseSession(CloseSession {
             caller: line.given("by")?.map(KeyId),
-            identity: line.resource(0)?.identity,
+            tenant: line.resource(0)?.tenant,
             number: line.number(1)?,
         }),
         "force-release" => Action::ForceRelease(ForceRelease {
@@ -228,7 +228,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
         "version" => Action::RaiseClusterVersion(u8::try_from(line.number(1)?).unwrap()),
         "create-licence" => Action::CreateLicence(CreateLicence {
             name: LicenceName::new(line.word(1)?).map_err(|e| e.to_string())?,
-            identity: TenantId::new(line.word(2)?).map_err(|e| e.to_string())?,
+            tenant: TenantId::new(line.word(2)?).map_err(|e| e.to_string())?,
             key: line.hash(3)?,
             limit: line.given("limit")?,
             period: if line.words.contains(&"month") {
@@ -283,7 +283,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
         },
         "add-key" => Action::AddApiKey {
             hash: line.hash(1)?,
-            identity: TenantId::new(line.word(2)?).map_err(|e| e.to_string())?,
+            tenant: TenantId::new(line.word(2)?).map_err(|e| e.to_string())?,
         },
         other => return Err(format!("no such command: {other}")),
     })

@@ -7,7 +7,7 @@ use evermind_lock::outcome::Outcome;
 use evermind_lock::table::{Party, WaitEdge};
 use proptest::prelude::*;
 
-use crate::log::{Log, identity, resource};
+use crate::log::{Log, resource, tenant};
 
 /// Acquires `keys` (`a` or `a,b`). The owner `s1` uses session 1; other owners use a lease.
 fn acquire(log: &mut Log, owner: &str, keys: &str, options: &str) {
@@ -52,7 +52,7 @@ fn text(edges: &[WaitEdge]) -> String {
 }
 
 fn deadlocks(log: &Log, prefix: &str) -> String {
-    let found = log.table.deadlocks(&identity(), prefix);
+    let found = log.table.deadlocks(&tenant(), prefix);
     assert!(found.is_complete && found.count == found.cycles.len());
     let cycles: Vec<_> = found.cycles.iter().map(|cycle| text(cycle)).collect();
     cycles.join("; ")
@@ -194,17 +194,17 @@ fn a_search_that_reaches_its_bound_reports_that_and_hides_no_other_tenant() {
     for (owner, key) in [("s3", "a"), ("s4", "b"), ("s3", "b"), ("s4", "a")] {
         acquire(&mut log, owner, key, "caller=2");
     }
-    let line = log.table.deadlocks(&identity(), "h");
+    let line = log.table.deadlocks(&tenant(), "h");
     assert!(!line.is_complete && line.count == 0);
-    assert!(!log.table.deadlocks(&identity(), "").is_complete);
+    assert!(!log.table.deadlocks(&tenant(), "").is_complete);
     let found = log.table.blockers(&resource("h101"), "");
     assert!(found.is_truncated && !found.is_complete && found.deadlock.is_none());
     // The search really stops: it misses a cycle that is longer than its budget.
     acquire(&mut log, "s149", "h100", "");
-    assert_eq!(log.table.deadlocks(&identity(), "h").count, 0);
+    assert_eq!(log.table.deadlocks(&tenant(), "h").count, 0);
     assert_eq!(deadlocks(&log, "in/"), "s2>in/a>s1 s1>in/b>s2");
     assert!(log.table.blockers(&resource("in/a"), "").is_deadlocked);
-    let beta = log.table.next_identity_with_waits(Some(&identity()));
+    let beta = log.table.next_tenant_with_waits(Some(&tenant()));
     assert_eq!(beta, TenantId::new("beta").ok());
     assert_eq!(log.table.deadlocks(&beta.unwrap(), "").count, 1);
 }
@@ -260,7 +260,7 @@ proptest! {
         }
         let is_reported = |key: &&str| log.table.blockers(&resource(key), "").deadlock.is_some();
         let reported: BTreeSet<_> = KEYS.into_iter().filter(is_reported).collect();
-        let count = log.table.deadlocks(&identity(), "").count;
+        let count = log.table.deadlocks(&tenant(), "").count;
         let stuck = run_to_the_end(&mut log);
         prop_assert_eq!(count > 0, !stuck.is_empty());
         prop_assert_eq!(reported, stuck);

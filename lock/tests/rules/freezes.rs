@@ -3,8 +3,7 @@
 use evermind_lock::command::{Action, AddFreeze, KeyId, RemoveFreeze};
 use evermind_lock::freeze::{FreezeId, FreezeTarget, FreezeView};
 use evermind_lock::limits::{
-    ANSWER_COST, EXPIRE_BUDGET, FREEZES_PER_IDENTITY_MAX, NO_EXPIRY,
-    PREFIX_FREEZES_PER_IDENTITY_MAX,
+    ANSWER_COST, EXPIRE_BUDGET, FREEZES_PER_TENANT_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_TENANT_MAX,
 };
 use evermind_lock::names::{Key, Reason};
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
@@ -19,7 +18,7 @@ fn id(line: &Line<'_>) -> Result<FreezeId, String> {
     let key = |text| Key::new(text).unwrap();
     let text = line.word(1)?;
     Ok(FreezeId {
-        identity: line.resource(1)?.identity,
+        tenant: line.resource(1)?.tenant,
         target: match text.strip_suffix('*') {
             Some("") => FreezeTarget::All,
             Some(prefix) => FreezeTarget::Prefix(key(prefix)),
@@ -61,8 +60,8 @@ pub(crate) fn text(freeze: &FreezeView) -> String {
 }
 
 pub(crate) fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
-    let identity = line.resource(0)?.identity;
-    let lines: Vec<_> = table.freezes(&identity).map(|it| text(&it)).collect();
+    let tenant = line.resource(0)?.tenant;
+    let lines: Vec<_> = table.freezes(&tenant).map(|it| text(&it)).collect();
     Ok(format!("[{}]", lines.join("; ")))
 }
 
@@ -101,16 +100,16 @@ fn the_end_of_a_freeze_over_10000_queues_takes_bounded_entries() {
 fn a_tenant_has_a_bounded_number_of_freezes() {
     let mut log = Log::new();
     let full = Outcome::Refused(Refusal::LimitReached(Limit::Freezes));
-    for number in 0..PREFIX_FREEZES_PER_IDENTITY_MAX {
+    for number in 0..PREFIX_FREEZES_PER_TENANT_MAX {
         assert_eq!(log.own(&format!("freeze {number}/* x")).0, Outcome::Done);
     }
     assert_eq!(log.own("freeze * x").0, full);
-    for number in PREFIX_FREEZES_PER_IDENTITY_MAX..FREEZES_PER_IDENTITY_MAX {
+    for number in PREFIX_FREEZES_PER_TENANT_MAX..FREEZES_PER_TENANT_MAX {
         assert_eq!(log.own(&format!("freeze {number} x")).0, Outcome::Done);
     }
     assert_eq!(log.own("freeze more x").0, full);
     assert_eq!(log.own("freeze 0/* y replace").0, Outcome::Done);
-    assert_eq!(log.own("freeze * x identity=other").0, Outcome::Done);
+    assert_eq!(log.own("freeze * x tenant=other").0, Outcome::Done);
     assert_eq!(log.own("unfreeze 0/*").0, Outcome::Done);
     assert_eq!(log.own("freeze more x").0, Outcome::Done);
 }
@@ -131,7 +130,7 @@ fn an_api_key_with_a_prefix_leaves_room_for_a_wider_freeze() {
     log.own("issue-key 1 9 only=freeze prefix=a/");
     let mut add = |number| log.own(&format!("freeze a/{number}/* x by=2")).0;
     let added = (0..).take_while(|number| add(*number) == Outcome::Done);
-    assert_eq!(added.count(), PREFIX_FREEZES_PER_IDENTITY_MAX / 2);
+    assert_eq!(added.count(), PREFIX_FREEZES_PER_TENANT_MAX / 2);
     assert_eq!(log.own("freeze * incident").0, Outcome::Done);
 }
 

@@ -55,9 +55,9 @@ impl Line<'_> {
     }
 
     pub(crate) fn resource(&self, at: usize) -> Result<Resource, String> {
-        let identity = self.options.get("identity").copied().unwrap_or("acme");
+        let tenant = self.options.get("tenant").copied().unwrap_or("acme");
         Ok(Resource {
-            identity: TenantId::new(identity).map_err(|e| e.to_string())?,
+            tenant: TenantId::new(tenant).map_err(|e| e.to_string())?,
             key: Key::new(self.word(at)?).map_err(|e| e.to_string())?,
         })
     }

@@ -16,13 +16,13 @@ pub(crate) struct Log {
     pub(crate) wall_ms: u64,
 }
 
-pub(crate) fn identity() -> TenantId {
+pub(crate) fn tenant() -> TenantId {
     TenantId::new("acme").unwrap()
 }
 
 pub(crate) fn resource(key: &str) -> Resource {
     Resource {
-        identity: identity(),
+        tenant: tenant(),
         key: Key::new(key).unwrap(),
     }
 }

@@ -6,7 +6,7 @@ use evermind_lock::limits::{ANSWER_COST, COMMAND_BUDGET, EXPIRE_BUDGET};
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal, RevokeReason};
 use evermind_lock::view::PageSize;
 
-use crate::log::{Log, identity, parse, resource};
+use crate::log::{Log, parse, resource, tenant};
 
 const MANY: usize = 5_000;
 /// The expiry of a lease from [`Log::acquire`] that was granted at time 0.
@@ -53,7 +53,7 @@ fn leases_that_expire_together_are_gone_at_once_and_removed_in_pieces() {
     // The rest is gone for every read and every command.
     assert_eq!(log.table.lock(&resource("k4000")), None);
     let view = log.table.view();
-    let page = view.locks(&identity(), "", None, PageSize::listing(10));
+    let page = view.locks(&tenant(), "", None, PageSize::listing(10));
     assert_eq!(page.locks.len(), 1, "{page:?}");
     assert!(matches!(
         log.acquire("k4000", "cat", 1, 0),

@@ -3,9 +3,7 @@
 use std::ops::Range;
 
 use evermind_lock::conditional::{InvalidSteps, Steps, TargetState};
-use evermind_lock::limits::{
-    RECEIPT_BYTES_MAX, RECEIPTS_MAX, RECEIPTS_PER_IDENTITY_MAX, STEPS_MAX,
-};
+use evermind_lock::limits::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, RECEIPTS_PER_TENANT_MAX, STEPS_MAX};
 use evermind_lock::names::TenantId;
 use evermind_lock::outcome::Outcome;
 
@@ -34,7 +32,7 @@ fn has(log: &Log, tenant: usize, id: usize) -> bool {
 
 #[test]
 fn a_new_receipt_evicts_the_one_that_expires_first() {
-    const EACH: usize = RECEIPTS_PER_IDENTITY_MAX;
+    const EACH: usize = RECEIPTS_PER_TENANT_MAX;
     let mut log = Log::new();
     // Debug builds check a small table after each entry.
     for number in 0..1_000 {

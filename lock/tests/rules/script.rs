@@ -342,7 +342,7 @@ fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
     let after = line.options.get("after");
     let after = after.map(|key| Key::new(key).unwrap());
     let page = table.view().locks(
-        &line.resource(0)?.identity,
+        &line.resource(0)?.tenant,
         line.options.get("prefix").unwrap_or(&""),
         after.as_ref(),
         PageSize::listing(usize::try_from(line.option("limit", 100)?).unwrap()),
@@ -356,13 +356,13 @@ fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
     ))
 }
 
-/// Lists the sessions of `identity=`, or of all tenants.
+/// Lists the sessions of `tenant=`, or of all tenants.
 fn sessions_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
-    let own = line.resource(0)?.identity;
-    let identity = line.options.get("identity").map(|_| &own);
+    let own = line.resource(0)?.tenant;
+    let tenant = line.options.get("tenant").map(|_| &own);
     let after = line.given("after")?.map(|number| (own.clone(), number));
     let limit = usize::try_from(line.option("limit", 100)?).unwrap();
-    let page = table.list_sessions(identity, after.as_ref(), limit);
+    let page = table.list_sessions(tenant, after.as_ref(), limit);
     let mut text = String::new();
     for session in &page.sessions {
         writeln!(text, "{session:?}").unwrap();

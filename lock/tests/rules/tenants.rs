@@ -1,7 +1,7 @@
 //! No tenant can hurt another: bounds on the work of one entry, on stored bytes, and on shares.
 
 use evermind_lock::limits::{
-    CLEANUP_BUDGET, COMMAND_BUDGET, SESSION_TEXT_BYTES_MAX, SESSIONS_PER_IDENTITY_MAX,
+    CLEANUP_BUDGET, COMMAND_BUDGET, SESSION_TEXT_BYTES_MAX, SESSIONS_PER_TENANT_MAX,
 };
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 
@@ -147,11 +147,11 @@ fn session_texts_leave_room_for_another_tenant() {
 }
 
 #[test]
-fn an_api_key_with_a_prefix_leaves_sessions_for_its_identity() {
+fn an_api_key_with_a_prefix_leaves_sessions_for_its_tenant() {
     let mut log = Log::of_three();
     log.own("create-licence team acme 50");
     log.own("create-limited-key 50 4 prefix=ci/");
-    let half = SESSIONS_PER_IDENTITY_MAX / 2;
+    let half = SESSIONS_PER_TENANT_MAX / 2;
     assert_eq!(
         log.open_all(0, "caller=4"),
         (half, limit(Limit::SessionsPerApiKey))
@@ -210,6 +210,6 @@ fn the_waits_of_a_deleted_key_are_answered_during_the_backlog_of_another_tenant(
     ];
     let mut events = entries.into_iter().flat_map(|entry| log.own(entry).1);
     assert!(events.any(|event| {
-        matches!(event, Event::WaitEnded { resource, .. } if resource.identity.as_str() == "gamma")
+        matches!(event, Event::WaitEnded { resource, .. } if resource.tenant.as_str() == "gamma")
     }));
 }

@@ -11,12 +11,7 @@ pub(crate) fn licence_text(licence: &LicenceView) -> String {
     let past: Vec<_> = usage.past.iter().map(|past| past.used).collect();
     format!(
         "{} for {}: {:?}, used {} {limit} since {}, before {past:?}, {} keys",
-        licence.name,
-        licence.identity,
-        licence.status,
-        usage.used,
-        usage.start_ms,
-        licence.api_keys
+        licence.name, licence.tenant, licence.status, usage.used, usage.start_ms, licence.api_keys
     )
 }
 

@@ -63,15 +63,15 @@ pub(super) struct Inner {
 }
 
 impl Node {
-    /// Submits a request to acquire a lock in the namespace of `identity`. Dropping the returned
+    /// Submits a request to acquire a lock in the namespace of `tenant`. Dropping the returned
     /// [`Acquisition`] cancels the request, unless [`Acquisition::delivered`] was called.
-    pub fn acquire(&self, identity: &TenantId, acquire: Acquire) -> Acquisition {
+    pub fn acquire(&self, tenant: &TenantId, acquire: Acquire) -> Acquisition {
         let resource = Resource {
-            identity: identity.clone(),
+            tenant: tenant.clone(),
             key: acquire.claim.first_key().clone(),
         };
         let key_count = acquire.claim.options.keys.count();
-        let limit = self.inner.write_limits.for_acquire(identity, key_count);
+        let limit = self.inner.write_limits.for_acquire(tenant, key_count);
         Acquisition::start(&self.inner.state.writer, acquire, resource, limit)
     }
 
@@ -114,14 +114,14 @@ impl Node {
                 outcome: Outcome::Refused(refusal),
             });
         }
-        if let Some(identity) = forcing_tenant(&action).cloned() {
-            return Box::pin(self.decide_for(&identity, action)).await;
+        if let Some(tenant) = forcing_tenant(&action).cloned() {
+            return Box::pin(self.decide_for(&tenant, action)).await;
         }
         state.writer.decide(action).await
     }
 
     /// Replicates a tenant's action other than an acquire, and returns the state machine's result.
-    /// If `identity` is at its limit of operations in progress on this node, the action is queued
+    /// If `tenant` is at its limit of operations in progress on this node, the action is queued
     /// until there is capacity.
     ///
     /// # Errors
@@ -129,11 +129,11 @@ impl Node {
     /// stays queued for 5 s.
     pub async fn decide_for(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         action: Action,
     ) -> Result<Decision, NodeError> {
         let state = &self.inner.state;
-        let limit = self.inner.write_limits.for_action(identity, &action);
+        let limit = self.inner.write_limits.for_action(tenant, &action);
         let admitted = match limit.try_enter() {
             Some(admitted) => admitted,
             // Boxed, so that the usual path has a small future.
@@ -144,7 +144,7 @@ impl Node {
         {
             let keep_alives = &self.inner.keep_alives;
             return keep_alives
-                .keep(identity, command.caller, command.id, admitted.permit)
+                .keep(tenant, command.caller, command.id, admitted.permit)
                 .await;
         }
         state.writer.decide_admitted(action, admitted).await
@@ -176,13 +176,13 @@ impl Node {
     /// order of their tenants.
     async fn run_listing<T: Send + 'static>(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         list: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, NodeError> {
-        let Ok(queued) = self.inner.queued_listings.take(identity) else {
+        let Ok(queued) = self.inner.queued_listings.take(tenant) else {
             return Err(NodeError::TooManyListings);
         };
-        let permit = self.inner.listings.acquire(Some(identity)).await;
+        let permit = self.inner.listings.acquire(Some(tenant)).await;
         drop(queued);
         let (done, page) = oneshot::channel();
         let executor = Arc::clone(&self.inner.executor);

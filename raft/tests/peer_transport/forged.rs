@@ -19,7 +19,7 @@ fn attachment(node: u64, incarnation: u64) -> Attachment {
             sequence: 1,
         },
         resource: Resource {
-            identity: TenantId::new("tenant").unwrap(),
+            tenant: TenantId::new("tenant").unwrap(),
             key: Key::new("job").unwrap(),
         },
         holder: Holder::new("holder").unwrap(),

@@ -7,12 +7,13 @@ use evermind_lock::table::TableView;
 use evermind_process::say;
 use serde::Serialize;
 
-use super::long_locks::{LISTED_MAX, identities, say_table};
+use super::long_locks::{LISTED_MAX, say_table, tenants};
 use crate::freeze::show::{HEADER, row};
 
 #[derive(Serialize)]
 struct Restored {
-    identity: String,
+    #[serde(rename = "identity")]
+    tenant: String,
     #[serde(flatten)]
     freeze: Freeze,
 }
@@ -28,35 +29,35 @@ pub(crate) struct Freezes {
 impl Freezes {
     pub(super) fn of_table(table: &TableView) -> Self {
         let mut all = Self::default();
-        for (identity, view) in table.freezes() {
-            all.add(identity.as_str(), from_view(&view));
+        for (tenant, view) in table.freezes() {
+            all.add(tenant.as_str(), from_view(&view));
         }
         all
     }
 
     pub(crate) async fn of_cluster(operator: &Client) -> Result<Self, Error> {
         let mut all = Self::default();
-        for identity in identities(operator).await? {
-            let list = operator.freezes(Some(&identity), FreezeTarget::All).await?;
+        for tenant in tenants(operator).await? {
+            let list = operator.freezes(Some(&tenant), FreezeTarget::All).await?;
             for freeze in list.value.freezes {
-                all.add(&identity, freeze);
+                all.add(&tenant, freeze);
             }
         }
         Ok(all)
     }
 
-    fn add(&mut self, identity: &str, freeze: Freeze) {
+    fn add(&mut self, tenant: &str, freeze: Freeze) {
         self.count += 1;
         if self.first.len() < LISTED_MAX {
-            let identity = identity.to_owned();
-            self.first.push(Restored { identity, freeze });
+            let tenant = tenant.to_owned();
+            self.first.push(Restored { tenant, freeze });
         }
     }
 
     /// Lists the freezes on stderr, and warns of those that were added after `made`.
     pub(crate) fn warn(&self, made: &str) {
         let header = [&["TENANT"][..], &HEADER[..]].concat();
-        let row = |it: &Restored| [vec![it.identity.clone()], row(&it.freeze)].concat();
+        let row = |it: &Restored| [vec![it.tenant.clone()], row(&it.freeze)].concat();
         let rows: Vec<_> = self.first.iter().map(row).collect();
         say_table("freezes", &header, &rows, self.count);
         say!("warning: freezes that were added or changed after {made} are lost");

@@ -19,7 +19,8 @@ const PAGE_SIZE: u32 = 1_000;
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct LongLock {
-    identity: String,
+    #[serde(rename = "identity")]
+    tenant: String,
     key: String,
     #[serde(rename = "expiresIn")]
     expires_in_ms: u64,
@@ -42,7 +43,7 @@ impl LongLocks {
             let metadata = grant.description.metadata;
             let metadata = metadata.and_then(|json| serde_json::from_str(json.as_str()).ok());
             all.add(LongLock {
-                identity: resource.identity.as_str().to_owned(),
+                tenant: resource.tenant.as_str().to_owned(),
                 key: resource.key.as_str().to_owned(),
                 expires_in_ms: grant.expires_in_ms.min(LONG_LEASE_MS_MAX),
                 no_expiry: grant.expires_in_ms == NO_EXPIRY,
@@ -56,27 +57,22 @@ impl LongLocks {
     /// Reads a running cluster, because loading its backup would need as much memory as a node.
     pub(crate) async fn of_cluster(operator: &Client) -> Result<Self, Error> {
         let mut all = Self::default();
-        for identity in &identities(operator).await? {
-            all.add_tenant(operator, identity).await?;
+        for tenant in &tenants(operator).await? {
+            all.add_tenant(operator, tenant).await?;
         }
         Ok(all)
     }
 
-    async fn add_tenant(&mut self, operator: &Client, identity: &str) -> Result<(), Error> {
+    async fn add_tenant(&mut self, operator: &Client, tenant: &str) -> Result<(), Error> {
         let mut cursor = None;
         loop {
-            let page = operator.list_of(
-                Some(identity),
-                "",
-                cursor.as_deref(),
-                Some(PAGE_SIZE),
-                false,
-            );
+            let page =
+                operator.list_of(Some(tenant), "", cursor.as_deref(), Some(PAGE_SIZE), false);
             let page = page.await?.value;
             let locks = page.locks.into_iter();
             for lock in locks.filter(|lock| lock.expires_in_ms > LEASE_MS_MAX) {
                 self.add(LongLock {
-                    identity: identity.to_owned(),
+                    tenant: tenant.to_owned(),
                     key: lock.key,
                     expires_in_ms: lock.expires_in_ms,
                     no_expiry: lock.no_expiry,
@@ -112,7 +108,7 @@ impl LongLocks {
 }
 
 /// Returns the tenants of all licences.
-pub(super) async fn identities(operator: &Client) -> Result<BTreeSet<String>, Error> {
+pub(super) async fn tenants(operator: &Client) -> Result<BTreeSet<String>, Error> {
     let (_, licences) = all_pages(operator).await?;
     Ok(licences.into_iter().map(|it| it.identity).collect())
 }
@@ -135,7 +131,7 @@ impl LongLock {
     fn row(&self) -> Vec<String> {
         let shown = |text: &Option<String>| text.as_deref().unwrap_or("-").to_owned();
         vec![
-            self.identity.clone(),
+            self.tenant.clone(),
             self.key.clone(),
             duration::left(self.expires_in_ms, self.no_expiry),
             shown(&self.owner),

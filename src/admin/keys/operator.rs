@@ -54,8 +54,11 @@ impl Args {
         terms: &Terms,
         json: bool,
     ) -> Result<ExitCode, Failure> {
-        let LicenceInfo { id, identity, .. } =
-            progress::wait_for(client, NO_RESPONSE_YET, self.licence(client)).await?;
+        let LicenceInfo {
+            id,
+            identity: tenant,
+            ..
+        } = progress::wait_for(client, NO_RESPONSE_YET, self.licence(client)).await?;
         let request = IssueApiKeyRequest {
             name: terms.name.clone(),
             expires: terms.expires.clone(),
@@ -69,7 +72,7 @@ impl Args {
             let delete = format!("evermind keys delete --licence {id} {}", created.value.id);
             announce(
                 created,
-                &format!("its tenant is `{identity}`; `{delete}` deletes it"),
+                &format!("its tenant is `{tenant}`; `{delete}` deletes it"),
             )
         });
         output::print(json, outcome, failure)
@@ -94,15 +97,18 @@ impl Args {
             let own = client.own_licence(&team.licence_key()?).await;
             own.map(|licence| licence.value).map_err(to_failure)
         };
-        let LicenceInfo { id, identity, .. } =
-            progress::wait_for(client, NO_RESPONSE_YET, lookup).await?;
+        let LicenceInfo {
+            id,
+            identity: tenant,
+            ..
+        } = progress::wait_for(client, NO_RESPONSE_YET, lookup).await?;
         let creation = client.create_trust_rule(&id, request);
         let created = progress::wait_for(client, trust_rule::FETCHING, creation).await;
         let outcome = created.map(|created| {
             let key = &created.value.id;
             trust_rule::warn(&created.value);
             say!("{key} of {id} accepts the matching tokens");
-            say!("hint: its tenant is `{identity}`; `evermind keys delete --licence {id} {key}` deletes it");
+            say!("hint: its tenant is `{tenant}`; `evermind keys delete --licence {id} {key}` deletes it");
             Output {
                 text: format!("{key}\n"),
                 json: created.body,

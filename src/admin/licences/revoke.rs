@@ -12,10 +12,13 @@ pub(in crate::admin) async fn revoke(
     licence: &LicenceInfo,
 ) -> Result<Output, Error> {
     let LicenceInfo {
-        id, name, identity, ..
+        id,
+        name,
+        identity: tenant,
+        ..
     } = licence;
     // First, so that a failed read cannot hide a revocation.
-    let listed = client.freezes(Some(identity), FreezeTarget::All).await?;
+    let listed = client.freezes(Some(tenant), FreezeTarget::All).await?;
     let mut freezes = listed.value.freezes;
     freezes.retain(|freeze| freeze.no_expiry);
     let left = client.revoke_licence(id).await?;
@@ -30,7 +33,7 @@ pub(in crate::admin) async fn revoke(
     if !freezes.is_empty() {
         json["freezes"] = json!(freezes);
         let title = format!(
-            "These freezes of its tenant have no end; `evermind freeze remove --tenant {identity}` ends one"
+            "These freezes of its tenant have no end; `evermind freeze remove --tenant {tenant}` ends one"
         );
         text += &show::section(&title, &freezes);
     }

@@ -28,7 +28,7 @@ pub(crate) fn covers_any(target: &FreezeTarget, text: &str, is_prefix: bool) -> 
 
 /// Returns `true` if a freeze covers this lock.
 pub(crate) fn is_over(id: &FreezeId, lock: &Resource) -> bool {
-    id.identity == lock.identity && covers(&id.target, lock.key.as_str())
+    id.tenant == lock.tenant && covers(&id.target, lock.key.as_str())
 }
 
 /// A checker that follows the freezes through a log.
@@ -46,7 +46,7 @@ impl FreezeRules {
         for event in events {
             if let Some(freeze) = event.freeze() {
                 let id = FreezeId {
-                    identity: event.resource.identity.clone(),
+                    tenant: event.resource.tenant.clone(),
                     target: freeze.target.clone(),
                 };
                 verdict.count_reached(self.follow(index, id, event.change));

@@ -335,7 +335,7 @@ pub struct Record {
     pub client: u64,
     /// The id of the node that received the request.
     pub node: u64,
-    /// The lock key, or the prefix of a listing. Written `identity:key` unless the lock belongs to
+    /// The lock key, or the prefix of a listing. Written `tenant:key` unless the lock belongs to
     /// the tenant of the cluster's first API key. A granted acquire of a pool has its member here.
     pub key: String,
     /// The acquisition's uuid; empty if the server generated it and the client never received it.

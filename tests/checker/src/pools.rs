@@ -86,7 +86,7 @@ impl PoolRules {
 
 /// Returns `true` if the first connected waiter of a member needs several keys, and precedes `ticket`.
 fn is_reserved(model: &Model, member: &Resource, ticket: u64) -> bool {
-    let waits = model.waits_of(member.identity.as_str());
+    let waits = model.waits_of(member.tenant.as_str());
     let parties = waits.iter().map(|wait| &wait.party);
     parties
         .filter(|party| party.is_live && party.keys.contains(&member.key))

@@ -97,7 +97,7 @@ pub struct RosterRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct SessionRecord {
     /// The tenant whose locks the session can hold.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The public number, taken from the counter of queue tickets.
     pub number: u64,
     /// The API key that opened the session.
@@ -189,7 +189,7 @@ pub struct LicenceRecord {
     /// The name given by the operator.
     pub name: LicenceName,
     /// The tenant whose locks its API keys can use.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The hash of the licence key; `None` for the built-in licence of configured API keys.
     pub key: Option<KeyHash>,
     /// The quota of attempts per period; `None` is unlimited.

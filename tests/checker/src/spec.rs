@@ -348,7 +348,7 @@ impl Model {
             (Action::RaiseClusterVersion(cluster_version), _) => {
                 self.raise_cluster_version(cluster_version)
             }
-            (Action::AddApiKey { hash, identity }, _) => self.add_configured_key(hash, identity),
+            (Action::AddApiKey { hash, tenant }, _) => self.add_configured_key(hash, tenant),
             (Action::CreateLicence(create), _) => self.create_licence(create),
             (Action::RevokeLicence(licence), _) => self.revoke(licence),
             (Action::UpdateLicence(update), _) => self.update(update),

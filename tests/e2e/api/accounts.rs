@@ -163,13 +163,13 @@ fn a_used_up_quota_is_402_on_every_node() {
 }
 
 #[test]
-fn no_key_makes_two_identities_share_a_lock() {
+fn no_key_makes_two_tenants_share_a_lock() {
     let cluster = TestCluster::start();
     let keys: Vec<(&str, Client)> = ["a", "a-b", "b", "Evermind"]
-        .map(|identity| {
-            let licence = cluster.licence("team", &json!({ "identity": identity }));
+        .map(|tenant| {
+            let licence = cluster.licence("team", &json!({ "identity": tenant }));
             (
-                identity,
+                tenant,
                 cluster.client_with(1, &cluster.make_key(1, &licence)),
             )
         })
@@ -201,13 +201,13 @@ fn no_key_makes_two_identities_share_a_lock() {
         "C",
     ];
     for key in crafted {
-        for (identity, client) in &keys {
-            let answer = client.take(key, identity, 60_000);
+        for (tenant, client) in &keys {
+            let answer = client.take(key, tenant, 60_000);
             assert_eq!(answer.json()["config"]["key"], key, "unchanged");
         }
     }
     // Every tenant holds every lock, so no two of them are the same.
-    for (identity, client) in &keys {
+    for (tenant, client) in &keys {
         let held = client.get("/v1/locks?limit=1000").json();
         let held: Vec<&str> = held["locks"]
             .as_array()
@@ -217,8 +217,8 @@ fn no_key_makes_two_identities_share_a_lock() {
             .collect();
         let mut expected = crafted.to_vec();
         expected.sort_unstable();
-        assert_eq!(held, expected, "{identity}");
-        for (other, _) in keys.iter().filter(|(other, _)| other != identity) {
+        assert_eq!(held, expected, "{tenant}");
+        for (other, _) in keys.iter().filter(|(other, _)| other != tenant) {
             let answer = client.release("c", other);
             assert_eq!((answer.status, &*answer.code()), (409, "not_owner"));
         }

@@ -157,7 +157,7 @@ fn past_events_lead_into_live_events_without_a_gap_or_a_duplicate() {
 }
 
 #[test]
-fn the_operator_sees_the_locks_of_every_identity() {
+fn the_operator_sees_the_locks_of_every_tenant() {
     let cluster = TestCluster::start();
     let watcher = watch(&cluster, &["--all-tenants"]);
     // Until the stream has begun, events do not reach it.

@@ -65,10 +65,10 @@ impl<'a> Team<'a> {
     pub(super) fn new(cluster: &'a TestCluster, issuer: Issuer) -> Self {
         let key = Key::new("k1", "ES256");
         issuer.publish(&[key.jwk()]);
-        let identity = json!({ "identity": Uuid::now_v7().to_string() });
+        let tenant = json!({ "identity": Uuid::now_v7().to_string() });
         Self {
             cluster,
-            licence: cluster.licence("team", &identity),
+            licence: cluster.licence("team", &tenant),
             issuer,
             key,
         }

@@ -54,7 +54,7 @@ impl Node {
         };
         node.apply(Action::AddApiKey {
             hash: KeyHash([1; _]),
-            identity: tenant(),
+            tenant: tenant(),
         });
         node.apply(Action::RaiseClusterVersion(CLUSTER_VERSION_MAX));
         node.apply(Action::Acquire(Acquire {

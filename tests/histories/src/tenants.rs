@@ -37,7 +37,7 @@ pub fn licence_of(caller: KeyId) -> LicenceId {
 /// Returns the first lock of an acquire by one of the API keys 1 to 9.
 pub fn resource_of(acquire: &Acquire) -> Resource {
     Resource {
-        identity: tenant_of(acquire.caller),
+        tenant: tenant_of(acquire.caller),
         key: acquire.claim.first_key().clone(),
     }
 }
@@ -45,12 +45,12 @@ pub fn resource_of(acquire: &Acquire) -> Resource {
 pub(crate) fn set_up(mix: Mix) -> [Action; 12] {
     let configured = |number| Action::AddApiKey {
         hash: names::api_key(number),
-        identity: tenant_of(KeyId(number)),
+        tenant: tenant_of(KeyId(number)),
     };
     let licence = |number, limit, period, expires_ms| {
         Action::CreateLicence(CreateLicence {
             name: LicenceName::new("initial").expect("a name"),
-            identity: tenant_of(KeyId(number)),
+            tenant: tenant_of(KeyId(number)),
             key: names::licence_key(number),
             limit,
             period,

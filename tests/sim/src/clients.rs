@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 pub use self::batches::Batches;
 pub use self::known_cluster::KnownCluster;
-pub use self::operator::{Issued, TENANT};
+pub use self::operator::{Issued, LICENSED_TENANT};
 pub use self::store::Stores;
 use crate::net::{HostId, Net};
 use crate::rng::Rng;

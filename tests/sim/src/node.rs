@@ -32,7 +32,7 @@ pub const API_KEY: &str = "evermind-simulation-key-0123456789abcdef";
 /// The token of the admin API.
 pub const ADMIN_TOKEN: &str = "evermind-simulation-admin-token-0123456789abcdef";
 /// The tenant of the configured API key.
-pub const IDENTITY: &str = "sim";
+pub const TENANT: &str = "sim";
 
 /// The reason why a process exited on its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -165,7 +165,7 @@ impl Machine {
             Ok(listener) => listener,
             Err(error) => return refused(error),
         };
-        let identity = TenantId::new(IDENTITY).expect("a valid identity");
+        let tenant = TenantId::new(TENANT).expect("a valid tenant");
         let waiting = process.seen().waiting.clone();
         let config = NodeConfig {
             name: self.name.clone(),
@@ -182,7 +182,7 @@ impl Machine {
             cluster_secret: Some(Secret::new(*b"a secret of the simulation")),
             peer_security: Arc::new(Plain),
             global_prefix: "Evermind".to_owned(),
-            bootstrap_key: Some((evermind_api::hash(API_KEY.as_bytes()), identity)),
+            bootstrap_key: Some((evermind_api::hash(API_KEY.as_bytes()), tenant)),
             log_kept: self.log_kept,
         };
         let random = self.rng.clone();

@@ -174,8 +174,8 @@ fn watched(jobs: &[Job], asked: AcquireParams) -> (Replay, LockStatistics, LockS
             resource.get_or_insert_with(|| event.resource.clone());
         }
     });
-    let identity: TenantId = resource.unwrap().identity;
-    let summary = statistics.summary(0, &identity, "", now_ms).unwrap();
+    let tenant: TenantId = resource.unwrap().tenant;
+    let summary = statistics.summary(0, &tenant, "", now_ms).unwrap();
     (replay, statistics, summary)
 }
 

@@ -22,8 +22,8 @@ fn node(secrets: &[&str], cluster: [u8; 16]) -> Browsers {
     Browsers::new(secret.as_ref(), &cluster, || 0, |_| false)
 }
 
-fn log_in(node: &Browsers, identity: Option<&str>) -> String {
-    let who = (&HeaderValue::from_static(KEY), identity);
+fn log_in(node: &Browsers, tenant: Option<&str>) -> String {
+    let who = (&HeaderValue::from_static(KEY), tenant);
     node.log_in(who, true).unwrap()
 }
 
@@ -152,8 +152,8 @@ fn a_flood_of_logouts_undoes_none_and_spares_other_tenants() {
     let clock = move || now_ms.fetch_add(1, Ordering::Relaxed);
     let node = Browsers::new(None, &CLUSTER, clock, |_| false);
     let bystander = log_in(&node, Some("other"));
-    let log_in_and_out = |identity| {
-        let cookie = log_in(&node, identity);
+    let log_in_and_out = |tenant| {
+        let cookie = log_in(&node, tenant);
         node.log_out_locally(node.login_of(&request(&cookie)).unwrap());
         cookie
     };

@@ -16,7 +16,7 @@ use crate::contract::cluster::{BootstrapQuery, bootstrapped};
 use crate::contract::decode;
 use crate::contract::encode::json;
 use crate::contract::problem::Problem;
-use crate::contract::secrets::{BOOTSTRAP_IDENTITY, chosen_key_fault, hash};
+use crate::contract::secrets::{BOOTSTRAP_TENANT, chosen_key_fault, hash};
 use crate::request::extract::{Operator, Query};
 #[cfg(test)]
 use crate::request::parameters as param;
@@ -76,14 +76,13 @@ pub(crate) async fn first_key<B: Backend>(
             return Err(Problem::invalid(fault));
         }
         let hash = hash(wanted.api_key.as_bytes());
-        let identity = TenantId::new(BOOTSTRAP_IDENTITY).expect("the identity is valid");
-        let is_known = |table: &LockTable| {
-            table.api_key(&hash).is_some() || table.is_refused(&hash, &identity)
-        };
+        let tenant = TenantId::new(BOOTSTRAP_TENANT).expect("the tenant is valid");
+        let is_known =
+            |table: &LockTable| table.api_key(&hash).is_some() || table.is_refused(&hash, &tenant);
         if respond::read_table(&state, Consistency::Linearizable, is_known).await? {
             return Ok(respond::no_content());
         }
-        let action = Action::AddApiKey { hash, identity };
+        let action = Action::AddApiKey { hash, tenant };
         audit::change(&state, (operator, sender), action).await
     };
     let added: Result<_, Problem> = added.await;

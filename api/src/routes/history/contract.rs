@@ -44,7 +44,7 @@ impl HistoryQuery {
     /// Validates the query. `wall_ms` is the current date, in ms since 1970.
     pub(super) fn resolve(
         self,
-        identity: &TenantId,
+        tenant: &TenantId,
         cluster: &[u8; 16],
         wall_ms: u64,
     ) -> Result<Query, Problem> {
@@ -77,7 +77,7 @@ impl HistoryQuery {
         };
         let after = self.cursor.map(|text| parse_cursor(&text, cluster));
         Ok(Query {
-            identity: identity.clone(),
+            tenant: tenant.clone(),
             key: self.key,
             prefix: self.prefix.unwrap_or_default(),
             filter,

@@ -53,7 +53,7 @@ pub(crate) async fn blockers<B: Backend>(
         check_terms(&admitted.caller, Permission::Read, resource.key.as_str())?;
         prefix = prefix_of(&admitted.caller);
     }
-    let payer = who.key().map(|_| &resource.identity);
+    let payer = who.key().map(|_| &resource.tenant);
     let permit = state.list_responses.take(payer)?;
     catch_up(&state, query.consistency).await?;
     let read = |table: &LockTable| {
@@ -64,7 +64,7 @@ pub(crate) async fn blockers<B: Backend>(
     };
     let (found, freeze) = search(&state, payer, read).await;
     who.key().map_or(Ok(()), |key| check_key(&state, key))?;
-    let shown = payer.is_none().then_some(&resource.identity);
+    let shown = payer.is_none().then_some(&resource.tenant);
     let encode = || {
         json_bytes(&Blockers {
             chain: found.chain.iter().map(edge).collect(),
@@ -84,7 +84,7 @@ pub(crate) async fn blockers<B: Backend>(
 /// Works like `/v1/blockers`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/blockers/{identity}", operation_id = "getBlockersAsOperator",
-    params(param::Identity, param::KeyQuery, param::Consistency),
+    params(param::Tenant, param::KeyQuery, param::Consistency),
     responses((status = 200, description = "The blockers, also of a free lock",
         body = ref("#/components/schemas/Blockers"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
@@ -115,15 +115,15 @@ pub(crate) async fn list<B: Backend>(
     Query(LockQuery { consistency }): Query<LockQuery>,
 ) -> Result<Response<Body>, Problem> {
     let caller = &admitted.caller;
-    let identity = &caller.identity;
+    let tenant = &caller.tenant;
     let prefix = prefix_of(caller);
     check_terms(caller, Permission::Read, prefix)?;
-    let permit = state.list_responses.take(identity)?;
+    let permit = state.list_responses.take(tenant)?;
     catch_up(&state, consistency).await?;
-    let found = search(&state, Some(identity), |t| t.deadlocks(identity, prefix)).await;
+    let found = search(&state, Some(tenant), |t| t.deadlocks(tenant, prefix)).await;
     check_key(&state, caller.id)?;
     let encode = || json_bytes(&page(&[(None, found)], None));
-    let bytes = state.time_budget.run(Some(identity), encode).await;
+    let bytes = state.time_budget.run(Some(tenant), encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -143,28 +143,28 @@ pub(crate) async fn list_all<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<DeadlocksQuery>,
 ) -> Result<Response<Body>, Problem> {
-    if query.identity.is_some() && query.after.is_some() {
+    if query.tenant.is_some() && query.after.is_some() {
         return Err(Problem::invalid("`identity` does not allow `cursor`"));
     }
     let permit = state.list_responses.take(None)?;
     catch_up(&state, query.consistency).await?;
-    let following = |after: Option<&_>| state.find_local(|t| t.next_identity_with_waits(after));
+    let following = |after: Option<&_>| state.find_local(|t| t.next_tenant_with_waits(after));
     let mut next = query
-        .identity
+        .tenant
         .clone()
         .or_else(|| following(query.after.as_ref()));
     let mut all = Vec::new();
     let mut edges = 0;
     let mut cursor = None;
     let began = Instant::now();
-    while let Some(identity) = next.take() {
-        let found = search(&state, None, |table| table.deadlocks(&identity, "")).await;
+    while let Some(tenant) = next.take() {
+        let found = search(&state, None, |table| table.deadlocks(&tenant, "")).await;
         edges += found.cycles.iter().map(Vec::len).sum::<usize>();
-        next = following(Some(&identity)).filter(|_| query.identity.is_none());
+        next = following(Some(&tenant)).filter(|_| query.tenant.is_none());
         if edges >= DEADLOCK_EDGES_MAX || began.elapsed() >= PAGE_TIME {
-            cursor = next.take().map(|_| identity.to_string());
+            cursor = next.take().map(|_| tenant.to_string());
         }
-        all.push((Some(identity), found));
+        all.push((Some(tenant), found));
     }
     let encode = || json_bytes(&page(&all, cursor));
     let bytes = state.time_budget.run(None, encode).await;
@@ -191,11 +191,11 @@ async fn search<B: Backend, T>(
 }
 
 fn page(all: &[(Option<TenantId>, table::Deadlocks)], cursor: Option<String>) -> DeadlocksPage {
-    let deadlocks = all.iter().flat_map(|(identity, found)| {
+    let deadlocks = all.iter().flat_map(|(tenant, found)| {
         found
             .cycles
             .iter()
-            .map(|cycle| deadlock(cycle, identity.as_ref()))
+            .map(|cycle| deadlock(cycle, tenant.as_ref()))
     });
     DeadlocksPage {
         deadlocks: deadlocks.collect(),
@@ -205,9 +205,9 @@ fn page(all: &[(Option<TenantId>, table::Deadlocks)], cursor: Option<String>) ->
     }
 }
 
-fn deadlock(cycle: &[table::WaitEdge], identity: Option<&TenantId>) -> Deadlock {
+fn deadlock(cycle: &[table::WaitEdge], tenant: Option<&TenantId>) -> Deadlock {
     Deadlock {
-        identity: identity.map(TenantId::to_string),
+        identity: tenant.map(TenantId::to_string),
         cycle: cycle.iter().map(edge).collect(),
     }
 }

@@ -18,7 +18,7 @@ use crate::contract::lock_statistics::{
     retry_costs_reply, top_statistics,
 };
 use crate::contract::problem::Problem;
-use crate::request::extract::{IdentityPath, Operator, Query, Reader};
+use crate::request::extract::{Operator, Query, Reader, TenantPath};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::state::AppState;
@@ -42,9 +42,9 @@ pub(crate) async fn keys<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<StatisticsQuery>,
 ) -> Result<Response<Body>, Problem> {
-    let identity = &admitted.caller.identity;
+    let tenant = &admitted.caller.tenant;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
-    top_keys(&state, identity, Some(identity), query).await
+    top_keys(&state, tenant, Some(tenant), query).await
 }
 
 /// Read usage statistics of the busiest locks of any tenant
@@ -52,29 +52,29 @@ pub(crate) async fn keys<B: Backend>(
 /// Returns the same response as `/v1/stats/keys`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/stats/{identity}", operation_id = "getLockStatisticsAsOperator",
-    params(param::Identity, param::Prefix, param::SortOrder, param::Limit),
+    params(param::Tenant, param::Prefix, param::SortOrder, param::Limit),
     responses((status = 200, description = "The statistics of each lock",
         body = ref("#/components/schemas/LockStatistics"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
 ))]
 pub(crate) async fn keys_of_any<B: Backend>(
     _: Operator,
-    IdentityPath(identity): IdentityPath,
+    TenantPath(tenant): TenantPath,
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<StatisticsQuery>,
 ) -> Result<Response<Body>, Problem> {
-    top_keys(&state, &identity, None, query).await
+    top_keys(&state, &tenant, None, query).await
 }
 
 /// `payer` is the tenant whose limits the read counts towards, or `None` for the operator.
 async fn top_keys<B: Backend>(
     state: &AppState<B>,
-    identity: &TenantId,
+    tenant: &TenantId,
     payer: Option<&TenantId>,
     query: StatisticsQuery,
 ) -> Result<Response<Body>, Problem> {
     let permit = state.list_responses.take(payer)?;
-    let (since_ms, mut locks) = summaries(state, identity, payer, &query.prefix).await;
+    let (since_ms, mut locks) = summaries(state, tenant, payer, &query.prefix).await;
     let encode = || json_bytes(&top_statistics(since_ms, &mut locks, &query));
     let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
@@ -98,9 +98,9 @@ pub(crate) async fn optimize<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<OptimizeQuery>,
 ) -> Result<Response<Body>, Problem> {
-    let identity = &admitted.caller.identity;
+    let tenant = &admitted.caller.tenant;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
-    advice(&state, identity, Some(identity), query).await
+    advice(&state, tenant, Some(tenant), query).await
 }
 
 /// Get advice on the lock settings of any tenant
@@ -108,33 +108,33 @@ pub(crate) async fn optimize<B: Backend>(
 /// Returns the same response as `/v1/optimize`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/optimize/{identity}", operation_id = "getRetryCostsAsOperator",
-    params(param::Identity, param::Prefix, param::AdviceGoal),
+    params(param::Tenant, param::Prefix, param::AdviceGoal),
     responses((status = 200, description = "The costs and the advice",
         body = ref("#/components/schemas/RetryCosts"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
 ))]
 pub(crate) async fn optimize_any<B: Backend>(
     _: Operator,
-    IdentityPath(identity): IdentityPath,
+    TenantPath(tenant): TenantPath,
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<OptimizeQuery>,
 ) -> Result<Response<Body>, Problem> {
-    advice(&state, &identity, None, query).await
+    advice(&state, &tenant, None, query).await
 }
 
 async fn advice<B: Backend>(
     state: &AppState<B>,
-    identity: &TenantId,
+    tenant: &TenantId,
     payer: Option<&TenantId>,
     OptimizeQuery { prefix, goal }: OptimizeQuery,
 ) -> Result<Response<Body>, Problem> {
     let permit = state.list_responses.take(payer)?;
-    let (since_ms, locks) = summaries(state, identity, payer, &prefix).await;
+    let (since_ms, locks) = summaries(state, tenant, payer, &prefix).await;
     let encode = || {
         let locks = advised_statistics(since_ms, &locks, goal);
         let (since, mut costs) = state
             .retry_costs
-            .of(identity, &prefix, std::time::Instant::now());
+            .of(tenant, &prefix, std::time::Instant::now());
         if goal.is_some_and(|goal| goal != Goal::Cost) {
             costs.clear();
         }
@@ -148,7 +148,7 @@ async fn advice<B: Backend>(
 /// start with `prefix`.
 async fn summaries<B: Backend>(
     state: &AppState<B>,
-    identity: &TenantId,
+    tenant: &TenantId,
     payer: Option<&TenantId>,
     prefix: &str,
 ) -> (u64, Vec<LockSummary>) {
@@ -158,7 +158,7 @@ async fn summaries<B: Backend>(
     let mut locks = Vec::new();
     for first in (0..count).step_by(SUMMARIES_AT_ONCE) {
         let places = first..count.min(first + SUMMARIES_AT_ONCE);
-        let found = places.filter_map(|place| statistics.summary(place, identity, prefix, now_ms));
+        let found = places.filter_map(|place| statistics.summary(place, tenant, prefix, now_ms));
         state.time_budget.run(payer, || locks.extend(found)).await;
     }
     (since_ms, locks)
@@ -181,17 +181,14 @@ pub(crate) async fn arrivals<B: Backend>(
     Query(ArrivalsQuery { key }): Query<ArrivalsQuery>,
 ) -> Result<Response<Body>, Problem> {
     check_terms(&admitted.caller, Permission::Read, key.as_str())?;
-    let identity = admitted.caller.identity.clone();
-    let permit = state.list_responses.take(&identity)?;
-    let resource = Resource { identity, key };
+    let tenant = admitted.caller.tenant.clone();
+    let permit = state.list_responses.take(&tenant)?;
+    let resource = Resource { tenant, key };
     let encode = || {
         json_bytes(&arrivals_reply(
             &state.events.statistics.arrivals(&resource),
         ))
     };
-    let bytes = state
-        .time_budget
-        .run(Some(&resource.identity), encode)
-        .await;
+    let bytes = state.time_budget.run(Some(&resource.tenant), encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }

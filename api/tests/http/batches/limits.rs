@@ -84,7 +84,7 @@ async fn the_rate_limit_counts_batches_whose_operations_are_never_read() {
 }
 
 #[tokio::test]
-async fn an_identity_that_has_used_its_share_of_acquires_can_still_release() {
+async fn a_tenant_that_has_used_its_share_of_acquires_can_still_release() {
     let app = app(Fake::new(Answer::Grant));
     let mut responses = unread(&app, API_KEY, acquire("a")).await;
     let both = [acquire("a"), release("a")];

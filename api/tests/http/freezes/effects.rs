@@ -78,7 +78,7 @@ async fn reads_show_the_freeze_and_the_suspended_waiters() {
 async fn the_events_of_a_freeze_have_no_key() {
     let server = Server::start(Answer::Apply).await;
     let id = FreezeId {
-        identity: TenantId::new("tests").unwrap(),
+        tenant: TenantId::new("tests").unwrap(),
         target: FreezeTarget::All,
     };
     let add = Action::AddFreeze(AddFreeze {

@@ -250,13 +250,13 @@ impl Drop for FakeAcquire {
 impl Backend for Fake {
     type Pending = FakeAcquire;
 
-    fn acquire(&self, identity: &TenantId, request: Acquire) -> FakeAcquire {
+    fn acquire(&self, tenant: &TenantId, request: Acquire) -> FakeAcquire {
         self.propose(&Action::Acquire(request.clone()));
         self.state.send_modify(|state| state.ends.begun += 1);
         FakeAcquire {
             fake: self.clone(),
             resource: Resource {
-                identity: identity.clone(),
+                tenant: tenant.clone(),
                 key: request.claim.first_key().clone(),
             },
             request,
@@ -313,7 +313,7 @@ impl Backend for Fake {
     async fn list(
         &self,
         consistency: Consistency,
-        identity: &TenantId,
+        tenant: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,
@@ -325,7 +325,7 @@ impl Backend for Fake {
         };
         self.state.send_modify(|state| state.listings.push(listing));
         let table = self.read(consistency, LockTable::view).await?;
-        let page = table.locks(identity, prefix, after, size);
+        let page = table.locks(tenant, prefix, after, size);
         Ok((page, EventPosition::after_entry(9)))
     }
 

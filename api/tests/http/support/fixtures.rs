@@ -18,12 +18,12 @@ impl Fake {
     pub(crate) fn add_accounts(&self, api_key: &str, licence_key: &str) {
         self.apply(Action::AddApiKey {
             hash: hash(api_key.as_bytes()),
-            identity: TenantId::new("tests").expect("a valid identity"),
+            tenant: TenantId::new("tests").expect("a valid tenant"),
         });
         for secret in ["second", "third", licence_key, "fifth"] {
             self.apply(Action::CreateLicence(CreateLicence {
                 name: LicenceName::new("acme team").expect("a valid name"),
-                identity: TenantId::new("acme").expect("a valid identity"),
+                tenant: TenantId::new("acme").expect("a valid tenant"),
                 key: hash(secret.as_bytes()),
                 limit: Some(1_000),
                 period: Period::Month,

@@ -47,10 +47,10 @@ impl Fake {
     }
 
     /// Queues an exclusive request of the owner `bob` that waits for 60 s. Returns its ticket.
-    pub(crate) fn queue(&self, caller: KeyId, identity: &str, keys: &[&str]) -> u64 {
+    pub(crate) fn queue(&self, caller: KeyId, tenant: &str, keys: &[&str]) -> u64 {
         let keys: Vec<_> = keys.iter().map(|key| Key::new(key).unwrap()).collect();
         let resource = Resource {
-            identity: TenantId::new(identity).unwrap(),
+            tenant: TenantId::new(tenant).unwrap(),
             key: keys[0].clone(),
         };
         let keys = LockKeys::new(resource.key.clone(), KeySet::try_from(keys).ok());
@@ -161,12 +161,12 @@ fn describe(action: &Action) -> Option<String> {
         }) => return None,
         Action::CreateLicence(CreateLicence {
             name,
-            identity,
+            tenant,
             limit,
             period,
             expires_ms,
             ..
-        }) => format!("create licence {name} {identity} {limit:?} {period:?} {expires_ms:?}"),
+        }) => format!("create licence {name} {tenant} {limit:?} {period:?} {expires_ms:?}"),
         Action::UpdateLicence(update) => {
             let name = update.name.as_ref().map(ToString::to_string);
             let (id, limit, expires_ms) = (update.licence.0, update.limit, update.expires_ms);
@@ -180,7 +180,7 @@ fn describe(action: &Action) -> Option<String> {
         }
         Action::ForceRelease(force) => format!(
             "force {} {} by {:?}: {}",
-            force.resource.identity, force.fencing_token, force.caller, force.reason
+            force.resource.tenant, force.fencing_token, force.caller, force.reason
         ),
         Action::EvictWaiter(evict) => format!("evict {} of {}", evict.ticket, evict.resource.key),
         Action::SetLimit(set) => format!("limit {} of {}", set.limit, set.resource.key),

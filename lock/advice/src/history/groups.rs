@@ -133,7 +133,7 @@ impl Groups {
     pub(super) fn add(&mut self, members: &mut [Member], slot: u32, tier: u8, bytes: usize) {
         let member = &mut members[slot as usize];
         member.tier = tier;
-        member.bytes = u32::try_from(bytes).expect("an identity has far less than 4 GiB");
+        member.bytes = u32::try_from(bytes).expect("a tenant has far less than 4 GiB");
         self.bytes += bytes;
         if tier >= RESULTS_TIER {
             self.results_bytes += bytes;

@@ -57,9 +57,9 @@ impl JobIndex {
     }
 
     /// Adds a new lock, if it is under a prefix.
-    pub(super) fn add(&mut self, slot: u32, identity: &TenantId, lock: &Lock) {
+    pub(super) fn add(&mut self, slot: u32, tenant: &TenantId, lock: &Lock) {
         let all = self.prefixes.iter().enumerate();
-        let covering = all.filter(|(_, prefix)| prefix.covers(identity, &lock.key));
+        let covering = all.filter(|(_, prefix)| prefix.covers(tenant, &lock.key));
         if let Some((at, _)) = covering.max_by_key(|(_, prefix)| prefix.prefix.len()) {
             self.insert(slot, at, lock);
         }

@@ -11,7 +11,7 @@ use super::store::Store;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Job {
     /// The lock's tenant.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The lock's key.
     pub key: Key,
     /// The date since which the history has known the lock.
@@ -41,8 +41,8 @@ impl Store {
         self.jobs = JobIndex::new(prefixes);
         for (slot, lock) in (0..).zip(&self.locks) {
             if let Some(lock) = lock {
-                let identity = &self.tenants[lock.tenant].identity;
-                self.jobs.add(slot, identity, lock);
+                let tenant = &self.tenants[lock.tenant].id;
+                self.jobs.add(slot, tenant, lock);
             }
         }
     }
@@ -72,7 +72,7 @@ impl Store {
         };
         let running = grants().filter(|record| record.released.is_none());
         Some(Job {
-            identity: self.tenants[lock.tenant].identity.clone(),
+            tenant: self.tenants[lock.tenant].id.clone(),
             key: lock.key.clone(),
             first_seen_wall_ms: lock.first_seen_wall_ms,
             success_wall_ms: latest_ms(lock.latest_success(), Record::has_succeeded),

@@ -8,7 +8,7 @@ use super::record::Record;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {
     /// The tenant whose locks are read.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// Only the lock with this key.
     pub key: Option<Key>,
     /// Only locks whose keys start with this prefix. Ignored if `key` is set.

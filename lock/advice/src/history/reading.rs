@@ -68,13 +68,13 @@ impl Reading {
         if store.head.coverage != self.coverage {
             *self = Self::new(self.query.clone(), store);
         }
-        let Some(&tenant) = store.identities.get(&self.query.identity) else {
+        let Some(&tenant_index) = store.tenant_indexes.get(&self.query.tenant) else {
             return Some(self.finish(store, Moment::default()));
         };
-        let gaps = &store.tenants[tenant].gaps;
+        let gaps = &store.tenants[tenant_index].gaps;
         if let Some(key) = self.query.key.clone() {
-            let identity = self.query.identity.clone();
-            let resource = Resource { identity, key };
+            let tenant = self.query.tenant.clone();
+            let resource = Resource { tenant, key };
             let mut gap = gaps.key_complete(resource.key.as_str());
             if let Some(slot) = store.find(&resource)
                 && let Some(lock) = &store.locks[slot as usize]
@@ -92,7 +92,7 @@ impl Reading {
                 return Some(self.finish(store, gaps.prefix_complete(&self.query.prefix)));
             };
             if let Some(lock) = lock
-                && lock.tenant == tenant
+                && lock.tenant == tenant_index
                 && lock.key.as_str().starts_with(&self.query.prefix)
             {
                 self.visit(store, self.next_slot, lock);

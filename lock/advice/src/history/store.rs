@@ -10,7 +10,7 @@ use std::hash::BuildHasherDefault;
 use evermind_lock::names::{Resource, TenantId};
 use serde::{Deserialize, Serialize};
 
-pub use self::eviction::{AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_IDENTITY_MAX};
+pub use self::eviction::{AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_TENANT_MAX};
 pub use self::image::Image;
 use super::coverage::Coverage;
 use super::gaps::Gaps;
@@ -37,7 +37,7 @@ pub(super) struct Head {
 
 #[derive(Debug)]
 pub(super) struct Tenant {
-    pub(super) identity: TenantId,
+    pub(super) id: TenantId,
     pub(super) groups: Groups,
     pub(super) gaps: Gaps,
 }
@@ -53,7 +53,7 @@ pub(super) struct Store {
     pub(super) free_slots: Vec<u32>,
     pub(super) open: BTreeMap<(u32, Open), Record>,
     /// The index of each tenant in `tenants`. Bounded by the number of licences.
-    pub(super) identities: BTreeMap<TenantId, usize>,
+    pub(super) tenant_indexes: BTreeMap<TenantId, usize>,
     pub(super) tenants: Vec<Tenant>,
     /// Pairs of the binary logarithm of a tenant's memory, and the tenant's index.
     by_size: BTreeSet<(u32, usize)>,
@@ -71,7 +71,7 @@ impl Default for Store {
             members: Vec::new(),
             free_slots: Vec::new(),
             open: BTreeMap::new(),
-            identities: BTreeMap::new(),
+            tenant_indexes: BTreeMap::new(),
             tenants: Vec::new(),
             by_size: BTreeSet::new(),
             bytes: 0,
@@ -140,7 +140,7 @@ impl Store {
         if let Some(slot) = self.slots.get(&hash) {
             return *slot;
         }
-        let tenant = self.tenant(&resource.identity);
+        let tenant = self.tenant(&resource.tenant);
         let key = resource.key.as_str();
         let lock = Some(Lock {
             key: resource.key.clone(),
@@ -171,18 +171,19 @@ impl Store {
         };
         self.slots.insert(hash, slot);
         if let Some(lock) = &self.locks[slot as usize] {
-            self.jobs.add(slot, &resource.identity, lock);
+            self.jobs.add(slot, &resource.tenant, lock);
         }
         slot
     }
 
-    fn tenant(&mut self, identity: &TenantId) -> usize {
-        if let Some(index) = self.identities.get(identity) {
+    fn tenant(&mut self, tenant: &TenantId) -> usize {
+        if let Some(index) = self.tenant_indexes.get(tenant) {
             return *index;
         }
-        self.identities.insert(identity.clone(), self.tenants.len());
+        self.tenant_indexes
+            .insert(tenant.clone(), self.tenants.len());
         self.tenants.push(Tenant {
-            identity: identity.clone(),
+            id: tenant.clone(),
             groups: Groups::new(),
             gaps: Gaps::default(),
         });

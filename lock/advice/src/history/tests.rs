@@ -21,10 +21,10 @@ struct Node {
     owner: Option<Owner>,
 }
 
-fn event(identity: &str, key: &str, change: LockChange) -> LockEvent {
+fn event(tenant: &str, key: &str, change: LockChange) -> LockEvent {
     LockEvent {
         resource: Resource {
-            identity: TenantId::new(identity).unwrap(),
+            tenant: TenantId::new(tenant).unwrap(),
             key: Key::new(key).unwrap(),
         },
         change,
@@ -37,10 +37,10 @@ fn event(identity: &str, key: &str, change: LockChange) -> LockEvent {
 }
 
 /// Selects a key, or a prefix if `name` ends with `*`.
-fn query(identity: &str, name: &str) -> Query {
+fn query(tenant: &str, name: &str) -> Query {
     let prefix = name.strip_suffix('*');
     Query {
-        identity: TenantId::new(identity).unwrap(),
+        tenant: TenantId::new(tenant).unwrap(),
         key: prefix.is_none().then(|| Key::new(name).unwrap()),
         prefix: prefix.unwrap_or_default().to_owned(),
         filter: Filter::default(),
@@ -84,9 +84,9 @@ impl Node {
     }
 
     /// Grants and releases a lock in one entry. The fencing token equals the time.
-    fn cycle(&mut self, identity: &str, key: &str) {
+    fn cycle(&mut self, tenant: &str, key: &str) {
         let token = self.last.at.cluster_ms + 1;
-        let granted = event(identity, key, Granted(token, None));
+        let granted = event(tenant, key, Granted(token, None));
         let released = LockEvent {
             change: Released(token),
             ..granted.clone()

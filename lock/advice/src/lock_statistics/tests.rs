@@ -5,9 +5,9 @@ use evermind_lock::outcome::HeldReason;
 use super::{LockStatistics, LockSummary, PERIOD_MS, RECORDS_MAX};
 use crate::arrivals::ArrivalEnd;
 
-fn resource(identity: &str, key: &str) -> Resource {
+fn resource(tenant: &str, key: &str) -> Resource {
     Resource {
-        identity: TenantId::new(identity).unwrap(),
+        tenant: TenantId::new(tenant).unwrap(),
         key: Key::new(key).unwrap(),
     }
 }
@@ -37,8 +37,8 @@ fn happens(statistics: &mut LockStatistics, at_ms: u64, since_ms: u64, change: L
 }
 
 fn summary(statistics: &mut LockStatistics, now_ms: u64) -> LockSummary {
-    let identity = TenantId::new("a").unwrap();
-    let summary = statistics.summary(0, &identity, "", now_ms);
+    let tenant = TenantId::new("a").unwrap();
+    let summary = statistics.summary(0, &tenant, "", now_ms);
     summary.unwrap()
 }
 
@@ -170,7 +170,7 @@ fn refusals_during_a_freeze_give_no_advice() {
 fn others_do_not_see_a_lock() {
     let mut statistics = LockStatistics::new(0);
     happens(&mut statistics, 0, 0, LockChange::Granted(1, None));
-    let [own, other] = ["a", "b"].map(|identity| TenantId::new(identity).unwrap());
+    let [own, other] = ["a", "b"].map(|tenant| TenantId::new(tenant).unwrap());
     assert!(statistics.summary(0, &own, "k", 0).is_some());
     assert!(statistics.summary(0, &own, "x", 0).is_none());
     assert!(statistics.summary(0, &other, "k", 0).is_none());
@@ -206,10 +206,10 @@ fn work_counts_after_the_last_extension_and_long_after_the_lease() {
 }
 
 /// Records `times` refusals on each of `keys` locks.
-fn contend(statistics: &mut LockStatistics, identity: &str, keys: usize, times: usize, at_ms: u64) {
+fn contend(statistics: &mut LockStatistics, tenant: &str, keys: usize, times: usize, at_ms: u64) {
     for number in 0..keys * times {
         statistics.note(&LockEvent {
-            resource: resource(identity, &(number % keys).to_string()),
+            resource: resource(tenant, &(number % keys).to_string()),
             change: LockChange::Used(LockUse::RefusedAtOnce),
             at_ms,
             held_ms: None,
@@ -226,10 +226,10 @@ fn a_busy_tenant_does_not_evict_the_others() {
     contend(known, "early", 1, 1, 0);
     contend(known, "busy", 2 * RECORDS_MAX, 100, 0);
     contend(known, "late", 1, 70, 0);
-    for identity in ["early", "late"].map(|name| TenantId::new(name).unwrap()) {
+    for tenant in ["early", "late"].map(|name| TenantId::new(name).unwrap()) {
         assert!(
-            (0..RECORDS_MAX).any(|at| known.summary(at, &identity, "", 0).is_some()),
-            "{identity:?}"
+            (0..RECORDS_MAX).any(|at| known.summary(at, &tenant, "", 0).is_some()),
+            "{tenant:?}"
         );
     }
 }
@@ -322,9 +322,9 @@ fn the_hottest_of_a_million_locks_are_known_in_12_mib() {
     let bytes = statistics.heap_bytes();
     assert!(bytes <= 12 << 20, "{bytes} bytes");
 
-    let identity = TenantId::new("a").unwrap();
+    let tenant = TenantId::new("a").unwrap();
     let all =
-        (0..RECORDS_MAX).filter_map(|at| statistics.summary(at, &identity, "", 2 * PERIOD_MS - 1));
+        (0..RECORDS_MAX).filter_map(|at| statistics.summary(at, &tenant, "", 2 * PERIOD_MS - 1));
     let mut all: Vec<(u32, usize)> = all
         .map(|lock| {
             (

@@ -68,16 +68,16 @@ impl<'a> Writer<'a> {
         if claim_bytes == 0 {
             return Ok(());
         }
-        let identity = &self.caller.identity;
+        let tenant = &self.caller.tenant;
         let locks = &state.locks;
         let exceeded = locks
             .lease_limit(&found[0].resource, grant_count)
             .filter(|_| grant_count > 0)
-            .or_else(|| locks.limit_for_bytes(identity, claim_bytes))
+            .or_else(|| locks.limit_for_bytes(tenant, claim_bytes))
             .or_else(|| {
                 state
                     .descriptions
-                    .limit_for_bytes(identity, description_bytes)
+                    .limit_for_bytes(tenant, description_bytes)
             });
         exceeded.map_or(Ok(()), |limit| Err(Refusal::LimitReached(limit)))
     }

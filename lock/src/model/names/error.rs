@@ -1,9 +1,9 @@
 //! Validation errors of names.
 
 use crate::limits::{
-    AUDIT_TEXT_BYTES_MAX, HOLDER_BYTES_MAX, IDENTITY_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX,
-    KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX, LICENCE_NAME_BYTES_MAX, METADATA_BYTES_MAX,
-    NODE_NAME_BYTES_MAX, OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX, REASON_BYTES_MAX,
+    AUDIT_TEXT_BYTES_MAX, HOLDER_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX, KEY_SET_BYTES_MAX,
+    KEYS_PER_REQUEST_MAX, LICENCE_NAME_BYTES_MAX, METADATA_BYTES_MAX, NODE_NAME_BYTES_MAX,
+    OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX, REASON_BYTES_MAX, TENANT_BYTES_MAX,
     TRUST_TEXT_BYTES_MAX, VALUE_BYTES_MAX,
 };
 
@@ -11,8 +11,8 @@ use crate::limits::{
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// A tenant id is 1 to 64 of `A-Z a-z 0-9 _ -`.
-    #[error("a tenant is 1 to {IDENTITY_BYTES_MAX} characters of A-Z, a-z, 0-9, '_' and '-'")]
-    Identity,
+    #[error("a tenant is 1 to {TENANT_BYTES_MAX} characters of A-Z, a-z, 0-9, '_' and '-'")]
+    Tenant,
     /// A key is 1 to 512 bytes of UTF-8 without control characters.
     #[error("must be 1 to {KEY_BYTES_MAX} bytes of UTF-8 without control characters")]
     Key,

@@ -90,7 +90,7 @@ impl Index {
 
     /// Accounts for a change of a licence whose allowance was `before`.
     pub(super) fn change_allowance(&mut self, licence: &Licence, before: u64) {
-        let sum = self.allowances.entry(licence.identity.clone()).or_default();
+        let sum = self.allowances.entry(licence.tenant.clone()).or_default();
         *sum = *sum + u128::from(licence.allowance()) - u128::from(before);
     }
 
@@ -98,7 +98,7 @@ impl Index {
         self.change_allowance(licence, 0);
         match licence.key {
             Some(key) => self.by_key.insert(key, id),
-            None => self.built_in.insert(licence.identity.clone(), id),
+            None => self.built_in.insert(licence.tenant.clone(), id),
         };
         self.deleted
             .extend(licence.deleted.iter().map(|key| key.hash));

@@ -20,7 +20,7 @@ impl Accounts {
     pub(crate) fn add_configured_key(
         &mut self,
         hash: KeyHash,
-        identity: &TenantId,
+        tenant: &TenantId,
         wall_ms: u64,
     ) -> Result<Option<DeletedKey>, Refusal> {
         if self.api_keys.get(&hash).is_some() {
@@ -29,7 +29,7 @@ impl Accounts {
         if self.index.deleted.contains(&hash) {
             return Err(Refusal::ApiKeyNotFound);
         }
-        let licence = self.built_in(identity, wall_ms)?;
+        let licence = self.built_in(tenant, wall_ms)?;
         match self.add_key(licence, hash, None, wall_ms) {
             // The newest configured key must always work: the operator may have no other.
             Err(Refusal::LimitReached(Limit::ApiKeysPerLicence)) => {

@@ -23,7 +23,7 @@ impl Accounts {
         }
         let licence = Licence {
             name: create.name,
-            identity: create.identity,
+            tenant: create.tenant,
             key: Some(create.key),
             limit: create.limit.map(|limit| limit.min(ALLOWANCE_MAX)),
             period: create.period,
@@ -40,15 +40,15 @@ impl Accounts {
     /// keys that are defined in the node configuration.
     pub(super) fn built_in(
         &mut self,
-        identity: &TenantId,
+        tenant: &TenantId,
         wall_ms: u64,
     ) -> Result<LicenceId, Refusal> {
-        if let Some(id) = self.index.built_in.get(identity) {
+        if let Some(id) = self.index.built_in.get(tenant) {
             return Ok(*id);
         }
         let licence = Licence {
             name: LicenceName::new("built-in").expect("`built-in` is a valid licence name"),
-            identity: identity.clone(),
+            tenant: tenant.clone(),
             key: None,
             limit: None,
             period: Period::Month,

@@ -188,10 +188,10 @@ impl ClientRecord {
     }
 
     /// Replaces copies of the tenant string with one shared allocation, to save memory.
-    pub(crate) fn share_identity(&mut self, identity: &TenantId) {
+    pub(crate) fn share_tenant(&mut self, tenant: &TenantId) {
         if self.waits() {
             Arc::make_mut(&mut self.operations).retain(|_, kept| {
-                kept.share_identity(identity);
+                kept.share_tenant(tenant);
                 true
             });
         }

@@ -14,7 +14,7 @@ use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::command::ClientOperation;
 use crate::ensure::ensure;
 use crate::limits::{
-    CLIENT_OPENING_MS, CLIENT_OPERATIONS_IN_ALL_MAX, CLIENTS_MAX, CLIENTS_PER_IDENTITY_MAX,
+    CLIENT_OPENING_MS, CLIENT_OPERATIONS_IN_ALL_MAX, CLIENTS_MAX, CLIENTS_PER_TENANT_MAX,
     LOG_GAP_MS,
 };
 use crate::names::{Holder, Resource, TenantId};
@@ -73,9 +73,9 @@ impl Index {
     fn add(&mut self, key: &ClientKey, record: &ClientRecord) {
         let at = (record.check_ms, record.number);
         self.checks.insert(at, key.clone());
-        self.clients.change(&key.identity, 0, 1);
+        self.clients.change(&key.tenant, 0, 1);
         let operations = record.operations().len();
-        self.operations.change(&key.identity, 0, operations);
+        self.operations.change(&key.tenant, 0, operations);
         if record.settled_wait().is_some() {
             self.with_settled_waits.insert(key.clone());
         }
@@ -83,9 +83,9 @@ impl Index {
 
     fn remove(&mut self, key: &ClientKey, record: &ClientRecord) {
         self.checks.remove(&(record.check_ms, record.number));
-        self.clients.change(&key.identity, 1, 0);
+        self.clients.change(&key.tenant, 1, 0);
         let operations = record.operations().len();
-        self.operations.change(&key.identity, operations, 0);
+        self.operations.change(&key.tenant, operations, 0);
         self.with_settled_waits.remove(key);
     }
 }
@@ -114,8 +114,8 @@ impl Clients {
     }
 
     /// Returns the number of a tenant's clients plus their stored operations.
-    pub(super) fn count_of(&self, identity: &TenantId) -> usize {
-        self.index.clients.own(identity) + self.index.operations.own(identity)
+    pub(super) fn count_of(&self, tenant: &TenantId) -> usize {
+        self.index.clients.own(tenant) + self.index.operations.own(tenant)
     }
 
     pub(crate) fn next_number(&self) -> u64 {
@@ -158,14 +158,14 @@ impl Clients {
     /// abandoned.
     pub(crate) fn look_up(
         &mut self,
-        identity: &TenantId,
+        tenant: &TenantId,
         operation: &ClientOperation,
         fingerprint: [u8; 16],
         is_capped: bool,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         let client = ClientKey {
-            identity: identity.clone(),
+            tenant: tenant.clone(),
             client: operation.client,
         };
         // 1. An unknown client must send an opening request. Otherwise an earlier attempt may have
@@ -179,7 +179,7 @@ impl Clients {
         }
         // 2. Look among its operations.
         let operations = &self.index.operations;
-        let is_full = !operations.has_room(identity, 1, CLIENT_OPERATIONS_IN_ALL_MAX);
+        let is_full = !operations.has_room(tenant, 1, CLIENT_OPERATIONS_IN_ALL_MAX);
         let found = self.change(&client, |record| {
             record.look_up(operation, fingerprint, is_full, now_ms)
         });
@@ -208,23 +208,23 @@ impl Clients {
     /// and have room for it.
     pub(super) fn is_new(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         operation: &ClientOperation,
         until_ms: u64,
     ) -> bool {
         let client = ClientKey {
-            identity: identity.clone(),
+            tenant: tenant.clone(),
             client: operation.client,
         };
         let is_new = match self.records.get(&client) {
             Some(record) => !record.is_forgotten(until_ms) && record.is_new(operation.sequence),
             None => {
-                self.is_recent(operation.opened_ms, until_ms) && self.has_room_for_client(identity)
+                self.is_recent(operation.opened_ms, until_ms) && self.has_room_for_client(tenant)
             }
         };
         is_new
             && !operation.settled.contains(operation.sequence)
-            && (self.index.operations).has_room(identity, 1, CLIENT_OPERATIONS_IN_ALL_MAX)
+            && (self.index.operations).has_room(tenant, 1, CLIENT_OPERATIONS_IN_ALL_MAX)
     }
 
     fn is_recent(&self, opened_ms: Option<u64>, now_ms: u64) -> bool {
@@ -233,10 +233,9 @@ impl Clients {
         arrived_ms.is_some_and(|ms| now_ms.saturating_sub(ms) <= CLIENT_OPENING_MS)
     }
 
-    fn has_room_for_client(&self, identity: &TenantId) -> bool {
+    fn has_room_for_client(&self, tenant: &TenantId) -> bool {
         let clients = &self.index.clients;
-        clients.own(identity) < CLIENTS_PER_IDENTITY_MAX
-            && clients.has_room(identity, 1, CLIENTS_MAX)
+        clients.own(tenant) < CLIENTS_PER_TENANT_MAX && clients.has_room(tenant, 1, CLIENTS_MAX)
     }
 
     /// Creates a client's deduplication record. `opened_ms` is the time at which a node received
@@ -252,7 +251,7 @@ impl Clients {
             return Err(Refusal::ClientExpired);
         }
         self.remove(client);
-        if !self.has_room_for_client(&client.identity) {
+        if !self.has_room_for_client(&client.tenant) {
             return Err(Refusal::LimitReached(Limit::Clients));
         }
         let record = ClientRecord::new(self.next_number, now_ms);
@@ -346,7 +345,7 @@ impl Clients {
         let operations = record.operations().len();
         index
             .operations
-            .change(&client.identity, before.1, operations);
+            .change(&client.tenant, before.1, operations);
         if record.check_ms != before.0 {
             index.checks.remove(&(before.0, record.number));
             let at = (record.check_ms, record.number);
@@ -391,11 +390,11 @@ mod tests {
     fn open(tenant: &str, tenant_count: usize, each: usize) -> Result<(), Refusal> {
         let mut clients = Clients::new(HashKey::default());
         for number in 0..tenant_count {
-            let identity = TenantId::new(&number.to_string()).unwrap();
-            clients.index.clients.change(&identity, 0, each);
+            let other = TenantId::new(&number.to_string()).unwrap();
+            clients.index.clients.change(&other, 0, each);
         }
         let client = ClientKey {
-            identity: TenantId::new(tenant).unwrap(),
+            tenant: TenantId::new(tenant).unwrap(),
             client: ClientId([1; 16]),
         };
         clients.open(&client, Some(0), 0)
@@ -403,8 +402,8 @@ mod tests {
 
     #[test]
     fn greedy_tenants_leave_clients_to_a_newcomer() {
-        assert_eq!(open("0", 1, CLIENTS_PER_IDENTITY_MAX - 1), Ok(()));
-        assert_eq!(open("0", 1, CLIENTS_PER_IDENTITY_MAX), REFUSED);
+        assert_eq!(open("0", 1, CLIENTS_PER_TENANT_MAX - 1), Ok(()));
+        assert_eq!(open("0", 1, CLIENTS_PER_TENANT_MAX), REFUSED);
         // 120 such tenants leave only the reserve.
         let each = CLIENTS_MAX / 128;
         assert_eq!(open("0", 119, each), Ok(()));

@@ -34,7 +34,7 @@ impl Index {
     fn of(records: &CowMap<IdempotencyId, IdempotencyRecord>) -> Self {
         let mut index = Self::default();
         for (id, record) in records.iter() {
-            index.usage.change(&id.identity, 0, 1);
+            index.usage.change(&id.tenant, 0, 1);
             if let Some(until_ms) = record.until_ms {
                 let at = (until_ms, record.sequence);
                 index.deadlines.insert(at, id.clone());
@@ -77,8 +77,8 @@ impl IdempotencyRecords {
         self.next_sequence
     }
 
-    pub(super) fn count_of(&self, identity: &TenantId) -> usize {
-        self.index.usage.own(identity)
+    pub(super) fn count_of(&self, tenant: &TenantId) -> usize {
+        self.index.usage.own(tenant)
     }
 
     pub(super) fn look_up(
@@ -102,7 +102,7 @@ impl IdempotencyRecords {
             None if !self
                 .index
                 .usage
-                .has_room(&id.identity, 1, IDEMPOTENCY_KEYS_MAX) =>
+                .has_room(&id.tenant, 1, IDEMPOTENCY_KEYS_MAX) =>
             {
                 return Err(Refusal::LimitReached(Limit::IdempotencyKeys));
             }
@@ -122,7 +122,7 @@ impl IdempotencyRecords {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         self.changed.insert(id.clone());
-        self.index.usage.change(&id.identity, 0, 1);
+        self.index.usage.change(&id.tenant, 0, 1);
         let until_ms = (!request.is_open()).then(|| now_ms.saturating_add(IDEMPOTENCY_MS));
         if let Some(until_ms) = until_ms {
             self.index
@@ -150,7 +150,7 @@ impl IdempotencyRecords {
         let Some(record) = self.records.remove(id) else {
             return;
         };
-        self.index.usage.change(&id.identity, 1, 0);
+        self.index.usage.change(&id.tenant, 1, 0);
         if let Some(until_ms) = record.until_ms {
             self.index.deadlines.remove(&(until_ms, record.sequence));
         }
@@ -226,12 +226,12 @@ mod tests {
     fn refusal(tenant: &str, tenant_count: usize, each: usize) -> Option<Refusal> {
         let mut records = IdempotencyRecords::new(HashKey::default());
         for number in 0..tenant_count {
-            let identity = TenantId::new(&number.to_string()).unwrap();
-            records.index.usage.change(&identity, 0, each);
+            let other = TenantId::new(&number.to_string()).unwrap();
+            records.index.usage.change(&other, 0, each);
         }
         let id = IdempotencyId {
             digest: KeyDigest([1; 16]),
-            identity: TenantId::new(tenant).unwrap(),
+            tenant: TenantId::new(tenant).unwrap(),
             operation: OperationKind::Acquire,
         };
         records.look_up(id, [0; 16], false, 0).err()

@@ -173,11 +173,11 @@ impl DedupRecord {
     }
 
     /// Replaces a copy of the tenant string with a shared allocation, to save memory.
-    pub(crate) fn share_identity(&mut self, identity: &TenantId) {
+    pub(crate) fn share_tenant(&mut self, tenant: &TenantId) {
         if let RequestState::Open { resource, .. } = &mut self.state
-            && resource.identity == *identity
+            && resource.tenant == *tenant
         {
-            resource.identity = identity.clone();
+            resource.tenant = tenant.clone();
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::collections::{CowMap, HashKey};
 use crate::description::{ClaimId, Description};
 use crate::ensure::ensure;
-use crate::limits::{DESCRIPTION_BYTES_MAX, DESCRIPTION_BYTES_PER_IDENTITY_MAX};
+use crate::limits::{DESCRIPTION_BYTES_MAX, DESCRIPTION_BYTES_PER_TENANT_MAX};
 use crate::names::{Holder, Resource, TenantId};
 use crate::outcome::Limit;
 use crate::state::changed::Changed;
@@ -40,26 +40,25 @@ impl Descriptions {
         if new.is_empty() {
             return None;
         }
-        self.limit_for_bytes(&resource.identity, new.bytes(resource))
+        self.limit_for_bytes(&resource.tenant, new.bytes(resource))
     }
 
     /// Returns the limit that descriptions of `new_bytes` in total would exceed, if any.
-    pub(crate) fn limit_for_bytes(&self, identity: &TenantId, new_bytes: usize) -> Option<Limit> {
+    pub(crate) fn limit_for_bytes(&self, tenant: &TenantId, new_bytes: usize) -> Option<Limit> {
         if new_bytes == 0 {
             return None;
         }
         let is_full = !self
             .bytes
-            .has_room(identity, new_bytes, DESCRIPTION_BYTES_MAX)
-            || self.bytes.own(identity) + new_bytes > DESCRIPTION_BYTES_PER_IDENTITY_MAX;
+            .has_room(tenant, new_bytes, DESCRIPTION_BYTES_MAX)
+            || self.bytes.own(tenant) + new_bytes > DESCRIPTION_BYTES_PER_TENANT_MAX;
         is_full.then_some(Limit::Descriptions)
     }
 
     pub(crate) fn add(&mut self, resource: &Resource, holder: &Holder, new: &Description) {
         self.remove(resource, holder);
         let id = ClaimId::new(resource, holder);
-        self.bytes
-            .change(&resource.identity, 0, new.bytes(resource));
+        self.bytes.change(&resource.tenant, 0, new.bytes(resource));
         self.records.insert(id.clone(), new.clone());
         self.changed.added(id);
     }
@@ -83,8 +82,7 @@ impl Descriptions {
             return;
         };
         self.changed.dropped(id);
-        self.bytes
-            .change(&resource.identity, old.bytes(resource), 0);
+        self.bytes.change(&resource.tenant, old.bytes(resource), 0);
     }
 
     /// Moves a description to another key. Drops it if that key is longer and a limit is reached.
@@ -107,8 +105,8 @@ impl Descriptions {
     pub(crate) fn check(&self) -> Result<(), String> {
         ensure!(
             self.bytes.total() <= DESCRIPTION_BYTES_MAX
-                && self.bytes.largest() <= DESCRIPTION_BYTES_PER_IDENTITY_MAX,
-            "lock descriptions exceed the total or per-identity size limit"
+                && self.bytes.largest() <= DESCRIPTION_BYTES_PER_TENANT_MAX,
+            "lock descriptions exceed the total or per-tenant size limit"
         );
         ensure!(
             self.records
@@ -123,7 +121,7 @@ impl Descriptions {
 fn bytes(records: &CowMap<ClaimId, Description>) -> TenantUsage {
     let mut bytes = TenantUsage::default();
     for (id, description) in records.iter() {
-        bytes.change(&id.resource.identity, 0, description.bytes(&id.resource));
+        bytes.change(&id.resource.tenant, 0, description.bytes(&id.resource));
     }
     bytes
 }

@@ -10,7 +10,7 @@ use crate::description::ClaimId;
 use crate::ensure::ensure;
 use crate::ids::SessionId;
 use crate::limits::{
-    FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX, FORCED_RELEASES_PER_LOCK_MAX,
+    FORCED_RELEASES_MAX, FORCED_RELEASES_PER_LOCK_MAX, FORCED_RELEASES_PER_TENANT_MAX,
 };
 use crate::names::{Holder, Owner, Reason, Resource, TenantId};
 use crate::outcome::Refusal;
@@ -54,11 +54,11 @@ impl ForcedReleases {
     }
 
     fn index(&mut self, id: &ClaimId, release: &ForcedRelease) {
-        let identity = &id.resource.identity;
+        let tenant = &id.resource.tenant;
         let token = release.fencing_token;
-        self.usage.change(identity, 0, 1);
+        self.usage.change(tenant, 0, 1);
         self.ends
-            .insert(identity, release.until_ms, (token, id.clone()));
+            .insert(tenant, release.until_ms, (token, id.clone()));
         if let Some(session) = release.session {
             self.of_session.insert((session, token), id.clone());
         }
@@ -82,18 +82,18 @@ impl ForcedReleases {
     /// Returns the record to evict before a forced release of the lock `new` is recorded. Eviction
     /// is needed if that lock, its tenant or the cluster has reached its limit of such records.
     fn displaced_by<'a>(&'a self, new: &Resource) -> Option<&'a ClaimId> {
-        let first = |identity| self.ends.first(identity).map(|(_, _, (_, id))| id);
-        let identity = &new.identity;
+        let first = |tenant| self.ends.first(tenant).map(|(_, _, (_, id))| id);
+        let tenant = &new.tenant;
         if self.of_lock(new).count() >= FORCED_RELEASES_PER_LOCK_MAX {
             let first = self
                 .of_lock(new)
                 .min_by_key(|(_, release)| (release.until_ms, release.fencing_token));
             first.map(|(id, _)| id)
-        } else if self.usage.own(identity) >= FORCED_RELEASES_PER_IDENTITY_MAX
-            || !self.usage.has_room(identity, 1, FORCED_RELEASES_MAX)
+        } else if self.usage.own(tenant) >= FORCED_RELEASES_PER_TENANT_MAX
+            || !self.usage.has_room(tenant, 1, FORCED_RELEASES_MAX)
         {
             let is_full = self.records.len() >= FORCED_RELEASES_MAX;
-            first(Some(identity)).or_else(|| first(None).filter(|_| is_full))
+            first(Some(tenant)).or_else(|| first(None).filter(|_| is_full))
         } else {
             None
         }
@@ -166,11 +166,11 @@ impl ForcedReleases {
             return;
         }
         if let Some(release) = Arc::make_mut(&mut self.records).remove(id) {
-            let identity = &id.resource.identity;
+            let tenant = &id.resource.tenant;
             let token = release.fencing_token;
             self.ends
-                .remove(identity, release.until_ms, (token, id.clone()));
-            self.usage.change(identity, 1, 0);
+                .remove(tenant, release.until_ms, (token, id.clone()));
+            self.usage.change(tenant, 1, 0);
             if let Some(session) = release.session {
                 self.of_session.remove(&(session, token));
             }
@@ -201,13 +201,13 @@ mod tests {
     use crate::names::Key;
 
     #[test]
-    fn a_lock_and_an_identity_displace_only_their_own_records() {
+    fn a_lock_and_a_tenant_displace_only_their_own_records() {
         let mut all = ForcedReleases::default();
         let mut token = 0;
-        let mut force = |identity: &str, key: &str| {
+        let mut force = |tenant: &str, key: &str| {
             token += 1;
             let resource = Resource {
-                identity: TenantId::new(identity).unwrap(),
+                tenant: TenantId::new(tenant).unwrap(),
                 key: Key::new(key).unwrap(),
             };
             let id = ClaimId::new(&resource, &Holder::new(&token.to_string()).unwrap());
@@ -223,16 +223,16 @@ mod tests {
         };
         let quiet = force("quiet", "k");
         let of_lock: Vec<_> = (0..17).map(|_| force("quiet", "hot")).collect();
-        let of_identity: Vec<_> = (0..4_097)
+        let of_tenant: Vec<_> = (0..4_097)
             .map(|key| force("busy", &key.to_string()))
             .collect();
         let is_kept = |id| all.records.contains_key(id);
         assert!(
-            [&quiet, &of_lock[1], &of_identity[1]]
+            [&quiet, &of_lock[1], &of_tenant[1]]
                 .into_iter()
                 .all(is_kept)
         );
-        assert!(!is_kept(&of_lock[0]) && !is_kept(&of_identity[0]));
+        assert!(!is_kept(&of_lock[0]) && !is_kept(&of_tenant[0]));
         assert!(all.is_index_consistent());
     }
 }

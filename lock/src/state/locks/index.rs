@@ -95,7 +95,7 @@ impl Index {
             let usage = Usage::of(lock, resource);
             index
                 .usages
-                .change(&resource.identity, Usage::default(), usage);
+                .change(&resource.tenant, Usage::default(), usage);
             let leading = lock.queue.iter().filter(|waiter| waiter.leads(resource));
             for waiter in leading {
                 index.add_multi_key_wait(resource, waiter);
@@ -115,41 +115,41 @@ impl Index {
     }
 
     pub(super) fn add(&mut self, indexed: &Indexed, resource: &Resource) {
-        let Resource { identity, key } = resource;
+        let Resource { tenant, key } = resource;
         match indexed.lease {
             None => {}
-            Some((at, false)) => self.uncontended.insert(identity, at, key.clone()),
-            Some(((ms, token), true)) => self.contended.insert(identity, ms, (token, key.clone())),
+            Some((at, false)) => self.uncontended.insert(tenant, at, key.clone()),
+            Some(((ms, token), true)) => self.contended.insert(tenant, ms, (token, key.clone())),
         }
         match indexed.grantable {
             None => {}
-            Some((ticket, 1)) => self.grantable.insert(identity, 0, (ticket, key.clone())),
+            Some((ticket, 1)) => self.grantable.insert(tenant, 0, (ticket, key.clone())),
             Some((ticket, key_count)) => {
                 let ready = self.ready.entry(ticket).or_default();
                 ready.insert(key.clone());
                 if let Some(first) = ready.first().filter(|_| ready.len() == key_count as usize) {
-                    self.grantable.insert(identity, 0, (ticket, first.clone()));
+                    self.grantable.insert(tenant, 0, (ticket, first.clone()));
                 }
             }
         }
     }
 
     pub(super) fn remove(&mut self, indexed: &Indexed, resource: &Resource) {
-        let Resource { identity, key } = resource;
+        let Resource { tenant, key } = resource;
         match indexed.lease {
             None => {}
-            Some((at, false)) => self.uncontended.remove(identity, at),
+            Some((at, false)) => self.uncontended.remove(tenant, at),
             Some(((ms, token), true)) => {
-                _ = self.contended.remove(identity, ms, (token, key.clone()));
+                _ = self.contended.remove(tenant, ms, (token, key.clone()));
             }
         }
         match indexed.grantable {
             None => {}
-            Some((ticket, 1)) => _ = self.grantable.remove(identity, 0, (ticket, key.clone())),
+            Some((ticket, 1)) => _ = self.grantable.remove(tenant, 0, (ticket, key.clone())),
             Some((ticket, _)) => {
                 let mut ready = self.ready.remove(&ticket).unwrap_or_default();
                 if let Some(first) = ready.first() {
-                    self.grantable.remove(identity, 0, (ticket, first.clone()));
+                    self.grantable.remove(tenant, 0, (ticket, first.clone()));
                 }
                 ready.remove(key);
                 if !ready.is_empty() {
@@ -163,7 +163,7 @@ impl Index {
     pub(super) fn add_multi_key_wait(&mut self, lead: &Resource, waiter: &Waiter) {
         self.multi_key += usize::from(waiter.keys().is_some());
         if waiter.granted_keys().is_some() {
-            let id = (lead.identity.clone(), waiter.ticket);
+            let id = (lead.tenant.clone(), waiter.ticket);
             self.multi_key_waits.insert(id, lead.key.clone());
         }
     }
@@ -171,7 +171,7 @@ impl Index {
     pub(super) fn remove_multi_key_wait(&mut self, lead: &Resource, waiter: &Waiter) {
         self.multi_key -= usize::from(waiter.keys().is_some());
         if waiter.granted_keys().is_some() {
-            let id = (lead.identity.clone(), waiter.ticket);
+            let id = (lead.tenant.clone(), waiter.ticket);
             self.multi_key_waits.remove(&id);
         }
     }
@@ -183,13 +183,10 @@ impl Index {
         (ends_ms, ticket_expires_ms): WaiterDeadlines,
     ) {
         self.waits
-            .insert(&resource.identity, ends_ms, (ticket, resource.key.clone()));
+            .insert(&resource.tenant, ends_ms, (ticket, resource.key.clone()));
         if let Some(expires_ms) = ticket_expires_ms {
-            self.tickets.insert(
-                &resource.identity,
-                (expires_ms, ticket),
-                resource.key.clone(),
-            );
+            self.tickets
+                .insert(&resource.tenant, (expires_ms, ticket), resource.key.clone());
         }
     }
 
@@ -200,10 +197,9 @@ impl Index {
         (ends_ms, ticket_expires_ms): WaiterDeadlines,
     ) {
         self.waits
-            .remove(&resource.identity, ends_ms, (ticket, resource.key.clone()));
+            .remove(&resource.tenant, ends_ms, (ticket, resource.key.clone()));
         if let Some(expires_ms) = ticket_expires_ms {
-            self.tickets
-                .remove(&resource.identity, (expires_ms, ticket));
+            self.tickets.remove(&resource.tenant, (expires_ms, ticket));
         }
     }
 

@@ -9,8 +9,8 @@ use crate::claim::LockMode;
 use crate::ensure::ensure;
 use crate::limits::{
     ATTACHMENTS_PER_WAITER_MAX, FENCING_TOKEN_MAX, IDEMPOTENCY_KEYS_PER_WAITER_MAX, LEASE_MS_MAX,
-    LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, LONG_LEASE_MS_MAX, WAITERS_PER_IDENTITY_MAX,
-    WAITERS_PER_RESOURCE_MAX,
+    LOCKS_MAX, LOCKS_PER_TENANT_MAX, LONG_LEASE_MS_MAX, WAITERS_PER_RESOURCE_MAX,
+    WAITERS_PER_TENANT_MAX,
 };
 use crate::names::Holder;
 
@@ -23,11 +23,10 @@ impl Locks {
     /// issued, and no holder waits for its own lock.
     pub(crate) fn check(&self, now_ms: u64) -> Result<(), String> {
         ensure!(self.leases() <= LOCKS_MAX, "too many locks");
-        for (identity, counts) in &self.index.usages.of_identity {
+        for (tenant, counts) in &self.index.usages.of_tenant {
             ensure!(
-                counts.leases <= LOCKS_PER_IDENTITY_MAX
-                    && counts.waiters <= WAITERS_PER_IDENTITY_MAX,
-                "{identity} has too many locks or waiters"
+                counts.leases <= LOCKS_PER_TENANT_MAX && counts.waiters <= WAITERS_PER_TENANT_MAX,
+                "{tenant} has too many locks or waiters"
             );
         }
         let mut tokens = BTreeSet::new();

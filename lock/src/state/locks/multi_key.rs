@@ -113,7 +113,7 @@ impl Locks {
     /// have checked the first lock, `lead`.
     pub(crate) fn is_ready(&self, lead: &Resource, ticket: u64) -> bool {
         self.index.multi_key == 0
-            || (self.index.grantable).contains(&lead.identity, 0, (ticket, lead.key.clone()))
+            || (self.index.grantable).contains(&lead.tenant, 0, (ticket, lead.key.clone()))
     }
 
     /// Returns the lock that a waiter could get now, provided that its client is connected: `lead`,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::collections::{CowMap, HashKey};
 use crate::ensure::ensure;
-use crate::limits::{PINNED_LIMIT_MS, PINNED_LIMITS_MAX, PINNED_LIMITS_PER_IDENTITY_MAX};
+use crate::limits::{PINNED_LIMIT_MS, PINNED_LIMITS_MAX, PINNED_LIMITS_PER_TENANT_MAX};
 use crate::names::Resource;
 use crate::outcome::Limit;
 use crate::state::changed::Changed;
@@ -38,7 +38,7 @@ impl PinnedLimits {
         let mut usage = TenantUsage::default();
         let mut ends = BTreeSet::new();
         for (resource, pinned) in records.iter() {
-            usage.change(&resource.identity, 0, 1);
+            usage.change(&resource.tenant, 0, 1);
             ends.insert((pinned.until_ms, resource.clone()));
         }
         Self {
@@ -63,9 +63,9 @@ impl PinnedLimits {
 
     /// Returns the capacity limit that storing an override for this semaphore would exceed, if any.
     pub(crate) fn limit(&self, resource: &Resource) -> Option<Limit> {
-        let identity = &resource.identity;
-        let is_full = self.usage.own(identity) >= PINNED_LIMITS_PER_IDENTITY_MAX
-            || !self.usage.has_room(identity, 1, PINNED_LIMITS_MAX);
+        let tenant = &resource.tenant;
+        let is_full = self.usage.own(tenant) >= PINNED_LIMITS_PER_TENANT_MAX
+            || !self.usage.has_room(tenant, 1, PINNED_LIMITS_MAX);
         (is_full && self.get(resource).is_none()).then_some(Limit::PinnedLimits)
     }
 
@@ -76,7 +76,7 @@ impl PinnedLimits {
         if let Some(before) = self.records.insert(resource.clone(), pinned) {
             self.ends.remove(&(before.until_ms, resource.clone()));
         } else {
-            self.usage.change(&resource.identity, 0, 1);
+            self.usage.change(&resource.tenant, 0, 1);
         }
         self.ends.insert((until_ms, resource.clone()));
         self.changed.insert(resource.clone());
@@ -85,7 +85,7 @@ impl PinnedLimits {
     pub(crate) fn remove(&mut self, resource: &Resource) {
         if let Some(before) = self.records.remove(resource) {
             self.ends.remove(&(before.until_ms, resource.clone()));
-            self.usage.change(&resource.identity, 1, 0);
+            self.usage.change(&resource.tenant, 1, 0);
             self.changed.insert(resource.clone());
         }
     }

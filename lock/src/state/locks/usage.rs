@@ -6,9 +6,8 @@ use super::Locks;
 use super::lock::Lock;
 use crate::claim::{Claim, LockMode};
 use crate::limits::{
-    CLAIM_BYTES_MAX, HOLDER_BYTES_MAX, HOLDING_BYTES, LEASE_BYTES, LOCKS_MAX,
-    LOCKS_PER_IDENTITY_MAX, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_IDENTITY_MAX,
-    WAITERS_PER_RESOURCE_MAX, text_bytes,
+    CLAIM_BYTES_MAX, HOLDER_BYTES_MAX, HOLDING_BYTES, LEASE_BYTES, LOCKS_MAX, LOCKS_PER_TENANT_MAX,
+    WAITER_BYTES, WAITERS_MAX, WAITERS_PER_RESOURCE_MAX, WAITERS_PER_TENANT_MAX, text_bytes,
 };
 use crate::names::{Resource, TenantId};
 use crate::outcome::Limit;
@@ -51,30 +50,30 @@ impl Usage {
 /// The usage of the whole table, and of each tenant that has a grant or a waiter.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Usages {
-    pub(super) of_identity: BTreeMap<TenantId, Usage>,
+    pub(super) of_tenant: BTreeMap<TenantId, Usage>,
     pub(super) total: Usage,
 }
 
 impl Usages {
     #[inline]
-    pub(super) fn change(&mut self, identity: &TenantId, before: Usage, after: Usage) {
+    pub(super) fn change(&mut self, tenant: &TenantId, before: Usage, after: Usage) {
         if before == after {
             return;
         }
         self.total.change(before, after);
-        let Some(own) = self.of_identity.get_mut(identity) else {
-            self.of_identity.insert(identity.clone(), after);
+        let Some(own) = self.of_tenant.get_mut(tenant) else {
+            self.of_tenant.insert(tenant.clone(), after);
             return;
         };
         own.change(before, after);
         if *own == Usage::default() {
-            self.of_identity.remove(identity);
+            self.of_tenant.remove(tenant);
         }
     }
 
     #[inline]
-    fn own_and_total(&self, identity: &TenantId) -> (Usage, Usage) {
-        let own = self.of_identity.get(identity);
+    fn own_and_total(&self, tenant: &TenantId) -> (Usage, Usage) {
+        let own = self.of_tenant.get(tenant);
         (own.copied().unwrap_or_default(), self.total)
     }
 }
@@ -85,13 +84,13 @@ impl Locks {
         // removed. Those that wait for a shared lock, a semaphore or several keys can be granted
         // together, so they count too.
         let new = self.index.grantable.len() + key_count as usize;
-        let (own, total) = self.index.usages.own_and_total(&resource.identity);
+        let (own, total) = self.index.usages.own_and_total(&resource.tenant);
         let own = own.leases + own.sharing;
         let total = total.leases + total.sharing;
         if total + new > LOCKS_MAX {
             Some(Limit::Locks)
-        } else if own + new > LOCKS_PER_IDENTITY_MAX {
-            Some(Limit::LocksPerIdentity)
+        } else if own + new > LOCKS_PER_TENANT_MAX {
+            Some(Limit::LocksPerTenant)
         } else if !has_room(own, total, key_count as usize, LOCKS_MAX) {
             Some(Limit::Locks)
         } else {
@@ -117,7 +116,7 @@ impl Locks {
         claim: &Claim,
     ) -> Option<Limit> {
         let key_count = claim.options.keys.count();
-        let (own, total) = self.index.usages.own_and_total(&resource.identity);
+        let (own, total) = self.index.usages.own_and_total(&resource.tenant);
         let new = key_count as usize;
         if (claim.options.mode != LockMode::Exclusive || key_count > 1)
             && let Some(limit) = self.lease_limit(resource, key_count)
@@ -125,8 +124,8 @@ impl Locks {
             Some(limit)
         } else if waiting >= WAITERS_PER_RESOURCE_MAX {
             Some(Limit::WaitersPerResource)
-        } else if own.waiters + new > WAITERS_PER_IDENTITY_MAX {
-            Some(Limit::WaitersPerIdentity)
+        } else if own.waiters + new > WAITERS_PER_TENANT_MAX {
+            Some(Limit::WaitersPerTenant)
         } else if !has_room(own.waiters, total.waiters, new, WAITERS_MAX) {
             Some(Limit::Waiters)
         } else {
@@ -147,17 +146,17 @@ impl Locks {
         let new: usize = keys
             .map(|key| each_bytes + text_bytes(key.as_str().len()))
             .sum();
-        self.limit_for_bytes(&resource.identity, new)
+        self.limit_for_bytes(&resource.tenant, new)
     }
 
     /// Returns the memory limit that `new` more bytes would exceed, if any.
     #[inline]
-    pub(crate) fn limit_for_bytes(&self, identity: &TenantId, new: usize) -> Option<Limit> {
+    pub(crate) fn limit_for_bytes(&self, tenant: &TenantId, new: usize) -> Option<Limit> {
         // This saves the lookup while the pool is at most half full.
         if self.index.usages.total.bytes + new <= CLAIM_BYTES_MAX / 2 || new == 0 {
             return None;
         }
-        let (own, total) = self.index.usages.own_and_total(identity);
+        let (own, total) = self.index.usages.own_and_total(tenant);
         (!has_room(own.bytes, total.bytes, new, CLAIM_BYTES_MAX)).then_some(Limit::ClaimBytes)
     }
 }
@@ -178,28 +177,25 @@ mod tests {
             ..Usage::default()
         };
         for tenant in 0..tenant_count {
-            let identity = TenantId::new(&tenant.to_string()).unwrap();
-            locks
-                .index
-                .usages
-                .change(&identity, Usage::default(), usage);
+            let tenant = TenantId::new(&tenant.to_string()).unwrap();
+            locks.index.usages.change(&tenant, Usage::default(), usage);
         }
         locks
     }
 
     fn limit_for(locks: &Locks, tenant: &str) -> Option<Limit> {
-        let identity = TenantId::new(tenant).unwrap();
+        let tenant = TenantId::new(tenant).unwrap();
         let key = Key::new("k").unwrap();
         let claim = Claim::exclusive(key.clone(), 1_000);
-        locks.grant_limit(&Resource { identity, key }, &claim)
+        locks.grant_limit(&Resource { tenant, key }, &claim)
     }
 
     #[test]
     fn a_greedy_tenant_leaves_locks_to_a_newcomer() {
-        let locks = used_by(1, LOCKS_PER_IDENTITY_MAX - 1, 0);
+        let locks = used_by(1, LOCKS_PER_TENANT_MAX - 1, 0);
         assert_eq!(limit_for(&locks, "0"), None);
-        let locks = used_by(1, LOCKS_PER_IDENTITY_MAX, 0);
-        assert_eq!(limit_for(&locks, "0"), Some(Limit::LocksPerIdentity));
+        let locks = used_by(1, LOCKS_PER_TENANT_MAX, 0);
+        assert_eq!(limit_for(&locks, "0"), Some(Limit::LocksPerTenant));
         assert_eq!(limit_for(&locks, "new"), None);
     }
 

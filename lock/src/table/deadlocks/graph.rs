@@ -47,7 +47,7 @@ pub(super) struct Graph<'a> {
 }
 
 impl<'a> Graph<'a> {
-    pub(super) fn of_identity(reader: &'a Reader<'a>) -> Self {
+    pub(super) fn of_tenant(reader: &'a Reader<'a>) -> Self {
         let suspects = reader.suspects().take_while(|_| !reader.is_exhausted());
         Self::of(reader, suspects.map(Subject::Session))
     }

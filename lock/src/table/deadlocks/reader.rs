@@ -35,7 +35,7 @@ impl Wait<'_> {
 /// A view of the table whose iterators end early once the budget is used up.
 pub(super) struct Reader<'a> {
     state: &'a State,
-    identity: &'a TenantId,
+    tenant: &'a TenantId,
     prefix: &'a str,
     /// The lowest resource that can start with the prefix.
     first: Resource,
@@ -46,14 +46,14 @@ pub(super) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub(super) fn new(
         state: &'a State,
-        identity: &'a TenantId,
+        tenant: &'a TenantId,
         prefix: &'a str,
         steps: usize,
     ) -> Self {
-        let lowest = Resource::of_identity(identity.clone());
+        let lowest = Resource::of_tenant(tenant.clone());
         Self {
             state,
-            identity,
+            tenant,
             prefix,
             first: Key::new(prefix).map_or(lowest.clone(), |key| lowest.with_key(&key)),
             steps: Cell::new(Some(steps)),
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
             let mut kinds = [SessionClaim::Lock, SessionClaim::Permits].into_iter();
             kinds.any(|kind| self.claims(*id, kind, &self.first).next().is_some())
         };
-        let urgent = self.state.sessions.index.urgent.items(self.identity);
+        let urgent = self.state.sessions.index.urgent.items(self.tenant);
         urgent
             .copied()
             .filter(|id| self.has_waits(*id))

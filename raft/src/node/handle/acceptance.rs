@@ -22,7 +22,7 @@ impl Node {
         self.leading_term().is_some() && !self.inner.keep_alives.is_busy()
     }
 
-    /// Replicates a release of the tenant `identity`, and returns the state machine's result.
+    /// Replicates a release of `tenant`, and returns the state machine's result.
     ///
     /// If this node is the leader and expects the release to succeed, it calls `on_accepted` at the
     /// first poll. From then on, dropping the future does not cancel the release. While this node
@@ -33,7 +33,7 @@ impl Node {
     /// if this node is no longer the leader at its end.
     pub async fn release(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt),
     ) -> Result<Decision, NodeError> {
@@ -43,7 +43,7 @@ impl Node {
         let action = Action::Release(release);
         let limits = &self.inner.write_limits;
         if let Some((acceptable, at)) = acceptable
-            && let Some(admitted) = limits.for_action(identity, &action).try_enter()
+            && let Some(admitted) = limits.for_action(tenant, &action).try_enter()
         {
             let submitted = state.writer.accept(action, acceptable, admitted)?;
             state
@@ -61,7 +61,7 @@ impl Node {
                 Err(NodeError::Unknown)
             };
         }
-        self.decide_for(identity, action).await
+        self.decide_for(tenant, action).await
     }
 
     fn acceptable(&self, release: &Release) -> Option<(Acceptable, AcceptedAt)> {

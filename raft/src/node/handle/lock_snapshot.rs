@@ -52,13 +52,13 @@ impl Node {
     /// [`NodeError::TooManyListings`] if 16 listings of this tenant are already waiting.
     pub async fn lock_snapshot(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
         let node = self.clone();
-        let owner = identity.clone();
+        let owner = tenant.clone();
         let prefix = prefix.to_owned();
         let after = after.cloned();
         let list = move || {
@@ -66,6 +66,6 @@ impl Node {
             let page = view.locks(&owner, &prefix, after.as_ref(), size);
             (page, EventPosition::after_entry(applied_index(&progress)))
         };
-        self.run_listing(identity, list).await
+        self.run_listing(tenant, list).await
     }
 }

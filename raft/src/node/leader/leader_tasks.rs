@@ -244,13 +244,13 @@ impl LeaderTasks {
         reports.push(self.bootstrap.report.clone());
         let actions = self.replica.read(|table| {
             let mut actions = Vec::new();
-            if let Some((hash, identity)) = &self.bootstrap.api_key
+            if let Some((hash, tenant)) = &self.bootstrap.api_key
                 && table.api_key(hash).is_none()
-                && !table.is_refused(hash, identity)
+                && !table.is_refused(hash, tenant)
             {
                 actions.push(Action::AddApiKey {
                     hash: *hash,
-                    identity: identity.clone(),
+                    tenant: tenant.clone(),
                 });
             }
             for report in reports {

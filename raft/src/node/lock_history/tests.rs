@@ -61,7 +61,7 @@ fn apply(history: &LockHistory, entries: RangeInclusive<u64>) {
         };
         let event = LockEvent {
             resource: Resource {
-                identity: TenantId::new(if run % 9 == 0 { "a" } else { "b" }).unwrap(),
+                tenant: TenantId::new(if run % 9 == 0 { "a" } else { "b" }).unwrap(),
                 key: Key::new(&format!("k{}", run * run % (1 + run % 4 * 3_001))).unwrap(),
             },
             change,
@@ -193,7 +193,7 @@ fn the_metadata_of_a_multi_key_request_fills_the_queue_only_once() {
     };
     let event = |key: u8| LockEvent {
         resource: Resource {
-            identity: TenantId::new("a").unwrap(),
+            tenant: TenantId::new("a").unwrap(),
             key: Key::new(&format!("k{key}")).unwrap(),
         },
         change: LockChange::Released(1),

@@ -52,7 +52,7 @@ impl ReleaseWatchers {
     }
 
     fn wake_tenant(&mut self, event: &LockEvent) {
-        let tenant = &event.resource.identity;
+        let tenant = &event.resource.tenant;
         let Some(locks) = self.tenants.get_mut(tenant) else {
             return;
         };

@@ -51,7 +51,7 @@ pub(super) struct Subscribers {
     next: u64,
     /// The subscribers that watch the locks of all tenants (operators with the admin token).
     all: Signals,
-    pub(super) of_identity: HashMap<TenantId, ByPrefix>,
+    pub(super) of_tenant: HashMap<TenantId, ByPrefix>,
 }
 
 type Signals = HashMap<u64, Arc<Signal>>;
@@ -80,7 +80,7 @@ impl ByPrefix {
 impl Subscribers {
     pub(super) fn add(
         &mut self,
-        identity: Option<&TenantId>,
+        tenant: Option<&TenantId>,
         prefix: &str,
         has_optional: bool,
     ) -> (u64, Arc<Signal>) {
@@ -90,10 +90,10 @@ impl Subscribers {
             has_optional,
             ..Signal::default()
         });
-        let signals = match identity {
+        let signals = match tenant {
             None => &mut self.all,
-            Some(identity) => {
-                let by_prefix = self.of_identity.entry(identity.clone()).or_default();
+            Some(tenant) => {
+                let by_prefix = self.of_tenant.entry(tenant.clone()).or_default();
                 let prefixes = by_prefix.0.entry(prefix.len()).or_default();
                 prefixes.entry(prefix.into()).or_default()
             }
@@ -102,12 +102,12 @@ impl Subscribers {
         (number, signal)
     }
 
-    pub(super) fn remove(&mut self, number: u64, identity: Option<&TenantId>, prefix: &str) {
-        let Some(identity) = identity else {
+    pub(super) fn remove(&mut self, number: u64, tenant: Option<&TenantId>, prefix: &str) {
+        let Some(tenant) = tenant else {
             self.all.remove(&number);
             return;
         };
-        let Some(by_prefix) = self.of_identity.get_mut(identity) else {
+        let Some(by_prefix) = self.of_tenant.get_mut(tenant) else {
             return;
         };
         let Some(prefixes) = by_prefix.0.get_mut(&prefix.len()) else {
@@ -124,7 +124,7 @@ impl Subscribers {
             by_prefix.0.remove(&prefix.len());
         }
         if by_prefix.0.is_empty() {
-            self.of_identity.remove(identity);
+            self.of_tenant.remove(tenant);
         }
     }
 
@@ -135,7 +135,7 @@ impl Subscribers {
         for signal in self.all.values().filter(wants) {
             signal.set(position);
         }
-        let Some(by_prefix) = self.of_identity.get(&resource.identity) else {
+        let Some(by_prefix) = self.of_tenant.get(&resource.tenant) else {
             return;
         };
         if let Some(freeze) = event.freeze() {
@@ -161,12 +161,9 @@ impl Subscribers {
 
     /// Wakes all subscribers, to notify them that the events after `position` were discarded.
     pub(super) fn wake_all(&self, position: EventPosition) {
-        let of_identity = self.of_identity.values();
-        let of_identity = of_identity.flat_map(ByPrefix::signals);
-        for signal in of_identity
-            .flat_map(HashMap::values)
-            .chain(self.all.values())
-        {
+        let of_tenant = self.of_tenant.values();
+        let of_tenant = of_tenant.flat_map(ByPrefix::signals);
+        for signal in of_tenant.flat_map(HashMap::values).chain(self.all.values()) {
             signal.set(position);
         }
     }

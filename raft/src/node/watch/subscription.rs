@@ -21,7 +21,7 @@ const SEARCH_MAX: usize = 4_096;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventFilter {
     /// Only locks of this tenant; `None` for all tenants.
-    pub identity: Option<TenantId>,
+    pub tenant: Option<TenantId>,
     /// Only locks whose keys start with this prefix, and the freezes that cover any such key.
     pub prefix: String,
     /// True to match only the lock whose key equals `prefix` exactly.
@@ -33,7 +33,7 @@ pub struct EventFilter {
 
 impl EventFilter {
     fn has(&self, event: &LockEvent) -> bool {
-        let identity = &event.resource.identity;
+        let tenant = &event.resource.tenant;
         let key = event.resource.key.as_str();
         let is_watched = || match (event.freeze(), self.is_exact) {
             (Some(freeze), true) => freeze.target.covers(&self.prefix),
@@ -41,7 +41,7 @@ impl EventFilter {
             (None, true) => key == self.prefix,
             (None, false) => key.starts_with(&self.prefix),
         };
-        self.identity.as_ref().is_none_or(|own| own == identity) && is_watched()
+        self.tenant.as_ref().is_none_or(|own| own == tenant) && is_watched()
     }
 }
 
@@ -94,18 +94,15 @@ impl Subscription {
         after: Option<EventPosition>,
     ) -> Result<Self, EventsLost> {
         let mut state = log.0.lock();
-        let Ok(permit) = state.subscriber_shares.take(filter.identity.as_ref()) else {
+        let Ok(permit) = state.subscriber_shares.take(filter.tenant.as_ref()) else {
             return Err(EventsLost::TooMany);
         };
         let position = after.unwrap_or(EventPosition::after_entry(state.upto));
         state.check(&filter, position)?;
         evermind_lock::mutant!(CursorSkipsEntry: let position = EventPosition::after_entry(position.log_index));
         let subscribers = &mut state.subscribers;
-        let (number, signal) = subscribers.add(
-            filter.identity.as_ref(),
-            &filter.prefix,
-            filter.has_optional,
-        );
+        let (number, signal) =
+            subscribers.add(filter.tenant.as_ref(), &filter.prefix, filter.has_optional);
         signal.set(position);
         drop(state);
         Ok(Self {
@@ -182,11 +179,9 @@ impl Subscription {
 impl Drop for Subscription {
     fn drop(&mut self) {
         let mut state = self.log.0.lock();
-        let EventFilter {
-            identity, prefix, ..
-        } = &self.filter;
+        let EventFilter { tenant, prefix, .. } = &self.filter;
         let subscribers = &mut state.subscribers;
-        subscribers.remove(self.number, identity.as_ref(), prefix);
+        subscribers.remove(self.number, tenant.as_ref(), prefix);
     }
 }
 

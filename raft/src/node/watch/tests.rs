@@ -8,10 +8,10 @@ use futures_util::FutureExt as _;
 use super::ring::{LOCK_EVENTS_MAX, bytes};
 use super::{EventFilter, EventPosition, EventsLost, LockEventLog, Subscription};
 
-fn event(identity: &str, key: &str, token: u64) -> LockEvent {
+fn event(tenant: &str, key: &str, token: u64) -> LockEvent {
     LockEvent {
         resource: Resource {
-            identity: TenantId::new(identity).unwrap(),
+            tenant: TenantId::new(tenant).unwrap(),
             key: Key::new(key).unwrap(),
         },
         change: LockChange::Granted(token, None),
@@ -23,9 +23,9 @@ fn event(identity: &str, key: &str, token: u64) -> LockEvent {
     }
 }
 
-fn of(identity: &str, prefix: &str) -> EventFilter {
+fn of(tenant: &str, prefix: &str) -> EventFilter {
     EventFilter {
-        identity: Some(TenantId::new(identity).unwrap()),
+        tenant: Some(TenantId::new(tenant).unwrap()),
         prefix: prefix.to_owned(),
         is_exact: false,
         has_optional: false,
@@ -46,7 +46,7 @@ fn a_client_gets_what_it_watches_and_is_woken_by_nothing_else() {
     let log = Arc::new(LockEventLog::new(4));
     let mut jobs = Subscription::new(&log, of("a", "job/"), None).unwrap();
     let everything = EventFilter {
-        identity: None,
+        tenant: None,
         ..of("a", "")
     };
     let mut operator = Subscription::new(&log, everything, None).unwrap();
@@ -65,10 +65,10 @@ fn a_client_gets_what_it_watches_and_is_woken_by_nothing_else() {
     assert_eq!(tokens(&mut operator), [1, 2, 3, 4]);
     drop(jobs);
     drop(operator);
-    assert!(log.0.lock().subscribers.of_identity.is_empty());
+    assert!(log.0.lock().subscribers.of_tenant.is_empty());
 }
 
-fn frozen(identity: &str, target: FreezeTarget) -> LockEvent {
+fn frozen(tenant: &str, target: FreezeTarget) -> LockEvent {
     let freeze = FreezeView {
         target,
         owner: Owner::new("ann").ok(),
@@ -77,10 +77,10 @@ fn frozen(identity: &str, target: FreezeTarget) -> LockEvent {
         expires_in_ms: 1,
     };
     LockEvent {
-        resource: Resource::of_identity(TenantId::new(identity).unwrap()),
+        resource: Resource::of_tenant(TenantId::new(tenant).unwrap()),
         change: LockChange::Frozen,
         details: Some(Box::new(EventDetails::Freeze(freeze))),
-        ..event(identity, "k", 0)
+        ..event(tenant, "k", 0)
     }
 }
 
@@ -88,7 +88,7 @@ fn frozen(identity: &str, target: FreezeTarget) -> LockEvent {
 fn a_freeze_reaches_the_watchers_of_any_key_that_it_covers() {
     let key = |text: &str| FreezeTarget::Key(Key::new(text).unwrap());
     let prefix = |text: &str| FreezeTarget::Prefix(Key::new(text).unwrap());
-    for (identity, target, reaches_prefix, reaches_key) in [
+    for (tenant, target, reaches_prefix, reaches_key) in [
         ("a", FreezeTarget::All, true, true),
         ("b", FreezeTarget::All, false, false),
         ("a", prefix("j"), true, true),
@@ -107,7 +107,7 @@ fn a_freeze_reaches_the_watchers_of_any_key_that_it_covers() {
             };
             let mut live = Subscription::new(&log, filter.clone(), None).unwrap();
             assert_eq!(tokens(&mut live), [0; 0]);
-            log.append(&mut vec![(1, frozen(identity, target.clone()))], 1);
+            log.append(&mut vec![(1, frozen(tenant, target.clone()))], 1);
             let start = Some(EventPosition::after_entry(0));
             let resumed = Subscription::new(&log, filter, start).unwrap();
             for mut subscription in [live, resumed] {
@@ -189,7 +189,7 @@ fn a_client_may_come_from_a_node_that_is_ahead() {
 }
 
 #[test]
-fn a_hundred_greedy_identities_leave_subscribers_to_a_newcomer_and_to_operators() {
+fn a_hundred_greedy_tenants_leave_subscribers_to_a_newcomer_and_to_operators() {
     let log = Arc::new(LockEventLog::new(0));
     let mut kept = Vec::new();
     while let Ok(subscription) = Subscription::new(&log, of("greedy", ""), None) {
@@ -202,7 +202,7 @@ fn a_hundred_greedy_identities_leave_subscribers_to_a_newcomer_and_to_operators(
     }
     assert!(Subscription::new(&log, of("other", ""), None).is_ok());
     let everything = EventFilter {
-        identity: None,
+        tenant: None,
         ..of("any", "")
     };
     assert!(Subscription::new(&log, everything, None).is_ok());

@@ -136,10 +136,10 @@ mod tests {
         let step = SessionStep::KeepAlive;
         let action = Action::Session(Box::new(SessionCommand { caller, id, step }));
         let is_queued = |tenant: usize| {
-            let identity = TenantId::new(&tenant.to_string()).unwrap();
-            let admitted = write_limits.for_action(&identity, &action).try_enter();
+            let tenant = TenantId::new(&tenant.to_string()).unwrap();
+            let admitted = write_limits.for_action(&tenant, &action).try_enter();
             admitted.is_some_and(|admitted| {
-                let answer = keep_alives.keep(&identity, caller, id, admitted.permit);
+                let answer = keep_alives.keep(&tenant, caller, id, admitted.permit);
                 answer.now_or_never().is_none()
             })
         };

@@ -101,12 +101,12 @@ impl WriteLimits {
 /// API key, returns the tenant that it affects. Otherwise returns `None`.
 pub(crate) fn forcing_tenant(action: &Action) -> Option<&TenantId> {
     match action {
-        Action::ForceRelease(force) => force.caller.map(|_| &force.resource.identity),
-        Action::EvictWaiter(evict) => evict.caller.map(|_| &evict.resource.identity),
-        Action::SetLimit(set) => set.caller.map(|_| &set.resource.identity),
-        Action::AddFreeze(add) => add.caller.map(|_| &add.id.identity),
-        Action::RemoveFreeze(remove) => remove.caller.map(|_| &remove.id.identity),
-        Action::CloseSession(close) => close.caller.map(|_| &close.identity),
+        Action::ForceRelease(force) => force.caller.map(|_| &force.resource.tenant),
+        Action::EvictWaiter(evict) => evict.caller.map(|_| &evict.resource.tenant),
+        Action::SetLimit(set) => set.caller.map(|_| &set.resource.tenant),
+        Action::AddFreeze(add) => add.caller.map(|_| &add.id.tenant),
+        Action::RemoveFreeze(remove) => remove.caller.map(|_| &remove.id.tenant),
+        Action::CloseSession(close) => close.caller.map(|_| &close.tenant),
         _ => None,
     }
 }

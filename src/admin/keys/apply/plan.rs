@@ -182,16 +182,16 @@ fn find<'a>(
     };
     let LicenceInfo {
         id,
-        identity,
+        identity: tenant,
         period,
         ..
     } = found;
-    if wanted.tenant.as_ref().unwrap_or(identity) != identity
+    if wanted.tenant.as_ref().unwrap_or(tenant) != tenant
         || wanted.period.as_ref().unwrap_or(&Period::Month) != period
     {
         let fault = format!("licence {name:?}: the tenant and the period of {id} cannot change");
         return Err(Failure::usage(fault).hint(format!(
-            "write tenant = \"{identity}\" and period = \"{period}\", or add a licence with another name"
+            "write tenant = \"{tenant}\" and period = \"{period}\", or add a licence with another name"
         )));
     }
     Ok(Some(found))

@@ -37,7 +37,7 @@ fn text(len: usize) -> String {
 }
 
 fn resource(key_bytes: usize) -> (String, String) {
-    (text(IDENTITY_BYTES_MAX), text(key_bytes))
+    (text(TENANT_BYTES_MAX), text(key_bytes))
 }
 
 fn description(owner_bytes: usize, metadata_bytes: Option<usize>) -> impl Serialize {
@@ -106,12 +106,12 @@ fn forced_refusal() -> impl Serialize + Clone {
 }
 
 fn idempotency_keys() -> usize {
-    let key = (3_u8, ID, text(IDENTITY_BYTES_MAX), 0_u8);
+    let key = (3_u8, ID, text(TENANT_BYTES_MAX), 0_u8);
     IDEMPOTENCY_KEYS_MAX * record(key, (3_u8, answered(), N, Some(N)))
 }
 
 fn clients() -> usize {
-    let key = (7_u8, ID, text(IDENTITY_BYTES_MAX));
+    let key = (7_u8, ID, text(TENANT_BYTES_MAX));
     let client = |operation: Vec<_>| {
         let settled = (N, vec![(N, N); SETTLED_RANGES_MAX]);
         record(&key, (7_u8, N, N, N, settled, N, operation))
@@ -145,15 +145,15 @@ fn descriptions() -> usize {
 }
 
 fn sessions() -> usize {
-    let identity = text(IDENTITY_BYTES_MAX);
+    let tenant = text(TENANT_BYTES_MAX);
     let texts = description(OWNER_BYTES_MAX, Some(METADATA_BYTES_MAX));
-    let session = (12_u8, identity, [N; 5], Some((N, true)), texts, true, N);
+    let session = (12_u8, tenant, [N; 5], Some((N, true)), texts, true, N);
     let without_texts = record((12_u8, ID), session) - OWNER_BYTES_MAX - METADATA_BYTES_MAX;
     SESSIONS_MAX * without_texts + SESSION_TEXT_BYTES_MAX
 }
 
 fn licences() -> usize {
-    let names = (text(LICENCE_NAME_BYTES_MAX), text(IDENTITY_BYTES_MAX));
+    let names = (text(LICENCE_NAME_BYTES_MAX), text(TENANT_BYTES_MAX));
     let terms = (Some(HASH), Some(N), 1_u8, Some(N), N, Some(N));
     let usage = (N, Some(N), N, vec![(N, N); PAST_PERIODS_MAX]);
     let deleted = vec![(N, HASH); DELETED_KEYS_REMEMBERED];
@@ -204,7 +204,7 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
             PINNED_LIMITS_MAX * record((13_u8, long()), (13_u8, PERMITS_MAX, N))
         },
         RecordKey::Freeze(_) => {
-            let key = (18_u8, text(IDENTITY_BYTES_MAX), 1_u8, text(KEY_BYTES_MAX));
+            let key = (18_u8, text(TENANT_BYTES_MAX), 1_u8, text(KEY_BYTES_MAX));
             let freeze = (Some(text(OWNER_BYTES_MAX)), text(REASON_BYTES_MAX), N, N);
             let sweep = (1_u8, Some(text(KEY_BYTES_MAX)));
             FREEZES_MAX * record(key, (18_u8, Some(freeze), Some(sweep)))

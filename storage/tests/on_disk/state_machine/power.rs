@@ -149,7 +149,7 @@ async fn a_snapshot_arrives_on_a_simulated_disk() {
 }
 
 #[test]
-fn a_data_directory_keeps_its_identity_and_counts_every_start() {
+fn a_data_directory_keeps_its_tenant_and_counts_every_start() {
     let path = Path::new("/data/node-1");
     let open = |disk: &SimDisk, id| DataDir::open(disk, path, id, 1, None);
     for fault in FAULTS {

@@ -90,7 +90,7 @@ impl Log {
             )),
             2 => EntryPayload::Normal(self.proposal(Action::AddApiKey {
                 hash: KeyHash([7; 32]),
-                identity: TenantId::new("tests").unwrap(),
+                tenant: TenantId::new("tests").unwrap(),
             })),
             _ if self.random.below(50) == 0 => EntryPayload::Blank,
             _ => {

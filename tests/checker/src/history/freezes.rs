@@ -34,7 +34,8 @@ pub enum FreezeOp {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FreezeCall {
     /// The tenant of the API key, or the tenant that an operator named.
-    pub identity: String,
+    #[serde(rename = "identity")]
+    pub tenant: String,
     /// True for the tenant of the cluster's first API key, which [`super::Record::key`] omits.
     pub is_first_tenant: bool,
     /// The key or the prefix.
@@ -106,7 +107,7 @@ impl FreezeCall {
     /// Returns `true` if the target includes a lock, which is named as in [`super::Record::key`].
     pub(crate) fn covers(&self, lock: &str) -> bool {
         match lock.split_once(':') {
-            Some((identity, key)) => identity == self.identity && covers(&self.target, key),
+            Some((tenant, key)) => tenant == self.tenant && covers(&self.target, key),
             None => self.is_first_tenant && covers(&self.target, lock),
         }
     }

@@ -21,7 +21,8 @@ pub struct Inspection {
     /// The route that was read.
     pub route: Route,
     /// The tenant of the API key, or the tenant that an operator named.
-    pub identity: String,
+    #[serde(rename = "identity")]
+    pub tenant: String,
     /// The prefix of the API key; empty if it has none.
     pub scope: String,
     /// The requested key prefix, or the whole key if `is_exact`.
@@ -50,7 +51,7 @@ impl Inspection {
     pub(crate) fn describe(&self) -> String {
         format!(
             "{:?} of {:?} in {}, with the scope {:?}, between entries {} and {}",
-            self.route, self.prefix, self.identity, self.scope, self.from, self.until
+            self.route, self.prefix, self.tenant, self.scope, self.from, self.until
         )
     }
 }

@@ -158,7 +158,7 @@ impl Script {
     /// A confirmed change of the freeze of the current key, taken as a prefix.
     fn change_freeze(mut self, op: FreezeOp, span: Span) -> Self {
         self.history.freezes.push(FreezeCall {
-            identity: "team".to_owned(),
+            tenant: "team".to_owned(),
             is_first_tenant: true,
             target: FreezeTarget::Prefix(Key::new(&self.key).expect("a key")),
             op,

@@ -32,7 +32,8 @@ pub struct Watched {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchFilter {
     /// The tenant of the client's API key; `None` for an operator, who sees all tenants.
-    pub identity: Option<String>,
+    #[serde(rename = "identity")]
+    pub tenant: Option<String>,
     /// The key prefix, or the whole key if `is_exact`.
     pub prefix: String,
     /// True if `prefix` must match the whole key.
@@ -44,7 +45,7 @@ pub struct WatchFilter {
 impl WatchFilter {
     /// The path and the query of a request for these events.
     pub fn path(&self) -> String {
-        let path = match self.identity {
+        let path = match self.tenant {
             Some(_) => "/v1/events",
             None => "/admin/events",
         };
@@ -59,16 +60,16 @@ impl WatchFilter {
 
     /// Returns `true` if an event concerns the watched keys, whatever its type.
     pub(crate) fn selects(&self, event: &LockEvent) -> bool {
-        let identity = event.resource.identity.as_str();
+        let tenant = event.resource.tenant.as_str();
         let Some(freeze) = event.freeze() else {
-            return self.has(identity, event.resource.key.as_str());
+            return self.has(tenant, event.resource.key.as_str());
         };
-        self.identity.as_deref().is_none_or(|own| own == identity)
+        self.tenant.as_deref().is_none_or(|own| own == tenant)
             && covers_any(&freeze.target, &self.prefix, !self.is_exact)
     }
 
-    pub(crate) fn has(&self, identity: &str, key: &str) -> bool {
-        self.identity.as_deref().is_none_or(|own| own == identity)
+    pub(crate) fn has(&self, tenant: &str, key: &str) -> bool {
+        self.tenant.as_deref().is_none_or(|own| own == tenant)
             && key.starts_with(&self.prefix)
             && (!self.is_exact || key.len() == self.prefix.len())
     }

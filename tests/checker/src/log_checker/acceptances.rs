@@ -60,7 +60,7 @@ impl Accepted<'_> {
     fn expires_ms(&self, model: &Model, names: &Names<'_>) -> Option<u64> {
         if let Some(api_key) = &self.record.details.api_key {
             let id = api_key.strip_prefix("key_")?.parse().ok()?;
-            model.identity_of(KeyId(id)).ok()?;
+            model.tenant_of(KeyId(id)).ok()?;
         }
         let holder = Holder::new(&self.record.uuid).ok()?;
         let mut locks = self.record.locks().filter_map(|key| names.parse(key));

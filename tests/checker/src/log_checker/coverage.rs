@@ -93,7 +93,7 @@ impl Coverage {
             }
         }
         for grant in &grants {
-            let Some((_identity, key)) = grant.key.split_once(':') else {
+            let Some((_tenant, key)) = grant.key.split_once(':') else {
                 continue;
             };
             let is_same_key = |other: &Grant<'_>| {

@@ -30,7 +30,7 @@ pub(super) fn check(history: &History, committed: &Committed, verdict: &mut Verd
             if index < read.from {
                 return true;
             }
-            let graph = Graph::new(&model, &read.identity, &read.scope);
+            let graph = Graph::new(&model, &read.tenant, &read.scope);
             match compare(read, &graph) {
                 Ok(reached) => reached.iter().for_each(|name| verdict.count_reached(name)),
                 Err(_) if index < read.until => return true,
@@ -77,7 +77,7 @@ fn compare(read: &Inspection, graph: &Graph) -> Result<Vec<&'static str>, String
         edges::check_chain(elements(&body["chain"]), graph, read)?;
         found.check_lock(read, graph, &body["deadlocked"])?;
     } else {
-        found.check_identity(graph)?;
+        found.check_tenant(graph)?;
     }
     let is_named = !named.is_empty();
     let counters = [
@@ -137,7 +137,7 @@ impl<'a> Found<'a> {
     }
 
     /// Every stuck wait must lead to a named deadlock, and every plain cycle must be part of one.
-    fn check_identity(&self, graph: &Graph) -> Result<(), String> {
+    fn check_tenant(&self, graph: &Graph) -> Result<(), String> {
         let surely = graph.surely_stuck();
         let unexplained = surely.iter().find(|wait| !self.explains(**wait, graph));
         let mut plain = graph.in_plain_cycles(&surely).map(|wait| &wait.number);

@@ -128,7 +128,7 @@ fn follow(watched: &Watched, mut at: Option<Place>, events: &Events) -> Result<(
             let before = (place.0, place.1.saturating_sub(1));
             let coming = coming.get_or_insert_with(|| events.after(before, watched).peekable());
             let expected = coming.next().map(|(place, event)| {
-                let is_for_operator = watched.filter.identity.is_none();
+                let is_for_operator = watched.filter.tenant.is_none();
                 sent(line, place, event, is_for_operator)
             });
             if expected.as_ref() != Some(line) {

@@ -25,7 +25,7 @@ use crate::verdict::Verdict;
 #[derive(Debug)]
 pub(super) struct Entry {
     index: u64,
-    identity: TenantId,
+    tenant: TenantId,
     target: FreezeTarget,
     op: FreezeOp,
     is_done: bool,
@@ -58,9 +58,9 @@ impl Entry {
         };
         Some(Self {
             index,
-            identity: match caller {
-                Some(key) => model.identity_of(key).ok()?,
-                None => id.identity.clone(),
+            tenant: match caller {
+                Some(key) => model.tenant_of(key).ok()?,
+                None => id.tenant.clone(),
             },
             target: id.target.clone(),
             op,
@@ -71,7 +71,7 @@ impl Entry {
     fn fits(&self, call: &FreezeCall) -> bool {
         let (before, after) = call.applied;
         let has_outcome = call.is_decided() && call.is_confirmed() == self.is_done;
-        self.identity.as_str() == call.identity
+        self.tenant.as_str() == call.tenant
             && (&self.target, &self.op) == (&call.target, &call.op)
             && self.index > before
             && (call.is_unknown() || has_outcome && self.index <= after)
@@ -107,7 +107,7 @@ impl<'a> Responses<'a> {
 /// Returns `true` if the body of a decided request shows the freezes of this state.
 fn has_body(call: &FreezeCall, model: &Model) -> bool {
     let (target, body) = (&call.target, &call.body);
-    let mut freezes = model.freezes_of(&call.identity);
+    let mut freezes = model.freezes_of(&call.tenant);
     freezes.retain(|freeze| covers_any(&freeze.target, target.text(), target.is_prefix()));
     let listed = match call.op {
         FreezeOp::Add { .. } if call.is_confirmed() => return call.is_shown_as(body),

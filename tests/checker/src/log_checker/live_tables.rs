@@ -99,13 +99,13 @@ fn report(view: &LiveView, difference: &str, verdict: &mut Verdict) {
 }
 
 fn difference(view: &LiveView, model: &Model) -> Option<String> {
-    let identity = match model.identity_of(view.caller) {
-        Ok(identity) => identity,
+    let tenant = match model.tenant_of(view.caller) {
+        Ok(tenant) => tenant,
         Err(refusal) => return Some(format!("its API key is refused: {refusal:?}")),
     };
     let modelled = |key: &str| {
-        let (identity, key) = (identity.clone(), Key::new(key).ok()?);
-        let lock = model.lock(&Resource { identity, key })?;
+        let (tenant, key) = (tenant.clone(), Key::new(key).ok()?);
+        let lock = model.lock(&Resource { tenant, key })?;
         Some(LockView {
             token: lock.token,
             expires_in_ms: lock.expires_in_ms(model.now_ms()),
@@ -123,7 +123,7 @@ fn difference(view: &LiveView, model: &Model) -> Option<String> {
     }
     let is_listed = |key: &str| view.through.as_deref().is_none_or(|last| key <= last);
     let held = model.held_locks().into_keys();
-    let mut own = held.filter(|lock| lock.identity == identity && is_listed(lock.key.as_str()));
+    let mut own = held.filter(|lock| lock.tenant == tenant && is_listed(lock.key.as_str()));
     if let Some(difference) = own.find_map(|lock| differs(lock.key.as_str())) {
         return Some(difference);
     }

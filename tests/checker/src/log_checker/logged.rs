@@ -219,7 +219,7 @@ pub(super) struct Names<'a> {
     /// The uuids that clients chose for their acquires.
     client_uuids: HashSet<&'a str>,
     /// The tenant of every API key ever made.
-    identities: BTreeMap<KeyId, TenantId>,
+    tenants: BTreeMap<KeyId, TenantId>,
 }
 
 impl<'a> Names<'a> {
@@ -229,23 +229,23 @@ impl<'a> Names<'a> {
         });
         Self {
             client_uuids: acquires.map(|record| record.uuid.as_str()).collect(),
-            identities: BTreeMap::new(),
+            tenants: BTreeMap::new(),
         }
     }
 
     /// Must be called after each entry, while a newly created API key is still valid.
     pub(super) fn learn(&mut self, model: &Model) {
-        let known = self.identities.last_key_value().map_or(0, |(id, _)| id.0);
+        let known = self.tenants.last_key_value().map_or(0, |(id, _)| id.0);
         for id in known + 1..=model.keys_made() {
-            let identity = model.identity_of(KeyId(id));
-            self.identities.extend(identity.map(|i| (KeyId(id), i)));
+            let tenant = model.tenant_of(KeyId(id));
+            self.tenants.extend(tenant.map(|i| (KeyId(id), i)));
         }
     }
 
     fn resource(&self, caller: KeyId, key: &Key) -> Option<Resource> {
-        let identity = self.identities.get(&caller)?.clone();
+        let tenant = self.tenants.get(&caller)?.clone();
         let key = key.clone();
-        Some(Resource { identity, key })
+        Some(Resource { tenant, key })
     }
 
     fn lock_of(&self, caller: KeyId, key: &Key) -> String {
@@ -272,23 +272,22 @@ impl<'a> Names<'a> {
 
     /// The inverse of [`Self::lock`].
     pub(super) fn parse(&self, name: &str) -> Option<Resource> {
-        let of_other = self.identities.values().find_map(|identity| {
-            let key = name.strip_prefix(identity.as_str())?.strip_prefix(':')?;
-            Some((identity, key))
+        let of_other = self.tenants.values().find_map(|tenant| {
+            let key = name.strip_prefix(tenant.as_str())?.strip_prefix(':')?;
+            Some((tenant, key))
         });
-        let (identity, key) =
-            of_other.or_else(|| Some((self.identities.values().next()?, name)))?;
-        let (identity, key) = (identity.clone(), Key::new(key).ok()?);
-        Some(Resource { identity, key })
+        let (tenant, key) = of_other.or_else(|| Some((self.tenants.values().next()?, name)))?;
+        let (tenant, key) = (tenant.clone(), Key::new(key).ok()?);
+        Some(Resource { tenant, key })
     }
 
     /// The name of a lock, as in [`Record::key`].
     pub(super) fn lock(&self, resource: &Resource) -> String {
-        let first = self.identities.first_key_value().map(|(_, first)| first);
-        if first == Some(&resource.identity) {
+        let first = self.tenants.first_key_value().map(|(_, first)| first);
+        if first == Some(&resource.tenant) {
             resource.key.as_str().to_owned()
         } else {
-            format!("{}:{}", resource.identity, resource.key)
+            format!("{}:{}", resource.tenant, resource.key)
         }
     }
 }

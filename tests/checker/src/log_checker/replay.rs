@@ -243,7 +243,7 @@ impl Replay<'_> {
                         self.endings.push(Ending {
                             operation,
                             due_ms: *due_ms,
-                            overdue: self.ahead_since(*due_ms, &resource.identity, &outcome),
+                            overdue: self.ahead_since(*due_ms, &resource.tenant, &outcome),
                             index,
                             is_grant: outcome.granted().is_some(),
                         });
@@ -267,10 +267,10 @@ impl Replay<'_> {
 
     /// Returns the largest backlog that was ahead of a wait since it became due. The last entry
     /// alone does not show the work that the entries before it have done.
-    fn ahead_since(&self, due_ms: u64, identity: &TenantId, outcome: &Outcome) -> u64 {
+    fn ahead_since(&self, due_ms: u64, tenant: &TenantId, outcome: &Outcome) -> u64 {
         let first = self.now_ms.partition_point(|now_ms| *now_ms < due_ms);
         let backlogs = self.backlogs[first..].iter();
-        let ahead = backlogs.map(|backlog| backlog.ahead_of(identity, outcome));
+        let ahead = backlogs.map(|backlog| backlog.ahead_of(tenant, outcome));
         ahead.max().unwrap_or_default()
     }
 

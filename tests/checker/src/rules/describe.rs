@@ -60,7 +60,7 @@ pub(crate) fn freeze_call(call: &FreezeCall) -> String {
         "[{:?} of {:?} in {} at {} -> {:?} {} at {}, between entries {:?}]",
         call.op,
         call.target,
-        call.identity,
+        call.tenant,
         at(call.invoked),
         call.status,
         call.body,

@@ -33,7 +33,7 @@ impl Model {
             return Ok(());
         };
         let mut named = keys.iter().map(|key| Resource {
-            identity: resource.identity.clone(),
+            tenant: resource.tenant.clone(),
             key: key.clone(),
         });
         if named.any(|lock| self.has_others(&lock, holder, Some(keys))) {

@@ -10,8 +10,8 @@ use evermind_lock::record::{ClaimId, RecordKey};
 use super::licences::Caller;
 use super::limits::shares::has_room;
 use super::limits::{
-    FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
-    FORCED_RELEASES_PER_LOCK_MAX,
+    FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_LOCK_MAX,
+    FORCED_RELEASES_PER_TENANT_MAX,
 };
 use super::multi_key::locks_of;
 use super::{Ends, Model, Subject, no};
@@ -167,11 +167,11 @@ impl Model {
                 .filter(|_| these.count() >= most)
                 .map(|(claim, _)| claim.clone())
         };
-        let is_own = |lock: &Resource| lock.identity == new.identity;
+        let is_own = |lock: &Resource| lock.tenant == new.tenant;
         let own = self.forced.keys().filter(|(lock, _)| is_own(lock)).count();
         let has_share = has_room((own, self.forced.len()), 1, FORCED_RELEASES_MAX);
         let own_max = if has_share {
-            FORCED_RELEASES_PER_IDENTITY_MAX
+            FORCED_RELEASES_PER_TENANT_MAX
         } else {
             0
         };

@@ -14,8 +14,7 @@ use evermind_lock::outcome::{Limit, Missing, Outcome, Refusal};
 use super::Model;
 use super::limits::shares::has_room;
 use super::limits::{
-    FREEZE_MS_MAX, FREEZES_MAX, FREEZES_PER_IDENTITY_MAX, NO_EXPIRY,
-    PREFIX_FREEZES_PER_IDENTITY_MAX,
+    FREEZE_MS_MAX, FREEZES_MAX, FREEZES_PER_TENANT_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_TENANT_MAX,
 };
 use crate::freezes::is_over;
 use crate::records::{FreezeRecord, SweepRecord};
@@ -37,9 +36,9 @@ impl Model {
     }
 
     /// The freezes that a read shows for a tenant, in the order of their targets.
-    pub fn freezes_of(&self, identity: &str) -> Vec<FreezeView> {
+    pub fn freezes_of(&self, tenant: &str) -> Vec<FreezeView> {
         self.stored_freezes()
-            .filter(|(id, _)| id.identity.as_str() == identity)
+            .filter(|(id, _)| id.tenant.as_str() == tenant)
             .filter(|(_, freeze)| freeze.until_ms >= self.now_ms)
             .map(|(id, freeze)| self.freeze_view(id, freeze))
             .collect()
@@ -68,7 +67,7 @@ impl Model {
 
     fn tell_freeze(&mut self, id: &FreezeId, freeze: &FreezeRecord, change: LockChange) {
         let details = Box::new(EventDetails::Freeze(self.freeze_view(id, freeze)));
-        let tenant = Resource::of_identity(id.identity.clone());
+        let tenant = Resource::of_tenant(id.tenant.clone());
         self.tell_of(tenant, change, Some(details));
     }
 
@@ -82,7 +81,7 @@ impl Model {
             if !id.target.text().starts_with(prefix) {
                 return Err(Refusal::Forbidden(Missing::Prefix));
             }
-            id.identity = caller.identity;
+            id.tenant = caller.tenant;
         }
         let freeze = self.stored_freeze(&id);
         if freeze.is_some_and(|freeze| freeze.until_ms < self.now_ms) {
@@ -99,8 +98,7 @@ impl Model {
         }
         let terms = add.caller.and_then(|key| self.terms.get(&key));
         let divisor = 1 + usize::from(terms.is_some_and(|terms| terms.prefix.is_some()));
-        if !self.freezes.contains_key(&id) && !self.has_room_for(&id.identity, &id.target, divisor)
-        {
+        if !self.freezes.contains_key(&id) && !self.has_room_for(&id.tenant, &id.target, divisor) {
             return Err(Refusal::LimitReached(Limit::Freezes));
         }
         let freeze = FreezeRecord {
@@ -121,12 +119,12 @@ impl Model {
         Ok(Outcome::Done)
     }
 
-    fn has_room_for(&self, identity: &TenantId, target: &FreezeTarget, divisor: usize) -> bool {
-        let own = self.freezes.keys().filter(|id| id.identity == *identity);
+    fn has_room_for(&self, tenant: &TenantId, target: &FreezeTarget, divisor: usize) -> bool {
+        let own = self.freezes.keys().filter(|id| id.tenant == *tenant);
         let prefixes = own.clone().filter(|id| id.target.is_prefix()).count();
         let own = own.count();
-        own < FREEZES_PER_IDENTITY_MAX / divisor
-            && (prefixes < PREFIX_FREEZES_PER_IDENTITY_MAX / divisor || !target.is_prefix())
+        own < FREEZES_PER_TENANT_MAX / divisor
+            && (prefixes < PREFIX_FREEZES_PER_TENANT_MAX / divisor || !target.is_prefix())
             && has_room((own, self.freezes.len()), 1, FREEZES_MAX)
     }
 
@@ -144,7 +142,7 @@ impl Model {
         self.spend();
         self.tell_freeze(id, &freeze, LockChange::Unfrozen(why));
         let due_ms = self.now_ms.min(freeze.until_ms.saturating_add(1));
-        let latest_ms = self.unfrozen_ms.entry(id.identity.clone()).or_default();
+        let latest_ms = self.unfrozen_ms.entry(id.tenant.clone()).or_default();
         *latest_ms = due_ms.max(*latest_ms);
     }
 }

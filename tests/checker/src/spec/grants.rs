@@ -67,7 +67,7 @@ impl Model {
         let ticket = (waiter.ticket > 0).then_some(waiter.ticket);
         let change = LockChange::Granted(token, ticket);
         self.tell_request(&locks, waiter, change);
-        let leases = self.leases_of.entry(resource.identity.clone());
+        let leases = self.leases_of.entry(resource.tenant.clone());
         *leases.or_default() += locks.len();
         for lock in &locks {
             self.schedule(lock);
@@ -201,7 +201,7 @@ impl Model {
                 holding.closed = holding.delay.take().filter(|(ms, _)| *ms >= now_ms);
             }
             if holding.closed.is_none()
-                && let Some(leases) = self.leases_of.get_mut(&resource.identity)
+                && let Some(leases) = self.leases_of.get_mut(&resource.tenant)
             {
                 *leases -= locks.len();
             }
@@ -210,7 +210,7 @@ impl Model {
             former = Some(held);
         } else if let Some((ends_ms, _)) = holding.closed.take() {
             free_ms = now_ms.min(ends_ms + 1);
-            if let Some(leases) = self.leases_of.get_mut(&resource.identity) {
+            if let Some(leases) = self.leases_of.get_mut(&resource.tenant) {
                 *leases -= 1;
             }
         }

@@ -43,10 +43,10 @@ pub(super) enum Lookup {
     Known(KeptState),
 }
 
-fn by_digest(identity: &TenantId, operation: OperationKind, digest: [u8; 16]) -> RecordKey {
+fn by_digest(tenant: &TenantId, operation: OperationKind, digest: [u8; 16]) -> RecordKey {
     RecordKey::Idempotency(IdempotencyId {
         digest: KeyDigest(digest),
-        identity: identity.clone(),
+        tenant: tenant.clone(),
         operation,
     })
 }
@@ -58,9 +58,9 @@ enum Listed {
 }
 
 fn listed(resource: &Resource, name: &RequestName) -> Listed {
-    let (identity, acquire) = (&resource.identity, OperationKind::Acquire);
+    let (tenant, acquire) = (&resource.tenant, OperationKind::Acquire);
     match name {
-        RequestName::Digest(digest) => Listed::Key(by_digest(identity, acquire, *digest)),
+        RequestName::Digest(digest) => Listed::Key(by_digest(tenant, acquire, *digest)),
         RequestName::Client(client, sequence) => Listed::Client(*client, *sequence),
     }
 }
@@ -92,11 +92,11 @@ pub(super) fn name_of(caller: &Caller, idempotency: &Idempotency) -> RequestName
 
 impl Model {
     /// Returns `true` if the quotas of a tenant allow no further record for a request.
-    fn is_capped(&self, identity: &TenantId, operation: OperationKind, has_claim: bool) -> bool {
+    fn is_capped(&self, tenant: &TenantId, operation: OperationKind, has_claim: bool) -> bool {
         let own = self
             .licences
             .values()
-            .filter(|licence| licence.identity == *identity && licence.revoked_ms.is_none());
+            .filter(|licence| licence.tenant == *tenant && licence.revoked_ms.is_none());
         let quota: Option<u128> = own.map(|licence| licence.limit.map(u128::from)).sum();
         let Some(quota) = quota else {
             return false;
@@ -108,11 +108,11 @@ impl Model {
         };
         let max = factor * (REQUEST_RECORDS_MIN + REQUEST_RECORDS_PER_ATTEMPT * quota);
         let clients = self.clients.iter();
-        let clients = clients.map(|(key, record)| (&key.identity, 1 + record.operations.len()));
-        let (of_clients, _) = usage(identity, clients);
+        let clients = clients.map(|(key, record)| (&key.tenant, 1 + record.operations.len()));
+        let (of_clients, _) = usage(tenant, clients);
         let is_full = |keys: usize| (keys + of_clients) as u128 >= max;
         // The first test only saves time.
-        is_full(self.idempotency.len()) && is_full(self.key_usage(identity).0)
+        is_full(self.idempotency.len()) && is_full(self.key_usage(tenant).0)
     }
 
     /// Looks up the deduplication state of a request. `has_claim` is true for the extend or release
@@ -129,17 +129,17 @@ impl Model {
             return Ok(Lookup::None);
         };
         let fingerprint = *fingerprint;
-        let identity = caller.identity.clone();
-        let is_capped = self.is_capped(&identity, operation, has_claim);
+        let tenant = caller.tenant.clone();
+        let is_capped = self.is_capped(&tenant, operation, has_claim);
         let (place, known) = match name {
             Name::Key(key) => {
-                let id = by_digest(&identity, operation, digest_of(caller, key));
-                let known = self.look_up_key(&identity, &id, fingerprint)?;
+                let id = by_digest(&tenant, operation, digest_of(caller, key));
+                let known = self.look_up_key(&tenant, &id, fingerprint)?;
                 (Place::Key(id), known)
             }
             Name::Client(operation) => {
                 let client = ClientKey {
-                    identity,
+                    tenant,
                     client: operation.client,
                 };
                 let known = self.look_up_client(&client, operation, fingerprint, is_capped)?;
@@ -166,7 +166,7 @@ impl Model {
 
     fn look_up_key(
         &self,
-        identity: &TenantId,
+        tenant: &TenantId,
         id: &RecordKey,
         fingerprint: [u8; 16],
     ) -> Result<Option<KeptState>, Refusal> {
@@ -174,7 +174,7 @@ impl Model {
         let is_kept = |until_ms: u64| until_ms >= self.now_ms;
         match record.filter(|record| record.until_ms.is_none_or(is_kept)) {
             Some(record) => known(&record.request, fingerprint).map(Some),
-            None if self.has_no_room_for_key(identity) => {
+            None if self.has_no_room_for_key(tenant) => {
                 Err(Refusal::LimitReached(Limit::IdempotencyKeys))
             }
             None => Ok(None),
@@ -182,17 +182,17 @@ impl Model {
     }
 
     /// The numbers of idempotency keys of a tenant, and of all.
-    fn key_usage(&self, identity: &TenantId) -> (usize, usize) {
+    fn key_usage(&self, tenant: &TenantId) -> (usize, usize) {
         let uses = self.idempotency.keys().filter_map(|id| match id {
-            RecordKey::Idempotency(id) => Some((&id.identity, 1)),
+            RecordKey::Idempotency(id) => Some((&id.tenant, 1)),
             _ => None,
         });
-        usage(identity, uses)
+        usage(tenant, uses)
     }
 
-    fn has_no_room_for_key(&self, identity: &TenantId) -> bool {
+    fn has_no_room_for_key(&self, tenant: &TenantId) -> bool {
         self.idempotency.len() >= IDEMPOTENCY_KEYS_MAX / 2
-            && !has_room(self.key_usage(identity), 1, IDEMPOTENCY_KEYS_MAX)
+            && !has_room(self.key_usage(tenant), 1, IDEMPOTENCY_KEYS_MAX)
     }
 
     /// Stores an outcome for retries, except for a refusal that was not an attempt.
@@ -260,7 +260,7 @@ impl Model {
         match listed(resource, name) {
             Listed::Key(id) => self.drop_idempotency(&id),
             Listed::Client(client, sequence) => {
-                self.drop_operation(&resource.identity, client, sequence);
+                self.drop_operation(&resource.tenant, client, sequence);
             }
         }
     }
@@ -270,7 +270,7 @@ impl Model {
         let id = match listed(resource, name) {
             Listed::Key(id) => id,
             Listed::Client(client, sequence) => {
-                self.resolve_operation(&resource.identity, client, sequence, answer);
+                self.resolve_operation(&resource.tenant, client, sequence, answer);
                 return;
             }
         };
@@ -298,7 +298,7 @@ impl Model {
                 record.map(|record| &mut record.request)
             }
             Listed::Client(client, sequence) => {
-                self.operation_mut(&resource.identity, *client, *sequence)
+                self.operation_mut(&resource.tenant, *client, *sequence)
             }
         };
         let Some(request) = request else {

@@ -102,7 +102,7 @@ fn missing(permission: Permission) -> Missing {
 pub(super) struct Caller {
     pub(super) key: KeyId,
     pub(super) licence: LicenceId,
-    pub(super) identity: TenantId,
+    pub(super) tenant: TenantId,
     pub(super) prefix: Option<Key>,
     pub(super) may_lease_long: bool,
 }
@@ -111,7 +111,7 @@ impl Caller {
     /// The lock with this key in the caller's tenant.
     pub(super) fn lock(&self, key: &Key) -> Resource {
         Resource {
-            identity: self.identity.clone(),
+            tenant: self.tenant.clone(),
             key: key.clone(),
         }
     }
@@ -166,7 +166,7 @@ impl Model {
         Ok(Caller {
             key,
             licence: known.licence,
-            identity: licence.identity.clone(),
+            tenant: licence.tenant.clone(),
             prefix: self.terms.get(&key).and_then(|terms| terms.prefix.clone()),
             may_lease_long: match self.terms.get(&key) {
                 Some(terms) => terms.permissions.allow(Permission::LongLease),
@@ -320,7 +320,7 @@ impl Model {
         }
         let licence = LicenceRecord {
             name: create.name,
-            identity: create.identity,
+            tenant: create.tenant,
             key: Some(create.key),
             limit: create.limit.map(|limit| limit.min(ALLOWANCE_MAX)),
             period: create.period,

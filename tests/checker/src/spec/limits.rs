@@ -35,10 +35,10 @@ pub(super) const ATTACHMENTS_PER_WAITER_MAX: usize = 16;
 /// Open requests of one node.
 pub(super) const OPEN_OPERATIONS_MAX: u64 = 65_536;
 pub(super) const WAITERS_PER_RESOURCE_MAX: usize = 10_000;
-pub(super) const WAITERS_PER_IDENTITY_MAX: usize = 131_072;
+pub(super) const WAITERS_PER_TENANT_MAX: usize = 131_072;
 pub(super) const WAITERS_MAX: usize = 262_144;
 pub(super) const CLIENTS_MAX: usize = 4_194_304;
-pub(super) const CLIENTS_PER_IDENTITY_MAX: usize = 1_048_576;
+pub(super) const CLIENTS_PER_TENANT_MAX: usize = 1_048_576;
 /// Stored operations of all clients.
 pub(super) const CLIENT_OPERATIONS_IN_ALL_MAX: usize = 4_194_304;
 /// Bytes of all grants and waiters. Each key counts with 125 % of its length and one of the next three.
@@ -51,32 +51,32 @@ pub(super) const POOL_MEMBER_BYTES: usize = 256;
 pub(super) const HOLDER_BYTES_MAX: usize = 128;
 /// Bytes of all descriptions. Each counts with its text, its key and the overhead.
 pub(super) const DESCRIPTION_BYTES_MAX: usize = 256 << 20;
-pub(super) const DESCRIPTION_BYTES_PER_IDENTITY_MAX: usize = 64 << 20;
+pub(super) const DESCRIPTION_BYTES_PER_TENANT_MAX: usize = 64 << 20;
 pub(super) const DESCRIPTION_OVERHEAD_BYTES: usize = 128;
 pub(super) const SESSION_TEXT_BYTES_MAX: usize = 32 << 20;
 pub(super) const SESSION_MS_MIN: u64 = 1_000;
 pub(super) const SESSIONS_MAX: usize = 131_072;
-pub(super) const SESSIONS_PER_IDENTITY_MAX: usize = 16_384;
+pub(super) const SESSIONS_PER_TENANT_MAX: usize = 16_384;
 pub(super) const CLAIMS_PER_SESSION_MAX: usize = 262_144;
 pub(super) const PERMITS_MAX: u32 = 1_000_000;
 pub(super) const HOLDERS_PER_RESOURCE_MAX: usize = 2_048;
 /// Retention of a pinned semaphore limit after its last use.
 pub(super) const PINNED_LIMIT_MS: u64 = 24 * 60 * 60 * 1_000;
 pub(super) const PINNED_LIMITS_MAX: usize = 131_072;
-pub(super) const PINNED_LIMITS_PER_IDENTITY_MAX: usize = 16_384;
+pub(super) const PINNED_LIMITS_PER_TENANT_MAX: usize = 16_384;
 pub(super) const FREEZE_MS_MAX: u64 = 366 * LEASE_MS_MAX;
 pub(super) const FREEZES_MAX: usize = 16_384;
-pub(super) const FREEZES_PER_IDENTITY_MAX: usize = 1_024;
-pub(super) const PREFIX_FREEZES_PER_IDENTITY_MAX: usize = 128;
+pub(super) const FREEZES_PER_TENANT_MAX: usize = 1_024;
+pub(super) const PREFIX_FREEZES_PER_TENANT_MAX: usize = 128;
 pub(super) const RECEIPT_MS_MAX: u64 = 10 * 60 * 1_000;
 pub(super) const RECEIPTS_MAX: usize = 65_536;
-pub(super) const RECEIPTS_PER_IDENTITY_MAX: usize = 16_384;
+pub(super) const RECEIPTS_PER_TENANT_MAX: usize = 16_384;
 pub(super) const LOCK_DELAY_MS_MAX: u64 = 60_000;
 /// Default maximum hold time of readers that block a writer, in leases.
 pub(super) const MAX_HOLD_LEASES: u64 = 10;
 /// Lower bound of that default.
 pub(super) const MAX_HOLD_MS_MIN: u64 = 60_000;
-pub(super) const LOCKS_PER_IDENTITY_MAX: usize = 2_097_152;
+pub(super) const LOCKS_PER_TENANT_MAX: usize = 2_097_152;
 pub(super) const LOCKS_MAX: usize = 4_194_304;
 pub(super) const LICENCES_MAX: usize = 16_384;
 pub(super) const API_KEYS_MAX: usize = 65_536;
@@ -118,5 +118,5 @@ pub(super) const ANSWER_COST: u32 = 11;
 pub(super) const FORCED_RELEASE_MS: u64 = 600_000;
 pub(super) const FORCED_RELEASES_MAX: usize = 16_384;
 pub(super) const AUDIT_EVENTS_MAX: usize = 65_536;
-pub(super) const FORCED_RELEASES_PER_IDENTITY_MAX: usize = 4_096;
+pub(super) const FORCED_RELEASES_PER_TENANT_MAX: usize = 4_096;
 pub(super) const FORCED_RELEASES_PER_LOCK_MAX: usize = 16;

@@ -26,7 +26,7 @@ fn each(first: &Resource, keys: Option<&KeySet>) -> Vec<Resource> {
         return vec![first.clone()];
     };
     let lock = |key: &evermind_lock::names::Key| Resource {
-        identity: first.identity.clone(),
+        tenant: first.tenant.clone(),
         key: key.clone(),
     };
     keys.iter().map(lock).collect()

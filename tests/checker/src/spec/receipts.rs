@@ -7,7 +7,7 @@ use evermind_lock::names::TenantId;
 use evermind_lock::record::ReceiptKey;
 
 use super::Model;
-use super::limits::{RECEIPT_MS_MAX, RECEIPTS_MAX, RECEIPTS_PER_IDENTITY_MAX};
+use super::limits::{RECEIPT_MS_MAX, RECEIPTS_MAX, RECEIPTS_PER_TENANT_MAX};
 
 impl Model {
     pub(super) fn receipt_state(&self, key: &ReceiptKey) -> TargetState {
@@ -28,7 +28,7 @@ impl Model {
             Effect::Read | Effect::Prolong { .. } => {}
             Effect::Create { value, lease_ms } => {
                 self.receipts.remove(&key);
-                self.evict_receipts(&key.resource.identity);
+                self.evict_receipts(&key.resource.tenant);
                 self.receipts
                     .insert(key, (value.clone(), end_ms(*lease_ms)));
             }
@@ -48,7 +48,7 @@ impl Model {
     fn evict_receipts(&mut self, tenant: &TenantId) {
         if let Some((expires_at_ms, first)) = self.first_receipt(tenant)
             && (expires_at_ms < self.now_ms
-                || self.receipt_counts()[tenant] >= RECEIPTS_PER_IDENTITY_MAX)
+                || self.receipt_counts()[tenant] >= RECEIPTS_PER_TENANT_MAX)
         {
             self.receipts.remove(&first);
         }
@@ -64,7 +64,7 @@ impl Model {
     /// The tenant's receipt that expires first, with its expiry.
     fn first_receipt(&self, tenant: &TenantId) -> Option<(u64, ReceiptKey)> {
         let all = self.receipts.iter();
-        let own = all.filter(|(key, _)| key.resource.identity == *tenant);
+        let own = all.filter(|(key, _)| key.resource.tenant == *tenant);
         let (expires_at_ms, key) = own.map(|(key, (_, end_ms))| (*end_ms, key)).min()?;
         Some((expires_at_ms, key.clone()))
     }
@@ -72,7 +72,7 @@ impl Model {
     fn receipt_counts(&self) -> BTreeMap<&TenantId, usize> {
         let mut counts = BTreeMap::new();
         for key in self.receipts.keys() {
-            *counts.entry(&key.resource.identity).or_default() += 1;
+            *counts.entry(&key.resource.tenant).or_default() += 1;
         }
         counts
     }

@@ -14,7 +14,7 @@ use super::licences::Caller;
 use super::limits::shares::{has_room, text_bytes, usage};
 use super::limits::{
     CLAIMS_PER_SESSION_MAX, LEASE_MS_MAX, SESSION_MS_MIN, SESSION_TEXT_BYTES_MAX, SESSIONS_MAX,
-    SESSIONS_PER_IDENTITY_MAX,
+    SESSIONS_PER_TENANT_MAX,
 };
 use super::{Model, no};
 use crate::records::{HeldRecord, KeptAnswer, KeptState, SessionRecord};
@@ -68,16 +68,16 @@ impl Model {
                     self.keep_answer(&new, KeptAnswer::SessionOpened(id));
                 }
                 Lookup::Known(KeptState::Done(KeptAnswer::SessionOpened(id))) => {
-                    let expires_in_ms = self.open_mut(id, &caller.identity)?.ends_ms - now_ms;
+                    let expires_in_ms = self.open_mut(id, &caller.tenant)?.ends_ms - now_ms;
                     return Ok(Outcome::SessionOpenedBefore { id, expires_in_ms });
                 }
                 Lookup::Known(_) => return Ok(Outcome::Stale),
             },
             SessionStep::KeepAlive => {
-                let session = self.open_mut(id, &caller.identity)?;
+                let session = self.open_mut(id, &caller.tenant)?;
                 session.ends_ms = now_ms + session.ttl_ms;
             }
-            SessionStep::Close => return self.close(id, &caller.identity, false),
+            SessionStep::Close => return self.close(id, &caller.tenant, false),
         }
         let expires_in_ms = self.sessions[&id].ends_ms - now_ms;
         self.note_lease(expires_in_ms);
@@ -92,16 +92,13 @@ impl Model {
         description: &Description,
     ) -> Result<(), Refusal> {
         if self.sessions.contains_key(&id) {
-            return self.open_mut(id, &caller.identity).map(drop);
+            return self.open_mut(id, &caller.tenant).map(drop);
         }
-        let own = self
-            .sessions
-            .values()
-            .filter(|s| s.identity == caller.identity);
-        let left = SESSIONS_PER_IDENTITY_MAX - own.clone().count();
+        let own = self.sessions.values().filter(|s| s.tenant == caller.tenant);
+        let left = SESSIONS_PER_TENANT_MAX - own.clone().count();
         let count = (own.clone().count(), self.sessions.len());
-        let texts = (self.sessions.values()).map(|s| (&s.identity, text_bytes(&s.description)));
-        let (texts, new) = (usage(&caller.identity, texts), text_bytes(description));
+        let texts = (self.sessions.values()).map(|s| (&s.tenant, text_bytes(&s.description)));
+        let (texts, new) = (usage(&caller.tenant, texts), text_bytes(description));
         if left == 0
             || !has_room(count, 1, SESSIONS_MAX)
             || new > 0 && !has_room(texts, new, SESSION_TEXT_BYTES_MAX)
@@ -114,7 +111,7 @@ impl Model {
         let ttl_ms = ttl_ms.clamp(SESSION_MS_MIN, LEASE_MS_MAX);
         self.tickets += 1;
         let session = SessionRecord {
-            identity: caller.identity.clone(),
+            tenant: caller.tenant.clone(),
             number: self.tickets,
             api_key: caller.key,
             opened_ms: self.now_ms,
@@ -132,17 +129,17 @@ impl Model {
     fn close(
         &mut self,
         id: SessionId,
-        identity: &TenantId,
+        tenant: &TenantId,
         is_forced: bool,
     ) -> Result<Outcome, Refusal> {
         let closed = Some((self.now_ms.max(1), is_forced));
-        self.open_mut(id, identity)?.closed = closed;
+        self.open_mut(id, tenant)?.closed = closed;
         Ok(Outcome::Done)
     }
 
     /// Closes the session with a public number. An API key with a prefix may not.
     pub(super) fn force_close(&mut self, close: CloseSession) -> Outcome {
-        let mut identity = close.identity;
+        let mut tenant = close.tenant;
         if let Some(key) = close.caller {
             let caller = match self.caller(key, Some((Permission::Force, None))) {
                 Ok(caller) => caller,
@@ -152,11 +149,11 @@ impl Model {
             if caller.prefix.is_some() {
                 return no(Refusal::Forbidden(Missing::Prefix));
             }
-            identity = caller.identity;
+            tenant = caller.tenant;
         }
         let named = self.sessions.iter().find(|(_, s)| s.number == close.number);
         let id = named.map(|(id, _)| *id).ok_or(NOT_FOUND);
-        id.and_then(|id| self.close(id, &identity, true))
+        id.and_then(|id| self.close(id, &tenant, true))
             .unwrap_or_else(no)
     }
 
@@ -164,18 +161,18 @@ impl Model {
     fn open_mut(
         &mut self,
         id: SessionId,
-        identity: &TenantId,
+        tenant: &TenantId,
     ) -> Result<&mut SessionRecord, Refusal> {
-        let is_open = self.is_open(id, identity);
+        let is_open = self.is_open(id, tenant);
         self.sessions
             .get_mut(&id)
             .filter(|_| is_open)
             .ok_or(NOT_FOUND)
     }
 
-    fn is_open(&self, id: SessionId, identity: &TenantId) -> bool {
+    fn is_open(&self, id: SessionId, tenant: &TenantId) -> bool {
         let session = self.sessions.get(&id);
-        session.is_some_and(|session| session.identity == *identity)
+        session.is_some_and(|session| session.tenant == *tenant)
             && self.over_since_ms(id) > self.now_ms
     }
 
@@ -204,7 +201,7 @@ impl Model {
             return Ok(());
         };
         let session = self.sessions.get(&id);
-        let session = session.filter(|_| self.is_open(id, &resource.identity));
+        let session = session.filter(|_| self.is_open(id, &resource.tenant));
         let session = session.ok_or(NOT_FOUND)?;
         let held = self
             .holdings

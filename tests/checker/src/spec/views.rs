@@ -136,8 +136,8 @@ impl Model {
     ///
     /// # Errors
     /// If the key is not valid.
-    pub fn identity_of(&self, key: KeyId) -> Result<TenantId, Refusal> {
-        self.caller(key, None).map(|caller| caller.identity)
+    pub fn tenant_of(&self, key: KeyId) -> Result<TenantId, Refusal> {
+        self.caller(key, None).map(|caller| caller.tenant)
     }
 
     /// Every lock that is held or waited for.

@@ -95,12 +95,9 @@ impl Model {
         let locks = queues_of(resource, &waiter.terms);
         let change = LockChange::Queued(ticket);
         self.tell_request(&locks, &waiter, change);
-        *self
-            .waiters_of
-            .entry(resource.identity.clone())
-            .or_default() += locks.len();
+        *self.waiters_of.entry(resource.tenant.clone()).or_default() += locks.len();
         if waiter.terms.mode != LockMode::Exclusive || locks.len() > 1 {
-            let sharing = self.sharing_of.entry(resource.identity.clone());
+            let sharing = self.sharing_of.entry(resource.tenant.clone());
             *sharing.or_default() += locks.len();
         }
         for request in waiter.requests() {
@@ -132,11 +129,11 @@ impl Model {
         if queue.is_empty() {
             self.queues.remove(resource);
         }
-        if let Some(waiters) = self.waiters_of.get_mut(&resource.identity) {
+        if let Some(waiters) = self.waiters_of.get_mut(&resource.tenant) {
             *waiters -= locks.len();
         }
         if (waiter.terms.mode != LockMode::Exclusive || locks.len() > 1)
-            && let Some(sharing) = self.sharing_of.get_mut(&resource.identity)
+            && let Some(sharing) = self.sharing_of.get_mut(&resource.tenant)
         {
             *sharing -= locks.len();
         }

@@ -10,7 +10,7 @@ use evermind_lock::names::{Holder, Key, Resource, TenantId};
 
 pub(crate) fn resource(key: &str) -> Resource {
     Resource {
-        identity: TenantId::new("team").unwrap(),
+        tenant: TenantId::new("team").unwrap(),
         key: Key::new(key).unwrap(),
     }
 }

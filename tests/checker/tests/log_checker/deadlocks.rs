@@ -73,7 +73,7 @@ fn named(mut scenario: Scenario, cycle: Option<Value>) -> Scenario {
     let last = scenario.next() - 1;
     scenario.history.inspections.push(Inspection {
         route: Route::Deadlocks,
-        identity: "team".to_owned(),
+        tenant: "team".to_owned(),
         from: last,
         until: last,
         pages: vec![json!({"deadlocks": deadlocks, "count": deadlocks.len(), "complete": true})],
@@ -107,7 +107,7 @@ fn a_named_cycle_must_exist_during_the_read_and_within_the_scope() {
     let changes: [fn(&mut Inspection); 4] = [
         |read| (read.from, read.until) = (0, read.until - 1),
         |read| read.scope = "a".to_owned(),
-        |read| read.identity = "other".to_owned(),
+        |read| read.tenant = "other".to_owned(),
         |read| read.pages[0]["deadlocks"][0]["cycle"][0]["blocker"]["fencingToken"] = json!(2),
     ];
     for change in changes {

@@ -36,7 +36,7 @@ fn all() -> Vec<Value> {
 
 fn watched(lines: Vec<Value>) -> Watched {
     let filter = WatchFilter {
-        identity: Some("team".to_owned()),
+        tenant: Some("team".to_owned()),
         ..WatchFilter::default()
     };
     Watched {

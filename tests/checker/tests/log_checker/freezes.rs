@@ -22,7 +22,7 @@ fn frozen() -> Scenario {
     let add = AddFreeze {
         caller: None,
         id: FreezeId {
-            identity: resource("k").identity,
+            tenant: resource("k").tenant,
             target: FreezeTarget::All,
         },
         owner: Owner::new(OWNER).ok(),
@@ -32,7 +32,7 @@ fn frozen() -> Scenario {
     };
     scenario.enter(None, Action::AddFreeze(add));
     let add = FreezeCall {
-        identity: "team".to_owned(),
+        tenant: "team".to_owned(),
         is_first_tenant: true,
         target: FreezeTarget::All,
         op: FreezeOp::Add {

@@ -23,7 +23,7 @@ fn listed(records: &[Value], complete_ms: u64, change: impl FnOnce(&mut Inspecti
         "records": records, "eventCursor": "c-7", "clusterMs": 610, "completeSinceMs": complete_ms,
     });
     let mut listing = Inspection {
-        identity: "team".to_owned(),
+        tenant: "team".to_owned(),
         from: 6,
         until: 8,
         pages: vec![page],
@@ -76,10 +76,10 @@ fn every_field_and_the_order_must_match_the_log() {
 }
 
 #[test]
-fn a_listing_is_current_and_within_the_identity_and_the_scope() {
+fn a_listing_is_current_and_within_the_tenant_and_the_scope() {
     let changes: [fn(&mut Inspection); 4] = [
         |listing| listing.from = 8,
-        |listing| listing.identity = "other".to_owned(),
+        |listing| listing.tenant = "other".to_owned(),
         |listing| listing.scope = "l".to_owned(),
         |listing| listing.prefix = "l".to_owned(),
     ];

@@ -82,7 +82,7 @@ impl Scenario {
             None,
             Action::AddApiKey {
                 hash: KeyHash([1; 32]),
-                identity: TenantId::new("team").unwrap(),
+                tenant: TenantId::new("team").unwrap(),
             },
         );
         scenario

@@ -12,7 +12,7 @@ const FULL: Outcome = Outcome::Refused(Refusal::LimitReached(Limit::Freezes));
 
 fn id(target: fn(Key) -> FreezeTarget, number: u64) -> FreezeId {
     FreezeId {
-        identity: TenantId::new("team").unwrap(),
+        tenant: TenantId::new("team").unwrap(),
         target: target(Key::new(&number.to_string()).unwrap()),
     }
 }

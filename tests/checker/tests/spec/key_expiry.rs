@@ -17,7 +17,7 @@ fn set_up() -> Vec<Action> {
     let licence = KeyHash([255; 32]);
     let create = Action::CreateLicence(CreateLicence {
         name: LicenceName::new("dated").unwrap(),
-        identity: TenantId::new("team").unwrap(),
+        tenant: TenantId::new("team").unwrap(),
         key: licence,
         limit: None,
         period: Period::Month,

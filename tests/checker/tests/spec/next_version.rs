@@ -36,7 +36,7 @@ fn tokens_are_skipped_only_after_the_raise() {
     let mut both = Both::new();
     both.apply(Action::AddApiKey {
         hash: KeyHash([1; 32]),
-        identity: TenantId::new("team").unwrap(),
+        tenant: TenantId::new("team").unwrap(),
     });
     assert_eq!([cycle(&mut both), cycle(&mut both)], [1, 2]);
     both.apply(Action::RaiseClusterVersion(6));

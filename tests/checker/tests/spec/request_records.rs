@@ -84,7 +84,7 @@ impl Both {
 pub(crate) fn licence(key: u8, limit: Option<u64>) -> Action {
     Action::CreateLicence(CreateLicence {
         name: LicenceName::new("trial").unwrap(),
-        identity: TenantId::new("team").unwrap(),
+        tenant: TenantId::new("team").unwrap(),
         key: KeyHash([key; 32]),
         limit,
         period: Period::None,
@@ -155,7 +155,7 @@ fn at_the_limit_only_retries_and_holders_are_served() {
 }
 
 #[test]
-fn the_limit_needs_a_quota_on_every_licence_of_the_identity() {
+fn the_limit_needs_a_quota_on_every_licence_of_the_tenant() {
     let mut both = Both::full();
     assert_eq!(both.apply(release("bob", numbered(3, 1))), CAPPED);
     both.apply(licence(2, None));

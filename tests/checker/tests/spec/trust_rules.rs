@@ -44,7 +44,7 @@ fn rule(licence: u64, number: u64) -> Box<CreateTrustRule> {
 fn configured_key(number: u64) -> Action {
     Action::AddApiKey {
         hash: hash(number),
-        identity: TenantId::new("team").unwrap(),
+        tenant: TenantId::new("team").unwrap(),
     }
 }
 

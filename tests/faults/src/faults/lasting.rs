@@ -220,7 +220,7 @@ fn contend(context: &Context<'_>, is_over: &AtomicBool, refused: &AtomicU64) {
 fn watch(context: &Context<'_>, number: u64, prefix: &str, is_over: &AtomicBool) -> u64 {
     let filter = WatchFilter {
         // The tenant of the configured API key.
-        identity: Some("default".to_owned()),
+        tenant: Some("default".to_owned()),
         prefix: prefix.to_owned(),
         ..WatchFilter::default()
     };

@@ -38,10 +38,10 @@ pub(super) fn check_limits(action: &Action) {
             assert!(request.after_ms <= LEASE_MS_MAX);
         }
         Action::CreateLicence(create) => {
-            let identity = create.identity.as_str();
-            assert!((1..=64).contains(&identity.len()));
+            let tenant = create.tenant.as_str();
+            assert!((1..=64).contains(&tenant.len()));
             let allowed = |b: u8| b.is_ascii_alphanumeric() || b == b'_' || b == b'-';
-            assert!(identity.bytes().all(allowed));
+            assert!(tenant.bytes().all(allowed));
             assert!((1..=128).contains(&create.name.as_str().len()));
             assert!(create.limit.is_none_or(|limit| limit < 1 << 53));
         }

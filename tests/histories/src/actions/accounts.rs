@@ -35,7 +35,7 @@ fn expiry(step: &mut Step<'_>) -> Option<u64> {
 pub(crate) fn create_licence(step: &mut Step<'_>) -> Action {
     Action::CreateLicence(CreateLicence {
         name: LicenceName::new("later").expect("a name"),
-        identity: names::tenant(step.choices.within(0..=2)),
+        tenant: names::tenant(step.choices.within(0..=2)),
         key: names::licence_key(step.choices.number(4..=7)),
         limit: step.choices.maybe(50, 0..=11),
         period: step.choices.pick(&[Period::Month, Period::None]),
@@ -63,7 +63,7 @@ pub(crate) fn update_licence(step: &mut Step<'_>) -> Action {
 pub(crate) fn add_configured_key(step: &mut Step<'_>) -> Action {
     Action::AddApiKey {
         hash: names::api_key(step.choices.number(0..=6)),
-        identity: names::tenant(step.choices.within(0..=2)),
+        tenant: names::tenant(step.choices.within(0..=2)),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::tenants::{resource_of, tenant_of};
 
 fn resource(step: &mut Step<'_>) -> Resource {
     Resource {
-        identity: tenant_of(step.caller()),
+        tenant: tenant_of(step.caller()),
         key: names::key(step.key()),
     }
 }
@@ -56,13 +56,13 @@ pub(crate) fn set_limit(step: &mut Step<'_>) -> Action {
 
 pub(crate) fn close_session(step: &mut Step<'_>) -> Action {
     let open = step.table.list_sessions(None, None, 3).sessions;
-    let (identity, number) = match open.get(step.choices.pick(&[0_usize, 1, 2])) {
-        Some(session) => (session.identity.clone(), session.number),
+    let (tenant, number) = match open.get(step.choices.pick(&[0_usize, 1, 2])) {
+        Some(session) => (session.tenant.clone(), session.number),
         None => (tenant_of(step.caller()), step.choices.within(0..=2)),
     };
     Action::CloseSession(CloseSession {
         caller: step.forcing_caller(),
-        identity,
+        tenant,
         number: step.choices.distort(number),
     })
 }

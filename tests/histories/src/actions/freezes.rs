@@ -18,7 +18,7 @@ fn id(step: &mut Step<'_>) -> FreezeId {
         _ => FreezeTarget::Key(names::key(step.key())),
     };
     FreezeId {
-        identity: tenant_of(step.caller()),
+        tenant: tenant_of(step.caller()),
         target,
     }
 }
@@ -26,7 +26,7 @@ fn id(step: &mut Step<'_>) -> FreezeId {
 /// Mostly returns the target of a current freeze, if there is one.
 fn frozen(step: &mut Step<'_>) -> FreezeId {
     let id = id(step);
-    let targets = step.table.freezes(&id.identity).map(|freeze| freeze.target);
+    let targets = step.table.freezes(&id.tenant).map(|freeze| freeze.target);
     let targets: Vec<_> = targets.collect();
     if targets.is_empty() || step.choices.percent(15) {
         return id;

@@ -103,7 +103,7 @@ fn targets(step: &mut Step<'_>) -> Vec<Target> {
 fn seen(step: &Step<'_>, caller: KeyId, target: &Target) -> TargetState {
     let key = step.table.api_key_by_id(caller);
     key.map_or(TargetState::Free, |key| {
-        step.table.target_state(&key.identity, target)
+        step.table.target_state(&key.tenant, target)
     })
 }
 

@@ -1,7 +1,7 @@
 //! Clients with a script: a bootstrap, a hostile tenant, rare refusals, deadlocks, freezes, and the
 //! clients of a restore.
 //!
-//! The hostile tenant, the rare refusals and the deadlocks each have their own `identity`. Their
+//! The hostile client, the rare refusals and the deadlocks each have their own tenant. Their
 //! requests are not in the history, but the checker replays them from the log, and compares the
 //! resulting tables and events with the reference model.
 
@@ -49,28 +49,28 @@ async fn sleep_ms(ms: u64) {
 struct Caller {
     clients: Clients,
     rng: Rng,
-    identity: &'static str,
+    tenant: &'static str,
     secret: String,
     /// Additional headers of each request.
     headers: Vec<(&'static str, String)>,
 }
 
 impl Caller {
-    fn new(clients: &Clients, identity: &'static str, secret: &str) -> Self {
+    fn new(clients: &Clients, tenant: &'static str, secret: &str) -> Self {
         Self {
             clients: clients.clone(),
-            rng: clients.rng.named(identity),
-            identity,
+            rng: clients.rng.named(tenant),
+            tenant,
             secret: secret.to_owned(),
             headers: Vec::new(),
         }
     }
 
-    /// Issues a licence for `identity`, and an API key with all permissions. Returns the caller
+    /// Issues a licence for `tenant`, and an API key with all permissions. Returns the caller
     /// with that API key, and the licence key; `None` if a request fails.
-    async fn enrol(clients: &Clients, identity: &'static str) -> Option<(Self, Value)> {
-        let admin = Self::new(clients, identity, ADMIN_TOKEN);
-        let wanted = json!({"name": identity, "identity": identity});
+    async fn enrol(clients: &Clients, tenant: &'static str) -> Option<(Self, Value)> {
+        let admin = Self::new(clients, tenant, ADMIN_TOKEN);
+        let wanted = json!({"name": tenant, "identity": tenant});
         let (_, mut licence) = admin.post("/admin/licences", wanted).await;
         let licence_key = licence.get_mut("licenceKey")?.take();
         let permissions = ["acquire", "read", "force"];
@@ -135,7 +135,7 @@ impl Caller {
         let sets = ["keys", "anyOf"].into_iter();
         let keys = sets.filter_map(|field| body[field].as_array()).flatten();
         let keys = keys.chain([&body["key"]]).filter_map(Value::as_str);
-        let locks = keys.map(|key| format!("{}:{key}", self.identity));
+        let locks = keys.map(|key| format!("{}:{key}", self.tenant));
         let recorder = &self.clients.recorder;
         recorder.with(|history| history.unrecorded.extend(locks));
     }
@@ -148,7 +148,7 @@ impl Caller {
         let body = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
         trace!(
             self.clients.trace,
-            "{} at node {node}: {method} {path} -> {status} {}", self.identity, body["code"]
+            "{} at node {node}: {method} {path} -> {status} {}", self.tenant, body["code"]
         );
         (status, body)
     }

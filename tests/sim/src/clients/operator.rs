@@ -17,12 +17,12 @@ use super::Clients;
 use super::exchange::Exchange;
 use super::tokens::Rule;
 use super::workload::SHARED_KEYS;
-use crate::node::{ADMIN_TOKEN, API_KEY, IDENTITY};
+use crate::node::{ADMIN_TOKEN, API_KEY, TENANT};
 use crate::rng::Rng;
 use crate::trace;
 
-/// The `identity` of all licences that the operator issues.
-pub const TENANT: &str = "tenant";
+/// The tenant of all licences that the operator issues.
+pub const LICENSED_TENANT: &str = "tenant";
 
 /// A new cluster has its first API key by then.
 const BOOTSTRAPPED: Duration = Duration::from_millis(1_500);
@@ -61,8 +61,8 @@ pub(super) struct ApiKey {
     pub(super) rule: Option<Rule>,
 }
 
-pub(super) fn identity(tenant: bool) -> &'static str {
-    if tenant { TENANT } else { IDENTITY }
+pub(super) fn tenant_id(tenant: bool) -> &'static str {
+    if tenant { LICENSED_TENANT } else { TENANT }
 }
 
 impl Issued {
@@ -219,7 +219,7 @@ impl<'a> Operator<'a> {
     }
 
     async fn issue(&mut self) {
-        let mut wanted = json!({"name": "simulated", "identity": TENANT});
+        let mut wanted = json!({"name": "simulated", "identity": LICENSED_TENANT});
         match self.rng.between(0, 3) {
             0 => wanted["limit"] = json!(self.rng.between(20, 120)),
             1 => wanted["expires"] = json!(self.date_in(2, 12)),

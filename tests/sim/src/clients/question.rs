@@ -10,7 +10,7 @@ use http::{Method, Request, header};
 use http_body_util::Full;
 use serde_json::Value;
 
-use super::operator::{TENANT, identity};
+use super::operator::{LICENSED_TENANT, tenant_id};
 use crate::node::ADMIN_TOKEN;
 
 #[derive(Debug, Clone)]
@@ -73,7 +73,7 @@ impl Question {
         let key = &self.key;
         let path = match &self.op {
             Op::Session(SessionOp::ForceClose { name }) => {
-                let path = format!("/admin/sessions/{}/{name}", identity(self.tenant));
+                let path = format!("/admin/sessions/{}/{name}", tenant_id(self.tenant));
                 return (Method::DELETE, path, None);
             }
             Op::Session(_) => "/v1/sessions?limit=1000".to_owned(),
@@ -122,7 +122,7 @@ impl Question {
     /// The name of one of the client's locks in the history.
     pub(super) fn lock_name(&self, key: &str) -> String {
         if self.tenant {
-            format!("{TENANT}:{key}")
+            format!("{LICENSED_TENANT}:{key}")
         } else {
             key.to_owned()
         }

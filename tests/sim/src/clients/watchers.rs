@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::Clients;
 use super::exchange::{Exchange, get};
 use crate::net::HostId;
-use crate::node::{ADMIN_TOKEN, API_KEY, IDENTITY};
+use crate::node::{ADMIN_TOKEN, API_KEY, TENANT};
 use crate::rng::Rng;
 use crate::trace;
 
@@ -40,8 +40,8 @@ pub(super) async fn work(clients: &Clients, number: u64, rng: Rng) {
 }
 
 fn filter(rng: &Rng) -> WatchFilter {
-    let own = Some(IDENTITY.to_owned());
-    let (identity, prefix, is_exact) = match rng.between(0, 4) {
+    let own = Some(TENANT.to_owned());
+    let (tenant, prefix, is_exact) = match rng.between(0, 4) {
         0 | 1 => (own, "", false),
         2 => (own, "shared-", false),
         3 => (own, "shared-1", true),
@@ -53,7 +53,7 @@ fn filter(rng: &Rng) -> WatchFilter {
         &[]
     };
     WatchFilter {
-        identity,
+        tenant,
         prefix: prefix.to_owned(),
         is_exact,
         types: types.iter().map(|kind| (*kind).to_owned()).collect(),
@@ -89,18 +89,14 @@ impl Watcher<'_> {
         if let Some(cursor) = &self.cursor {
             path = format!("{path}&after={cursor}");
             polls = self.rng.chance(300);
-        } else if self.filter.identity.is_some() && self.rng.chance(800) {
+        } else if self.filter.tenant.is_some() && self.rng.chance(800) {
             watched.snapshot = true;
             path.push_str("&snapshot=true");
         }
         if polls {
             path = format!("{path}&wait={}", self.rng.between(0, 2_000));
         }
-        let secret = self
-            .filter
-            .identity
-            .as_ref()
-            .map_or(ADMIN_TOKEN, |_| API_KEY);
+        let secret = self.filter.tenant.as_ref().map_or(ADMIN_TOKEN, |_| API_KEY);
         let asked = timeout(PATIENCE, self.exchange.send(node, get(&path, secret))).await;
         let response = asked.ok().flatten();
         watched.status = response.as_ref().map(|response| response.status().as_u16());

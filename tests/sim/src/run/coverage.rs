@@ -210,14 +210,14 @@ const EXEMPT: &[(&str, &str)] = &[
         "tests/checker/tests/spec/trust_rules.rs",
     ),
     ("LimitReached Waiters", POOLS),
-    ("LimitReached WaitersPerIdentity", BOUNDS),
+    ("LimitReached WaitersPerTenant", BOUNDS),
     ("LimitReached WaitersPerResource", BOUNDS),
     // Each needs over 500,000 objects. No test fills these pools; one tests the rule of their shares.
     ("LimitReached ClaimBytes", POOL_USAGE),
     ("LimitReached Clients", POOL_USAGE),
     ("LimitReached IdempotencyKeys", POOL_USAGE),
     ("LimitReached Locks", POOL_USAGE),
-    ("LimitReached LocksPerIdentity", POOL_USAGE),
+    ("LimitReached LocksPerTenant", POOL_USAGE),
 ];
 
 fn is_exempt(name: &str) -> bool {

@@ -12,7 +12,7 @@ use super::Run;
 use crate::clients::directed::bystanders;
 use crate::clients::redis;
 use crate::net::HostId;
-use crate::node::{IDENTITY, name};
+use crate::node::{TENANT, name};
 use crate::rng::Rng;
 use crate::world::World;
 use crate::world::stranger::{Claim, STRANGER};
@@ -92,7 +92,7 @@ impl Run {
         let without_permission = Action::EvictWaiter(EvictWaiter {
             caller: Some(LiveView::FIRST_KEY),
             resource: Resource {
-                identity: TenantId::new(IDENTITY).expect("a valid identity"),
+                tenant: TenantId::new(TENANT).expect("a valid tenant"),
                 key: Key::new("any").expect("a valid key"),
             },
             ticket: 1,
@@ -110,7 +110,7 @@ impl Run {
             Action::RemoveFreeze(RemoveFreeze {
                 caller: Some(KeyId(key)),
                 id: FreezeId {
-                    identity: TenantId::new(IDENTITY).expect("a valid identity"),
+                    tenant: TenantId::new(TENANT).expect("a valid tenant"),
                     target: FreezeTarget::Key(Key::new("any").expect("a valid key")),
                 },
             })

@@ -12,7 +12,7 @@ use evermind_raft::api::Consistency;
 use evermind_raft::node::Node;
 
 use crate::net::HostId;
-use crate::node::IDENTITY;
+use crate::node::TENANT;
 use crate::world::World;
 
 const EVERY_US: u64 = 100_000;
@@ -144,11 +144,11 @@ fn running(world: &World, id: HostId) -> Option<Node> {
 
 /// Returns `None` until the node has applied the API key.
 fn view(id: HostId, node: &Node) -> Option<LiveView> {
-    let identity = TenantId::new(IDENTITY).expect("a valid identity");
+    let tenant = TenantId::new(TENANT).expect("a valid tenant");
     let applied = node.applied_index();
     let table =
         node.read_local(|table| table.check_key(LiveView::FIRST_KEY).map(|()| table.view()));
-    let page = (table.ok()?).locks(&identity, "", None, PageSize::listing(PAGE));
+    let page = (table.ok()?).locks(&tenant, "", None, PageSize::listing(PAGE));
     assert!(page.next_after.is_none(), "more locks than a page holds");
     let held = page.locks.into_iter().map(|lock| {
         let grant = lock.oldest();

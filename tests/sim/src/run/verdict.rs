@@ -16,7 +16,7 @@ use evermind_storage::disk::{Disk, write_all_at};
 use evermind_storage::testing::{InlineExecutor, SimDisk};
 use serde::Serialize;
 
-use crate::clients::TENANT;
+use crate::clients::LICENSED_TENANT;
 use crate::clients::directed::bystanders::FIRST;
 use crate::disk::{Archive, DATA_DIR};
 use crate::net::HostId;
@@ -144,7 +144,7 @@ fn unreasonable(history: &History, world: &World) -> Option<String> {
         Reply::Refused { status, .. } if record.log_index.is_none() => match status {
             503 | 429 => false,
             // The operator may have revoked the key.
-            401 | 403 if record.key.starts_with(TENANT) => false,
+            401 | 403 if record.key.starts_with(LICENSED_TENANT) => false,
             // The cluster had not applied its first API key, or its version, yet.
             401 | 409 => record.invoked.0 / 1_000 > world.bootstrapped_us,
             _ => true,

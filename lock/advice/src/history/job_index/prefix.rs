@@ -13,7 +13,7 @@ pub const JOB_PREFIXES_MAX: usize = 100;
 #[serde(try_from = "String")]
 pub struct JobPrefix {
     /// The tenant of the locks.
-    pub identity: TenantId,
+    pub tenant: TenantId,
     /// The start of their keys. The empty prefix covers all locks of the tenant.
     pub prefix: String,
 }
@@ -21,8 +21,8 @@ pub struct JobPrefix {
 impl JobPrefix {
     /// Returns whether the lock belongs to this tenant, and its key starts with this prefix.
     #[must_use]
-    pub fn covers(&self, identity: &TenantId, key: &Key) -> bool {
-        key.as_str().starts_with(&self.prefix) && self.identity == *identity
+    pub fn covers(&self, tenant: &TenantId, key: &Key) -> bool {
+        key.as_str().starts_with(&self.prefix) && self.tenant == *tenant
     }
 }
 
@@ -31,7 +31,7 @@ impl FromStr for JobPrefix {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const FORM: &str = "expected TENANT:PREFIX, for example default:cron/; `evermind licences list` shows each tenant in the column TENANT";
-        let (identity, prefix) = text.trim().split_once(':').ok_or(FORM)?;
+        let (tenant, prefix) = text.trim().split_once(':').ok_or(FORM)?;
         if prefix.contains('*') {
             return Err("a prefix has no wildcard: default:cron/ covers every key below cron/");
         }
@@ -39,7 +39,7 @@ impl FromStr for JobPrefix {
             return Err("a prefix has at most 512 bytes, and no control characters");
         }
         Ok(Self {
-            identity: TenantId::new(identity).map_err(|_| FORM)?,
+            tenant: TenantId::new(tenant).map_err(|_| FORM)?,
             prefix: prefix.to_owned(),
         })
     }

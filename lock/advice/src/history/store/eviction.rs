@@ -6,7 +6,7 @@ use super::Store;
 /// and can add up to half as much. Each tenant adds up to 4 KiB.
 pub const BYTES_MAX: usize = 32 << 20;
 /// Maximum memory of the records of one tenant, in bytes.
-pub const BYTES_PER_IDENTITY_MAX: usize = 16 << 20;
+pub const BYTES_PER_TENANT_MAX: usize = 16 << 20;
 /// The number of whole days of cluster time for which an ended record is kept.
 pub const AGE_DAYS_MAX: u64 = 90;
 const DAY_MS: u64 = 86_400_000;
@@ -15,7 +15,7 @@ impl Store {
     /// Counts the change to the lock in `slot`, and then evicts records until the limits are met.
     pub(super) fn make_room(&mut self, slot: u32) {
         let own = self.recount(slot);
-        while self.tenants[own].groups.bytes() > BYTES_PER_IDENTITY_MAX {
+        while self.tenants[own].groups.bytes() > BYTES_PER_TENANT_MAX {
             self.evict(own);
         }
         // The victim has more than half as much as the largest tenant.

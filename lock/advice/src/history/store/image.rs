@@ -25,7 +25,7 @@ pub struct Image<'a> {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct TenantImage<'a> {
-    identity: TenantId,
+    id: TenantId,
     gaps: Vec<(Vec<u8>, Moment)>,
     /// Within each group, the least recently used lock comes first.
     locks: Vec<LockImage<'a>>,
@@ -72,7 +72,7 @@ impl Store {
             })
         };
         let tenant = |tenant: &Tenant| TenantImage {
-            identity: tenant.identity.clone(),
+            id: tenant.id.clone(),
             gaps: tenant.gaps.to_list(),
             locks: tenant
                 .groups
@@ -86,9 +86,9 @@ impl Store {
         }
     }
 
-    fn restore_lock(&mut self, identity: TenantId, image: LockImage<'_>) {
+    fn restore_lock(&mut self, tenant: TenantId, image: LockImage<'_>) {
         let resource = Resource {
-            identity,
+            tenant,
             key: image.key,
         };
         let slot = self.slot(&resource, image.first_seen_wall_ms);
@@ -114,10 +114,10 @@ impl From<Image<'_>> for Store {
             ..Self::default()
         };
         for tenant in image.tenants {
-            let index = store.tenant(&tenant.identity);
+            let index = store.tenant(&tenant.id);
             store.tenants[index].gaps = Gaps::from_list(&tenant.gaps);
             for lock in tenant.locks {
-                store.restore_lock(tenant.identity.clone(), lock);
+                store.restore_lock(tenant.id.clone(), lock);
             }
         }
         store

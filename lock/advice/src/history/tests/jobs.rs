@@ -118,7 +118,7 @@ fn other_traffic_evicts_no_latest_success_or_failure() {
                 run(&mut node, &name(prefix, number), outcome);
             }
         }
-        assert!(node.history.store.read().bytes <= BYTES_PER_IDENTITY_MAX);
+        assert!(node.history.store.read().bytes <= BYTES_PER_TENANT_MAX);
         assert!(node.read(query("a", &name(prefix, 0))).entries.len() < 2);
         assert_eq!(results(&node, "hourly-report"), (1, 0), "{prefix}");
         assert_eq!(results(&node, "kept-closed"), (1, 0), "{prefix}");
@@ -175,7 +175,7 @@ fn many_keys_displace_neither_a_job_nor_another_prefix() {
 #[test]
 fn a_prefix_needs_its_tenant() {
     let parsed: JobPrefix = " acme:lock:cron/".parse().unwrap();
-    assert_eq!(parsed.identity.as_str(), "acme");
+    assert_eq!(parsed.tenant.as_str(), "acme");
     assert_eq!(parsed.prefix, "lock:cron/");
     for wrong in ["cron/", ":cron/", "cron/a:b", "a:cron/*", "a:x\ny"] {
         assert!(wrong.parse::<JobPrefix>().is_err(), "{wrong}");

@@ -41,10 +41,10 @@ fn heap_bytes(node: &Node) -> usize {
 }
 
 /// Asserts that a lock still has `count` records, and that none was evicted.
-fn assert_intact(node: &Node, identity: &str, key: &str, count: usize) {
-    let page = node.read(query(identity, key));
+fn assert_intact(node: &Node, tenant: &str, key: &str, count: usize) {
+    let page = node.read(query(tenant, key));
     let found = (page.entries.len(), page.complete_since.cluster_ms);
-    assert_eq!(found, (count, 1), "{identity}/{key}");
+    assert_eq!(found, (count, 1), "{tenant}/{key}");
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn one_off_keys_evict_only_their_own_kind() {
     for number in 1..=100_000 {
         node.cycle("a", &format!("jobs/{number}"));
     }
-    assert!(node.history.store.read().bytes <= BYTES_PER_IDENTITY_MAX);
+    assert!(node.history.store.read().bytes <= BYTES_PER_TENANT_MAX);
     assert_intact(&node, "a", "jobs/nightly-report", 1);
     assert_intact(&node, "a", "backup-v2", 1);
     assert_intact(&node, "a", "jobs/0", 2);
@@ -117,11 +117,11 @@ fn busy_tenants_stay_within_the_limits_and_spare_the_others() {
     node.owner = Some(Owner::new(&"o".repeat(128)).unwrap());
     let long = "k".repeat(500);
     for number in 1..=120_000 {
-        let identity = format!("busy{}", number % 3);
+        let tenant = format!("busy{}", number % 3);
         match number % 4 {
-            0 => node.apply([event(&identity, &format!("{number}{long}"), Queued(number))]),
-            1 => node.apply([event(&identity, "semaphore", Granted(number, None))]),
-            _ => node.cycle(&identity, &format!("shard/{}", number % 50)),
+            0 => node.apply([event(&tenant, &format!("{number}{long}"), Queued(number))]),
+            1 => node.apply([event(&tenant, "semaphore", Granted(number, None))]),
+            _ => node.cycle(&tenant, &format!("shard/{}", number % 50)),
         }
         if number % 20_000 == 0 {
             assert!(heap_bytes(&node) <= BYTES_MAX * 3 / 2, "{number}");

@@ -23,7 +23,7 @@ fn watch(log: &Arc<LockEventLog>, tenant: &str, keys: &[&str]) -> ReleaseWatch {
 fn event(name: &str, change: LockChange) -> LockEvent {
     LockEvent {
         resource: Resource {
-            identity: TenantId::new("own").unwrap(),
+            tenant: TenantId::new("own").unwrap(),
             key: key(name),
         },
         change,

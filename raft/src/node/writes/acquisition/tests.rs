@@ -35,13 +35,13 @@ fn resumable(is_idempotent: bool) -> Resumable {
 
 fn resource() -> Resource {
     Resource {
-        identity: TenantId::new("i").unwrap(),
+        tenant: TenantId::new("i").unwrap(),
         key: Key::new("k").unwrap(),
     }
 }
 
 fn limit() -> ConcurrencyLimit {
-    WriteLimits::new(1).for_acquire(&resource().identity, 1)
+    WriteLimits::new(1).for_acquire(&resource().tenant, 1)
 }
 
 fn queued() -> Decision {

@@ -48,7 +48,7 @@ fn acquire() -> Action {
 
 fn resource() -> Resource {
     Resource {
-        identity: TenantId::new("i").unwrap(),
+        tenant: TenantId::new("i").unwrap(),
         key: Key::new("k").unwrap(),
     }
 }

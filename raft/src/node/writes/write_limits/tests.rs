@@ -19,14 +19,14 @@ use crate::node::writes::writer::{LEADER_WAIT_MAX, Writer};
 
 const LEADER: LeaderHint = LeaderHint::Remote { leader: 2, term: 5 };
 
-fn identity(name: &str) -> TenantId {
+fn tenant(name: &str) -> TenantId {
     TenantId::new(name).unwrap()
 }
 
 /// Starts a waiting acquire that weighs as much as 64 keys, so that 4 acquires reach the limit.
-fn start(writer: &Arc<Writer>, limits: &WriteLimits, tenant: &str) -> Acquisition {
+fn start(writer: &Arc<Writer>, limits: &WriteLimits, name: &str) -> Acquisition {
     let resource = Resource {
-        identity: identity(tenant),
+        tenant: tenant(name),
         key: Key::new("k").unwrap(),
     };
     let acquire = Acquire {
@@ -38,7 +38,7 @@ fn start(writer: &Arc<Writer>, limits: &WriteLimits, tenant: &str) -> Acquisitio
         fifo: false,
         idempotency: None,
     };
-    let limit = limits.for_acquire(&resource.identity, 64);
+    let limit = limits.for_acquire(&resource.tenant, 64);
     let mut acquisition = Acquisition::start(writer, acquire, resource, limit);
     poll(std::slice::from_mut(&mut acquisition));
     acquisition
@@ -97,7 +97,7 @@ async fn another_tenant_overtakes_a_backlog_which_advances_as_acquires_are_queue
 #[test]
 fn releases_and_keep_alives_have_their_own_room() {
     let limits = WriteLimits::new(1);
-    let noisy = identity("noisy");
+    let noisy = tenant("noisy");
     let session = |step| {
         let caller = KeyId(1);
         let id = SessionId([0; 16]);
@@ -118,7 +118,7 @@ async fn a_disconnect_frees_no_room_until_its_entry_is_applied_or_overdue() {
     let (writer, _queue) = testing::writer();
     let limits = WriteLimits::new(1);
     let room = || {
-        let limit = limits.for_acquire(&identity("noisy"), 64);
+        let limit = limits.for_acquire(&tenant("noisy"), 64);
         let permits: Vec<_> = from_fn(|| limit.try_enter()).collect();
         permits.len()
     };

@@ -17,7 +17,7 @@ use crate::node::writes::write_limits::Admitted;
 
 fn resource() -> Resource {
     Resource {
-        identity: TenantId::new("i").unwrap(),
+        tenant: TenantId::new("i").unwrap(),
         key: Key::new("k").unwrap(),
     }
 }
@@ -44,7 +44,7 @@ impl Log {
             "operator",
             Action::AddApiKey {
                 hash: KeyHash([7; 32]),
-                identity: resource().identity,
+                tenant: resource().tenant,
             },
         );
         log

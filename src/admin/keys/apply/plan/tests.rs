@@ -165,8 +165,8 @@ fn two_licences_swap_their_audiences() {
 fn tokens_do_not_change_their_tenant_unnoticed() {
     let a = licence("a", "");
     let x = rule("x", "s", "");
-    for (identity, is_moved) in [("tenant = 't'", false), ("tenant = 'u'", true), ("", true)] {
-        let new = format!("{a}{}{x}", licence("b", identity));
+    for (tenant, is_moved) in [("tenant = 't'", false), ("tenant = 'u'", true), ("", true)] {
+        let new = format!("{a}{}{x}", licence("b", tenant));
         let outcome = outcome(&cluster(&format!("{a}{x}")), &new).concat();
         assert_eq!(outcome.contains("another tenant"), is_moved, "{outcome}");
     }

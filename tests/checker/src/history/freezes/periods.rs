@@ -27,7 +27,7 @@ fn same_target<'a>(
     call: &'a FreezeCall,
 ) -> impl Iterator<Item = &'a FreezeCall> {
     let all = history.freezes.iter();
-    all.filter(move |other| other.identity == call.identity && other.target == call.target)
+    all.filter(move |other| other.tenant == call.tenant && other.target == call.target)
 }
 
 /// The periods in which a freeze was certainly in force, in the order of their starts: from its

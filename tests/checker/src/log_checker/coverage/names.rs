@@ -50,8 +50,8 @@ pub fn coverage_names() -> Vec<&'static str> {
         names!("refused LimitReached", Limit:
             ApiKeys ApiKeysPerLicence AttachmentsPerWaiter ClaimBytes ClaimsPerSession Cleanup
             ClientOperations Clients Descriptions Freezes IdempotencyKeys IdempotencyKeysPerWaiter
-            Licences Locks LocksPerIdentity Members OpenOperations PinnedLimits RequestRecords Sessions
-            SessionsPerApiKey TrustRules Waiters WaitersPerIdentity WaitersPerResource),
+            Licences Locks LocksPerTenant Members OpenOperations PinnedLimits RequestRecords Sessions
+            SessionsPerApiKey TrustRules Waiters WaitersPerTenant WaitersPerResource),
         names!("refused LockHeld", HeldReason:
             Detached Evicted NoWait ReleasedWhileWaiting WindowPassed),
         names!("refused Member", MemberRefusal:

@@ -18,12 +18,12 @@ pub(super) struct Graph {
 
 impl Graph {
     /// A wait with a key outside `scope` does not count.
-    pub(super) fn new(model: &Model, identity: &str, scope: &str) -> Self {
-        let mut waits = model.waits_of(identity);
+    pub(super) fn new(model: &Model, tenant: &str, scope: &str) -> Self {
+        let mut waits = model.waits_of(tenant);
         for Wait { party, .. } in &mut waits {
             party.is_live &= party.keys.iter().all(|key| key.as_str().starts_with(scope));
         }
-        let grants = model.grants_of(identity);
+        let grants = model.grants_of(tenant);
         Self { grants, waits }
     }
 

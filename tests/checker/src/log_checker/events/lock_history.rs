@@ -40,7 +40,7 @@ fn check_listing(
     // 1. Each record is a request of the log that the client asked for, and is listed once.
     let mut listed = BTreeSet::new();
     for record in &records {
-        let found = requests.find(&listing.identity, record);
+        let found = requests.find(&listing.tenant, record);
         let found = found.and_then(|all| Request::until(all, at));
         let request = found.ok_or_else(|| format!("{record} is not in the log up to {at:?}"))?;
         if !is_wanted(listing, &request) {
@@ -66,7 +66,7 @@ fn check_listing(
         !is_cut || last_ms.is_some_and(|last| request.ended_ms().is_none_or(|ms| ms > last))
     };
     let mut has_gap = false;
-    let all = requests.of(&listing.identity);
+    let all = requests.of(&listing.tenant);
     for request in all.filter_map(|all| Request::until(all, at)) {
         if is_wanted(listing, &request)
             && is_reached(&request)

@@ -88,8 +88,8 @@ fn is_of(watched: &Watched, model: &Model) -> bool {
         })
         .collect();
     let is_wanted = |resource: &Resource| {
-        let (identity, key) = (resource.identity.as_str(), resource.key.as_str());
-        watched.filter.has(identity, key)
+        let (tenant, key) = (resource.tenant.as_str(), resource.key.as_str());
+        watched.filter.has(tenant, key)
     };
     let present = model.live_grants().into_iter();
     let present = present.filter(|(resource, _)| is_wanted(resource));

@@ -73,7 +73,7 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
         }
     }
     if is_for_operator {
-        value["identity"] = json!(event.resource.identity.as_str());
+        value["identity"] = json!(event.resource.tenant.as_str());
     }
     match event.change {
         LockChange::Granted(token, ticket) => {

@@ -42,7 +42,7 @@ type Round = VecDeque<TenantId>;
 /// The first work of a tenant in a queue, or of any tenant.
 fn first_of<'a>(queue: &'a Queue<'_>, wanted: Option<&TenantId>) -> Option<(u64, &'a Work)> {
     let mut all = queue.iter();
-    let (_, last_ms, work) = all.find(|(identity, ..)| wanted.is_none_or(|w| w == *identity))?;
+    let (_, last_ms, work) = all.find(|(tenant, ..)| wanted.is_none_or(|w| w == *tenant))?;
     Some((*last_ms, work))
 }
 
@@ -114,7 +114,7 @@ impl Model {
                     (0..holders / HOLDERS_PER_UNIT).for_each(|_| self.spend());
                 }
             }
-            Work::Sweep(identity) => self.sweep(&identity),
+            Work::Sweep(tenant) => self.sweep(&tenant),
             Work::Unfreeze(id) => self.end_freeze(&id, FreezeEnd::Expired),
             Work::Session(id) => {
                 if let Some(session) = self.sessions.remove(&id) {
@@ -130,13 +130,13 @@ impl Model {
     /// other expiry.
     fn next_urgent(&self, round: &mut Round) -> Option<Work> {
         let grants = self.to_grant.iter();
-        let grants = grants.map(|(_, lock)| (&lock.identity, 0, Work::Grant(lock.clone())));
+        let grants = grants.map(|(_, lock)| (&lock.tenant, 0, Work::Grant(lock.clone())));
         let mut sessions = self.session_queue();
         sessions.retain(|(.., work)| !matches!(work, Work::Lease(..) | Work::Session(_)));
         let sweeps = self.sweeps();
-        let sweeps = sweeps.map(|id| (&id.identity, 0, Work::Sweep(id.identity.clone())));
+        let sweeps = sweeps.map(|id| (&id.tenant, 0, Work::Sweep(id.tenant.clone())));
         let ends = self.expired_freezes().into_iter();
-        let ends = ends.map(|(last_ms, id)| (&id.identity, last_ms, Work::Unfreeze(id.clone())));
+        let ends = ends.map(|(last_ms, id)| (&id.tenant, last_ms, Work::Unfreeze(id.clone())));
         let queues: [Queue<'_>; 5] = [
             grants.collect(),
             self.lock_queue(Ends::Window, Work::Wait),
@@ -160,21 +160,21 @@ impl Model {
             return None;
         }
         loop {
-            while let Some(identity) = round.pop_front() {
+            while let Some(tenant) = round.pop_front() {
                 for rank in ranks {
-                    let firsts = rank.iter().filter_map(|all| first_of(all, Some(&identity)));
+                    let firsts = rank.iter().filter_map(|all| first_of(all, Some(&tenant)));
                     if let Some((_, work)) = firsts.min_by_key(|(last_ms, _)| *last_ms) {
                         return Some(work.clone());
                     }
                 }
             }
-            let mut identities = BTreeSet::new();
+            let mut tenants = BTreeSet::new();
             for queue in queues() {
                 let mut seen = BTreeSet::new();
-                let earliest = queue.iter().filter(|(identity, ..)| seen.insert(*identity));
-                identities.extend(earliest.take(TURNS_MAX).map(|(identity, ..)| *identity));
+                let earliest = queue.iter().filter(|(tenant, ..)| seen.insert(*tenant));
+                tenants.extend(earliest.take(TURNS_MAX).map(|(tenant, ..)| *tenant));
             }
-            round.extend(identities.into_iter().cloned());
+            round.extend(tenants.into_iter().cloned());
             let first = self.log_index % round.len() as u64;
             round.rotate_left(usize::try_from(first).expect("below the length"));
         }
@@ -183,7 +183,7 @@ impl Model {
     fn lock_queue(&self, ends: Ends, work: fn(Resource, u64) -> Work) -> Queue<'_> {
         let due = self.deadlines.range((ends, 0, 0)..(ends, self.now_ms, 0));
         let due = due.filter_map(|((_, last_ms, number), subject)| match subject {
-            Subject::Lock(lock) => Some((&lock.identity, *last_ms, work(lock.clone(), *number))),
+            Subject::Lock(lock) => Some((&lock.tenant, *last_ms, work(lock.clone(), *number))),
             _ => None,
         });
         due.collect()
@@ -228,7 +228,7 @@ impl Model {
                 add(waiter.terms.session, &|| Work::Wait(lock.clone(), *ticket));
             }
         }
-        let work = |(last_ms, id)| (&self.sessions[&id].identity, last_ms, next[&id].clone());
+        let work = |(last_ms, id)| (&self.sessions[&id].tenant, last_ms, next[&id].clone());
         over.into_iter().map(work).collect()
     }
 

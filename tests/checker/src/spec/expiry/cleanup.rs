@@ -74,7 +74,7 @@ impl Model {
     pub(in crate::spec) fn process_due_for(&mut self, caller: KeyId, key: &Key, holder: &Holder) {
         if let Some((_, known)) = self.keys.get(&caller) {
             let resource = Resource {
-                identity: self.licences[&known.licence].identity.clone(),
+                tenant: self.licences[&known.licence].tenant.clone(),
                 key: key.clone(),
             };
             self.process_due(&resource, holder);

@@ -24,7 +24,7 @@ impl Model {
             return;
         }
         // The next grant was due at the end of the freeze, however late the queue restarts.
-        let due_ms = self.unfrozen_ms[&lock.identity];
+        let due_ms = self.unfrozen_ms[&lock.tenant];
         self.free_since_ms.insert(lock.clone(), due_ms);
         self.schedule(lock);
     }
@@ -79,9 +79,8 @@ impl Model {
     fn multi_key_waiters(&self, id: &FreezeId) -> Vec<(u64, Resource)> {
         let mut found = Vec::new();
         for (first, queue) in &self.queues {
-            let is_wanted = |waiter: &&WaiterRecord| {
-                waiter.terms.keys.is_some() && first.identity == id.identity
-            };
+            let is_wanted =
+                |waiter: &&WaiterRecord| waiter.terms.keys.is_some() && first.tenant == id.tenant;
             let waiters = queue.values().filter(is_wanted);
             found.extend(waiters.map(|waiter| (waiter.ticket, first.clone())));
         }
@@ -103,8 +102,8 @@ impl Model {
     }
 
     /// Does one step of the tenant's sweep whose turn it is.
-    pub(in crate::spec) fn sweep(&mut self, identity: &TenantId) {
-        let own = self.sweeps().filter(|id| id.identity == *identity);
+    pub(in crate::spec) fn sweep(&mut self, tenant: &TenantId) {
+        let own = self.sweeps().filter(|id| id.tenant == *tenant);
         let own: Vec<_> = own.cloned().collect();
         let turn = self.log_index % own.len() as u64;
         let id = &own[usize::try_from(turn).expect("below the length")];
@@ -149,7 +148,7 @@ impl Model {
             let parked = self.parked.iter().filter(|lock| is_over(id, lock)).count();
             // A waiter or a lock takes a step and a grant. The end and two more steps remain.
             let count = 2 * (self.multi_key_waiters(id).len() + parked) + 3;
-            (Resource::of_identity(id.identity.clone()), count)
+            (Resource::of_tenant(id.tenant.clone()), count)
         };
         self.sweeps().chain(expired).map(items).collect()
     }

@@ -10,7 +10,7 @@ use crate::records::{ClientRecord, KeptAnswer, KeptRequest, KeptState, RequestNa
 use crate::spec::limits::shares::{has_room, usage};
 use crate::spec::limits::{
     CLIENT_OPENING_MS, CLIENT_OPERATIONS_IN_ALL_MAX, CLIENT_OPERATIONS_MAX, CLIENT_SILENCE_MS,
-    CLIENT_WAITS_MAX, CLIENTS_MAX, CLIENTS_PER_IDENTITY_MAX, SETTLED_RANGES_MAX,
+    CLIENT_WAITS_MAX, CLIENTS_MAX, CLIENTS_PER_TENANT_MAX, SETTLED_RANGES_MAX,
 };
 use crate::spec::{Ends, Model, Subject};
 
@@ -90,8 +90,8 @@ impl Model {
         let RequestName::Client(client, sequence) = *name else {
             return false;
         };
-        let identity = resource.identity.clone();
-        let record = self.clients.get(&ClientKey { identity, client });
+        let tenant = resource.tenant.clone();
+        let record = self.clients.get(&ClientKey { tenant, client });
         record.is_some_and(|record| record.is_settled(sequence))
     }
 
@@ -135,8 +135,8 @@ impl Model {
             self.open_client(client)?;
         }
         let operations = self.clients.iter();
-        let operations = operations.map(|(key, record)| (&key.identity, record.operations.len()));
-        let operations = usage(&client.identity, operations);
+        let operations = operations.map(|(key, record)| (&key.tenant, record.operations.len()));
+        let operations = usage(&client.tenant, operations);
         let is_full = !has_room(operations, 1, CLIENT_OPERATIONS_IN_ALL_MAX);
         let Some(record) = self.clients.get_mut(client) else {
             return Err(Refusal::ClientExpired);
@@ -161,9 +161,9 @@ impl Model {
 
     fn open_client(&mut self, client: &ClientKey) -> Result<(), Refusal> {
         self.forget_client(client);
-        let clients = self.clients.keys().map(|key| (&key.identity, 1));
-        let clients = usage(&client.identity, clients);
-        if clients.0 >= CLIENTS_PER_IDENTITY_MAX || !has_room(clients, 1, CLIENTS_MAX) {
+        let clients = self.clients.keys().map(|key| (&key.tenant, 1));
+        let clients = usage(&client.tenant, clients);
+        if clients.0 >= CLIENTS_PER_TENANT_MAX || !has_room(clients, 1, CLIENTS_MAX) {
             return Err(Refusal::LimitReached(Limit::Clients));
         }
         self.clients_opened += 1;
@@ -244,13 +244,13 @@ impl Model {
     /// The wait of an acquire has ended. Its client may have settled it.
     pub(in crate::spec) fn resolve_operation(
         &mut self,
-        identity: &TenantId,
+        tenant: &TenantId,
         client: ClientId,
         sequence: u64,
         answer: KeptAnswer,
     ) {
         let now_ms = self.now_ms;
-        let Some(record) = self.client_mut(identity, client) else {
+        let Some(record) = self.client_mut(tenant, client) else {
             return;
         };
         let at = record.position(sequence);
@@ -261,30 +261,30 @@ impl Model {
         }
     }
 
-    fn client_mut(&mut self, identity: &TenantId, client: ClientId) -> Option<&mut ClientRecord> {
-        let identity = identity.clone();
-        self.clients.get_mut(&ClientKey { identity, client })
+    fn client_mut(&mut self, tenant: &TenantId, client: ClientId) -> Option<&mut ClientRecord> {
+        let tenant = tenant.clone();
+        self.clients.get_mut(&ClientKey { tenant, client })
     }
 
     pub(in crate::spec) fn operation_mut(
         &mut self,
-        identity: &TenantId,
+        tenant: &TenantId,
         client: ClientId,
         sequence: u64,
     ) -> Option<&mut KeptRequest> {
-        let record = self.client_mut(identity, client)?;
+        let record = self.client_mut(tenant, client)?;
         let at = record.position(sequence)?;
         Some(&mut record.operations[at].1)
     }
 
     pub(in crate::spec) fn drop_operation(
         &mut self,
-        identity: &TenantId,
+        tenant: &TenantId,
         client: ClientId,
         sequence: u64,
     ) {
         let now_ms = self.now_ms;
-        if let Some(record) = self.client_mut(identity, client)
+        if let Some(record) = self.client_mut(tenant, client)
             && let Some(at) = record.position(sequence)
         {
             record.operations.remove(at);

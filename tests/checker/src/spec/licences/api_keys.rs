@@ -16,7 +16,7 @@ impl Model {
     pub(in crate::spec) fn add_configured_key(
         &mut self,
         hash: KeyHash,
-        identity: TenantId,
+        tenant: TenantId,
     ) -> Outcome {
         if self.hashes.contains_key(&hash) {
             return Outcome::Done;
@@ -25,7 +25,7 @@ impl Model {
             return no(Refusal::ApiKeyNotFound);
         }
         let is_built_in =
-            |licence: &LicenceRecord| licence.key.is_none() && licence.identity == identity;
+            |licence: &LicenceRecord| licence.key.is_none() && licence.tenant == tenant;
         let mut licences = self.licences.iter();
         let built_in = licences.find(|(_, licence)| is_built_in(licence));
         let licence = if let Some((id, _)) = built_in {
@@ -33,7 +33,7 @@ impl Model {
         } else {
             self.issue(LicenceRecord {
                 name: LicenceName::new("built-in").expect("an allowed name"),
-                identity,
+                tenant,
                 key: None,
                 limit: None,
                 period: Period::Month,

@@ -8,7 +8,7 @@ use evermind_lock::names::Resource;
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
 
 use super::shares::has_room;
-use super::{PERMITS_MAX, PINNED_LIMIT_MS, PINNED_LIMITS_MAX, PINNED_LIMITS_PER_IDENTITY_MAX};
+use super::{PERMITS_MAX, PINNED_LIMIT_MS, PINNED_LIMITS_MAX, PINNED_LIMITS_PER_TENANT_MAX};
 use crate::records::WaiterRecord;
 use crate::spec::{Ends, Model, Subject, no};
 
@@ -81,11 +81,9 @@ impl Model {
         if present == Some(None) {
             return no(Refusal::KindMismatch);
         }
-        let all = self.pinned.keys().map(|lock| &lock.identity);
-        let own = all
-            .filter(|identity| **identity == resource.identity)
-            .count();
-        let is_full = own >= PINNED_LIMITS_PER_IDENTITY_MAX
+        let all = self.pinned.keys().map(|lock| &lock.tenant);
+        let own = all.filter(|tenant| **tenant == resource.tenant).count();
+        let is_full = own >= PINNED_LIMITS_PER_TENANT_MAX
             || !has_room((own, self.pinned.len()), 1, PINNED_LIMITS_MAX);
         if is_full && !self.pinned.contains_key(&resource) {
             return no(Refusal::LimitReached(Limit::PinnedLimits));

@@ -9,10 +9,10 @@ use evermind_lock::names::{Holder, Resource, TenantId};
 use evermind_lock::outcome::Limit;
 
 use super::{
-    CLAIM_BYTES_MAX, DESCRIPTION_BYTES_MAX, DESCRIPTION_BYTES_PER_IDENTITY_MAX,
+    CLAIM_BYTES_MAX, DESCRIPTION_BYTES_MAX, DESCRIPTION_BYTES_PER_TENANT_MAX,
     DESCRIPTION_OVERHEAD_BYTES, GRANT_WITH_OPTIONS_BYTES, HOLDER_BYTES_MAX, LEASE_BYTES, LOCKS_MAX,
-    LOCKS_PER_IDENTITY_MAX, POOL_MEMBER_BYTES, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_IDENTITY_MAX,
-    WAITERS_PER_RESOURCE_MAX,
+    LOCKS_PER_TENANT_MAX, POOL_MEMBER_BYTES, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_RESOURCE_MAX,
+    WAITERS_PER_TENANT_MAX,
 };
 use crate::records::OptionsRecord;
 use crate::spec::Model;
@@ -31,11 +31,11 @@ fn allocated(length: usize) -> usize {
 pub(in crate::spec) type Usage = (usize, usize);
 
 pub(in crate::spec) fn usage<'a>(
-    identity: &TenantId,
+    tenant: &TenantId,
     uses: impl Iterator<Item = (&'a TenantId, usize)>,
 ) -> Usage {
     uses.fold((0, 0), |(own, all), (user, units)| {
-        (own + if user == identity { units } else { 0 }, all + units)
+        (own + if user == tenant { units } else { 0 }, all + units)
     })
 }
 
@@ -52,8 +52,8 @@ pub(in crate::spec) fn text_bytes(says: &Description) -> usize {
     owner + says.metadata.as_ref().map_or(0, |text| text.as_str().len())
 }
 
-fn count_of(counts: &BTreeMap<TenantId, usize>, identity: &TenantId) -> Usage {
-    usage(identity, counts.iter().map(|(user, count)| (user, *count)))
+fn count_of(counts: &BTreeMap<TenantId, usize>, tenant: &TenantId) -> Usage {
+    usage(tenant, counts.iter().map(|(user, count)| (user, *count)))
 }
 
 /// A UUID takes no extra bytes.
@@ -75,17 +75,17 @@ impl Model {
         key_count: u32,
     ) -> Option<Limit> {
         // Free locks with waiters count as held, and so do parked locks and waiters for a shared grant.
-        let leases = count_of(&self.leases_of, &resource.identity);
-        let sharing = count_of(&self.sharing_of, &resource.identity);
-        let parked = self.parked.iter().map(|lock| (&lock.identity, 1));
-        let parked = usage(&resource.identity, parked);
+        let leases = count_of(&self.leases_of, &resource.tenant);
+        let sharing = count_of(&self.sharing_of, &resource.tenant);
+        let parked = self.parked.iter().map(|lock| (&lock.tenant, 1));
+        let parked = usage(&resource.tenant, parked);
         let own = leases.0 + sharing.0 + parked.0;
         let all = leases.1 + sharing.1 + parked.1;
         let new = key_count as usize;
         if all + self.to_grant.len() + new > LOCKS_MAX {
             Some(Limit::Locks)
-        } else if own + self.to_grant.len() + new > LOCKS_PER_IDENTITY_MAX {
-            Some(Limit::LocksPerIdentity)
+        } else if own + self.to_grant.len() + new > LOCKS_PER_TENANT_MAX {
+            Some(Limit::LocksPerTenant)
         } else {
             (!has_room((own, all), new, LOCKS_MAX)).then_some(Limit::Locks)
         }
@@ -159,11 +159,11 @@ impl Model {
             return Some(limit);
         }
         let mut queues = locks.iter().map(|lock| self.queue_length(lock));
-        let waiters = count_of(&self.waiters_of, &locks[0].identity);
+        let waiters = count_of(&self.waiters_of, &locks[0].tenant);
         if queues.any(|length| length >= WAITERS_PER_RESOURCE_MAX) {
             Some(Limit::WaitersPerResource)
-        } else if waiters.0 + locks.len() > WAITERS_PER_IDENTITY_MAX {
-            Some(Limit::WaitersPerIdentity)
+        } else if waiters.0 + locks.len() > WAITERS_PER_TENANT_MAX {
+            Some(Limit::WaitersPerTenant)
         } else if !has_room(waiters, locks.len(), WAITERS_MAX) {
             Some(Limit::Waiters)
         } else {
@@ -191,8 +191,8 @@ impl Model {
             return None;
         }
         let all = self.locks_in_use();
-        let each = all.iter().map(|lock| (&lock.identity, self.bytes_of(lock)));
-        let used = usage(&locks[0].identity, each);
+        let each = all.iter().map(|lock| (&lock.tenant, self.bytes_of(lock)));
+        let used = usage(&locks[0].tenant, each);
         (new > 0 && !has_room(used, new, CLAIM_BYTES_MAX)).then_some(Limit::ClaimBytes)
     }
 
@@ -235,17 +235,17 @@ impl Model {
     fn limit_of_descriptions(&self, locks: &[Resource], says: &Description) -> Option<Limit> {
         let first = locks.first()?;
         let most = (self.descriptions.len() + locks.len()) * ITEM_BYTES_MAX;
-        if says.is_empty() || most <= DESCRIPTION_BYTES_PER_IDENTITY_MAX {
+        if says.is_empty() || most <= DESCRIPTION_BYTES_PER_TENANT_MAX {
             return None;
         }
         let bytes = |lock: &Resource, says| {
             DESCRIPTION_OVERHEAD_BYTES + lock.key.as_str().len() + text_bytes(says)
         };
         let all = self.descriptions.iter();
-        let each = all.map(|((lock, _), says)| (&lock.identity, bytes(lock, says)));
-        let used = usage(&first.identity, each);
+        let each = all.map(|((lock, _), says)| (&lock.tenant, bytes(lock, says)));
+        let used = usage(&first.tenant, each);
         let new: usize = locks.iter().map(|lock| bytes(lock, says)).sum();
-        let is_full = used.0 + new > DESCRIPTION_BYTES_PER_IDENTITY_MAX
+        let is_full = used.0 + new > DESCRIPTION_BYTES_PER_TENANT_MAX
             || !has_room(used, new, DESCRIPTION_BYTES_MAX);
         is_full.then_some(Limit::Descriptions)
     }

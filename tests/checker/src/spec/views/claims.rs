@@ -37,10 +37,10 @@ pub(crate) struct Wait {
 
 impl Model {
     /// Every grant of a tenant.
-    pub(crate) fn grants_of(&self, identity: &str) -> Vec<Party> {
+    pub(crate) fn grants_of(&self, tenant: &str) -> Vec<Party> {
         let mut grants = Vec::new();
         let all = self.holdings.iter();
-        for (lock, holding) in all.filter(|(lock, _)| lock.identity.as_str() == identity) {
+        for (lock, holding) in all.filter(|(lock, _)| lock.tenant.as_str() == tenant) {
             grants.extend(holding.held.values().map(|held| Party {
                 number: held.grant.token,
                 age_ms: self.now_ms - held.grant.origin.granted_ms,
@@ -57,9 +57,9 @@ impl Model {
     }
 
     /// Every wait of a tenant.
-    pub(crate) fn waits_of(&self, identity: &str) -> Vec<Wait> {
+    pub(crate) fn waits_of(&self, tenant: &str) -> Vec<Wait> {
         let all = self.queues.iter();
-        let own = all.filter(|(lock, _)| lock.identity.as_str() == identity);
+        let own = all.filter(|(lock, _)| lock.tenant.as_str() == tenant);
         own.flat_map(|(lock, queue)| queue.values().map(move |waiter| self.wait(lock, waiter)))
             .collect()
     }

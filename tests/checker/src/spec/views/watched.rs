@@ -85,11 +85,7 @@ impl Model {
             session.description,
             LockMode::Exclusive,
         ));
-        self.tell_of(
-            Resource::of_identity(session.identity),
-            change,
-            Some(details),
-        );
+        self.tell_of(Resource::of_tenant(session.tenant), change, Some(details));
     }
 
     /// Removes a waiter that does not get the lock.

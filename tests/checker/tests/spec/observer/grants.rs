@@ -30,7 +30,7 @@ impl KnownGrant {
             Action::Release(release) => {
                 release.holder == self.holder
                     && *release.keys.first() == resource.key
-                    && tenant_of(release.caller) == resource.identity
+                    && tenant_of(release.caller) == resource.tenant
             }
             Action::Abandon(attachment) => {
                 attachment.resource == *resource

@@ -122,7 +122,7 @@ fn record(table: &LockTable, acquire: &Acquire) -> Option<serde_json::Value> {
     };
     let id = IdempotencyId {
         digest: KeyDigest::of(key, None),
-        identity: tenant_of(acquire.caller),
+        tenant: tenant_of(acquire.caller),
         operation: OperationKind::Acquire,
     };
     match table.view().record(&RecordKey::Idempotency(id)) {

@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 use super::{Caller, sleep_ms};
 
 /// The tenant of these clients.
-pub(super) const IDENTITY: &str = "cycles";
+pub(super) const TENANT: &str = "cycles";
 /// The prefix of their scoped API key.
 pub(super) const SCOPE: &str = "shared-1";
 

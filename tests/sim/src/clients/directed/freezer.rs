@@ -14,8 +14,8 @@ use http::Method;
 
 use super::{BOOTSTRAPPED_MS, cycles, sleep_ms};
 use crate::clients::exchange::Exchange;
-use crate::clients::{Clients, TENANT};
-use crate::node::{ADMIN_TOKEN, IDENTITY};
+use crate::clients::{Clients, LICENSED_TENANT};
+use crate::node::{ADMIN_TOKEN, TENANT};
 use crate::rng::Rng;
 use crate::trace;
 
@@ -73,7 +73,7 @@ pub async fn work(clients: Clients) {
 /// Freezes one key of the first tenant without an end. Retries until that is confirmed.
 pub async fn freeze_key(clients: Clients, key: &'static str) {
     let mut freezer = Freezer::new(&clients, key);
-    while !clients.is_over() && !freezer.add((IDENTITY, key), NO_EXPIRY, true).await {
+    while !clients.is_over() && !freezer.add((TENANT, key), NO_EXPIRY, true).await {
         sleep_ms(200).await;
     }
 }
@@ -101,15 +101,15 @@ impl<'a> Freezer<'a> {
         // An operator cannot freeze a tenant before it has a licence.
         let has_cycles = self.clients.has_cycles.load(Ordering::Relaxed);
         let rng = &self.rng;
-        let (identity, targets) = if has_cycles && rng.chance(400) {
-            (cycles::IDENTITY, &TARGETS[..COMMON])
+        let (tenant, targets) = if has_cycles && rng.chance(400) {
+            (cycles::TENANT, &TARGETS[..COMMON])
         } else if self.clients.issued.has_api_key() && rng.chance(300) {
-            (TENANT, &TARGETS[..])
+            (LICENSED_TENANT, &TARGETS[..])
         } else {
-            return (IDENTITY, rng.pick(&TARGETS));
+            return (TENANT, rng.pick(&TARGETS));
         };
         let is_all = rng.chance(200);
-        (identity, if is_all { "*" } else { rng.pick(targets) })
+        (tenant, if is_all { "*" } else { rng.pick(targets) })
     }
 
     async fn step(&mut self) {
@@ -157,15 +157,17 @@ impl<'a> Freezer<'a> {
     }
 
     /// Sends a request to a random node, and records it.
-    async fn call(&self, (identity, text): Place, op: FreezeOp) -> FreezeCall {
+    async fn call(&self, (tenant, text): Place, op: FreezeOp) -> FreezeCall {
         let clients = self.clients;
         // A tenant's API key may be revoked, or lack the permission. Its prefix would filter a list.
-        let may_use_key = identity == IDENTITY || identity == TENANT && op != FreezeOp::List;
+        let may_use_key = tenant == TENANT || tenant == LICENSED_TENANT && op != FreezeOp::List;
         let (path, secret) = if may_use_key && !clients.is_over() && self.rng.chance(500) {
-            let key = clients.issued.api_key_of(identity == TENANT, clients.now());
+            let key = clients
+                .issued
+                .api_key_of(tenant == LICENSED_TENANT, clients.now());
             ("/v1/freezes".to_owned(), key.secret)
         } else {
-            (format!("/admin/freezes/{identity}"), ADMIN_TOKEN.to_owned())
+            (format!("/admin/freezes/{tenant}"), ADMIN_TOKEN.to_owned())
         };
         let method = match op {
             FreezeOp::Add { .. } => Method::POST,
@@ -174,8 +176,8 @@ impl<'a> Freezer<'a> {
         };
         let applied = || clients.applied.load(Ordering::Relaxed);
         let mut call = FreezeCall {
-            identity: identity.to_owned(),
-            is_first_tenant: identity == IDENTITY,
+            tenant: tenant.to_owned(),
+            is_first_tenant: tenant == TENANT,
             target: target(text),
             op,
             invoked: clients.now(),

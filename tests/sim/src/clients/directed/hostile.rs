@@ -14,7 +14,7 @@ use crate::clients::Clients;
 use crate::rng::Rng;
 use crate::trace;
 
-/// The `identity` of the hostile tenant.
+/// The id of the hostile tenant.
 pub const HOSTILE: &str = "hostile";
 
 const ROUNDS: usize = 9;

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::cycles::{self, KEYS, SCOPE};
 use super::{BOOTSTRAPPED_MS, Caller, sleep_ms};
 use crate::clients::exchange::{Exchange, get};
-use crate::clients::{Clients, TENANT};
-use crate::node::{ADMIN_TOKEN, API_KEY, IDENTITY};
+use crate::clients::{Clients, LICENSED_TENANT};
+use crate::node::{ADMIN_TOKEN, API_KEY, TENANT};
 use crate::rng::Rng;
 use crate::trace;
 
@@ -49,7 +49,7 @@ pub async fn work(clients: Clients) {
 /// Issues an API key without a prefix, and one with a prefix. Retries during faults.
 async fn enrol(clients: &Clients) -> Option<(Caller, Caller)> {
     while !clients.is_over() {
-        if let Some((caller, licence_key)) = Caller::enrol(clients, cycles::IDENTITY).await {
+        if let Some((caller, licence_key)) = Caller::enrol(clients, cycles::TENANT).await {
             clients.has_cycles.store(true, Ordering::Relaxed);
             let wanted = json!({"licenceKey": licence_key, "prefix": SCOPE});
             if let Some(scoped) = caller.with_new_key(wanted).await {
@@ -75,17 +75,17 @@ impl Inspector<'_> {
     async fn inspect(&mut self) {
         let routes = [Route::History, Route::Blockers, Route::Deadlocks];
         let route = self.rng.pick(&routes);
-        let (identity, scope, secret) = self.credential(route);
+        let (tenant, scope, secret) = self.credential(route);
         let mut inspection = Inspection {
             route,
-            identity: identity.to_owned(),
+            tenant: tenant.to_owned(),
             scope,
             from: self.clients.applied.load(Ordering::Relaxed),
             ..Inspection::default()
         };
         let first = self.path(&mut inspection, secret == ADMIN_TOKEN);
         let mut path = first.clone();
-        while let Some(page) = self.read(&path, &secret, identity).await {
+        while let Some(page) = self.read(&path, &secret, tenant).await {
             if inspection.pages.is_empty() {
                 inspection.until = self.clients.applied.load(Ordering::Relaxed);
             }
@@ -107,34 +107,34 @@ impl Inspector<'_> {
     fn credential(&self, route: Route) -> (&'static str, String, String) {
         // The other tenants have more varied histories, and fewer deadlocks.
         let others = if route == Route::History { 500 } else { 200 };
-        let (identity, scope, secret) = if !self.rng.chance(others) {
+        let (tenant, scope, secret) = if !self.rng.chance(others) {
             let (at, scope) = self.rng.pick(&[(0, ""), (1, SCOPE)]);
-            (cycles::IDENTITY, scope.to_owned(), self.secrets[at].clone())
+            (cycles::TENANT, scope.to_owned(), self.secrets[at].clone())
         } else if self.clients.issued.has_api_key() && self.rng.chance(400) {
             let key = self.clients.issued.api_key_of(true, self.clients.now());
-            (TENANT, key.prefix, key.secret)
+            (LICENSED_TENANT, key.prefix, key.secret)
         } else {
-            (IDENTITY, String::new(), API_KEY.to_owned())
+            (TENANT, String::new(), API_KEY.to_owned())
         };
         if self.rng.chance(200) {
-            return (identity, String::new(), ADMIN_TOKEN.to_owned());
+            return (tenant, String::new(), ADMIN_TOKEN.to_owned());
         }
-        (identity, scope, secret)
+        (tenant, scope, secret)
     }
 
     /// Chooses the parameters of an inspection, and returns its path.
     fn path(&self, inspection: &mut Inspection, is_operator: bool) -> String {
-        let (rng, identity) = (&self.rng, &inspection.identity);
+        let (rng, tenant) = (&self.rng, &inspection.tenant);
         let name = match inspection.route {
             Route::Deadlocks if is_operator => {
-                return format!("/admin/deadlocks?identity={identity}");
+                return format!("/admin/deadlocks?identity={tenant}");
             }
             Route::Deadlocks => return "/v1/deadlocks".to_owned(),
             Route::Blockers => "blockers",
             Route::History => "history",
         };
         let mut path = if is_operator {
-            format!("/admin/{name}/{identity}?")
+            format!("/admin/{name}/{tenant}?")
         } else {
             format!("/v1/{name}?")
         };
@@ -157,14 +157,14 @@ impl Inspector<'_> {
     }
 
     /// Sends a request to a random node. Returns the body of a success.
-    async fn read(&mut self, path: &str, secret: &str, identity: &str) -> Option<Value> {
+    async fn read(&mut self, path: &str, secret: &str, tenant: &str) -> Option<Value> {
         let node = self.clients.any_node(&self.rng);
         let answered = self.exchange.exchange(node, get(path, secret), PATIENCE);
         let (parts, body) = answered.await.0.ok()?;
         let status = parts.status;
         trace!(
             self.clients.trace,
-            "inspector of {identity} at node {node}: {path} -> {status}"
+            "inspector of {tenant} at node {node}: {path} -> {status}"
         );
         // A tenant's API key may be revoked, and a scoped key may have asked for too much.
         let is_explained = matches!(status, 200 | 401 | 403 | 503);

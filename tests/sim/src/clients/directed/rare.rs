@@ -11,7 +11,7 @@ use crate::clients::Clients;
 use crate::clock::date;
 use crate::node::ADMIN_TOKEN;
 
-const IDENTITY: &str = "rare";
+const TENANT: &str = "rare";
 
 /// An acquire has joined the queue after this time, in ms.
 const QUEUED_MS: u64 = 100;
@@ -67,7 +67,7 @@ impl Caller {
 pub async fn refusals(clients: Clients) {
     sleep_ms(BOOTSTRAPPED_MS).await;
     // A spare node starts only now, and requests go to any node.
-    let probe = Caller::new(&clients, IDENTITY, "none");
+    let probe = Caller::new(&clients, TENANT, "none");
     for node in clients.net.nodes() {
         while probe
             .send(node, Method::GET, "/readyz", &Value::Null)
@@ -78,7 +78,7 @@ pub async fn refusals(clients: Clients) {
             sleep_ms(50).await;
         }
     }
-    let enrolled = Caller::enrol(&clients, IDENTITY).await;
+    let enrolled = Caller::enrol(&clients, TENANT).await;
     let (caller, licence_key) = enrolled.expect("a healthy cluster issues API keys");
     locks(&caller).await;
     semaphores(&caller).await;
@@ -200,8 +200,8 @@ async fn api_keys(c: &Caller, licence_key: &Value) {
 
 /// Uses up the quota of a licence, and revokes the licence while a request waits.
 async fn quota(clients: &Clients) {
-    let admin = Caller::new(clients, IDENTITY, ADMIN_TOKEN);
-    let wanted = json!({"name": "small", "identity": IDENTITY, "limit": 2});
+    let admin = Caller::new(clients, TENANT, ADMIN_TOKEN);
+    let wanted = json!({"name": "small", "identity": TENANT, "limit": 2});
     let licence = expect("", admin.post("/admin/licences", wanted).await);
     let c = admin.with_new_key(json!({"licenceKey": licence["licenceKey"]}));
     let c = c.await.expect("a healthy cluster issues API keys");

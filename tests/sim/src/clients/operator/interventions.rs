@@ -4,13 +4,13 @@ use evermind_checker::history::Forced;
 use http::Method;
 use serde_json::json;
 
-use super::{Operator, TENANT, identity};
+use super::{LICENSED_TENANT, Operator, tenant_id};
 
 /// The path and query of a lock, and its name in the history.
 fn lock(tenant: bool, key: &str) -> (String, String) {
-    let path = format!("/admin/locks/{}?key={key}", identity(tenant));
+    let path = format!("/admin/locks/{}?key={key}", tenant_id(tenant));
     if tenant {
-        (path, format!("{TENANT}:{key}"))
+        (path, format!("{LICENSED_TENANT}:{key}"))
     } else {
         (path, key.to_owned())
     }
@@ -21,7 +21,7 @@ impl Operator<'_> {
     pub(in crate::clients) async fn intervene(&mut self, tenant: bool, key: &str) {
         let (lock, name) = lock(tenant, key);
         if self.rng.chance(300) {
-            let queue = format!("/admin/waiters/{}", identity(tenant));
+            let queue = format!("/admin/waiters/{}", tenant_id(tenant));
             let waiters = self
                 .call(Method::GET, &format!("{queue}?key={key}"), None)
                 .await;

@@ -54,7 +54,7 @@ impl<'a> Requests<'a> {
                 _ => continue,
             };
             let lock = &placed.1.resource;
-            let name = |number| (lock.identity.as_str(), lock.key.as_str(), number);
+            let name = |number| (lock.tenant.as_str(), lock.key.as_str(), number);
             let next = requests.all.len();
             let index = *requests.indexes.entry(name(known_as)).or_insert(next);
             if index == next {
@@ -72,16 +72,16 @@ impl<'a> Requests<'a> {
     }
 
     /// The events of each request of a tenant.
-    pub(super) fn of(&self, identity: &str) -> impl Iterator<Item = &[&'a Placed]> {
+    pub(super) fn of(&self, tenant: &str) -> impl Iterator<Item = &[&'a Placed]> {
         let all = self.all.iter().map(Vec::as_slice);
-        all.filter(move |events| events[0].1.resource.identity.as_str() == identity)
+        all.filter(move |events| events[0].1.resource.tenant.as_str() == tenant)
     }
 
     /// The events of the request that a record names.
-    pub(super) fn find(&self, identity: &str, record: &Value) -> Option<&[&'a Placed]> {
+    pub(super) fn find(&self, tenant: &str, record: &Value) -> Option<&[&'a Placed]> {
         let token = record["fencingToken"].as_u64().map(Number::Token);
         let number = token.or_else(|| record["ticket"].as_u64().map(Number::Ticket))?;
-        let name = (identity, record["key"].as_str()?, number);
+        let name = (tenant, record["key"].as_str()?, number);
         Some(&self.all[*self.indexes.get(&name)?])
     }
 }

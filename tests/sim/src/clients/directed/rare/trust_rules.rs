@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{IDENTITY, QUEUED_MS, acquire, expect};
+use super::{QUEUED_MS, TENANT, acquire, expect};
 use crate::clients::Clients;
 use crate::clients::directed::{Caller, sleep_ms};
 use crate::clients::tokens::Rule;
@@ -52,8 +52,8 @@ impl Caller {
 }
 
 pub(super) async fn run(clients: &Clients) {
-    let admin = Caller::new(clients, IDENTITY, ADMIN_TOKEN);
-    let wanted = json!({"name": "ruled", "identity": IDENTITY});
+    let admin = Caller::new(clients, TENANT, ADMIN_TOKEN);
+    let wanted = json!({"name": "ruled", "identity": TENANT});
     let licence = expect("", admin.post("/admin/licences", wanted).await);
     let licence = licence["id"].as_str().expect("a licence has an id");
     let rule = Rule::new(licence, 1);
