@@ -39,7 +39,7 @@ use crate::contract::refusals::rule_changed;
 const CHECK_COST: usize = BATCH_OPERATIONS_MAX;
 
 /// The interval at which a node looks for new rules, if no token makes it look.
-pub(crate) const FOLLOW_RULES_EVERY: Duration = Duration::from_secs(5);
+pub(crate) const FOLLOW_RULES_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The verifier for the newest trust rules that this node has applied.
 pub(crate) struct Tokens {

@@ -22,9 +22,9 @@ CRASHED_S = 30
 GAP_S_MAX = 15
 # A health check may take this long to notice a change.
 GRACE_S = 10
-ALERT_WITHIN_S = 200
+ALERT_TIMEOUT_S = 200
 OVERLOAD_S = 40
-RECOVERY_WITHIN_S = 150
+RECOVERY_TIMEOUT_S = 150
 
 
 def until(find, limit_s):
@@ -43,7 +43,7 @@ def sample(machines, interval_s, attempt):
             successes.append(time.monotonic())
 
     def repeat():
-        for machine in itertools.islice(itertools.cycle(machines), int(2 * ALERT_WITHIN_S / interval_s)):
+        for machine in itertools.islice(itertools.cycle(machines), int(2 * ALERT_TIMEOUT_S / interval_s)):
             threading.Thread(target=one, args=[machine], daemon=True).start()
             time.sleep(interval_s)
 
@@ -98,7 +98,7 @@ def query(expression):
 
 def first_alerts(system):
     began = time.monotonic()
-    firing = until(lambda: query('ALERTS{alertstate="firing"}'), ALERT_WITHIN_S)
+    firing = until(lambda: query('ALERTS{alertstate="firing"}'), ALERT_TIMEOUT_S)
     after_s = round(time.monotonic() - began)
     findings = json.loads(system.command("doctor", "--json", check=False))
     return {
@@ -114,7 +114,7 @@ def recovery(system, machines, is_loaded):
     is_loaded.clear()
     began = time.monotonic()
     grants = sample(machines, 1, lambda machine: system.acquire(machine, secrets.token_hex(4)))
-    has_recovered = until(lambda: len(grants) >= 10, RECOVERY_WITHIN_S)
+    has_recovered = until(lambda: len(grants) >= 10, RECOVERY_TIMEOUT_S)
     return {"after_s": round(grants[9] - began) if has_recovered else None}
 
 

@@ -121,12 +121,12 @@ func (c *Client) Close() error {
 		for _, lock := range locks {
 			lock.expire(closed())
 		}
-		patience, cancel := context.WithTimeout(context.Background(), min(unlockGrace, c.timeout*2/3))
+		grace, cancel := context.WithTimeout(context.Background(), min(unlockGrace, c.timeout*2/3))
 		defer cancel()
 		for _, lock := range locks {
 			select {
 			case <-lock.unlocked:
-			case <-patience.Done():
+			case <-grace.Done():
 				delete(sessions, lock.session)
 			}
 		}

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 /// Maximum number of queued audit lines. While the queue is full, admin changes are rejected.
 const WAITING_MAX: usize = 64;
-const PATIENCE: Duration = Duration::from_secs(5);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Line = (String, oneshot::Sender<io::Result<()>>);
 
@@ -23,7 +23,7 @@ type Line = (String, oneshot::Sender<io::Result<()>>);
 /// hung disk blocks only the writer thread.
 pub(crate) struct JsonLines {
     lines: SyncSender<Line>,
-    patience: Duration,
+    write_timeout: Duration,
 }
 
 impl JsonLines {
@@ -47,7 +47,7 @@ impl JsonLines {
         });
         Self {
             lines,
-            patience: PATIENCE,
+            write_timeout: WRITE_TIMEOUT,
         }
     }
 }
@@ -58,7 +58,7 @@ impl AuditFile for JsonLines {
         let queued = self.lines.try_send((line, written));
         Box::pin(async move {
             queued.map_err(|_| io::Error::other("the audit log write queue is full"))?;
-            let outcome = timeout(self.patience, outcome).await?;
+            let outcome = timeout(self.write_timeout, outcome).await?;
             outcome.map_err(io::Error::other)?
         })
     }
@@ -123,7 +123,7 @@ mod tests {
         let (lines, _never_written) = sync_channel(1);
         let hanging = JsonLines {
             lines,
-            patience: Duration::from_millis(10),
+            write_timeout: Duration::from_millis(10),
         };
         let late = hanging.append("{}".to_owned()).await.unwrap_err();
         assert_eq!(late.kind(), io::ErrorKind::TimedOut);

@@ -12,14 +12,14 @@ use tokio::time::{MissedTickBehavior, interval};
 /// at a time, and for a new snapshot, which is written before the previous one is deleted.
 const LOW_BYTES: u64 = 1 << 30;
 
-const CHECK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// While disk space is low, the warning is repeated after this many checks.
-const WARN_EVERY: u32 = 120;
+const WARN_INTERVAL_CHECKS: u32 = 120;
 
 /// Logs warnings while the data directory has less than 1 GiB free. Never returns.
 pub(crate) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
-    let mut checks = interval(CHECK_EVERY);
+    let mut checks = interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut low_for = 0;
     loop {
@@ -36,7 +36,7 @@ pub(crate) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
             low_for = 0;
             continue;
         }
-        if low_for % WARN_EVERY == 0 {
+        if low_for % WARN_INTERVAL_CHECKS == 0 {
             tracing::warn!(
                 free_bytes,
                 data_dir = %data_dir.display(),

@@ -14,7 +14,7 @@ use crate::cli::client_error::to_failure;
 use crate::cli::output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show the audit log of administrative changes
 ///
@@ -58,7 +58,7 @@ async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
         let page = match progress::wait_for(client, NO_RESPONSE_YET, reading).await {
             Err(error) if args.follow && error.is_temporary() => {
                 say!("evermind: retrying: {error}");
-                tokio::time::sleep(ASK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
             page => page.map_err(to_failure)?,
@@ -82,7 +82,7 @@ async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
             return Ok(());
         }
         after = after.or(Some(0));
-        tokio::time::sleep(ASK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -10,7 +10,7 @@ use super::results::Results;
 use crate::cli::duration::as_ms;
 
 /// Refresh interval. Each refresh computes percentiles, so it should not be too frequent.
-const EVERY: Duration = Duration::from_millis(200);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 const PREPARING: &str = "{spinner} {msg}";
 const MEASURING: &str = "{elapsed_precise} [{bar:30}] {msg}";
 
@@ -51,7 +51,7 @@ impl Progress {
         self.style(MEASURING);
         self.bar.reset_elapsed();
         let start = Instant::now();
-        let mut tick = tokio::time::interval(EVERY);
+        let mut tick = tokio::time::interval(REFRESH_INTERVAL);
         loop {
             tick.tick().await;
             let now = Instant::now();

@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// the server's request timeout (10 s).
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(16);
 const LEASE_MS: u64 = 10_000;
-const ALIVE_EVERY: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Benchmark {
     pub(super) targets: Vec<Target>,
@@ -115,8 +115,8 @@ impl Worker {
     /// Waits until the next keep-alive is due. The clients' keep-alives are evenly staggered.
     async fn rest(&self, started: Instant) {
         let count = |number| u32::try_from(number).unwrap_or(u32::MAX);
-        let offset = ALIVE_EVERY / count(self.benchmark.clients) * count(self.number);
-        let due = started + offset + ALIVE_EVERY * count(self.cycles);
+        let offset = KEEP_ALIVE_INTERVAL / count(self.benchmark.clients) * count(self.number);
+        let due = started + offset + KEEP_ALIVE_INTERVAL * count(self.cycles);
         tokio::time::sleep_until(due.into()).await;
     }
 

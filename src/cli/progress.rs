@@ -7,7 +7,7 @@ use evermind_process::say;
 
 const FIRST_MESSAGE_AFTER: Duration = Duration::from_secs(2);
 /// Interval at which a slow command checks the client's last error, to report why it is waiting.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MESSAGES_MAX: usize = 5;
 
 /// The default progress message, while no error has occurred.
@@ -44,7 +44,7 @@ pub(crate) async fn explain<T>(
             response = &mut response => return response,
             () = tokio::time::sleep(pause), if printed.len() < MESSAGES_MAX => {}
         }
-        pause = CHECK_EVERY;
+        pause = CHECK_INTERVAL;
         let message = match client.last_error() {
             // Without a majority most commands fail before the next check, with a better message.
             Some(_) if !had_error => {

@@ -22,7 +22,7 @@ const LOCKS_MAX: usize = 20;
 const QUEUE_MAX: u32 = 10;
 /// Maximum records of the history that are searched for waiters. The open ones come first.
 const RECORDS_MAX: u32 = 1_000;
-const POLL_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Holders<'a> {
     pub(super) client: &'a Client,
@@ -169,7 +169,7 @@ impl Holders<'_> {
                     .hint("to wait again, repeat the command with --replace; `evermind freeze remove` ends the freeze")
                     .code(TIMED_OUT));
             }
-            sleep(left.min(POLL_EVERY)).await;
+            sleep(left.min(POLL_INTERVAL)).await;
         }
     }
 

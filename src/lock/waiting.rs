@@ -15,7 +15,7 @@ use crate::freeze::show::who_and_why;
 
 /// The delay before the holder is read. The first progress message follows 1 s later.
 const READ_AFTER: Duration = Duration::from_secs(1);
-const READ_EVERY: Duration = Duration::from_secs(30);
+const READ_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A wait of at least this length has no time limit: `--wait forever`.
 const FOREVER: Duration = Duration::from_millis(u64::MAX / 2);
@@ -100,7 +100,7 @@ async fn track(
             Some(Reason::Other(current)) => *reason.lock() = Some(current),
             None => {}
         }
-        sleep(READ_EVERY).await;
+        sleep(READ_INTERVAL).await;
     }
 }
 

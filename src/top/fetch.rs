@@ -15,7 +15,7 @@ use super::picture::Picture;
 use crate::admin::cluster::views::query_all;
 use crate::freeze::under;
 
-const EVERY: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of locks in one request: the maximum of the API.
 const PAGE_LOCKS: u32 = 1_000;
 /// A page has at most about 1 MiB, so this also bounds the memory.
@@ -83,7 +83,7 @@ async fn nodes(clients: &Clients, shared: &Shared) -> Infallible {
     loop {
         let nodes = query_all(&clients.status, clients.is_operator).await;
         shared.update(|picture| picture.nodes = nodes);
-        sleep(EVERY).await;
+        sleep(REFRESH_INTERVAL).await;
     }
 }
 
@@ -92,7 +92,7 @@ async fn locks(client: &Client, prefix: &str, shared: &Shared) -> Infallible {
         let began = Instant::now();
         let trouble = read_pages(client, prefix, shared).await.err();
         shared.update(|picture| picture.trouble = trouble.as_ref().map(Error::to_string));
-        sleep((began.elapsed() * PAUSE_FACTOR).clamp(EVERY, PAUSE_MAX)).await;
+        sleep((began.elapsed() * PAUSE_FACTOR).clamp(REFRESH_INTERVAL, PAUSE_MAX)).await;
     }
 }
 
@@ -163,7 +163,7 @@ async fn queue(client: &Client, shared: &Shared) -> Infallible {
         }
         shared.update(|picture| picture.queue = queue);
         sleep(QUEUE_PAUSE).await;
-        let _ = timeout(EVERY, shared.pressed.notified()).await;
+        let _ = timeout(REFRESH_INTERVAL, shared.pressed.notified()).await;
     }
 }
 
@@ -186,6 +186,6 @@ async fn grants(client: &Client, prefix: &str, shared: &Shared) -> Infallible {
             shared.picture.lock().see(&event.value);
         }
         // The API key was refused. The screen already shows that.
-        sleep(EVERY).await;
+        sleep(REFRESH_INTERVAL).await;
     }
 }

@@ -9,7 +9,7 @@ use evermind_harness::TestCluster;
 use evermind_harness::command::{Running, run};
 
 use crate::server::{S3, SECRET};
-use crate::{WITHIN, at, backup_of, listed, scheduled_url, store, succeeds};
+use crate::{STEP_TIMEOUT, at, backup_of, listed, scheduled_url, store, succeeds};
 
 const PART_BYTES: u64 = 8 << 20;
 
@@ -45,7 +45,7 @@ fn a_cluster_is_restored_from_a_bucket_with_a_private_ca() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(s3.file("p/manual"), bytes).unwrap();
-    run(s3.command(&format!("backup verify {url}")), WITHIN).failed(1, "damaged at byte");
+    run(s3.command(&format!("backup verify {url}")), STEP_TIMEOUT).failed(1, "damaged at byte");
 }
 
 #[test]
@@ -87,15 +87,15 @@ fn a_wrong_setting_is_named() {
             s3.command("backup list s3://backups"),
         ] {
             command.env(name, value);
-            let ended = run(command, WITHIN);
+            let ended = run(command, STEP_TIMEOUT);
             ended.failed(code, said);
             assert!(!ended.stderr.contains(SECRET), "{ended:?}");
         }
     }
-    run(saves("s3://missing/b"), WITHIN).failed(1, "create the bucket");
-    run(s3.command("backup list s3://missing"), WITHIN).failed(1, "create the bucket");
-    run(saves("s3://backups/p/"), WITHIN).failed(2, "does not name a file");
-    run(s3.command("backup verify s3://backups/b"), WITHIN).failed(1, "evermind backup list");
+    run(saves("s3://missing/b"), STEP_TIMEOUT).failed(1, "create the bucket");
+    run(s3.command("backup list s3://missing"), STEP_TIMEOUT).failed(1, "create the bucket");
+    run(saves("s3://backups/p/"), STEP_TIMEOUT).failed(2, "does not name a file");
+    run(s3.command("backup verify s3://backups/b"), STEP_TIMEOUT).failed(1, "evermind backup list");
     assert!(listed(&s3).is_empty());
 }
 
@@ -180,7 +180,7 @@ fn an_interrupted_upload_fails_and_deletes_nothing() {
             upload.env("AWS_TIMEOUT", "1s");
         }
         let upload = Running::start(upload);
-        stalled.recv_timeout(WITHIN).unwrap();
+        stalled.recv_timeout(STEP_TIMEOUT).unwrap();
         if dies {
             s3.kill();
         }
@@ -189,13 +189,13 @@ fn an_interrupted_upload_fails_and_deletes_nothing() {
         } else {
             "no response within 1s"
         };
-        upload.end(WITHIN).failed(1, said);
+        upload.end(STEP_TIMEOUT).failed(1, said);
         s3.restart();
         assert_eq!(listed(&s3), [&*old]);
     }
     let cut = cluster.dir().join("cut");
     fs::write(&cut, &fs::read(&small).unwrap()[..50_000]).unwrap();
-    run(store(&s3, &cut, &new, 1), WITHIN).failed(1, "incomplete");
+    run(store(&s3, &cut, &new, 1), STEP_TIMEOUT).failed(1, "incomplete");
     succeeds(s3.command(&format!("backup verify {old}")));
 
     succeeds(store(&s3, &large, &new, 1));

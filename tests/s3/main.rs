@@ -17,11 +17,11 @@ use serde_json::{Value, json};
 
 use self::server::S3;
 
-const WITHIN: Duration = Duration::from_mins(2);
+const STEP_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[track_caller]
 fn succeeds(command: Command) -> Ended {
-    let ended = run(command, WITHIN);
+    let ended = run(command, STEP_TIMEOUT);
     assert!(ended.status.success(), "{ended:?}");
     ended
 }

@@ -13,7 +13,7 @@ use evermind_harness::until;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tempfile::TempDir;
 
-use crate::WITHIN;
+use crate::STEP_TIMEOUT;
 
 pub(crate) const SECRET: &str = "the-secret-access-key";
 
@@ -65,7 +65,7 @@ impl S3 {
             rclone.args(["--cert", "crt", "--key", "key"]);
         }
         self.child = Some(rclone.spawn().expect("rclone is installed"));
-        until("rclone listens", WITHIN, || {
+        until("rclone listens", STEP_TIMEOUT, || {
             TcpStream::connect(self.address()).ok()
         });
     }

@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use crate::operator::STEP_WITHIN;
+use crate::operator::STEP_TIMEOUT;
 
 const CLIENTS: u64 = 64;
 /// Each client alternates between a lock of its own and one of these.
@@ -115,7 +115,7 @@ impl Load {
 
     #[track_caller]
     fn await_count(&self, counter: &AtomicU64, target: u64) {
-        until("the clients make progress", STEP_WITHIN, || {
+        until("the clients make progress", STEP_TIMEOUT, || {
             self.assert_no_failure();
             (counter.load(Ordering::Relaxed) >= target).then_some(())
         });

@@ -9,7 +9,7 @@ use evermind_harness::history::History;
 use evermind_harness::load::{Load, under_load};
 use evermind_harness::{TestCluster, until};
 
-use crate::operator::STEP_WITHIN;
+use crate::operator::STEP_TIMEOUT;
 
 const CLIENTS: u64 = 64;
 const TRANSFERS: usize = 20;
@@ -102,7 +102,7 @@ fn join(cluster: &TestCluster, process: u64, through: u64, count: usize) -> u64 
     let before: Vec<u64> = cluster.members(through).iter().map(|(id, _)| *id).collect();
     cluster.join(process, through);
     let is_new = |id: &u64| !before.contains(id);
-    until("the new node votes", STEP_WITHIN, || {
+    until("the new node votes", STEP_TIMEOUT, || {
         cluster
             .await_voters(through, count)
             .into_iter()

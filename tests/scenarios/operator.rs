@@ -9,7 +9,7 @@ use evermind_harness::{TestCluster, until};
 use nix::sys::signal::Signal;
 
 /// The longest step is a replacement: 30 s of silence, and 10 s until the new node votes.
-pub(crate) const STEP_WITHIN: Duration = Duration::from_mins(2);
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Starts and bootstraps a prepared cluster with the earlier binary in `EVERMIND_PREVIOUS`.
 pub(crate) fn start_previous(cluster: &TestCluster) {
@@ -26,7 +26,7 @@ pub(crate) fn stop(cluster: &TestCluster, node: &NodeProcess) {
     let name = cluster.name(node.id);
     cluster.succeeds(&format!("cluster ok-to-stop {name} --wait 1m"));
     node.signal(Signal::SIGTERM);
-    let status = node.exit(STEP_WITHIN);
+    let status = node.exit(STEP_TIMEOUT);
     assert!(status.is_some_and(|status| status.success()), "{status:?}");
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn restart(cluster: &TestCluster, node: &NodeProcess, binary: Command
 #[track_caller]
 pub(crate) fn await_healthy(cluster: &TestCluster, machines: &[u64]) {
     let expected: Vec<_> = machines.iter().map(|n| cluster.name(*n)).collect();
-    until(&format!("{expected:?} vote"), STEP_WITHIN, || {
+    until(&format!("{expected:?} vote"), STEP_TIMEOUT, || {
         let view = cluster.status(machines[0])?;
         let members = view["members"].as_array()?.iter();
         let voters =
@@ -56,7 +56,7 @@ pub(crate) fn await_healthy(cluster: &TestCluster, machines: &[u64]) {
 /// Waits until the node on `machine` has another id than `old_id`, and the old member is removed.
 #[track_caller]
 pub(crate) fn await_replaced(cluster: &TestCluster, machine: u64, old_id: u64) {
-    until("the empty node has joined", STEP_WITHIN, || {
+    until("the empty node has joined", STEP_TIMEOUT, || {
         cluster.status(machine)?["id"]
             .as_u64()
             .filter(|id| *id != old_id)
@@ -67,7 +67,7 @@ pub(crate) fn await_replaced(cluster: &TestCluster, machine: u64, old_id: u64) {
 /// The id of the node on `machine`.
 #[track_caller]
 pub(crate) fn id_of(cluster: &TestCluster, machine: u64) -> u64 {
-    until("the node responds", STEP_WITHIN, || {
+    until("the node responds", STEP_TIMEOUT, || {
         cluster.status(machine)?["id"].as_u64()
     })
 }
@@ -80,5 +80,5 @@ pub(crate) fn leader(cluster: &TestCluster) -> u64 {
             .status(*machine)
             .is_some_and(|view| view["role"] == "leader")
     };
-    until("a node leads", STEP_WITHIN, || (1..=5).find(leads))
+    until("a node leads", STEP_TIMEOUT, || (1..=5).find(leads))
 }

@@ -9,7 +9,7 @@ use evermind_harness::{TestCluster, until};
 
 use crate::load::{Load, under_load};
 use crate::operator::{
-    STEP_WITHIN, await_healthy, await_replaced, id_of, leader, restart, start_previous, stop,
+    STEP_TIMEOUT, await_healthy, await_replaced, id_of, leader, restart, start_previous, stop,
 };
 
 const FIVE: [u64; 5] = [1, 2, 3, 4, 5];
@@ -128,7 +128,7 @@ fn certificates_that_renew_themselves() {
         // A node renews after a third of the lifetime, so the first certificates expire meanwhile.
         for _ in 0..6 {
             let before = issued();
-            until("every node renews its certificate", STEP_WITHIN, || {
+            until("every node renews its certificate", STEP_TIMEOUT, || {
                 (issued() > before).then_some(())
             });
             load.reconnect(&ca);

@@ -24,7 +24,7 @@ use self::workload::Workload;
 use crate::operator::start_previous;
 
 /// The timeout for a node to exit, and for every other step.
-const WITHIN: Duration = Duration::from_secs(15);
+const STEP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The number of cycles that the background clients complete between two restarts.
 const CYCLES: u64 = 100;
@@ -36,7 +36,7 @@ fn old_cluster(arguments: &[&str]) -> TestCluster {
 }
 
 fn stop(cluster: &TestCluster, id: u64) {
-    let status = cluster.terminate(id, WITHIN);
+    let status = cluster.terminate(id, STEP_TIMEOUT);
     assert!(status.is_some_and(|status| status.success()), "{status:?}");
 }
 
@@ -113,7 +113,7 @@ fn every_feature_survives_a_rolling_upgrade_and_a_rollback() {
         cluster.succeeds("cluster wait --timeout 1m");
         cluster.succeeds("cluster upgrade");
         for id in NODES {
-            until("the node has the new cluster version", WITHIN, || {
+            until("the node has the new cluster version", STEP_TIMEOUT, || {
                 (cluster.status(id)?["clusterVersion"] == CLUSTER_VERSION_MAX).then_some(())
             });
         }
@@ -142,7 +142,7 @@ fn every_feature_survives_a_rolling_upgrade_and_a_rollback() {
     if has_new_version {
         stop(&cluster, 3);
         cluster.node(3).start_as(previous());
-        let exit = cluster.node(3).exit(WITHIN);
+        let exit = cluster.node(3).exit(STEP_TIMEOUT);
         assert!(
             exit.is_some_and(|status| !status.success()),
             "an old binary runs: {exit:?}"
@@ -172,7 +172,7 @@ fn each_version_installs_the_snapshot_of_the_other() {
             let leader = cluster.leader();
             let client = cluster.client(leader);
             let missed = client.get("/v1/cluster").number("appliedIndex") + 10;
-            until("the leader has a snapshot", WITHIN, || {
+            until("the leader has a snapshot", STEP_TIMEOUT, || {
                 client.settle();
                 cluster
                     .node(leader)
@@ -181,7 +181,7 @@ fn each_version_installs_the_snapshot_of_the_other() {
             });
             let node = cluster.node(follower);
             node.start_as(binary);
-            until("the follower installs the snapshot", WITHIN, || {
+            until("the follower installs the snapshot", STEP_TIMEOUT, || {
                 node.snapshot("installed")
                     .filter(|(index, _)| *index > missed)
             });
@@ -210,5 +210,9 @@ fn the_leader_raises_the_cluster_version() {
         new.env("EVERMIND_AUTO_UPGRADE_AFTER", "1s");
         restart_as(&cluster, id, new);
     }
-    until("the leader raises the cluster version", WITHIN, is_raised);
+    until(
+        "the leader raises the cluster version",
+        STEP_TIMEOUT,
+        is_raised,
+    );
 }

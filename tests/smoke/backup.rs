@@ -13,7 +13,7 @@ use crate::harness::command::run;
 use crate::harness::restore::{admin, assert_owner, command, give_away, last_event, node, start};
 use crate::permit::Permit;
 
-const ENDS_WITHIN: Duration = Duration::from_mins(1);
+const EXIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[test]
 fn a_backup_goes_through_pipes_and_its_restore_is_reported() {
@@ -25,10 +25,10 @@ fn a_backup_goes_through_pipes_and_its_restore_is_reported() {
     symlink("/dev/stdout", &link).unwrap();
     let mut to_link = admin(&cluster, "backup save", &cluster.urls());
     to_link.arg(&link);
-    run(to_link, ENDS_WITHIN).failed(2, "not a regular file");
+    run(to_link, EXIT_TIMEOUT).failed(2, "not a regular file");
     assert!(link.is_symlink());
-    run(command("backup verify /no/such.backup"), ENDS_WITHIN).failed(1, "check the path");
-    run(command("backup verify /bin/sh"), ENDS_WITHIN).failed(1, "not compressed");
+    run(command("backup verify /no/such.backup"), EXIT_TIMEOUT).failed(1, "check the path");
+    run(command("backup verify /bin/sh"), EXIT_TIMEOUT).failed(1, "not compressed");
 
     let mut to_stdout = admin(&cluster, "backup save -", &cluster.urls());
     let saved = to_stdout.current_dir(cluster.dir()).output().unwrap();
@@ -76,7 +76,7 @@ fn a_backup_goes_through_pipes_and_its_restore_is_reported() {
             .env("EVERMIND_BASE_URL", &urls)
             .env("EVERMIND_API_KEY", &cluster.api_key)
             .env("EVERMIND_ADMIN_TOKEN", &cluster.admin_token);
-        let ended = run(command, ENDS_WITHIN);
+        let ended = run(command, EXIT_TIMEOUT);
         assert_eq!(ended.status.code(), Some(code), "{ended:?}");
         assert!(
             (ended.stdout + &ended.stderr).contains("different clusters"),
@@ -88,5 +88,5 @@ fn a_backup_goes_through_pipes_and_its_restore_is_reported() {
         "cluster transfer-leader",
         &format!("http://{}", new.http),
     );
-    run(alone, ENDS_WITHIN).failed(1, "there is no other voter");
+    run(alone, EXIT_TIMEOUT).failed(1, "there is no other voter");
 }

@@ -10,7 +10,7 @@ use crate::harness::lock_command::{lines_of, lock, lock_run};
 use crate::harness::scripted_node::{Node, renews_often};
 use crate::permit::Permit;
 
-const ENDS_WITHIN: Duration = Duration::from_secs(40);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 /// The documented codes of `evermind lock --help`.
 const NOT_HELD: i32 = 3;
 const LOST: i32 = 76;
@@ -20,7 +20,7 @@ const REFUSED: i32 = 77;
 fn a_shell_can_acquire_extend_show_and_release() {
     let _permit = Permit::acquire();
     let cluster = TestCluster::start();
-    let run_lock = |arguments: &[&str]| run(lock(&cluster, arguments), ENDS_WITHIN);
+    let run_lock = |arguments: &[&str]| run(lock(&cluster, arguments), EXIT_TIMEOUT);
     let json = |arguments: &[&str]| -> Value {
         let ended = run_lock(arguments);
         assert!(ended.status.success(), "{ended:?}");
@@ -51,7 +51,7 @@ fn a_shell_can_acquire_extend_show_and_release() {
         "EVERMIND_API_KEY",
         "evk_0000000000000000000000000000000000000000",
     );
-    let ended = run(stranger, ENDS_WITHIN);
+    let ended = run(stranger, EXIT_TIMEOUT);
     assert_eq!(ended.status.code(), Some(REFUSED), "{ended:?}");
 }
 
@@ -69,7 +69,7 @@ fn commands_under_one_lock_never_overlap() {
         .map(|_| Running::start(lock_run(&cluster, "job", &flags, &script)))
         .collect();
     for contender in contenders {
-        let ended = contender.end(ENDS_WITHIN);
+        let ended = contender.end(EXIT_TIMEOUT);
         assert!(ended.status.success(), "{ended:?}");
     }
     let diary = lines_of(&file, 16);

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::harness::dev::{Dev, READY_WITHIN};
+use crate::harness::dev::{Dev, READY_TIMEOUT};
 use crate::harness::http::Request;
 use crate::harness::ports::{DEV_REDIS_OFFSET, Ports};
 use crate::harness::process::build_warning;
@@ -52,7 +52,7 @@ fn the_json_output_has_everything_to_use_the_cluster() {
     let redis = SocketAddr::from(([127, 0, 0, 1], port(1) + DEV_REDIS_OFFSET));
     let url = format!("redis://default:{}@{redis}", dev.api_key());
     assert_eq!(dev.output["redisUrl"], url);
-    let mut redis = Connection::log_in(redis, &dev.api_key(), READY_WITHIN).unwrap();
+    let mut redis = Connection::log_in(redis, &dev.api_key(), READY_TIMEOUT).unwrap();
     assert_eq!(redis.call("SET r v NX PX 10000"), Reply::ok());
     // The cluster is ready when the line is printed, so there are no retries here.
     assert_eq!(dev.create_key(&dev.secret("licenceKey")), 200);

@@ -9,7 +9,7 @@ use crate::harness::waiter::Waiter;
 use crate::harness::{TestCluster, until};
 use crate::permit::Permit;
 
-const WITHIN: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 const LEASE_MS: u64 = 600_000;
 
 #[test]
@@ -99,7 +99,7 @@ fn reads_show_the_owner_but_not_the_value(cluster: &TestCluster) {
     assert!(!refusal.to_string().contains("sesame"), "{refusal}");
 
     let assert_shown = |path: &str, text: &str| {
-        let shown = until(&format!("{path} shows {text}"), WITHIN, || {
+        let shown = until(&format!("{path} shows {text}"), STEP_TIMEOUT, || {
             Some(native.get(path).to_string()).filter(|shown| shown.contains(text))
         });
         assert!(shown.contains(r#""owner":"billing-7""#), "{shown}");

@@ -9,7 +9,7 @@ use crate::harness::redis::{Connection, Reply, assert_error};
 use crate::harness::{TestCluster, until};
 use crate::permit::Permit;
 
-const WITHIN: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn scripts_and_wake_ups_reach_the_other_nodes() {
@@ -208,7 +208,7 @@ fn scripts_are_shared_within_a_tenant(cluster: &TestCluster, other_key: &str) {
     // A node waits only briefly for its peers, which a busy machine can delay.
     let await_reply = |command: &str, expected: i64| {
         let is_found = || cluster.redis(leader).call(command) == Reply::Integer(expected);
-        until(command, WITHIN, || is_found().then_some(()));
+        until(command, STEP_TIMEOUT, || is_found().then_some(()));
     };
     let mut redis = cluster.redis(follower);
     let evaluated = redis.try_call(&["EVAL", "return 1", "0"]).unwrap();

@@ -13,7 +13,7 @@ use crate::harness::load::StopAtEnd;
 use crate::harness::{TestCluster, until};
 use crate::permit::Permit;
 
-const EXIT_WITHIN: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 struct Seen {
@@ -114,7 +114,7 @@ fn applications_do_not_notice_a_rolling_restart() {
             until("the clients work", Duration::from_secs(20), || {
                 (seen.cycles.load(Ordering::Relaxed) > cycles + 20).then_some(())
             });
-            let status = cluster.terminate(id, EXIT_WITHIN);
+            let status = cluster.terminate(id, EXIT_TIMEOUT);
             assert!(status.is_some_and(|status| status.success()), "node {id}");
             cluster.restart(id);
         }

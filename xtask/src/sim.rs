@@ -22,7 +22,7 @@ const FLAGS: &str =
     r#"--cfg tokio_unstable --cfg evermind_mutants --cfg getrandom_backend="linux_getrandom""#;
 
 /// Every n-th seed is run twice, and both runs must be equal.
-const TWICE_EVERY: u64 = 10;
+const RERUN_SEED_INTERVAL: u64 = 10;
 
 /// Seeds for one worker process.
 const BATCH: u64 = 10;
@@ -128,7 +128,7 @@ impl Sim {
                 self.seeds
             },
             each: BATCH,
-            twice_every: TWICE_EVERY,
+            twice_every: RERUN_SEED_INTERVAL,
             regions: self.regions,
             until,
         };

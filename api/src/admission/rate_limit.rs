@@ -20,7 +20,7 @@ use crate::contract::problem::{Problem, RateLimited};
 const ADDRESSES_MAX: usize = 10_000;
 
 /// The minimum interval between two sweeps that drop idle (fully refilled) token buckets.
-const SWEEP_EVERY: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Rate<K: Hash + Eq + Clone> {
     per_second: NonZeroU32,
@@ -49,7 +49,7 @@ impl<K: Hash + Eq + Clone> Rate<K> {
         }
         let now = Instant::now();
         let mut swept_at = self.swept_at.lock();
-        if now.duration_since(*swept_at) >= SWEEP_EVERY {
+        if now.duration_since(*swept_at) >= SWEEP_INTERVAL {
             *swept_at = now;
             self.buckets.retain_recent();
         }

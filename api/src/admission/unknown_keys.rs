@@ -15,7 +15,7 @@ const UNKNOWN_FOR: Duration = Duration::from_secs(1);
 const UNKNOWN_MAX: usize = 10_000;
 
 /// The minimum interval between two sweeps for expired entries.
-const SWEEP_EVERY: Duration = Duration::from_millis(100);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The hashes of keys that a recent linearizable read did not find.
 #[derive(Default)]
@@ -37,7 +37,7 @@ impl UnknownKeys {
     pub(crate) fn insert(&self, hash: KeyHash) {
         let mut entries = self.0.lock();
         let now = Instant::now();
-        let is_swept = entries.swept_at.is_some_and(|at| now < at + SWEEP_EVERY);
+        let is_swept = entries.swept_at.is_some_and(|at| now < at + SWEEP_INTERVAL);
         if entries.until.len() >= UNKNOWN_MAX && !is_swept {
             entries.swept_at = Some(now);
             entries.until.retain(|_, until| now < *until);

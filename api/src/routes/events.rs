@@ -43,10 +43,10 @@ use crate::request::state::AppState;
 
 /// The interval between `progress` events on an idle stream. Proxies often close connections that
 /// are idle for a minute.
-const PROGRESS_EVERY: Duration = Duration::from_secs(15);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 /// The interval at which an event stream checks that the node is ready, and that the client's
 /// cursor is not about to drop out of the event buffer.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A stream is closed when its node has had no leader for this long, which is longer than an
 /// election takes.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
@@ -216,7 +216,7 @@ async fn answer<B: Backend>(
         snapshot: locks,
         marked: None,
         led: Instant::now(),
-        check_at: Instant::now() + CHECK_EVERY,
+        check_at: Instant::now() + CHECK_INTERVAL,
         has_ended: false,
     };
     if let Some(wait) = feed.query.wait {
@@ -297,10 +297,10 @@ impl<B: Backend> Feed<B> {
             let is_last = tokio::select! {
                 biased;
                 () = state.streams_end.wait() => true,
-                // Even with `wait=0`, scan the buffered events for up to `CHECK_EVERY`.
-                () = self.subscription.changed() => Instant::now() >= until + CHECK_EVERY,
+                // Even with `wait=0`, scan the buffered events for up to `CHECK_INTERVAL`.
+                () = self.subscription.changed() => Instant::now() >= until + CHECK_INTERVAL,
                 () = sleep_until(until.min(self.check_at)) => {
-                    self.check_at = Instant::now() + CHECK_EVERY;
+                    self.check_at = Instant::now() + CHECK_INTERVAL;
                     Instant::now() >= until || self.subscription.is_outrun(self.known) || self.is_leaderless()
                 }
             };
@@ -365,9 +365,9 @@ impl<B: Backend> Feed<B> {
                 () = state.streams_end.wait() => (self.has_ended, is_progress_due) = (true, true),
                 () = ready(()), if is_progress_due => {}
                 () = sleep_until(self.check_at) => {
-                    self.check_at = Instant::now() + CHECK_EVERY;
+                    self.check_at = Instant::now() + CHECK_INTERVAL;
                     self.has_ended = self.is_leaderless();
-                    let is_quiet = self.marked.is_none_or(|marked| marked.elapsed() >= PROGRESS_EVERY);
+                    let is_quiet = self.marked.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL);
                     is_progress_due = is_quiet || self.has_ended || self.subscription.is_outrun(self.known);
                 }
                 () = self.subscription.changed() => {}

@@ -36,7 +36,7 @@ use crate::routes::audit::RequestId;
 use crate::routes::bypass::LockRoutes;
 use crate::routes::fallback::{method_not_allowed, not_found};
 use crate::routes::{Routes, routes};
-use crate::tokens::FOLLOW_RULES_EVERY;
+use crate::tokens::FOLLOW_RULES_INTERVAL;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
@@ -65,7 +65,7 @@ async fn follow_rules<B: Backend>(state: Weak<AppState<B>>) {
     while let Some(state) = state.upgrade() {
         state.tokens.follow_rules(&state.backend);
         drop(state);
-        tokio::time::sleep(FOLLOW_RULES_EVERY).await;
+        tokio::time::sleep(FOLLOW_RULES_INTERVAL).await;
     }
 }
 

@@ -9,10 +9,10 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::discovery;
-use super::key_set::{FETCH_EVERY, KeySet};
+use super::key_set::{FETCH_INTERVAL, KeySet};
 use super::saved_keys::{KeyFile, SavedKeys};
 
-const RETRY_EVERY: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The shortest pause between two fetches. It bounds the requests that forged tokens can cause.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(2);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
@@ -112,7 +112,11 @@ async fn fetch(
             _ => {}
         }
         let has_failed = result.is_err();
-        let pause = if has_failed { RETRY_EVERY } else { FETCH_EVERY };
+        let pause = if has_failed {
+            RETRY_INTERVAL
+        } else {
+            FETCH_INTERVAL
+        };
         last.send_modify(|last| {
             last.began = began;
             last.has_failed = has_failed;

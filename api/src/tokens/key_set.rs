@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The interval between fetches, and so the time for which a withdrawn key may still be accepted.
-pub(super) const FETCH_EVERY: Duration = Duration::from_mins(5);
+pub(super) const FETCH_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The most keys that are kept of one set.
 const KEYS_MAX: usize = 128;

@@ -19,7 +19,7 @@ use serde_json::json;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::key_set::{FETCH_EVERY, KeySet};
+use super::key_set::{FETCH_INTERVAL, KeySet};
 use crate::contract::secrets::hash;
 
 /// The greatest age of keys that are taken from a file. The issuer may have withdrawn them since.
@@ -105,7 +105,7 @@ impl KeyFile {
     pub(super) async fn save(&mut self, keys: Arc<KeySet>) {
         if let Some((at, saved)) = &self.last
             && *saved == keys
-            && at.elapsed() < FETCH_EVERY
+            && at.elapsed() < FETCH_INTERVAL
         {
             return;
         }

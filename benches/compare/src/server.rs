@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 const PORTS: std::ops::Range<u16> = 30_000..32_700;
 /// Maximum time until a server answers.
 const READY_MAX: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The length of the log excerpt in an error message.
 const LOG_TAIL_BYTES: usize = 2000;
 
@@ -183,7 +183,7 @@ pub(crate) async fn until<T>(
             let log = servers.first().map(Server::log_tail).unwrap_or_default();
             return Err(trouble.context(format!("{what}: not within {READY_MAX:?}\n{log}")));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -21,7 +21,7 @@ pub const RECORDS_MAX: usize = 1_024;
 /// priority.
 pub const ARRIVALS_OF_MAX: usize = 64;
 /// Minimum number of acquires between two searches for a lock whose statistics can be evicted.
-const SEARCH_EVERY: u32 = 64;
+const SEARCH_INTERVAL_ACQUIRES: u32 = 64;
 
 #[derive(Debug, Clone, Copy)]
 struct Usage {
@@ -126,7 +126,7 @@ impl LockStatistics {
         };
         let record = || LockRecord::new(event.resource.clone(), event.at_ms);
         let slot = if is_full {
-            self.until_search = SEARCH_EVERY;
+            self.until_search = SEARCH_INTERVAL_ACQUIRES;
             let slot = self.victim(usage)?;
             let old = std::mem::replace(&mut self.uses[slot], usage);
             self.slots.remove(&old.lock);
@@ -176,7 +176,7 @@ impl LockStatistics {
             let contention = self.records[slot].contention(now_ms);
             // A search costs as much as counting a few events, so search only after 64, 128, 256…
             // waits.
-            if contention < SEARCH_EVERY || !contention.is_power_of_two() {
+            if contention < SEARCH_INTERVAL_ACQUIRES || !contention.is_power_of_two() {
                 return;
             }
             let all = self.with_arrivals.iter().enumerate();

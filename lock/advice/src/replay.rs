@@ -34,7 +34,7 @@ pub struct Job {
     /// Time for which the client needs the lock, in ms.
     pub work_ms: u64,
     /// Time in ms after which a waiting client disconnects; 0 if the client never waits.
-    pub patience_ms: u64,
+    pub wait_max_ms: u64,
     /// True if the client keeps extending its lease while it works.
     pub extends: bool,
     /// Maximum number of retries after refusals.
@@ -109,7 +109,7 @@ pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
         Job {
             at_ms: arrival.at_ms,
             work_ms: if has_failed { NEVER_MS } else { work_ms },
-            patience_ms: if arrival.has_polled {
+            wait_max_ms: if arrival.has_polled {
                 0
             } else if gave_up {
                 arrival.lasted_ms
@@ -215,7 +215,7 @@ impl Run<'_> {
             caller: KeyId(1),
             claim: Claim::exclusive(Key::new("k").expect("`k` is a valid key"), lease_ms),
             holder: holder(number),
-            window_ms: if job.patience_ms == 0 {
+            window_ms: if job.wait_max_ms == 0 {
                 0
             } else {
                 self.asked.window_ms.into()
@@ -227,9 +227,9 @@ impl Run<'_> {
         match self.apply(Action::Acquire(acquire)) {
             Outcome::Queued => {
                 self.waiting.insert(self.sequence, number);
-                if job.patience_ms < NEVER_MS {
+                if job.wait_max_ms < NEVER_MS {
                     self.timers.push(Reverse((
-                        self.now_ms + job.patience_ms,
+                        self.now_ms + job.wait_max_ms,
                         number,
                         Step::GiveUp(self.sequence),
                     )));

@@ -230,7 +230,7 @@ pub struct ApiKey {
     pub(crate) id: KeyId,
     pub(crate) licence: LicenceId,
     pub(crate) created_ms: u64,
-    /// The last use in ms since 1970, accurate to [`crate::limits::LAST_USE_EVERY_MS`].
+    /// The last use in ms since 1970, accurate to [`crate::limits::LAST_USE_INTERVAL_MS`].
     pub(crate) used_ms: Option<u64>,
 }
 

@@ -163,7 +163,7 @@ pub const PAST_PERIODS_MAX: usize = 24;
 /// The highest quota: 2^53 - 1, the largest exact integer in JavaScript.
 pub const ALLOWANCE_MAX: u64 = (1 << 53) - 1;
 /// Minimum interval between updates of an API key's last use, in ms.
-pub const LAST_USE_EVERY_MS: u64 = 60_000;
+pub const LAST_USE_INTERVAL_MS: u64 = 60_000;
 /// Maximum events in the audit log. At the limit, a new event evicts the oldest.
 pub const AUDIT_EVENTS_MAX: usize = 65_536;
 /// Maximum bytes in each text field of an audit event.

@@ -8,8 +8,8 @@ use crate::key_set::KeySet;
 use crate::key_terms::{KeyTerms, Permission, Permissions};
 use crate::licence::{ApiKey, ApiKeyView, FoundKey, FoundLicence, Licence, LicenceView};
 use crate::limits::{
-    API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, LAST_USE_EVERY_MS, LICENCES_MAX, REQUEST_RECORDS_MIN,
-    REQUEST_RECORDS_PER_ATTEMPT,
+    API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, LAST_USE_INTERVAL_MS, LICENCES_MAX,
+    REQUEST_RECORDS_MIN, REQUEST_RECORDS_PER_ATTEMPT,
 };
 use crate::metering::Bill;
 use crate::names::{Key, TenantId};
@@ -180,7 +180,7 @@ impl Accounts {
     ) -> Result<Caller, Refusal> {
         let (caller, used_ms) = self.authenticate(key, permission, lock, wall_ms)?;
         // Recorded rarely: each change is a record for the next checkpoint.
-        if used_ms.is_none_or(|ms| wall_ms.abs_diff(ms) >= LAST_USE_EVERY_MS)
+        if used_ms.is_none_or(|ms| wall_ms.abs_diff(ms) >= LAST_USE_INTERVAL_MS)
             && let Some(known) = self.index.keys.get_mut(&key)
         {
             known.used_ms = Some(wall_ms);

@@ -36,10 +36,10 @@ use super::writes::write_limits::{WriteLimits, forcing_tenant};
 use crate::api::{Consistency, MemberState, NodeError};
 use crate::peer::PeerClient;
 
-const DETACH_MAX: Duration = Duration::from_secs(1);
+const DETACH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time that an action waits for the first entries of a new cluster.
-const INITIALIZED_WITHIN: Duration = Duration::from_secs(5);
+const INITIALIZATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle to a running Raft node. Cheap to clone.
 #[derive(Clone)]
@@ -88,7 +88,10 @@ impl Node {
         let is_initialized = || state.replica.is_initialized();
         if !is_initialized() {
             let mut applied = state.replica.applied.subscribe();
-            let initialized = timeout(INITIALIZED_WITHIN, applied.wait_for(|_| is_initialized()));
+            let initialized = timeout(
+                INITIALIZATION_TIMEOUT,
+                applied.wait_for(|_| is_initialized()),
+            );
             if initialized.await.is_err() {
                 return Err(NodeError::no_leader());
             }
@@ -254,6 +257,6 @@ impl Node {
             incarnation: state.replica.incarnation,
         };
         // Ordered after everything that this node has sent, including its last client disconnects.
-        let _ = timeout(DETACH_MAX, state.writer.decide(action)).await;
+        let _ = timeout(DETACH_TIMEOUT, state.writer.decide(action)).await;
     }
 }

@@ -52,12 +52,12 @@ pub(crate) struct Handler {
 }
 
 /// Maximum wait for this node's history to reach the entry that a peer asks for.
-const HISTORY_WITHIN: Duration = Duration::from_secs(1);
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Handler {
     /// Returns the coverage of this node's history, once it has reached `log_index`.
     async fn history_at(&self, log_index: u64) -> Result<Coverage, HandlerError> {
-        let reached = timeout(HISTORY_WITHIN, async {
+        let reached = timeout(HISTORY_TIMEOUT, async {
             let mut applied = self.state.replica.applied.subscribe();
             let _ = applied.wait_for(|applied| *applied >= log_index).await;
             self.state.history.caught_up().await

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use self::error::BootstrapError;
 use crate::log_throttle::LogThrottle;
 
-const BOOTSTRAP_WITHIN: Duration = Duration::from_secs(30);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of different reasons that are logged in one minute.
 const REASONS_LOGGED_MAX: usize = 8;
@@ -120,7 +120,7 @@ impl Waiting {
                 Ok(error) = failure => Some(error),
             }
         };
-        let error = timeout(BOOTSTRAP_WITHIN, error).await.ok().flatten();
+        let error = timeout(BOOTSTRAP_TIMEOUT, error).await.ok().flatten();
         self.cluster().ok_or(error.unwrap_or(BootstrapError::Busy))
     }
 

@@ -21,7 +21,7 @@ import (
 )
 
 // A time limit that a busy machine meets.
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
 // A lease that no test outlasts.
 var long = evermind.WithLease(time.Hour)
@@ -54,7 +54,7 @@ func TestMain(m *testing.M) {
 func connect(t testing.TB, changes ...func(*evermind.Config)) *evermind.Client {
 	config := server.Config
 	config.Prefix = transport.RandomID() + "/"
-	config.Timeout = patience
+	config.Timeout = testTimeout
 	for _, change := range changes {
 		change(&config)
 	}
@@ -97,7 +97,7 @@ func expect(t *testing.T, err, target error) {
 
 func eventually(t *testing.T, description string, holds func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !holds(); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); !holds(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("timed out until %s", description)
 		}

@@ -53,7 +53,7 @@ func TestGoroutinesExcludeEachOtherWhileANodeIsKilled(t *testing.T) {
 	cluster := evermindtest.Start(t, "--nodes", "3")
 	// Most clients start at the node that is killed.
 	config := cluster.Config
-	config.Timeout = patience
+	config.Timeout = testTimeout
 	config.Endpoints = append(config.Endpoints, config.Endpoints[0], config.Endpoints[0], config.Endpoints[0])
 	var holders, count, token atomic.Int64
 	increment := func(_ context.Context, lock *evermind.Lock) error {

@@ -16,7 +16,7 @@ func doNothing(context.Context, *evermind.Lock) error { return nil }
 func TestTryOfAnyKeyOutlastsItsOwnAcceptedRelease(t *testing.T) {
 	t.Parallel()
 	var acquires atomic.Int64
-	refused, refuse := context.WithTimeout(ctx, patience)
+	refused, refuse := context.WithTimeout(ctx, testTimeout)
 	defer refuse()
 	client := connect(t, through(t, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 		switch {

@@ -136,7 +136,7 @@ func TestWatcherResumesWithTheNextToken(t *testing.T) {
 	client := connect(t, counting(&calls), admitting(t, func(r *http.Request) bool {
 		return r.URL.Query().Get("wait") != "3000" || bearer(r) != "1" && bearer(r) != "2"
 	}))
-	limited, cancel := context.WithTimeout(ctx, patience)
+	limited, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 	for event, err := range client.Watch(limited, evermind.WatchOptions{Key: "k", Snapshot: true}) {
 		expect(t, err, nil)

@@ -21,7 +21,7 @@ func TestWaitOutlastsAPartThatTimesOut(t *testing.T) {
 	holder := must(client.Acquire(ctx, "k", long))
 	events := client.Watch(ctx, evermind.WatchOptions{Key: "k", Snapshot: true})
 	direct := must(transport.New(transport.Config{
-		Endpoints: server.Config.Endpoints, APIKey: reload.Constant(server.Config.APIKey), Timeout: patience,
+		Endpoints: server.Config.Endpoints, APIKey: reload.Constant(server.Config.APIKey), Timeout: testTimeout,
 	}))
 	defer direct.Close()
 	var result <-chan error

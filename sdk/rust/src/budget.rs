@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 const TOKENS_MAX: f64 = 100.0;
 const TOKENS_PER_SUCCESS: f64 = 0.1;
 /// The time in which the bucket gains one token, so that it recovers without traffic.
-const REFILL_EVERY: Duration = Duration::from_millis(100);
+const REFILL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Budget {
     /// The tokens, and the time of the last refill.
@@ -32,13 +32,13 @@ impl Budget {
     pub(crate) async fn spend(&self) {
         let _turn = self.turn.lock().await;
         while !self.try_spend(Instant::now()) {
-            tokio::time::sleep(REFILL_EVERY).await;
+            tokio::time::sleep(REFILL_INTERVAL).await;
         }
     }
 
     fn try_spend(&self, now: Instant) -> bool {
         let (tokens, refilled) = &mut *self.bucket.lock();
-        let gained = (now - *refilled).div_duration_f64(REFILL_EVERY);
+        let gained = (now - *refilled).div_duration_f64(REFILL_INTERVAL);
         *tokens = TOKENS_MAX.min(*tokens + gained);
         *refilled = now;
         let has_token = *tokens >= 1.0;

@@ -30,7 +30,7 @@ const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(400);
 /// The shortest hedge delay of a renewal.
 const HEDGE_RENEWAL_MIN: Duration = Duration::from_millis(250);
 /// When its node is busy, the client switches to the next endpoint at most once in this interval.
-const MOVE_EVERY: Duration = Duration::from_mins(1);
+const MOVE_INTERVAL: Duration = Duration::from_mins(1);
 
 const WAIT_SLOTS_MAX: usize = 1_000;
 /// The assumed limit on open files if the real limit is unknown.
@@ -148,7 +148,7 @@ impl NodePool {
     /// Returns `true` if the client has left a busy node, and could not leave it again yet.
     pub(crate) fn has_just_moved_on(&self) -> bool {
         let moved = self.shared.moved.lock();
-        moved.is_some_and(|at| at.elapsed() < MOVE_EVERY)
+        moved.is_some_and(|at| at.elapsed() < MOVE_INTERVAL)
     }
 
     /// Makes later calls start at this node, because it answered.
@@ -162,7 +162,7 @@ impl NodePool {
     /// prefers a region.
     pub(crate) fn move_on(&self) {
         let mut moved = self.shared.moved.lock();
-        if !self.prober.has_region() && moved.is_none_or(|at| at.elapsed() >= MOVE_EVERY) {
+        if !self.prober.has_region() && moved.is_none_or(|at| at.elapsed() >= MOVE_INTERVAL) {
             *moved = Some(Instant::now());
             self.route.advance();
         }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use crate::error::Error;
 
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type Load<T> = Box<dyn Fn() -> Option<T> + Send + Sync>;
 
@@ -61,7 +61,7 @@ impl<T: Clone + 'static> Reloaded<T> {
 
     /// Returns the value. Checks its source at most once a second.
     pub(crate) fn get(&self) -> T {
-        self.not_older_than(CHECK_EVERY)
+        self.not_older_than(CHECK_INTERVAL)
     }
 
     /// Checks the source now.

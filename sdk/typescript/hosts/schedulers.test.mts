@@ -60,9 +60,9 @@ test('node-cron releases the lock of a run that crashes, or is stopped during it
   onTestFinished(async () => void (await Promise.allSettled([background.destroy(), delayed.destroy()])));
 
   const sorted = (key: string) => async () => (await outcomes(cluster, key)).sort();
-  const patience = { timeout: 60_000, interval: 500 };
+  const polling = { timeout: 60_000, interval: 500 };
   await expect
-    .poll(sorted('background'), patience)
+    .poll(sorted('background'), polling)
     .toEqual(['failure Error', 'failure RangeError', 'success']);
-  await expect.poll(sorted('delayed'), patience).toEqual(['failure']);
+  await expect.poll(sorted('delayed'), polling).toEqual(['failure']);
 });

@@ -13,7 +13,7 @@ use evermind_storage::state_machine::{BackupFile, SnapshotError};
 pub(super) const UNFINISHED: &str = ".unfinished";
 
 /// Sync interval in bytes. One large sync at the end would stall Raft log writes on the same disk.
-const SYNC_EVERY_BYTES: usize = 2 << 20;
+const SYNC_INTERVAL_BYTES: usize = 2 << 20;
 
 /// A temporary file that is renamed to its final path when complete, or deleted on drop.
 pub(super) struct NewFile {
@@ -61,7 +61,7 @@ impl NewFile {
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         let mut written = self.file.write_all(bytes);
         self.unsynced_bytes += bytes.len();
-        if self.unsynced_bytes >= SYNC_EVERY_BYTES {
+        if self.unsynced_bytes >= SYNC_INTERVAL_BYTES {
             self.unsynced_bytes = 0;
             written = written.and_then(|()| self.file.sync_data());
         }

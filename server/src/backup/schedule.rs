@@ -20,9 +20,9 @@ use super::retention::Retention;
 use super::{bucket, child};
 use crate::at_least::AtLeast;
 
-const EVERY: Duration = Duration::from_hours(1);
+const DEFAULT_INTERVAL: Duration = Duration::from_hours(1);
 /// Keeps the addition of an interval to an `Instant` from overflowing.
-const EVERY_MAX: Duration = Duration::from_hours(24 * 3_650);
+const INTERVAL_MAX: Duration = Duration::from_hours(24 * 3_650);
 const KEEP: u32 = 48;
 /// Delay before the first backup. It is short, so that a misconfiguration shows up early.
 const FIRST_AFTER: Duration = Duration::from_mins(1);
@@ -59,14 +59,14 @@ impl Schedule {
         let keep = keep.unwrap_or(KEEP);
         Ok(Some(Self {
             dir,
-            every: every.map_or(EVERY, |every| every.0),
+            every: every.map_or(DEFAULT_INTERVAL, |every| every.0),
             keep: usize::try_from(keep).unwrap_or(usize::MAX),
         }))
     }
 
     /// Returns the time until the next attempt, after this many `failures` in a row.
     fn pause(&self, failures: u32) -> Duration {
-        let every = self.every.min(EVERY_MAX);
+        let every = self.every.min(INTERVAL_MAX);
         match failures.checked_sub(1) {
             Some(retries) => every.min(RETRY_AFTER * 2_u32.saturating_pow(retries)),
             None => every,

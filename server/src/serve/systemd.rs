@@ -13,12 +13,12 @@ use evermind_process::escape;
 use evermind_raft::node::Waiting;
 
 /// The first report waits as long, so that an unusable port or directory fails `systemctl start`.
-const REPORT_EVERY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reports a node that has not started yet as ready, with the reason for which it waits.
 pub(super) async fn report_waiting(waiting: &Waiting) -> Infallible {
     loop {
-        tokio::time::sleep(REPORT_EVERY).await;
+        tokio::time::sleep(REPORT_INTERVAL).await;
         ready(&waiting.reason());
     }
 }
@@ -37,7 +37,7 @@ fn notify(message: &str) {
     };
     let sent = UnixDatagram::unbound().and_then(|socket| {
         // The queue of systemd may be full for a moment while the machine boots.
-        socket.set_write_timeout(Some(REPORT_EVERY))?;
+        socket.set_write_timeout(Some(REPORT_INTERVAL))?;
         socket.send_to_addr(message.as_bytes(), &address(&name)?)
     });
     if let Err(error) = sent {

@@ -16,7 +16,7 @@ use super::source::Source;
 
 /// A certificate that expires within this time causes a daily warning.
 const WARN_BEFORE: Duration = Duration::from_hours(30 * 24);
-const WARN_EVERY: Duration = Duration::from_hours(24);
+const WARN_INTERVAL: Duration = Duration::from_hours(24);
 
 /// A node's TLS credentials, which are reloaded or renewed while it runs.
 #[derive(Debug)]
@@ -109,7 +109,7 @@ impl Credentials {
             gauges.set_certificate_expiry(first.expires);
             let left = first.expires.duration_since(SystemTime::now());
             let left = left.unwrap_or_default();
-            if left < WARN_BEFORE && warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
+            if left < WARN_BEFORE && warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
                 warned = Some(Instant::now());
                 tracing::warn!(
                     days = left.as_secs() / 86_400,

@@ -12,7 +12,7 @@ use super::loaded::{Loaded, load};
 const LIFETIME: Duration = Duration::from_hours(7 * 24);
 /// Interval for reloading the TLS files, which a certificate manager may replace at any time. A
 /// node that issues its own certificate checks its age as often, because the clock may jump.
-const CHECK_EVERY: Duration = Duration::from_mins(1);
+const CHECK_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The source of a node's certificate, key and trusted CAs.
 #[derive(Debug, Clone)]
@@ -41,7 +41,7 @@ impl Source {
 
     pub(super) fn check_interval(&self) -> Duration {
         match self {
-            Self::Files(_) => CHECK_EVERY,
+            Self::Files(_) => CHECK_INTERVAL,
             // Often, because the certificate is not valid yet after a clock was set back.
             Self::SelfIssued(own) => Duration::from_secs(5).min(own.lifetime / 10),
         }

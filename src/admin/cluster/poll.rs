@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::views::{self, View, query_all};
 use crate::cli::client_error::to_failure;
 
-const QUERY_EVERY: Duration = Duration::from_millis(250);
+const QUERY_INTERVAL: Duration = Duration::from_millis(250);
 /// A wait that ends sooner than this prints no progress.
 const QUIET: Duration = Duration::from_secs(1);
 const MESSAGES_MAX: usize = 100;
@@ -66,6 +66,6 @@ pub(super) async fn poll<T, E: AsRef<str>>(
             }
             outcome => return Ok(outcome),
         }
-        sleep(QUERY_EVERY).await;
+        sleep(QUERY_INTERVAL).await;
     }
 }

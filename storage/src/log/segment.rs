@@ -23,7 +23,7 @@ const SUFFIX: &str = ".log";
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 /// Bytes of zeros written between syncs while a new segment is preallocated. Frequent syncs keep a
 /// concurrent `fdatasync` of the log from waiting for the whole new file.
-const SYNC_EVERY_BYTES: u64 = 4 << 20;
+const SYNC_INTERVAL_BYTES: u64 = 4 << 20;
 
 #[derive(Clone)]
 pub(super) struct Segment {
@@ -69,7 +69,7 @@ pub(super) fn make_blank(
             let piece = &ZEROS[..left.min(ZEROS.len())];
             disk::write_all_at(&*file, piece, offset)?;
             offset += piece.len() as u64;
-            if offset % SYNC_EVERY_BYTES == 0 || offset == bytes {
+            if offset % SYNC_INTERVAL_BYTES == 0 || offset == bytes {
                 file.sync_data()?;
             }
         }

@@ -23,9 +23,9 @@ use crate::invariants;
 use crate::journal::{Journal, Log, matches};
 use crate::proxy::Proxy;
 use crate::scope::{Query, Scope};
-use crate::step::{Block, Call, Fault, Find, Http, Process, Simple, Step, WITHIN_MS};
+use crate::step::{Block, Call, Fault, Find, Http, Process, STEP_TIMEOUT_MS, Simple, Step};
 
-const POLL_EVERY: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// The client's `timeout` unless a case sets it, so that a busy machine fails no call.
 const TIMEOUT_MS: u32 = 30_000;
 
@@ -310,11 +310,12 @@ impl Run<'_> {
 
 /// Repeats `attempt` until it succeeds. Returns its last error after `within_ms`.
 fn retry<T>(within_ms: Option<f64>, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + Duration::from_secs_f64(within_ms.unwrap_or(WITHIN_MS) / 1e3);
+    let deadline =
+        Instant::now() + Duration::from_secs_f64(within_ms.unwrap_or(STEP_TIMEOUT_MS) / 1e3);
     loop {
         let is_last = Instant::now() >= deadline;
         match attempt() {
-            Err(_) if !is_last => thread::sleep(POLL_EVERY),
+            Err(_) if !is_last => thread::sleep(POLL_INTERVAL),
             result => return result,
         }
     }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, from_value};
 use crate::proxy::Rule;
 
 /// The default time limit of a step that waits, in ms.
-pub(crate) const WITHIN_MS: f64 = 20_000.0;
+pub(crate) const STEP_TIMEOUT_MS: f64 = 20_000.0;
 
 pub(crate) enum Step {
     Call(Call),

@@ -12,15 +12,15 @@ use crate::harness::http::{Connection, Request};
 use table::{BODY, Closed, Expect, acquire};
 
 /// `docs/reference/limits.md` allows 5 s for the head and 10 s for the body. The rest is for a busy machine.
-const HEADER_WITHIN: Duration = Duration::from_secs(5 + 4);
-const BODY_WITHIN: Duration = Duration::from_secs(10 + 4);
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5 + 4);
+const BODY_TIMEOUT: Duration = Duration::from_secs(10 + 4);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends bytes and returns the status of the response. If the response has to be the last one, a
 /// connection that stays open is an error.
 fn exchange(address: SocketAddr, bytes: &[u8], expected: Expect) -> Result<u16, Closed> {
     let mut connection = Connection::open(address).expect("the node listens");
-    let deadline = Instant::now() + ANSWER_WITHIN;
+    let deadline = Instant::now() + RESPONSE_TIMEOUT;
     // The server may respond and close the connection before it has read everything.
     let _ = connection.send(bytes);
     match connection.receive(deadline) {
@@ -63,22 +63,22 @@ fn slow_a_stalled_client_is_disconnected() {
     );
     let slow_body = format!("Host: a\r\nContent-Length: {}\r\n", BODY.len());
     let stalls = [
-        ("nothing after connecting", Vec::new(), HEADER_WITHIN),
-        ("half a request line", b"GET /liv".to_vec(), HEADER_WITHIN),
+        ("nothing after connecting", Vec::new(), HEADER_TIMEOUT),
+        ("half a request line", b"GET /liv".to_vec(), HEADER_TIMEOUT),
         (
             "half a header",
             b"GET /livez HTTP/1.1\r\nHost: a\r\nX-A".to_vec(),
-            HEADER_WITHIN,
+            HEADER_TIMEOUT,
         ),
         (
             "expect, then nothing",
             acquire(&cluster.api_key, &expecting, ""),
-            BODY_WITHIN,
+            BODY_TIMEOUT,
         ),
         (
             "half a body",
             acquire(&cluster.api_key, &slow_body, r#"{"key":"k","#),
-            BODY_WITHIN,
+            BODY_TIMEOUT,
         ),
     ];
     thread::scope(|scope| {
@@ -93,13 +93,13 @@ fn slow_a_stalled_client_is_disconnected() {
                 );
             });
         }
-        scope.spawn(|| drip(node.http, SLOW_HEAD, b'x', HEADER_WITHIN));
+        scope.spawn(|| drip(node.http, SLOW_HEAD, b'x', HEADER_TIMEOUT));
         let head = acquire(
             &cluster.api_key,
             "Host: a\r\nContent-Length: 60000\r\n",
             "{",
         );
-        scope.spawn(move || drip(node.http, &head, b' ', BODY_WITHIN));
+        scope.spawn(move || drip(node.http, &head, b' ', BODY_TIMEOUT));
     });
     assert_eq!(cluster.client(2).take("k", "u", 1000).status, 200);
 }
@@ -136,7 +136,7 @@ fn silent_connections_do_not_block_other_clients() {
             "another client waited {took:?}"
         );
     }
-    let deadline = Instant::now() + HEADER_WITHIN;
+    let deadline = Instant::now() + HEADER_TIMEOUT;
     for mut silent in crowd {
         assert!(
             silent.closes_by(deadline),

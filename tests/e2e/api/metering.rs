@@ -16,7 +16,7 @@ use crate::harness::{TestCluster, until};
 const CLIENTS: u64 = 8;
 const KILLS: u64 = 10;
 /// The test fails if an operation takes longer, including retries.
-const ANSWERED_WITHIN: Duration = Duration::from_mins(1);
+const OPERATION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The sum of all responses.
 #[derive(Default)]
@@ -114,7 +114,7 @@ fn once(
     let request = Request::json(path, body)
         .bearer(api_key)
         .with("Idempotency-Key", name);
-    let give_up = Instant::now() + ANSWERED_WITHIN;
+    let give_up = Instant::now() + OPERATION_TIMEOUT;
     let mut trouble = String::new();
     for (tries, node) in (first..).map(|number| number % 3 + 1).enumerate() {
         if Instant::now() >= give_up {

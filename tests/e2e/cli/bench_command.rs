@@ -10,7 +10,7 @@ use crate::harness::command::{Ended, run};
 use crate::harness::ports::Ports;
 use crate::harness::process::{build_warning, evermind};
 
-const ENDS_WITHIN: Duration = Duration::from_mins(1);
+const EXIT_TIMEOUT: Duration = Duration::from_mins(1);
 /// A dozen cycles on a busy machine.
 const SHORT: &str = "500ms";
 /// The documented exit codes.
@@ -26,7 +26,7 @@ fn bench(urls: &str, api_key: &str, arguments: &[&str]) -> Ended {
         .args(arguments)
         .env("EVERMIND_BASE_URL", urls)
         .env("EVERMIND_API_KEY", api_key);
-    run(command, ENDS_WITHIN)
+    run(command, EXIT_TIMEOUT)
 }
 
 #[track_caller]

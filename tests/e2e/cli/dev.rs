@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::harness::client::Client;
 use crate::harness::command::{Ended, Running, run};
-use crate::harness::dev::{Dev, ENDS_WITHIN, READY_WITHIN, dev};
+use crate::harness::dev::{Dev, EXIT_TIMEOUT, READY_TIMEOUT, dev};
 use crate::harness::http::Request;
 use crate::harness::ports::{DEV_REDIS_OFFSET, Ports};
 use crate::harness::process::{evermind, has_ended};
@@ -38,23 +38,23 @@ fn slow_the_demo_has_a_queue_and_a_deadlock_and_outlasts_a_killed_node() {
     let dev = Dev::run(command);
     let read = |key: &str| dev.client(1).get(&format!("/v1/locks?key={key}")).json();
     for key in ["deploy/production", "accounts/alice", "accounts/bob"] {
-        until(&format!("{key} has a waiter"), READY_WITHIN, || {
+        until(&format!("{key} has a waiter"), READY_TIMEOUT, || {
             (read(key)["waiting"].as_u64() > Some(0)).then_some(())
         });
     }
     for (key, field) in [("staging/a", "anyOf"), ("deploy/payments", "freeze")] {
-        until(&format!("{key} has {field}"), READY_WITHIN, || {
+        until(&format!("{key} has {field}"), READY_TIMEOUT, || {
             read(key).get(field).map(drop)
         });
     }
-    let token = until("the partition is held", READY_WITHIN, || {
+    let token = until("the partition is held", READY_TIMEOUT, || {
         read("queue/partition-0")["fencingToken"].as_u64()
     });
     let path = format!("/admin/locks/default?key=queue/partition-0&fencingToken={token}&reason=r");
     let release = Request::new("DELETE", path).bearer(&dev.secret("adminToken"));
     assert_eq!(dev.client(1).send(&release).status, 200);
     kill_nine(dev.pids()[0]);
-    until("the partition is held again", READY_WITHIN, || {
+    until("the partition is held again", READY_TIMEOUT, || {
         (read("queue/partition-0")["fencingToken"].as_u64() > Some(token)).then_some(())
     });
     dev.stop();
@@ -110,7 +110,7 @@ fn the_printed_command_restarts_a_killed_node() {
     // The command depends neither on variables nor on the working directory.
     command.args(&words[1..]).env_clear().current_dir("/");
     let node = Running::start(command);
-    until("node 2 is ready again", READY_WITHIN, || {
+    until("node 2 is ready again", READY_TIMEOUT, || {
         let ready = dev.client(1).try_send(&Request::get("/readyz")).ok()?;
         (ready.status == 200).then_some(())
     });
@@ -127,7 +127,7 @@ fn the_nodes_stop_when_dev_is_killed() {
     assert!(!pids.iter().any(|pid| has_ended(*pid)));
     let data_dir = Path::new(dev.output["nodes"][0]["dataDir"].as_str().unwrap()).to_owned();
     dev.running.signal(Signal::SIGKILL);
-    until("every node is gone", ENDS_WITHIN, || {
+    until("every node is gone", EXIT_TIMEOUT, || {
         pids.iter().all(|pid| has_ended(*pid)).then_some(())
     });
     // A killed process cannot delete its temporary directory.
@@ -140,7 +140,7 @@ fn a_port_in_use_is_reported_with_a_hint() {
     for offset in [2, 13, 3 + DEV_REDIS_OFFSET] {
         let taken: SocketAddr = ([127, 0, 0, 1], ports.port(0) + offset).into();
         let _listener = TcpListener::bind(taken).unwrap();
-        let ended = run(dev(&ports, None), ENDS_WITHIN);
+        let ended = run(dev(&ports, None), EXIT_TIMEOUT);
         assert!(!ended.status.success(), "{ended:?}");
         assert!(
             ended.stderr.contains(&taken.port().to_string()),
@@ -190,7 +190,7 @@ fn slow_a_data_directory_can_be_reused() {
     third.stop();
 
     // The built-in licence is revoked now, so the API key of `dev` can never become valid.
-    let ended = run(dev(&ports, Some(&data_dir)), READY_WITHIN);
+    let ended = run(dev(&ports, Some(&data_dir)), READY_TIMEOUT);
     assert!(!ended.status.success(), "{ended:?}");
     assert!(
         ended.stderr.contains("lic_1") && ended.stderr.contains("hint: "),
@@ -213,7 +213,7 @@ pub(super) fn run_beside(runtime_dir: &Path, line: &str) -> Ended {
     let mut command = evermind();
     command.args(line.split(' '));
     command.env("XDG_RUNTIME_DIR", runtime_dir);
-    run(command, READY_WITHIN)
+    run(command, READY_TIMEOUT)
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn commands_find_a_running_dev_on_any_port() {
 
     // Another program may get its ports, so its credentials are no longer sent there.
     second.running.signal(Signal::SIGKILL);
-    second.running.exit(ENDS_WITHIN).expect("it was killed");
+    second.running.exit(EXIT_TIMEOUT).expect("it was killed");
     command(&in_second).failed(2, "no API key given");
     assert_eq!(command("lock show k --json").json()["fencingToken"], token);
     first.stop();
@@ -263,7 +263,7 @@ fn a_single_node_keeps_its_data_on_other_ports_and_another_host() {
     let client = second.client(0);
     assert_eq!(client.address.ip().to_string(), "127.0.0.2");
     assert_eq!(client.get("/v1/locks/k").token(), token);
-    until("the node advertises its new URL", READY_WITHIN, || {
+    until("the node advertises its new URL", READY_TIMEOUT, || {
         let status = client.get("/v1/cluster").json();
         (status["members"][0]["http"] == second.output["endpoints"][0]).then_some(())
     });

@@ -13,7 +13,7 @@ use crate::harness::command::{Ended, run};
 use crate::harness::process::{EVERMIND, evermind, stripped};
 use crate::harness::{TestCluster, until};
 
-const ENDS_WITHIN: Duration = Duration::from_secs(40);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 /// The documented codes of `evermind keys --help`.
 const USAGE: i32 = 2;
 const NO_SUCH: i32 = 3;
@@ -22,13 +22,13 @@ const REFUSED: i32 = 77;
 fn operator(cluster: &TestCluster, arguments: &[&str]) -> Ended {
     let mut command = asking(cluster, arguments);
     command.env("EVERMIND_ADMIN_TOKEN", &cluster.admin_token);
-    run(command, ENDS_WITHIN)
+    run(command, EXIT_TIMEOUT)
 }
 
 fn team(cluster: &TestCluster, licence_key: &str, arguments: &[&str]) -> Ended {
     let mut command = asking(cluster, arguments);
     command.env("EVERMIND_LICENCE_KEY", licence_key);
-    run(command, ENDS_WITHIN)
+    run(command, EXIT_TIMEOUT)
 }
 
 fn asking(cluster: &TestCluster, arguments: &[&str]) -> Command {
@@ -82,7 +82,7 @@ fn a_licence_is_issued_used_and_revoked() {
 
     let mut acquire = asking(&cluster, &["lock", "acquire", "job", "--lease", "60s"]);
     acquire.env("EVERMIND_API_KEY", &api_key);
-    output(&run(acquire, ENDS_WITHIN));
+    output(&run(acquire, EXIT_TIMEOUT));
     let shown = operator(&cluster, &["licences", "show", id, "--json"]).json();
     assert_eq!(shown["usage"]["used"], 1, "{shown}");
     assert_eq!(shown["usage"]["limit"], 1000, "{shown}");
@@ -112,7 +112,7 @@ fn a_licence_is_issued_used_and_revoked() {
         "EVERMIND_BASE_URL",
         format!("http://{}", cluster.addresses()[1]),
     );
-    output(&run(shell, ENDS_WITHIN));
+    output(&run(shell, EXIT_TIMEOUT));
     for id in [1, 2, 3] {
         let deleted = Client {
             api_key: api_key.clone(),
@@ -133,7 +133,7 @@ fn a_licence_is_issued_used_and_revoked() {
     assert!(revoked.contains(id), "{revoked}");
     let mut list = asking(&cluster, &["licences", "list", "--admin-token-file"]);
     list.arg(cluster.dir().join("admin-token"));
-    let listed = output(&run(list, ENDS_WITHIN));
+    let listed = output(&run(list, EXIT_TIMEOUT));
     assert!(listed.starts_with("ID "), "{listed}");
     let line = listed
         .lines()
@@ -150,7 +150,7 @@ fn a_licence_is_issued_used_and_revoked() {
             show.env("EVERMIND_API_KEY", again["apiKey"].as_str().expect("a key"));
             show
         },
-        ENDS_WITHIN,
+        EXIT_TIMEOUT,
     );
     ended.failed(REFUSED, "licence");
 }
@@ -166,7 +166,7 @@ fn a_licence_is_updated_and_its_keys_stay() {
     let acquire = |lock| {
         let mut acquire = asking(&cluster, &["lock", "acquire", lock, "--lease", "60s"]);
         acquire.env("EVERMIND_API_KEY", &api_key);
-        run(acquire, ENDS_WITHIN)
+        run(acquire, EXIT_TIMEOUT)
     };
     output(&acquire("one"));
     assert!(acquire("two").stderr.contains("quota"), "1 of 1 is used");
@@ -346,7 +346,7 @@ fn refused_requests_have_hints() {
     let stranger = "0123456789abcdef0123456789abcdef";
     let ended = run(
         asking(&cluster, &["licences", "list", "--admin-token", stranger]),
-        ENDS_WITHIN,
+        EXIT_TIMEOUT,
     );
     ended.failed(REFUSED, "admin token");
     let ended = operator(&cluster, &["licences", "show", "lic_9999"]);
@@ -376,7 +376,7 @@ fn a_node_does_not_start_with_a_weak_admin_token() {
     command.args(["serve", "--seeds", "127.0.0.1:1"]);
     command.arg("--data-dir").arg(dir.path().join("data"));
     command.arg("--admin-token-file").arg(&file);
-    let ended = run(command, ENDS_WITHIN);
+    let ended = run(command, EXIT_TIMEOUT);
     ended.failed(USAGE, "openssl rand -hex 32");
     assert!(!dir.path().join("data").exists(), "nothing was opened");
 }
@@ -412,7 +412,7 @@ fn a_limited_key_opens_its_own_locks_until_it_expires() {
     let soon = SystemTime::now() + Duration::from_secs(3);
     let soon = humantime::format_rfc3339_seconds(soon).to_string();
     for late in made(&["--expires", &soon]) {
-        until("the key has expired", ENDS_WITHIN, || {
+        until("the key has expired", EXIT_TIMEOUT, || {
             (late.acquire(&at_once("jobs/2")).status == 401).then_some(())
         });
         assert_eq!(late.get("/v1/locks").status, 401);

@@ -8,7 +8,7 @@ use crate::harness::lock_command::{lines_of, lock_run};
 use crate::harness::process::has_ended;
 use crate::harness::{TestCluster, until};
 
-const ENDS_WITHIN: Duration = Duration::from_secs(40);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 /// The documented codes of `evermind lock --help`.
 const NOT_ACQUIRED: i32 = 75;
 const LOST: i32 = 76;
@@ -29,7 +29,7 @@ fn the_command_gets_the_token_and_its_exit_code_is_returned() {
     assert_eq!(seen.status, 200, "held while the command runs: {seen}");
     assert_eq!(lines, [seen.token().to_string(), "job".to_owned()]);
     fs::write(cluster.dir().join("token.go"), "").unwrap();
-    let ended = running.end(ENDS_WITHIN);
+    let ended = running.end(EXIT_TIMEOUT);
     assert_eq!(ended.status.code(), Some(7), "{ended:?}");
     assert_eq!(
         cluster.client(1).get("/v1/locks/job").status,
@@ -58,12 +58,12 @@ fn a_command_continues_during_a_failover() {
         assert_eq!(lock["fencingToken"].as_u64()?, token);
         Some(lock["heldFor"].as_u64()? + lock["expiresIn"].as_u64()?)
     };
-    let before_ms = until("the new leader has the lock", ENDS_WITHIN, term_ms);
-    until("the new leader has extended the lock", ENDS_WITHIN, || {
+    let before_ms = until("the new leader has the lock", EXIT_TIMEOUT, term_ms);
+    until("the new leader has extended the lock", EXIT_TIMEOUT, || {
         term_ms().filter(|ms| *ms > before_ms + 5_000)
     });
     fs::remove_file(&file).unwrap();
-    let ended = running.end(ENDS_WITHIN);
+    let ended = running.end(EXIT_TIMEOUT);
     assert_eq!(ended.status.code(), Some(5), "{ended:?}");
 }
 
@@ -89,7 +89,7 @@ fn the_command_and_its_children_are_killed_before_the_lease_expires() {
         pids.iter().all(|pid| has_ended(*pid)).then_some(())
     });
     assert!(lost.elapsed() <= lease);
-    let ended = running.end(ENDS_WITHIN);
+    let ended = running.end(EXIT_TIMEOUT);
     assert_eq!(ended.status.code(), Some(LOST), "{ended:?}");
     assert!(ended.stderr.contains("lost"), "{ended:?}");
 }
@@ -102,7 +102,7 @@ fn the_command_does_not_run_without_the_lock() {
     let script = format!("echo > {}", file.display());
     let ended = run(
         lock_run(&cluster, "job", &["--wait", "6s"], &script),
-        ENDS_WITHIN,
+        EXIT_TIMEOUT,
     );
     assert_eq!(ended.status.code(), Some(NOT_ACQUIRED), "{ended:?}");
     assert!(!file.exists(), "it ran without the lock");
@@ -110,7 +110,7 @@ fn the_command_does_not_run_without_the_lock() {
     assert!(is_explained, "no reason for the wait: {}", ended.stderr);
 
     let skips = lock_run(&cluster, "job", &["--wait", "0"], &script);
-    let ended = run(skips, ENDS_WITHIN);
+    let ended = run(skips, EXIT_TIMEOUT);
     ended.failed(NOT_ACQUIRED, "hint: `evermind lock show`");
     assert!(!ended.stderr.contains("longer"), "{ended:?}");
 }
@@ -121,7 +121,7 @@ fn the_variable_of_the_test_helpers_is_accepted() {
     let with_variable = |arguments: &[&str]| {
         let mut command = cluster.command(arguments);
         command.env("EVERMIND_BIN", "/opt/evermind");
-        run(command, ENDS_WITHIN)
+        run(command, EXIT_TIMEOUT)
     };
     assert_eq!(with_variable(&["lock", "list"]).stderr, "");
     // A node checks its variables before its settings.
@@ -132,7 +132,7 @@ fn the_variable_of_the_test_helpers_is_accepted() {
 fn the_cluster_command_shows_a_node_that_is_down() {
     let cluster = TestCluster::start();
     cluster.kill(3);
-    let shown = run(cluster.command(&["cluster"]), ENDS_WITHIN);
+    let shown = run(cluster.command(&["cluster"]), EXIT_TIMEOUT);
     assert!(shown.status.success(), "{shown:?}");
     let down = cluster.node(3).http.to_string();
     let row = shown.stdout.lines().find(|line| line.contains(&down));
@@ -140,7 +140,7 @@ fn the_cluster_command_shows_a_node_that_is_down() {
 
     let mut stranger = cluster.command(&["cluster"]);
     stranger.env("EVERMIND_API_KEY", "evk_wrong");
-    run(stranger, ENDS_WITHIN).failed(REFUSED, "");
+    run(stranger, EXIT_TIMEOUT).failed(REFUSED, "");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_listing_has_plain_words_and_ends_with_the_hint_for_the_next_page() {
     cluster.succeeds("lock acquire a b --lease 1h");
     let refused = cluster.operate("lock acquire a --wait 100ms");
     assert_eq!(refused.status.code(), Some(NOT_ACQUIRED), "{refused:?}");
-    until("the history has the wait", ENDS_WITHIN, || {
+    until("the history has the wait", EXIT_TIMEOUT, || {
         let listed = cluster.succeeds("lock history a").stdout;
         listed.contains("  timed out  ").then_some(())
     });
@@ -165,7 +165,7 @@ fn a_listing_has_plain_words_and_ends_with_the_hint_for_the_next_page() {
                 None => shell.env_remove(name),
             };
         }
-        let text = run(shell, ENDS_WITHIN).stdout;
+        let text = run(shell, EXIT_TIMEOUT).stdout;
         let last = text.lines().last().unwrap_or_default();
         assert!(last.starts_with("hint: for the next page"), "{text}");
     }

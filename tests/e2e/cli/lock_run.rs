@@ -20,7 +20,7 @@ use crate::harness::process::evermind;
 use crate::harness::scripted_node::{Answers, Node, extended, granted, obliging, renews_often};
 use crate::harness::until;
 
-const ENDS_WITHIN: Duration = Duration::from_secs(40);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 const UNAVAILABLE: i32 = 69;
 const NOT_ACQUIRED: i32 = 75;
 const LOST: i32 = 76;
@@ -30,11 +30,11 @@ const LOST: i32 = 76;
 fn extensions(answers: Answers, flags: &[&str], count: usize) -> Vec<u64> {
     let flags = flags.iter().copied().chain(["--lease", "1m"]);
     let (job, guard) = Job::start(evermind(), answers, flags, "work a");
-    until("the extensions", ENDS_WITHIN, || {
+    until("the extensions", EXIT_TIMEOUT, || {
         (job.count("extend") >= count).then_some(())
     });
     job.stop_work();
-    let ended = guard.end(ENDS_WITHIN);
+    let ended = guard.end(EXIT_TIMEOUT);
     assert!(ended.status.success(), "{ended:?}");
     let seen = job.node.seen.lock().unwrap();
     seen.iter()
@@ -201,7 +201,7 @@ fn the_same_uuid_is_two_holders_unless_adopted() {
             .args(["--api-key", "evk"])
             .args(flags)
             .args(["--", "true"]);
-        assert_eq!(run(command, ENDS_WITHIN).status.code(), Some(0));
+        assert_eq!(run(command, EXIT_TIMEOUT).status.code(), Some(0));
         let seen = node.seen.lock().unwrap();
         seen[0].1["uuid"].as_str().unwrap().to_owned()
     };
@@ -237,7 +237,7 @@ fn the_command_gets_credentials_only_on_request() {
         command
             .env("EVERMIND_LICENCE_KEY", "l")
             .env("EVERMIND_ADMIN_TOKEN", "a");
-        assert_eq!(run(command, ENDS_WITHIN).stdout, printed);
+        assert_eq!(run(command, EXIT_TIMEOUT).stdout, printed);
     }
 }
 
@@ -253,7 +253,7 @@ fn the_command_does_not_get_the_files_of_credentials() {
     command.args(["--", "sh", "-c", script]);
     command.env("EVERMIND_API_KEY_FILE", &file);
     command.env("EVERMIND_ADMIN_TOKEN_FILE", &file);
-    assert_eq!(run(command, ENDS_WITHIN).stdout, "none none\n");
+    assert_eq!(run(command, EXIT_TIMEOUT).stdout, "none none\n");
 }
 
 #[test]

@@ -23,13 +23,13 @@ use crate::harness::restore::{
 };
 use crate::harness::{TestCluster, until};
 
-const ENDS_WITHIN: Duration = Duration::from_mins(1);
+const EXIT_TIMEOUT: Duration = Duration::from_mins(1);
 /// An upper bound on the grants per second of any cluster.
 const TOKENS_PER_SECOND: u64 = 1 << 20;
 
 #[track_caller]
 fn succeeds(command: Command) -> Ended {
-    let ended = run(command, ENDS_WITHIN);
+    let ended = run(command, EXIT_TIMEOUT);
     assert!(ended.status.success(), "{ended:?}");
     ended
 }
@@ -120,7 +120,7 @@ fn a_lock_is_neither_adopted_nor_released_in_the_hold_off() {
     let mut adopt = command("lock run k --uuid keeper --adopt -- true");
     adopt.env("EVERMIND_BASE_URL", format!("http://{}", new.http));
     adopt.env("EVERMIND_API_KEY", &cluster.api_key);
-    run(adopt, ENDS_WITHIN).failed(69, "starts granting locks in");
+    run(adopt, EXIT_TIMEOUT).failed(69, "starts granting locks in");
     assert_eq!(client.extend("k", "keeper", 1).token(), kept.token());
 }
 
@@ -139,7 +139,7 @@ fn a_wait_outlasts_a_hold_off_that_an_operator_ends() {
     lock.env("EVERMIND_API_KEY", &cluster.api_key);
     let index = || client.get("/v1/cluster").json()["appliedIndex"].as_u64();
     let (before, mut waiting) = (index(), Running::start(lock));
-    until("the acquire is refused", ENDS_WITHIN, || {
+    until("the acquire is refused", EXIT_TIMEOUT, || {
         (index() > before).then_some(())
     });
     assert_eq!(waiting.exit(Duration::from_secs(1)), None);
@@ -147,7 +147,7 @@ fn a_wait_outlasts_a_hold_off_that_an_operator_ends() {
     let as_tenant = Request::new("DELETE", "/admin/cluster/hold-off").bearer(&cluster.api_key);
     assert_eq!(client.send(&as_tenant).status, 401);
     succeeds(admin(&cluster, "cluster end-hold-off", &url));
-    let ended = waiting.end(ENDS_WITHIN);
+    let ended = waiting.end(EXIT_TIMEOUT);
     assert!(ended.status.success(), "{ended:?}");
     let event = last_event(&cluster, &client);
     assert!(
@@ -177,7 +177,7 @@ fn two_restores_of_one_backup_share_no_fencing_token() {
         .arg(&file)
         .arg("--data-dir")
         .arg(cluster.dir().join("first"));
-    run(again, ENDS_WITHIN).failed(1, "is not empty");
+    run(again, EXIT_TIMEOUT).failed(1, "is not empty");
     // One flipped bit is enough to refuse the file.
     let mut bytes = fs::read(&file).unwrap();
     let middle = bytes.len() / 2;
@@ -185,7 +185,7 @@ fn two_restores_of_one_backup_share_no_fencing_token() {
     fs::write(&file, bytes).unwrap();
     let mut verify = command("backup verify");
     verify.arg(&file);
-    run(verify, ENDS_WITHIN).failed(1, "damaged at byte");
+    run(verify, EXIT_TIMEOUT).failed(1, "damaged at byte");
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn one_survivor_of_a_lost_majority_makes_a_new_cluster() {
         recover.arg(&data_dir).args(more.split_whitespace());
         recover
     };
-    run(recover(""), ENDS_WITHIN).failed(2, "--accept-data-loss");
+    run(recover(""), EXIT_TIMEOUT).failed(2, "--accept-data-loss");
     succeeds(recover("--preview"));
     assert_eq!(
         tree(cluster.dir()),
@@ -236,7 +236,7 @@ fn one_survivor_of_a_lost_majority_makes_a_new_cluster() {
     assert_eq!(data_dir.metadata().unwrap().ino(), before[&data_dir].0);
     assert_eq!(outside(tree(cluster.dir())), outside(before));
     assert_owner(&data_dir, owner);
-    run(compare(), ENDS_WITHIN).failed(1, "different clusters");
+    run(compare(), EXIT_TIMEOUT).failed(1, "different clusters");
     let old = PathBuf::from(report["oldDataDir"].as_str().unwrap());
     assert!(
         old.join("node").is_file(),
@@ -347,7 +347,7 @@ fn slow_the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
     cluster.await_ready();
     until(
         "the metric has the time of the last backup",
-        ENDS_WITHIN,
+        EXIT_TIMEOUT,
         || {
             let metrics = cluster.client(restarted).send(&Request::get("/metrics"));
             let metrics = String::from_utf8(metrics.body).unwrap();

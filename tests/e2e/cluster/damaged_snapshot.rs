@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::harness::{TestCluster, until};
 
-const WITHIN: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn the_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
@@ -23,7 +23,7 @@ fn the_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
 
     // The writes stop with the first snapshot that is new enough, so no later one replaces it.
     let mut keys = 0..;
-    let (_, snapshot) = until("the leader has a snapshot", WITHIN, || {
+    let (_, snapshot) = until("the leader has a snapshot", STEP_TIMEOUT, || {
         let newest = cluster.node(leader).snapshot("built");
         let found = newest.filter(|(index, _)| *index > missing_from);
         if found.is_none() {
@@ -37,5 +37,5 @@ fn the_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
     file.write_all_at(&[0xff; 8], middle).unwrap();
 
     cluster.restart(late);
-    assert!(cluster.log_says(leader, "the snapshot is damaged", WITHIN));
+    assert!(cluster.log_says(leader, "the snapshot is damaged", STEP_TIMEOUT));
 }

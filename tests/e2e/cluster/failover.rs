@@ -16,7 +16,7 @@ use crate::harness::{Caller, TestCluster, until};
 const CLIENTS: u64 = 16;
 const ROUNDS: usize = 5;
 /// For the median of [`ROUNDS`].
-const FIRST_GRANT_WITHIN: Duration = Duration::from_millis(1500);
+const FIRST_GRANT_LATENCY_MAX: Duration = Duration::from_millis(1500);
 
 /// A grant with a lease that is longer than the test.
 struct Kept {
@@ -92,7 +92,10 @@ fn a_killed_leader_is_replaced_within_a_second_and_a_half() {
     took.sort_unstable();
     let median = took[ROUNDS / 2];
     println!("first new grant after kill -9 of the leader: median {median:?} of {took:?}");
-    assert!(median < FIRST_GRANT_WITHIN, "median {median:?} of {took:?}");
+    assert!(
+        median < FIRST_GRANT_LATENCY_MAX,
+        "median {median:?} of {took:?}"
+    );
 }
 
 /// Kills the leader, and returns the time until the first grant to a request that was sent later.

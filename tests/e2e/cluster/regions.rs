@@ -9,7 +9,7 @@ use crate::harness::relay::Relay;
 use crate::harness::{TestCluster, until};
 
 /// The leader hands over 30 s after it was elected, to a node that has kept up for 10 s.
-const BACK_WITHIN: Duration = Duration::from_secs(45);
+const FAILBACK_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[test]
 fn slow_the_preferred_leader_leads_again_soon_after_its_restart() {
@@ -30,7 +30,7 @@ fn slow_the_preferred_leader_leads_again_soon_after_its_restart() {
         start_preferred();
         cluster.await_ready();
         let returned = Instant::now();
-        until("node 1 leads again", BACK_WITHIN, || {
+        until("node 1 leads again", FAILBACK_TIMEOUT, || {
             (cluster.leader() == 1).then_some(())
         });
         returned.elapsed()

@@ -8,7 +8,7 @@ use crate::harness::history::History;
 use crate::harness::load::under_load;
 use crate::harness::waiter::{Waiter, minute_long};
 
-const EXIT_WITHIN: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[test]
 fn slow_a_rolling_restart_under_load_fails_no_operation() {
@@ -24,7 +24,7 @@ fn slow_a_rolling_restart_under_load_fails_no_operation() {
             load.await_cycles(100);
             let id = if id == 0 { cluster.leader() } else { id };
             let asked = Instant::now();
-            let status = cluster.terminate(id, EXIT_WITHIN);
+            let status = cluster.terminate(id, EXIT_TIMEOUT);
             let status = status.unwrap_or_else(|| panic!("node {id} runs 10 s after SIGTERM"));
             assert!(status.success(), "node {id} exited with {status}");
             exits.push((id, asked.elapsed()));
@@ -52,7 +52,7 @@ fn a_leader_transfers_leadership_before_it_stops() {
         .as_u64()
         .expect("a term");
     let status = cluster
-        .terminate(leader, EXIT_WITHIN)
+        .terminate(leader, EXIT_TIMEOUT)
         .expect("the process exits in time");
     assert!(status.success(), "{status}");
     let new = cluster.leader();
@@ -76,13 +76,13 @@ fn a_waiter_of_a_stopping_node_continues_elsewhere() {
     cluster
         .node(stopping)
         .signal(nix::sys::signal::Signal::SIGTERM);
-    if let Ok(answer) = waiter.try_answer(EXIT_WITHIN) {
+    if let Ok(answer) = waiter.try_answer(EXIT_TIMEOUT) {
         assert_eq!(answer.status, 503, "{answer}");
     }
     let back = Waiter::send(&cluster.client(stays), &minute_long("k", "w"));
     let status = cluster
         .node(stopping)
-        .exit(EXIT_WITHIN)
+        .exit(EXIT_TIMEOUT)
         .expect("the process exits in time");
     assert!(status.success(), "{status}");
     cluster.client(stays).settle();

@@ -11,7 +11,7 @@ use crate::harness::TestCluster;
 use crate::harness::command::run;
 use crate::harness::process::evermind;
 
-const REFUSES_WITHIN: Duration = Duration::from_secs(10);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The command line of a node, with some values replaced and some flags (`None`) omitted.
 fn serve_with(cluster: &TestCluster, id: u64, changes: &[(&str, Option<String>)]) -> Command {
@@ -34,7 +34,7 @@ fn a_public_address_requires_a_cluster_secret() {
     for (flag, port) in [("--listen", 0), ("--peer-listen", 1)] {
         let open = format!("0.0.0.0:{}", cluster.spare_port(port));
         let changes = [(flag, Some(open)), ("--cluster-secret-file", None)];
-        let ended = run(serve_with(&cluster, 1, &changes), REFUSES_WITHIN);
+        let ended = run(serve_with(&cluster, 1, &changes), REFUSAL_TIMEOUT);
         assert!(!ended.status.success(), "{flag}: {ended:?}");
         assert!(
             ended.stderr.contains("--cluster-secret"),
@@ -48,7 +48,7 @@ fn a_mistyped_variable_is_rejected() {
     let cluster = TestCluster::prepare();
     let mut command = serve_with(&cluster, 1, &[]);
     command.env("EVERMIND_RATELIMIT", "5/s");
-    run(command, REFUSES_WITHIN).failed(2, "did you mean EVERMIND_RATE_LIMIT?");
+    run(command, REFUSAL_TIMEOUT).failed(2, "did you mean EVERMIND_RATE_LIMIT?");
 }
 
 /// systemd does not restart a node after exit code 2 or 78.
@@ -63,7 +63,7 @@ fn a_failure_that_can_pass_by_itself_exits_with_1() {
         ("--cluster-secret-file", &missing, "cannot read"),
     ] {
         let command = serve_with(&cluster, 2, &[(flag, Some(value.to_owned()))]);
-        run(command, REFUSES_WITHIN).failed(1, reason);
+        run(command, REFUSAL_TIMEOUT).failed(1, reason);
     }
     for (flags, reason) in [
         (&["--config"][..], "cannot read"),
@@ -72,7 +72,7 @@ fn a_failure_that_can_pass_by_itself_exits_with_1() {
     ] {
         let mut command = serve_with(&cluster, 2, &[]);
         command.args(flags.iter().flat_map(|flag| [flag, missing.as_str()]));
-        run(command, REFUSES_WITHIN).failed(1, reason);
+        run(command, REFUSAL_TIMEOUT).failed(1, reason);
     }
 }
 
@@ -89,7 +89,7 @@ fn a_data_directory_is_used_by_one_process_only() {
             Some(format!("127.0.0.1:{}", cluster.spare_port(1))),
         ),
     ];
-    let ended = run(serve_with(&cluster, 1, &changes), REFUSES_WITHIN);
+    let ended = run(serve_with(&cluster, 1, &changes), REFUSAL_TIMEOUT);
     assert!(!ended.status.success(), "{ended:?}");
     let data_dir = cluster.node(1).data_dir.display().to_string();
     assert!(
@@ -109,7 +109,7 @@ fn a_port_in_use_is_reported() {
     let fresh = cluster.dir().join("fresh").display().to_string();
     let peer = format!("127.0.0.1:{}", cluster.spare_port(1));
     let changes = [("--data-dir", Some(fresh)), ("--peer-listen", Some(peer))];
-    let ended = run(serve_with(&cluster, 1, &changes), REFUSES_WITHIN);
+    let ended = run(serve_with(&cluster, 1, &changes), REFUSAL_TIMEOUT);
     assert!(!ended.status.success(), "{ended:?}");
     let taken = cluster.node(1).http.to_string();
     assert!(ended.stderr.contains(&taken), "{ended:?}");

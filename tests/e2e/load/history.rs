@@ -14,7 +14,7 @@ use crate::harness::cluster::NODES;
 use crate::harness::command::run;
 use crate::harness::{TestCluster, until};
 
-const WITHIN: Duration = Duration::from_mins(1);
+const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 const HOUR_MS: u64 = 3_600_000;
 const CLIENTS: usize = 4;
 const BATCH: usize = 50;
@@ -22,7 +22,7 @@ const BATCH: usize = 50;
 /// Sends an operation until it is decided, so that an election cannot fail the test.
 fn decide(client: &Client, operation: &str, body: &Value) -> u16 {
     let once = format!("{operation}-{}", body["uuid"].as_str().unwrap());
-    until("the operation is decided", WITHIN, || {
+    until("the operation is decided", STEP_TIMEOUT, || {
         let status = client
             .post_once(&format!("/lock/{operation}"), &once, body)
             .status;
@@ -74,7 +74,7 @@ fn cycle_others(client: &Client, number: usize, cycles: usize) {
 /// Returns the parts of some listings that do not depend on the time of the request.
 fn listings(cluster: &TestCluster, node: u64) -> [Value; 3] {
     ["key=nightly", "limit=100", "prefix=order/&contains=77-"].map(|query| {
-        let page = until("the node lists the history", WITHIN, || {
+        let page = until("the node lists the history", STEP_TIMEOUT, || {
             let answer = cluster.client(node).get(&format!("/v1/history?{query}"));
             (answer.status != 503).then(|| answer.json())
         });
@@ -103,13 +103,13 @@ fn slow_all_nodes_keep_the_same_history() {
     });
     // A snapshot keeps the replacement below from deriving the history from the log.
     for id in NODES {
-        until("the node has a snapshot", WITHIN, || {
+        until("the node has a snapshot", STEP_TIMEOUT, || {
             let node = cluster.node(id);
             node.snapshot("built")
                 .or_else(|| node.snapshot("installed"))
         });
     }
-    let expected = until("node 1 has all runs", WITHIN, || {
+    let expected = until("node 1 has all runs", STEP_TIMEOUT, || {
         Some(listings(&cluster, 1)).filter(|[nightly, ..]| nightly[1] == 1)
     });
     let runs = expected[0][0].as_array().unwrap();
@@ -121,9 +121,11 @@ fn slow_all_nodes_keep_the_same_history() {
     let file = |id| cluster.node(id).data_dir.join("history");
     let agree = |after: &str| {
         for id in NODES {
-            until(&format!("node {id} agrees after {after}"), WITHIN, || {
-                (listings(&cluster, id) == expected).then_some(())
-            });
+            until(
+                &format!("node {id} agrees after {after}"),
+                STEP_TIMEOUT,
+                || (listings(&cluster, id) == expected).then_some(()),
+            );
             let bytes = fs::metadata(file(id)).map_or(0, |file| file.len());
             println!("after {after}, node {id} has {bytes} bytes of history");
             assert!(bytes <= 64 << 20);
@@ -136,7 +138,7 @@ fn slow_all_nodes_keep_the_same_history() {
     agree("a crash of all nodes");
 
     for id in NODES {
-        assert!(cluster.terminate(id, WITHIN).is_some());
+        assert!(cluster.terminate(id, STEP_TIMEOUT).is_some());
         cluster.restart(id);
     }
     agree("a rolling restart");
@@ -145,7 +147,7 @@ fn slow_all_nodes_keep_the_same_history() {
     fs::write(file(2), "damaged").unwrap();
     cluster.restart(2);
     agree("damage");
-    assert!(cluster.log_says(2, "cannot read all of the history file", WITHIN));
+    assert!(cluster.log_says(2, "cannot read all of the history file", STEP_TIMEOUT));
 
     cluster.node(3).wipe();
     cluster.node(3).start();
@@ -161,7 +163,7 @@ fn a_check_passes_only_after_a_recent_success() {
     let url = format!("http://{}", cluster.node(1).http);
     let history = |more: &[&str]| {
         let arguments = [&["lock", "history", "nightly", "--url", &url], more].concat();
-        run(cluster.command(&arguments), WITHIN)
+        run(cluster.command(&arguments), STEP_TIMEOUT)
     };
     client.take("nightly", "silent", HOUR_MS);
     client.release("nightly", "silent");

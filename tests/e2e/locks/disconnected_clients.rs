@@ -24,7 +24,7 @@ const KEYS: u64 = 20;
 /// immediately.
 const DETECTED_AFTER: Duration = Duration::from_secs(15);
 /// After a release, a connected client gets the lock within this time.
-const GRANTED_WITHIN: Duration = Duration::from_secs(3);
+const GRANT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The connections of a round open within this time.
 const JOIN_MS: u64 = 700;
@@ -212,7 +212,7 @@ impl<'a> Storm<'a> {
         for key in (0..KEYS).filter(|key| Free::of(*key) == Free::Later) {
             self.release(key, "holder");
         }
-        let by = Instant::now() + GRANTED_WITHIN;
+        let by = Instant::now() + GRANT_TIMEOUT;
         let mut leaked = Vec::new();
         for (key, mut waiter) in std::mem::take(&mut self.staying) {
             let within = by.saturating_duration_since(Instant::now());

@@ -8,9 +8,9 @@ use super::sources::{ACQUIRE_OR_RENEW, ENTER, RELEASE};
 use crate::harness::TestCluster;
 use crate::harness::http::Request;
 use crate::harness::licence::Licence;
-use crate::harness::redis::{Connection, REPLY_WITHIN, Reply, assert_error};
+use crate::harness::redis::{Connection, REPLY_TIMEOUT, Reply, assert_error};
 
-const LOGGED_WITHIN: Duration = Duration::from_secs(10);
+const LOG_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[test]
 fn the_terms_of_an_api_key_apply_and_misuse_is_logged() {
@@ -34,7 +34,7 @@ pub(super) fn connect(cluster: &TestCluster, licence: &Licence, mut terms: Value
 }
 
 fn nothing_works_without_a_key(cluster: &TestCluster) {
-    let mut redis = Connection::open(cluster.redis_address(1), REPLY_WITHIN).unwrap();
+    let mut redis = Connection::open(cluster.redis_address(1), REPLY_TIMEOUT).unwrap();
     for password in ["evk_unknown", &cluster.admin_token] {
         assert_error(&redis.call(&format!("AUTH {password}")), "WRONGPASS", "");
     }
@@ -206,7 +206,7 @@ fn a_refused_script_is_logged_and_counted(cluster: &TestCluster) {
     assert_error(&redis.call(&format!("EVALSHA {SHA1} 0")), "ERR", "cjson");
     // A script's own error is no refusal.
     assert_error(&redis.eval("error('boom')", "", ""), "ERR", "boom");
-    assert!(cluster.log_says(1, SHA1, LOGGED_WITHIN));
+    assert!(cluster.log_says(1, SHA1, LOG_TIMEOUT));
     let metrics = cluster.client(1).get("/metrics").to_string();
     let count = "\nevermind_redis_refused_scripts_total 2\n";
     assert!(metrics.contains(count), "{metrics}");
@@ -223,7 +223,7 @@ fn a_redlock_client_with_several_nodes_is_logged(cluster: &TestCluster) {
     assert_eq!(try_at(1, "a-random-token-of-one-client"), Reply::ok());
     assert_eq!(try_at(2, "a-random-token-of-another"), Reply::Null);
     assert_eq!(try_at(3, "a-random-token-of-one-client"), Reply::Null);
-    assert!(cluster.log_says(3, HINT, LOGGED_WITHIN));
+    assert!(cluster.log_says(3, HINT, LOG_TIMEOUT));
     assert!(!cluster.node(3).log_text().contains("a-random-token"));
     assert!(!cluster.node(2).log_text().contains(HINT));
 }

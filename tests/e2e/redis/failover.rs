@@ -7,10 +7,10 @@ use crate::harness::cluster::NODES;
 use crate::harness::command::run;
 use crate::harness::http::is_timeout;
 use crate::harness::process::evermind;
-use crate::harness::redis::{Connection, MASTER_NAME, REPLY_WITHIN, Reply, assert_error, encode};
+use crate::harness::redis::{Connection, MASTER_NAME, REPLY_TIMEOUT, Reply, assert_error, encode};
 use crate::harness::{TestCluster, until};
 
-const WITHIN: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_lock_survives_a_crash_the_loss_of_the_quorum_and_a_shutdown() {
@@ -37,7 +37,7 @@ fn doctor_checks_the_addresses_of_the_sentinels(cluster: &TestCluster) {
         doctor.env("EVERMIND_API_KEY", &cluster.api_key);
         doctor.env("EVERMIND_LISTEN", cluster.node(1).http.to_string());
         doctor.env("EVERMIND_REDIS_LISTEN", redis_listen.to_string());
-        let findings = run(doctor, WITHIN).json();
+        let findings = run(doctor, STEP_TIMEOUT).json();
         let mut all = findings.as_array().unwrap().iter();
         all.find(|found| found["check"] == "Redis").unwrap().clone()
     };
@@ -50,7 +50,7 @@ fn doctor_checks_the_addresses_of_the_sentinels(cluster: &TestCluster) {
 
 fn await_master(cluster: &TestCluster, sentinel: u64) -> SocketAddr {
     let mut redis = cluster.redis(sentinel);
-    until("the Sentinel names the leader", WITHIN, || {
+    until("the Sentinel names the leader", STEP_TIMEOUT, || {
         let reply = redis.call(&format!("SENTINEL get-master-addr-by-name {MASTER_NAME}"));
         let leader = cluster.redis_address(cluster.leader());
         reply.address().filter(|master| *master == leader)
@@ -99,10 +99,10 @@ fn lose_the_quorum(cluster: &TestCluster) {
     taking.send(b"SET free v NX PX 600000\r\n").unwrap();
     releasing.send(b"DELEX held IFEQ v\r\n").unwrap();
 
-    until("the node is not ready", WITHIN, || {
+    until("the node is not ready", STEP_TIMEOUT, || {
         (cluster.client(alone).get("/readyz").status == 503).then_some(())
     });
-    let mut new = Connection::open(cluster.redis_address(alone), REPLY_WITHIN).unwrap();
+    let mut new = Connection::open(cluster.redis_address(alone), REPLY_TIMEOUT).unwrap();
     new.send(&encode(&["AUTH", &cluster.api_key])).unwrap();
     late.send(b"SET late v NX PX 600000\r\n").unwrap();
     for (mut connection, code) in [(late, "TRYAGAIN"), (new, "LOADING")] {
@@ -150,7 +150,7 @@ fn shut_down_the_leader(cluster: &TestCluster) {
     let tries: Vec<_> = keys.iter().flat_map(try_lock).collect();
     busy.send(&tries).unwrap();
 
-    let status = cluster.terminate(leader, WITHIN);
+    let status = cluster.terminate(leader, STEP_TIMEOUT);
     assert!(status.is_some_and(|status| status.success()), "{status:?}");
     assert!(idle.is_over() && subscriber.is_over());
     // A command was either answered, or has had no effect.

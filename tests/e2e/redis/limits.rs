@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::harness::TestCluster;
 use crate::harness::http::{self, Request, is_timeout};
 use crate::harness::process::{EVERMIND, evermind, stripped};
-use crate::harness::redis::{Connection, REPLY_WITHIN, Reply, assert_error, encode};
+use crate::harness::redis::{Connection, REPLY_TIMEOUT, Reply, assert_error, encode};
 
 const FEW_FILES: u64 = 1;
 const RATE_LIMITED: u64 = 2;
@@ -131,12 +131,15 @@ fn both_listeners_share_the_connection_limit(cluster: &TestCluster) {
     let open_http = || {
         let mut connection = http::Connection::open(cluster.node(FEW_FILES).http).unwrap();
         let request = Request::get("/v1/cluster").bearer(&cluster.api_key);
-        assert_eq!(connection.call(&request, REPLY_WITHIN).unwrap().status, 200);
+        assert_eq!(
+            connection.call(&request, REPLY_TIMEOUT).unwrap().status,
+            200
+        );
         connection
     };
     let mut oldest = open_http();
     let mut redis: Vec<Connection> = (0..limit).map(|_| cluster.redis(FEW_FILES)).collect();
-    assert!(oldest.closes_by(Instant::now() + REPLY_WITHIN));
+    assert!(oldest.closes_by(Instant::now() + REPLY_TIMEOUT));
     assert_eq!(redis[0].call("PING"), Reply::text("PONG"));
     let _newest = open_http();
     assert!(redis[1].is_over());

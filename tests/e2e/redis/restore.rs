@@ -3,7 +3,7 @@
 use super::sources::{ACQUIRE_OR_RENEW, ENTER, LEAVE, RELEASE, RENEW};
 use crate::harness::TestCluster;
 use crate::harness::ports::redis_address;
-use crate::harness::redis::{Connection, REPLY_WITHIN, Reply, assert_error};
+use crate::harness::redis::{Connection, REPLY_TIMEOUT, Reply, assert_error};
 use crate::harness::restore::{node, start};
 
 #[test]
@@ -34,7 +34,7 @@ fn the_hold_off_refuses_a_renewal_that_may_be_an_acquire() {
     new.arguments.extend(listen);
     start(cluster, &new);
 
-    let mut redis = Connection::log_in(address, &cluster.api_key, REPLY_WITHIN).unwrap();
+    let mut redis = Connection::log_in(address, &cluster.api_key, REPLY_TIMEOUT).unwrap();
     for (source, key) in [
         (ACQUIRE_OR_RENEW, "plain"),
         (ACQUIRE_OR_RENEW, "free"),

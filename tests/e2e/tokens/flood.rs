@@ -22,7 +22,7 @@ use crate::harness::jwt::{Key, encode};
 use crate::load::masses::sized;
 
 /// A node fetches an issuer's keys at most once in this time, with two requests.
-const FETCH_EVERY_S: u64 = 2;
+const FETCH_INTERVAL_S: u64 = 2;
 
 /// Sends a new forged token after each response, and counts the statuses.
 fn forge(
@@ -106,7 +106,7 @@ fn slow_forged_tokens_stall_no_client_and_cause_few_requests_to_the_issuer() {
         let bound = Duration::from_millis(sized(1_000, 250));
         assert!(p99s.iter().all(|p99| *p99 < bound));
         // One fetch may have begun earlier.
-        let fetches = took.as_secs() / FETCH_EVERY_S + 2;
+        let fetches = took.as_secs() / FETCH_INTERVAL_S + 2;
         assert!((1..=fetches * 2 * NODES.len() as u64).contains(&(requests as u64)));
         assert!(statuses.values().sum::<usize>() >= sized(30, 900));
         assert!(statuses.keys().all(|code| [401, 429, 503].contains(code)));

@@ -25,8 +25,8 @@ use crate::system::image::Images;
 use crate::system::lan::{Lan, REDIS_PORT};
 use crate::system::name_server::NameServer;
 
-const READY_WITHIN: Duration = Duration::from_secs(30);
-const LEADER_WITHIN: Duration = Duration::from_secs(20);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 /// A running node answers a status request at once; a stopped one must not delay the row.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -109,7 +109,7 @@ impl Cluster {
         self.deployment.bootstrap();
         self.await_ready();
         for id in self.ids() {
-            let view = until("the node has the API key", READY_WITHIN, || self.view(id));
+            let view = until("the node has the API key", READY_TIMEOUT, || self.view(id));
             assert_eq!(view.id, id, "ids follow the order of the seeds");
         }
     }
@@ -207,7 +207,7 @@ impl Cluster {
     }
 
     pub(crate) fn await_node_ready(&self, id: u64) {
-        until(&format!("node {id} is ready"), READY_WITHIN, || {
+        until(&format!("node {id} is ready"), READY_TIMEOUT, || {
             assert!(
                 self.node(id).is_running(),
                 "node {id} exited during startup: {}",
@@ -220,7 +220,7 @@ impl Cluster {
 
     /// The leader on which a majority of the voters agree, all of them in `ids`.
     pub(crate) fn leader_among(&self, ids: &[u64]) -> u64 {
-        until("a majority agrees on a leader", LEADER_WITHIN, || {
+        until("a majority agrees on a leader", LEADER_TIMEOUT, || {
             self.leader_now(ids)
         })
     }

@@ -16,7 +16,7 @@ use crate::load::operation::Operation;
 use crate::tally::Tally;
 
 /// After the last fault, every node must serve again within this time.
-const SERVES_WITHIN: Duration = Duration::from_secs(30);
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// First number of the clients that check whether a node serves.
 const PROBES: u64 = 2_000;
@@ -121,7 +121,7 @@ impl<'a> Context<'a> {
     /// Waits until the clients have received some more answers.
     pub(crate) fn await_progress(&self) {
         let before = self.load.answered();
-        until("the clients receive answers", SERVES_WITHIN, || {
+        until("the clients receive answers", SERVICE_TIMEOUT, || {
             (self.load.answered() >= before + 50).then_some(())
         });
     }
@@ -155,7 +155,7 @@ impl<'a> Context<'a> {
         for id in cluster.ids() {
             until(
                 &format!("node {id} serves after the last fault"),
-                SERVES_WITHIN.saturating_sub(healed.elapsed()),
+                SERVICE_TIMEOUT.saturating_sub(healed.elapsed()),
                 || {
                     assert!(
                         cluster.node(id).is_running(),

@@ -22,7 +22,7 @@ use crate::setup::Expect;
 use crate::system::archive::Archive;
 
 /// The last lease ends after a minute, and then the queues empty.
-const AGREES_WITHIN: Duration = Duration::from_mins(2);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_mins(2);
 /// Longer than the second between two ticks of the leader and between two checkpoints.
 const IDLE_FOR: Duration = Duration::from_millis(2_500);
 const FAILURES_MAX: usize = 8;
@@ -175,7 +175,7 @@ fn failed_operations(expect: Expect, load: &Load) -> Vec<String> {
 /// Waits until all nodes have applied the same index and stay idle. Returns the index.
 fn await_agreement(cluster: &Cluster) -> u64 {
     let mut since = (Instant::now(), None);
-    until("the nodes agree and are idle", AGREES_WITHIN, || {
+    until("the nodes agree and are idle", CONVERGENCE_TIMEOUT, || {
         let applied_by = |id| cluster.view(id).map(|view| view.applied);
         let applied: Vec<_> = cluster.ids().into_iter().map(applied_by).collect();
         let equal = applied[0].is_some() && applied.iter().all(|index| *index == applied[0]);

@@ -37,7 +37,7 @@ pub struct Caller<'a> {
     history: &'a History,
     number: u64,
     /// The timeout of one HTTP request. A server must answer within the waiting window plus 10 s.
-    pub answer_within: Duration,
+    pub response_timeout: Duration,
     /// Number of failovers to another node.
     pub moves: u64,
     /// Number of operations that needed more than one retry.
@@ -55,7 +55,7 @@ impl<'a> Caller<'a> {
             api_key: cluster.api_key.clone(),
             history,
             number: history.new_client(),
-            answer_within: Duration::from_secs(30),
+            response_timeout: Duration::from_secs(30),
             moves: 0,
             retried_twice: 0,
         }
@@ -151,7 +151,7 @@ impl<'a> Caller<'a> {
             Some(connection) => connection,
             None => Connection::open(self.addresses[self.at])?,
         };
-        let answer = connection.call(request, self.answer_within)?;
+        let answer = connection.call(request, self.response_timeout)?;
         let closing = answer
             .header("connection")
             .is_some_and(|v| v.eq_ignore_ascii_case("close"));

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::http::{Answer, Connection, Request};
 
 /// Longer than any response takes: a server must answer within the waiting window plus 10 s.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client of one node. Opens a new connection for every request.
 #[derive(Debug, Clone)]
@@ -21,7 +21,7 @@ pub struct Client {
 impl Client {
     /// Sends a request unchanged.
     pub fn try_send(&self, request: &Request) -> io::Result<Answer> {
-        Connection::open(self.address)?.call(request, ANSWER_WITHIN)
+        Connection::open(self.address)?.call(request, RESPONSE_TIMEOUT)
     }
 
     /// Sends a request unchanged. Panics if there is no response.

@@ -34,10 +34,10 @@ pub const NODES: [u64; 3] = [1, 2, 3];
 pub const SPARES: [u64; 2] = [4, 5];
 
 /// The machine may run other tests and compilers. Otherwise a node is ready in less than 1 s.
-const READY_WITHIN: Duration = Duration::from_secs(30);
-const LEADER_WITHIN: Duration = Duration::from_secs(15);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 /// A running node responds immediately. A suspended one must not delay the test.
-const LOOK_WITHIN: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The lines of each log that a failed test prints. It also prints the path of the whole log.
 const LOG_LINES_SHOWN: usize = 40;
 
@@ -219,7 +219,7 @@ impl TestCluster {
     pub fn pause(&self, id: u64) {
         self.node(id).signal(Signal::SIGSTOP);
         // Signals are delivered asynchronously, and running threads continue until then.
-        until(&format!("node {id} is stopped"), LOOK_WITHIN, || {
+        until(&format!("node {id} is stopped"), STATUS_TIMEOUT, || {
             self.node(id).is_stopped().then_some(())
         });
     }
@@ -249,7 +249,7 @@ impl TestCluster {
     }
 
     fn await_node_ready(&self, id: u64) {
-        until(&format!("node {id} is ready"), READY_WITHIN, || {
+        until(&format!("node {id} is ready"), READY_TIMEOUT, || {
             assert!(
                 self.node(id).is_running(),
                 "node {id} exited during startup"
@@ -269,14 +269,14 @@ impl TestCluster {
 
     /// Waits for a leader that a majority agrees on.
     pub fn leader(&self) -> u64 {
-        until("a majority agrees on a leader", LEADER_WITHIN, || {
+        until("a majority agrees on a leader", LEADER_TIMEOUT, || {
             self.leader_now(&self.running())
         })
     }
 
     /// Waits for an agreed leader, querying only `ids`. Use it while other nodes are suspended.
     pub fn leader_among(&self, ids: &[u64]) -> u64 {
-        until("two nodes agree on a leader", LEADER_WITHIN, || {
+        until("two nodes agree on a leader", LEADER_TIMEOUT, || {
             self.leader_now(ids)
         })
     }
@@ -314,7 +314,7 @@ impl TestCluster {
     fn look(&self, id: u64, path: &str) -> Option<Answer> {
         let mut connection = Connection::open(self.node(id).http).ok()?;
         connection
-            .call(&Request::get(path).bearer(&self.api_key), LOOK_WITHIN)
+            .call(&Request::get(path).bearer(&self.api_key), STATUS_TIMEOUT)
             .ok()
     }
 
@@ -322,7 +322,7 @@ impl TestCluster {
     pub fn await_members_recorded(&self) {
         until(
             "each node has the address of every member",
-            LEADER_WITHIN,
+            LEADER_TIMEOUT,
             || {
                 self.running()
                     .iter()

@@ -13,8 +13,8 @@ use crate::ports::Ports;
 use crate::process::{evermind, has_ended};
 use crate::worker_threads;
 
-pub const READY_WITHIN: Duration = Duration::from_secs(40);
-pub const ENDS_WITHIN: Duration = Duration::from_secs(15);
+pub const READY_TIMEOUT: Duration = Duration::from_secs(40);
+pub const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A development cluster, and the JSON that it printed.
 pub struct Dev {
@@ -39,7 +39,7 @@ impl Dev {
 
     pub fn run(command: Command) -> Self {
         let mut running = Running::start(command);
-        let Some(line) = running.line(READY_WITHIN) else {
+        let Some(line) = running.line(READY_TIMEOUT) else {
             let status = running.exit(Duration::ZERO);
             panic!(
                 "no line of JSON ({status:?}): {:?}",
@@ -91,7 +91,7 @@ impl Dev {
     pub fn stop(self) -> String {
         let pids = self.pids();
         self.running.signal(Signal::SIGINT);
-        let ended = self.running.end(ENDS_WITHIN);
+        let ended = self.running.end(EXIT_TIMEOUT);
         assert!(ended.status.success(), "{ended:?}");
         assert!(pids.into_iter().all(has_ended), "a node outlived dev");
         ended.stderr

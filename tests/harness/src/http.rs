@@ -166,14 +166,14 @@ pub struct Connection {
 }
 
 /// Connecting over loopback is immediate, unless the listening process is suspended.
-const CONNECT_WITHIN: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A process that reads nothing for this long is suspended.
-const WRITE_WITHIN: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Connection {
     pub fn open(address: SocketAddr) -> io::Result<Self> {
         Self::over(
-            TcpStream::connect_timeout(&address, CONNECT_WITHIN)?,
+            TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?,
             address,
         )
     }
@@ -182,13 +182,13 @@ impl Connection {
     pub fn open_from(source: IpAddr, address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
         socket.bind(&SocketAddr::new(source, 0).into())?;
-        socket.connect_timeout(&address.into(), CONNECT_WITHIN)?;
+        socket.connect_timeout(&address.into(), CONNECT_TIMEOUT)?;
         Self::over(socket.into(), address)
     }
 
     fn over(mut stream: TcpStream, address: SocketAddr) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        stream.set_write_timeout(Some(WRITE_WITHIN))?;
+        stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
         Ok(Self {
             tls: tls::handshake(address, &mut stream)?,
             stream,

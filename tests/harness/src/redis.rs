@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::http::{self, invalid};
 
 /// Longer than any reply takes.
-pub const REPLY_WITHIN: Duration = Duration::from_secs(30);
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The name by which a Sentinel knows the cluster.
 pub const MASTER_NAME: &str = "evermind";
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::command::{Ended, run};
 use crate::process::evermind;
 
-const ENDS_WITHIN: Duration = Duration::from_secs(40);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 /// A deliberately wrong `Date` header.
 const DATE: &str = "Thu, 01 Jan 2026 00:00:00 GMT";
 
@@ -59,7 +59,7 @@ impl Node {
         let mut command = evermind();
         let front = ["lock", "run", "k", "--api-key", "evk", "--url", &self.url];
         command.args(front).args(words);
-        run(command, ENDS_WITHIN)
+        run(command, EXIT_TIMEOUT)
     }
 
     pub fn paths(&self) -> Vec<String> {

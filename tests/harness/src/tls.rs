@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 /// The kernel accepts connections for a suspended process, which then never responds.
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 static SERVERS: Mutex<BTreeMap<SocketAddr, Arc<ClientConfig>>> = Mutex::new(BTreeMap::new());
 
@@ -62,7 +62,7 @@ pub(crate) fn handshake(
         return Ok(None);
     };
     let mut tls = ClientConnection::new(config, address.ip().into()).map_err(io::Error::other)?;
-    stream.set_read_timeout(Some(HANDSHAKE_WITHIN))?;
+    stream.set_read_timeout(Some(HANDSHAKE_TIMEOUT))?;
     while tls.is_handshaking() || tls.wants_write() {
         tls.complete_io(stream)?;
     }

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// The polling interval. It is short compared to everything that the tests wait for.
-const POLL_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Polls until `probe` returns a value. Panics with `what` after the timeout.
 #[track_caller]
@@ -23,6 +23,6 @@ pub fn until_or<T>(within: Duration, mut probe: impl FnMut() -> Option<T>) -> Op
         if Instant::now() >= deadline {
             return None;
         }
-        thread::sleep(POLL_EVERY);
+        thread::sleep(POLL_INTERVAL);
     }
 }

@@ -15,7 +15,7 @@ from .jobs import LIFETIME_S, LOST, Client, LockRun, outlast_three_tokens, proje
 
 PROVIDER = Path(__file__).resolve().parent / "provider"
 # The interval at which a node fetches the keys, if no token makes it.
-FETCH_EVERY_S = 300
+FETCH_INTERVAL_S = 300
 
 
 @cache
@@ -103,7 +103,7 @@ def withdrawal(stack, _):
     provider.restart("kept")
     started = time.monotonic()
     while not evermind.answers(leaked, 401, "`kid`"):
-        assert time.monotonic() - started < FETCH_EVERY_S + 30, "the withdrawn key is still accepted"
+        assert time.monotonic() - started < FETCH_INTERVAL_S + 30, "the withdrawn key is still accepted"
         time.sleep(1)
     print(f"the withdrawn key was refused after {time.monotonic() - started:.0f} s")
     assert evermind.answers(kept, 200)

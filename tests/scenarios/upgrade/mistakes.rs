@@ -3,7 +3,7 @@
 use evermind_harness::process::{evermind, previous};
 use evermind_harness::until::until;
 
-use super::{WITHIN, can_be_raised, cluster_version, old_cluster, restart_as, stop};
+use super::{STEP_TIMEOUT, can_be_raised, cluster_version, old_cluster, restart_as, stop};
 
 #[test]
 fn the_commands_report_stopped_and_refused_members() {
@@ -24,7 +24,7 @@ fn the_commands_report_stopped_and_refused_members() {
     for id in [2, 3] {
         restart_as(&cluster, id, evermind());
     }
-    until("every member's release is recorded", WITHIN, || {
+    until("every member's release is recorded", STEP_TIMEOUT, || {
         let status = cluster.status(1)?;
         let mut members = status["members"].as_array()?.iter();
         members
@@ -40,9 +40,9 @@ fn the_commands_report_stopped_and_refused_members() {
 
     // Node 3 has not seen the new cluster version, so it starts, and reports its last leader.
     cluster.node(3).start_as(previous());
-    let own = until("node 3 responds", WITHIN, || cluster.status(3));
+    let own = until("node 3 responds", STEP_TIMEOUT, || cluster.status(3));
     let release = own["members"][2]["version"].as_str().expect("a version");
-    let status = until("the status is degraded", WITHIN, || {
+    let status = until("the status is degraded", STEP_TIMEOUT, || {
         let status = cluster.operate("cluster").stdout;
         assert!(!status.contains("\nhealthy: 2"), "{status}");
         status.contains("degraded: 2 of 3").then_some(status)

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 const HOUR_MS: u64 = 3_600_000;
 const EXTEND_MS: u64 = 600_000;
 /// The cluster keeps an outcome for 60 s. Older requests are not retried.
-const RETRY_WITHIN: Duration = Duration::from_secs(45);
+const RETRY_WINDOW: Duration = Duration::from_secs(45);
 
 /// The mechanism that makes a retried request take effect once.
 #[derive(Debug, Clone, Copy)]
@@ -77,7 +77,7 @@ impl<'a> Workload<'a> {
             &acquire(&queue, "waiter", &json!({ "retryAttempts": 1_000 })),
         );
         let is_queued = |node| (self.cluster.client(node).waiting(&queue) == Some(1)).then_some(());
-        until("the waiter is queued", RETRY_WITHIN, || is_queued(id));
+        until("the waiter is queued", RETRY_WINDOW, || is_queued(id));
 
         restart();
 
@@ -88,7 +88,7 @@ impl<'a> Workload<'a> {
         );
         assert!(waiter.answer().token() > token);
         let mut sent = std::mem::take(&mut self.sent);
-        sent.retain(|(_, first)| first.invoked.elapsed() < RETRY_WITHIN);
+        sent.retain(|(_, first)| first.invoked.elapsed() < RETRY_WINDOW);
         for (request, first) in &sent {
             self.retry(id, request, first);
         }

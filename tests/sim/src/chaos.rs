@@ -35,7 +35,7 @@ const AT_ONCE_MAX: usize = 3;
 /// 3 s more, which must last until rule T3 applies, 2 s after the node's return.
 const AWAY_US: (u64, u64) = (1_750_000, 2_250_000);
 
-const COPY_DISKS_EVERY_US: u64 = 500_000;
+const COPY_DISKS_INTERVAL_US: u64 = 500_000;
 
 /// The faults of one run.
 pub struct Chaos {
@@ -158,7 +158,7 @@ impl Chaos {
                 world.net.change(*from, *to, |link| link.cut = cut);
             }
         }
-        if now_us.is_multiple_of(COPY_DISKS_EVERY_US) && self.kinds.contains(&Kind::OldDisk) {
+        if now_us.is_multiple_of(COPY_DISKS_INTERVAL_US) && self.kinds.contains(&Kind::OldDisk) {
             self.disks.copy(world);
         }
         self.look_after_processes(world)?;

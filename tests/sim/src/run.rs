@@ -56,26 +56,26 @@ const SERVE_AGAIN_US: u64 = 3_000_000;
 const STAY_US: [u64; 6] = [
     1_500_000, 1_500_000, 1_500_000, 1_500_000, 1_500_000, 22_000_000,
 ];
-const CHECK_EVERY_US: u64 = 10_000;
+const CHECK_INTERVAL_US: u64 = 10_000;
 /// Every n-th seed loses its cluster: see [`restore`].
-const RESTORE_EVERY: u64 = 8;
+const RESTORE_SEED_INTERVAL: u64 = 8;
 /// Seeds with this last digit have deadlocks, and read histories and blockers: see [`inspector`].
 /// A random share could be missing from a run of 100 seeds.
 const INSPECTED_DIGIT: u64 = 9;
 /// Every n-th seed has Redis clients, from this seed on. The seeds before it find most seeded bugs,
 /// and should stay short.
-const REDIS_EVERY: u64 = 5;
+const REDIS_SEED_INTERVAL: u64 = 5;
 const REDIS_FROM: u64 = 15;
 const REDIS_CLIENTS: u64 = 4;
 /// In every n-th seed from this seed on, the operator issues trust rules, and tenants send tokens.
-const TOKENS_EVERY: u64 = 2;
+const TOKENS_SEED_INTERVAL: u64 = 2;
 const TOKENS_FROM: u64 = 12;
 /// In every n-th seed from this seed on, waiting clients ask for heartbeats.
-const HEARTBEATS_EVERY: u64 = 3;
+const HEARTBEATS_SEED_INTERVAL: u64 = 3;
 const HEARTBEATS_FROM: u64 = 50;
 /// Every n-th seed from this seed on ends with permanent faults, unless it has a spare node or no
 /// faults at all: see [`liveness`].
-const LIVENESS_EVERY: u64 = 3;
+const LIVENESS_SEED_INTERVAL: u64 = 3;
 const LIVENESS_FROM: u64 = 10;
 /// The seeds without freezes: the first ones, and a block of earlier fresh seeds. `mutants.toml`
 /// relies on them for most seeded bugs.
@@ -167,15 +167,16 @@ fn has_freezes(seed: u64) -> bool {
 
 /// Runs the simulation for one seed, and checks it.
 pub fn seed(seed: u64, trace: &Trace) -> Report {
-    if seed.is_multiple_of(RESTORE_EVERY) {
+    if seed.is_multiple_of(RESTORE_SEED_INTERVAL) {
         return restore::seed(seed, trace);
     }
     let rng = Rng::new(seed);
     let layout = Layout::draw(&rng.named("layout"));
     let mut world = World::with_layout(&rng, trace.clone(), layout);
-    world.clients.has_heartbeats = seed >= HEARTBEATS_FROM && seed.is_multiple_of(HEARTBEATS_EVERY);
-    world.has_redis = seed >= REDIS_FROM && seed.is_multiple_of(REDIS_EVERY);
-    if seed >= TOKENS_FROM && seed.is_multiple_of(TOKENS_EVERY) {
+    world.clients.has_heartbeats =
+        seed >= HEARTBEATS_FROM && seed.is_multiple_of(HEARTBEATS_SEED_INTERVAL);
+    world.has_redis = seed >= REDIS_FROM && seed.is_multiple_of(REDIS_SEED_INTERVAL);
+    if seed >= TOKENS_FROM && seed.is_multiple_of(TOKENS_SEED_INTERVAL) {
         world.clients.issued.enable_trust_rules();
     }
     world.start_initial_members();
@@ -204,7 +205,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     };
     let checks_liveness = seed
         .checked_sub(LIVENESS_FROM)
-        .is_some_and(|rest| rest.is_multiple_of(LIVENESS_EVERY))
+        .is_some_and(|rest| rest.is_multiple_of(LIVENESS_SEED_INTERVAL))
         && !layout.has_spare
         && !run.chaos.is_peaceful();
     let is_hostile = run.add_directed_clients(&rng);
@@ -386,7 +387,7 @@ impl Run {
     }
 
     fn check_invariants(&mut self) -> Result<(), String> {
-        if !self.world.now_us().is_multiple_of(CHECK_EVERY_US) {
+        if !self.world.now_us().is_multiple_of(CHECK_INTERVAL_US) {
             return Ok(());
         }
         self.stable_leader.check(&self.world, &self.chaos)?;

@@ -40,7 +40,7 @@ use crate::trace::Trace;
 pub const TICK_US: u64 = 1_000;
 
 /// The greatest age of a checkpoint that a power cut brings back.
-const SAVE_TABLES_EVERY_US: u64 = 3_000_000;
+const SAVE_TABLES_INTERVAL_US: u64 = 3_000_000;
 
 /// The whole simulation.
 pub struct World {
@@ -454,7 +454,7 @@ impl World {
         }
         (self.clients.applied).fetch_max(self.applied(), Ordering::Relaxed);
         self.clients_host.tick(TICK_US);
-        if self.now_us.is_multiple_of(SAVE_TABLES_EVERY_US) {
+        if self.now_us.is_multiple_of(SAVE_TABLES_INTERVAL_US) {
             for place in self.places.values() {
                 place.disk.save_table();
             }

@@ -147,7 +147,7 @@ impl World {
             Job {
                 at_ms: at_ms as u64,
                 work_ms: if has_failed { NEVER_MS } else { work_ms as u64 },
-                patience_ms: NEVER_MS,
+                wait_max_ms: NEVER_MS,
                 extends: false,
                 repeats: if self.clients == Clients::Persistent {
                     u16::MAX

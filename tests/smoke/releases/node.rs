@@ -18,7 +18,7 @@ use crate::harness::{redis, until};
 pub(super) const API_KEY: &str =
     "evk_0000000000000000000000000000000000000000000000000000000000000000";
 pub(super) const ADMIN_TOKEN: &str = "the-admin-token-of-the-recorded-clusters";
-const WITHIN: Duration = Duration::from_mins(1);
+const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(super) struct Node {
     process: NodeProcess,
@@ -51,7 +51,7 @@ impl Node {
 
     fn redis(&self) -> redis::Connection {
         let address = redis_address(self.process.http);
-        redis::Connection::log_in(address, API_KEY, redis::REPLY_WITHIN).unwrap()
+        redis::Connection::log_in(address, API_KEY, redis::REPLY_TIMEOUT).unwrap()
     }
 
     /// The parent of the data directory `data`, and the working directory of commands.
@@ -71,7 +71,7 @@ impl Node {
     /// Starts the node on existing data, and waits until it is ready.
     pub(super) fn start(&self) {
         self.process.start();
-        until("the node is ready", WITHIN, || {
+        until("the node is ready", STEP_TIMEOUT, || {
             assert!(self.process.is_running(), "{}", self.log_text());
             let answer = self.send(&Request::get("/readyz")).ok()?;
             (answer.status == 200).then_some(())
@@ -81,7 +81,7 @@ impl Node {
     /// Starts the node, which must exit with an error. Returns its log.
     pub(super) fn fail_to_start(&self) -> String {
         self.process.start();
-        let status = self.process.exit(WITHIN);
+        let status = self.process.exit(STEP_TIMEOUT);
         assert!(
             status.is_some_and(|status| !status.success()),
             "{}",
@@ -92,7 +92,7 @@ impl Node {
 
     pub(super) fn stop(&self, signal: Signal) {
         self.process.signal(signal);
-        self.process.exit(WITHIN).unwrap();
+        self.process.exit(STEP_TIMEOUT).unwrap();
     }
 
     /// Runs a command with space-separated arguments, which must succeed. Returns its output.
@@ -110,7 +110,7 @@ impl Node {
             .env("EVERMIND_BASE_URL", format!("http://{}", self.process.http))
             .env("EVERMIND_API_KEY", API_KEY)
             .env("EVERMIND_ADMIN_TOKEN", ADMIN_TOKEN);
-        run(command, WITHIN)
+        run(command, STEP_TIMEOUT)
     }
 
     /// Sends `{path, bearer, body?, idempotencyKey?}`, and returns `{status, body}`. For `{redis}`,
@@ -136,7 +136,7 @@ impl Node {
     }
 
     fn send(&self, request: &Request) -> std::io::Result<Answer> {
-        Connection::open(self.process.http)?.call(request, WITHIN)
+        Connection::open(self.process.http)?.call(request, STEP_TIMEOUT)
     }
 }
 

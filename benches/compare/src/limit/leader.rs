@@ -27,7 +27,7 @@ pub(crate) const API_KEY: &str = "limit";
 const BATCH_MAX: usize = 8192;
 /// The leader and a follower, or both followers.
 const MAJORITY: usize = 2;
-const FOLLOWER_WITHIN: Duration = Duration::from_secs(20);
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(clap::Args)]
 pub(crate) struct LeaderArgs {
@@ -52,7 +52,7 @@ pub(crate) fn lead(args: &LeaderArgs) -> Result<()> {
 async fn serve(args: &LeaderArgs, disk: Disk) -> Result<()> {
     let mut followers = Vec::new();
     for address in &args.followers {
-        let stream = tokio::time::timeout(FOLLOWER_WITHIN, connect(address));
+        let stream = tokio::time::timeout(FOLLOWER_TIMEOUT, connect(address));
         let stream = stream.await.with_context(|| format!("no {address}"))?;
         stream.set_nodelay(true).context("setting TCP_NODELAY")?;
         followers.push(Follower::new(stream));

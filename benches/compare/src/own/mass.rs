@@ -19,11 +19,11 @@ const FILLERS: u32 = 64;
 const FILL_PER_SECOND: u32 = 9_000;
 /// The other clients: 16 of them with 500 cycles per second in total.
 const CLIENTS: u32 = 16;
-const CYCLE_EVERY: Duration = Duration::from_millis(32);
+const CYCLE_INTERVAL: Duration = Duration::from_millis(32);
 /// The measurement starts this long before the expiry.
 const BEFORE: Duration = Duration::from_millis(200);
 const AFTER: Duration = Duration::from_secs(8);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Entries that do not expire leases: a tick each second, and those in flight when the count is
 /// read.
 const ASIDE: u64 = 40;
@@ -69,7 +69,7 @@ pub(super) async fn expiry(mut cluster: Evermind, many: u32) -> Result<Ended> {
             // All entries that are neither from the other clients nor a tick expire leases.
             looks.push((Instant::now(), applied.saturating_sub(before)));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     board.is_over.set(true);
     while let Some(worked) = others.join_next().await {
@@ -127,7 +127,7 @@ async fn take(target: &str, many: u32, end: Instant) -> Result<()> {
 
 async fn work(mut connection: Connection, number: u32, board: Rc<Board>) -> Result<()> {
     // Spread the clients over one cycle.
-    sleep(CYCLE_EVERY * number / CLIENTS).await;
+    sleep(CYCLE_INTERVAL * number / CLIENTS).await;
     let mut next = Instant::now();
     for turn in 0_u64.. {
         if board.is_over.get() {
@@ -143,7 +143,7 @@ async fn work(mut connection: Connection, number: u32, board: Rc<Board>) -> Resu
             board.took_ms.borrow_mut().push((asked, ms));
             board.operations.set(board.operations.get() + 1);
         }
-        next += CYCLE_EVERY;
+        next += CYCLE_INTERVAL;
         sleep_until(next.into()).await;
     }
     Ok(())

@@ -13,7 +13,7 @@ use crate::systems::Replicated;
 const CLIENTS: usize = 16;
 /// Load before the kill.
 const WARM_UP: Duration = Duration::from_secs(5);
-const GRANT_WITHIN: Duration = Duration::from_mins(1);
+const GRANT_TIMEOUT: Duration = Duration::from_mins(1);
 /// A request may have been forwarded to the dead leader. Its client then tries the next server. The
 /// clients have different timeouts, so that one of them soon reaches the new leader.
 const GIVE_UP_MS: u64 = 200;
@@ -65,7 +65,7 @@ pub(super) async fn first_grant_ms<S: Replicated>(mut system: S) -> Result<f64> 
             sleep(Duration::from_millis(1)).await;
         }
     };
-    let granted = timeout(GRANT_WITHIN, granted).await;
+    let granted = timeout(GRANT_TIMEOUT, granted).await;
     let granted = granted.context("nothing was granted within a minute of the kill")?;
     // The clients share the servers, which stop when the last client is gone.
     clients.shutdown().await;

@@ -15,7 +15,7 @@ use crate::api::NodeError;
 use crate::node::shared::applied_index;
 use crate::node::watch::{EventPosition, LockEventLog};
 
-const HISTORY_WITHIN: Duration = Duration::from_secs(4);
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Node {
     /// Returns the cluster id. A restore from backup changes it, which invalidates event positions.
@@ -40,7 +40,7 @@ impl Node {
     /// [`NodeError::HistoryNotReady`] if the node is still loading or copying them after 4 s.
     pub async fn history(&self) -> Result<Arc<SharedHistory>, NodeError> {
         let history = &self.inner.state.history;
-        let readable = timeout(HISTORY_WITHIN, history.readable()).await;
+        let readable = timeout(HISTORY_TIMEOUT, history.readable()).await;
         readable.map_err(|_| NodeError::HistoryNotReady)?;
         Ok(Arc::clone(&history.records))
     }

@@ -17,7 +17,7 @@ use crate::node::tasks::checkpoints::SharedCheckpoints;
 use crate::peer::PeerServer;
 
 /// Time that a stopping node waits for its disk to store a [`Mark`].
-const MARK_WITHIN: Duration = Duration::from_secs(5);
+const MARK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct BackgroundTasks {
@@ -63,7 +63,7 @@ impl Resources {
         let disk = Arc::clone(&self.disk);
         let path = self.dir.path().to_owned();
         let written = offload(executor, "mark", move || mark.write(&*disk, &path));
-        let error = match timeout(MARK_WITHIN, written).await {
+        let error = match timeout(MARK_TIMEOUT, written).await {
             Ok(Ok(())) if mark == Mark::Removed => return StopReason::SetAside,
             Ok(Ok(())) => return reason,
             Ok(Err(error)) => with_cause(&error),

@@ -4,7 +4,7 @@ use evermind_lock::command::NodeId;
 
 use super::Node;
 use crate::api::NodeError;
-use crate::node::leader::transfer::{TRANSFER_MAX, transfer};
+use crate::node::leader::transfer::{TRANSFER_TIMEOUT, transfer};
 use crate::node::shared::LeaderHint;
 
 impl Node {
@@ -48,7 +48,7 @@ impl Node {
                 transfer(&self.inner.raft, &state.leadership, &state.directory, to).await
             }
             LeaderHint::Remote { leader, .. } => {
-                let within = 2 * TRANSFER_MAX;
+                let within = 2 * TRANSFER_TIMEOUT;
                 self.inner.peers.hand_over(leader, to, within).await
             }
             LeaderHint::None | LeaderHint::NotServing { .. } => return Err(NodeError::no_leader()),

@@ -24,7 +24,7 @@ use crate::node::shared::{Leadership, Replica};
 use crate::peer::PeerEndpoint;
 
 /// The interval at which a node checks whether its reason to wait, or not to wait, still holds.
-const CHECK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The longest backoff, before its jitter of up to 50 %.
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
@@ -62,7 +62,7 @@ impl Elections {
             );
             let mut delay = until
                 .map_or(Duration::ZERO, |until| until - Instant::now())
-                .min(CHECK_EVERY);
+                .min(CHECK_INTERVAL);
             let is_fit = !*disk_stalled.borrow_and_update() && !*stopping.borrow_and_update();
             let is_last_resort =
                 self.endpoint.leader_preference == 0 || leadership.has_stepped_down_recently();
@@ -87,7 +87,7 @@ impl Elections {
                 _ = stopping.changed() => {}
                 _ = abstention.changed() => {}
                 () = sleep(delay), if !delay.is_zero() => {}
-                () = sleep(CHECK_EVERY), if delay.is_zero() && is_last_resort => {}
+                () = sleep(CHECK_INTERVAL), if delay.is_zero() && is_last_resort => {}
             }
         }
     }

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::in_progress::InProgress;
 use crate::node::consensus::Raft;
 use crate::node::shared::{LeaderHint, PeerDirectory, Replica};
-use crate::node::time::clock::READ_EVERY;
+use crate::node::time::clock::READ_INTERVAL;
 use crate::node::writes::proposer::propose;
 
 /// While leases exist, the leader writes its clock to the log at least this often (ms). A new
@@ -30,7 +30,7 @@ const TICK_MS: u64 = 1_000;
 
 /// Minimum interval between log entries that expire a batch of leases. The pause leaves most of the
 /// CPU for client requests, even if 600,000 leases expire at once.
-const EXPIRE_EVERY: Duration = Duration::from_millis(15);
+const EXPIRE_INTERVAL: Duration = Duration::from_millis(15);
 
 /// Delay after consensus rejects a proposal, as it does briefly after an election.
 const RETRY_AFTER: Duration = Duration::from_millis(25);
@@ -122,13 +122,13 @@ impl LeaderTasks {
             let is_tick = stamp.cluster_ms >= self.replica.clock.applied_ms() + TICK_MS
                 && self.replica.read(LockTable::needs_ticks);
             if (is_due || is_tick) && expiring.is_none() && now >= expire_at {
-                expire_at = now + EXPIRE_EVERY;
+                expire_at = now + EXPIRE_INTERVAL;
                 expiring = self.expire(term).await;
             }
 
             // 3. Record settings and members, and detach dead nodes.
             if now >= record_at {
-                record_at = now + READ_EVERY;
+                record_at = now + READ_INTERVAL;
                 self.record(term).await;
                 self.detach_silent(term, since).await;
             }
@@ -137,10 +137,10 @@ impl LeaderTasks {
             let wait = if is_due && expiring.is_none() {
                 expire_at.saturating_duration_since(Instant::now())
             } else if is_due || deadline_ms == u64::MAX {
-                READ_EVERY
+                READ_INTERVAL
             } else {
                 let left_ms = deadline_ms.saturating_sub(stamp.cluster_ms).max(1);
-                READ_EVERY.min(Duration::from_millis(left_ms))
+                READ_INTERVAL.min(Duration::from_millis(left_ms))
             };
             // An earlier deadline matters only if no expiry is pending.
             let until_ms = if expiring.is_some() {
@@ -230,7 +230,7 @@ impl LeaderTasks {
         });
         let (finished, receiver) = oneshot::channel::<()>();
         self.propose(term, action, move || drop(finished)).await;
-        let _ = timeout(READ_EVERY, receiver).await;
+        let _ = timeout(READ_INTERVAL, receiver).await;
         is_applied()
     }
 

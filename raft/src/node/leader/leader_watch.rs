@@ -22,7 +22,7 @@ use crate::peer::PeerClient;
 /// connect after this node starts.
 const WARN_UNREACHED_AFTER: Duration = Duration::from_secs(3);
 
-const CHECK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Tracks the leader until Raft stops, then requests shutdown of the node.
 pub(crate) async fn run(
@@ -143,7 +143,7 @@ impl Observed {
             self.leader,
             LeaderHint::None | LeaderHint::NotServing { .. }
         ) {
-            return CHECK_EVERY;
+            return CHECK_INTERVAL;
         }
         let silent_in = self.silence_max.saturating_sub(self.silence);
         if self.lag.is_zero() {

@@ -21,7 +21,7 @@ use crate::node::consensus::{Raft, is_quorum};
 use crate::node::shared::{Leadership, PeerDirectory};
 use crate::peer::{PeerClient, ReadIndexError};
 
-const CHECK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Reachability {
     pub(crate) id: NodeId,
@@ -82,7 +82,7 @@ impl Reachability {
                     self.campaign(vote).await;
                 }
             }
-            sleep(CHECK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
     }
 

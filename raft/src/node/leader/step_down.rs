@@ -20,7 +20,7 @@ use crate::node::consensus::{Raft, is_quorum};
 use crate::node::shared::{Abstention, Leadership, PeerDirectory};
 use crate::peer::PeerEndpoint;
 
-const CHECK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A term that lasts this long resets the limit.
 const STABLE_AFTER: Duration = Duration::from_mins(1);
@@ -96,7 +96,7 @@ impl StepDown {
             let progress = self.progress(&now);
             let is_stalled = progress.is_some() && progress == previous;
             stalled = if is_stalled {
-                stalled + CHECK_EVERY
+                stalled + CHECK_INTERVAL
             } else {
                 Duration::ZERO
             };
@@ -126,7 +126,7 @@ impl StepDown {
                 }));
                 break;
             }
-            sleep(CHECK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
         // A leader that has begun a transfer accepts no writes and sends no heartbeats, so the other
         // nodes elect a leader even if the chosen successor cannot take over.

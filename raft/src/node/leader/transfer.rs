@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use crate::node::consensus::Raft;
 use crate::node::shared::{Leadership, PeerDirectory, Preferences};
 
-pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(3);
-const RESPONDS_WITHIN: Duration = Duration::from_secs(1);
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Transfers leadership to `to`, or else to the best other voter, if any. Fails if `to` is not a
 /// voter or the target is not elected within 3 s.
@@ -61,9 +61,10 @@ pub(crate) async fn transfer(
     triggered.map_err(|error| error.to_string())?;
     let is_moved =
         |now: &RaftMetrics<TypeConfig>| now.current_leader.is_some_and(|leader| leader != me);
-    let wait = raft.wait(Some(TRANSFER_MAX));
+    let wait = raft.wait(Some(TRANSFER_TIMEOUT));
     let moved = wait.metrics(is_moved, "another node leads").await;
-    let moved = moved.map_err(|_| format!("node {to} was not elected within {TRANSFER_MAX:?}"))?;
+    let moved =
+        moved.map_err(|_| format!("node {to} was not elected within {TRANSFER_TIMEOUT:?}"))?;
     match moved.current_leader {
         Some(other) if wanted.is_some_and(|wanted| wanted != other) => {
             Err(format!("node {other} was elected instead of node {to}"))
@@ -77,7 +78,7 @@ pub(crate) async fn transfer(
 async fn check_responds(raft: &Raft, node: NodeId) -> Result<(), String> {
     let began = Instant::now();
     let _ = raft.trigger().heartbeat().await;
-    let wait = raft.wait(Some(RESPONDS_WITHIN));
+    let wait = raft.wait(Some(RESPONSE_TIMEOUT));
     let responded = wait.metrics(
         |now| silence(now, node) <= began.elapsed(),
         "the target responds",
@@ -109,7 +110,7 @@ fn successors(now: &RaftMetrics<TypeConfig>, me: NodeId, preferences: &Preferenc
     let mut others: Vec<_> = others
         .map(|(id, matching)| {
             let matching = matching.as_ref().map(|log_id| log_id.index);
-            let responds = silence(now, *id) < RESPONDS_WITHIN;
+            let responds = silence(now, *id) < RESPONSE_TIMEOUT;
             (responds, preferences.of(*id) > 0, matching, *id)
         })
         .collect();

@@ -27,13 +27,13 @@ use crate::node::shared::{LeaderHint, Leadership, PeerDirectory, Replica, Transf
 use crate::node::writes::proposer::propose;
 use crate::peer::PeerClient;
 
-const POLL_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Interval at which the leader checks for a preferred leader, a dead voter or a version upgrade.
-const WATCH_EVERY: Duration = Duration::from_secs(1);
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time that the leader waits for a membership command to be applied before it retries.
-const APPLIED_WITHIN: Duration = LAG_MAX;
+const APPLY_TIMEOUT: Duration = LAG_MAX;
 
 /// Interval between warnings about a membership change that makes no progress.
 const STALLED_AFTER: Duration = Duration::from_mins(10);
@@ -232,7 +232,7 @@ impl Leader<'_> {
                     }
                     hand_over_at = Instant::now() + self.wait;
                 }
-                sleep(WATCH_EVERY).await;
+                sleep(WATCH_INTERVAL).await;
                 continue;
             }
             if let Some(step) = view.next() {
@@ -249,7 +249,7 @@ impl Leader<'_> {
                     "a membership change is waiting for nodes that are down or lagging; hint: start or remove them"
                 );
             }
-            sleep(POLL_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -380,7 +380,7 @@ impl Leader<'_> {
             });
             2 * stored.count() > voters.len()
         };
-        let wait = self.raft.wait(Some(APPLIED_WITHIN));
+        let wait = self.raft.wait(Some(APPLY_TIMEOUT));
         let stored = wait
             .metrics(is_stored, "the new voters store the log")
             .await;
@@ -412,7 +412,7 @@ impl Leader<'_> {
         if !propose(clock, self.raft, self.term, command, on_result).await {
             return Err(CANNOT_WRITE.to_owned());
         }
-        match timeout(APPLIED_WITHIN, result).await {
+        match timeout(APPLY_TIMEOUT, result).await {
             Ok(Ok(false)) => Ok(()),
             _ => Err("the command was not applied in time".to_owned()),
         }

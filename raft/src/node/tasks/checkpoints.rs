@@ -12,7 +12,7 @@ use tokio::time::sleep;
 /// The shared handle of the task that writes checkpoints; `None` after shutdown.
 pub(crate) type SharedCheckpoints = Arc<Mutex<Option<CheckpointTask>>>;
 
-const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The checkpoint interval grows by 1 s per this many changed records, to batch writes under load.
 const RECORDS_PER_PERIOD: usize = 1_024;
@@ -35,7 +35,7 @@ pub(crate) async fn run(
             checkpoints.tick();
         }
         for periods in 1.. {
-            sleep(CHECKPOINT_EVERY).await;
+            sleep(CHECKPOINT_INTERVAL).await;
             let changed = table.read(LockTable::changed_records);
             if changed <= periods * RECORDS_PER_PERIOD || changed >= RECORDS_MAX {
                 break;

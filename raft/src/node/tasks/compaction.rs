@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::node::consensus::Raft;
 
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time after which a snapshot is requested again if the previous request produced none.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
@@ -60,7 +60,7 @@ pub(crate) async fn run(
                 return;
             }
         }
-        sleep(CHECK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
         // Without new entries there is nothing new to cover.
         if !is_due && applied.changed().await.is_err() {
             return;

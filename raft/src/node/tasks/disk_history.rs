@@ -15,7 +15,7 @@ use crate::peer::PeerClient;
 /// Interval at which a node reports its newest durable log entry to its peers. With these reports,
 /// the peers can detect that the node has restarted from an outdated copy of its data directory, if
 /// the copy is more than two intervals old.
-const EVERY: Duration = Duration::from_millis(500);
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reports this node's newest durable, committed entry to the peers, and saves their reports. Runs
 /// until the node stops, and sleeps while nothing changes.
@@ -36,7 +36,7 @@ pub(crate) async fn run(
             }
             () = peer_disks.news.notified() => {}
         }
-        sleep(EVERY).await;
+        sleep(REPORT_INTERVAL).await;
         let on_disk = *synced.borrow_and_update();
         // An entry that is applied is committed.
         let applied = replica.table.progress().last_applied;

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use crate::node::membership::peer_disks::PeerDisks;
 use crate::node::shared::Leadership;
 
-const CHECK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The disk counts as stalled if a sync stays pending for this many checks (3 s). Counting checks
 /// instead of time avoids a false alarm after the process was suspended.
@@ -30,7 +30,7 @@ pub(crate) async fn run(leadership: Arc<Leadership>, log: LogStore, peer_disks: 
                 () = peer_disks.write_began.notified() => {}
             }
         }
-        sleep(CHECK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
         log_write.observe(log.pending_write());
         peers_write.observe(peer_disks.pending_write());
         // Replacing a file takes two syncs: one of the file, and one of its directory.

@@ -17,7 +17,7 @@ use crate::node::writes::writer::Writer;
 use crate::peer::PeerClient;
 
 /// No multiple of the 100 ms period of a CPU quota, or the timer would never meet the throttling.
-const CHECK_EVERY: Duration = Duration::from_millis(430);
+const CHECK_INTERVAL: Duration = Duration::from_millis(430);
 
 pub(crate) struct HealthMonitor {
     pub(crate) replica: Arc<Replica>,
@@ -59,7 +59,7 @@ impl CommitLatency {
 
     /// Returns the number of the write that is followed, if it has been pending for [`LAG_MAX`].
     fn overdue(&self) -> Option<u64> {
-        (CHECK_EVERY * self.checks >= LAG_MAX).then_some(self.target)
+        (CHECK_INTERVAL * self.checks >= LAG_MAX).then_some(self.target)
     }
 }
 
@@ -73,7 +73,7 @@ impl HealthMonitor {
         let mut exchanges = FuturesUnordered::new();
         let mut operations = CommitLatency::default();
         let mut entries = CommitLatency::default();
-        let mut check_at = Instant::now() + CHECK_EVERY;
+        let mut check_at = Instant::now() + CHECK_INTERVAL;
         let mut reported = None;
         loop {
             tokio::select! {
@@ -83,7 +83,7 @@ impl HealthMonitor {
                 _ = caught_up.changed() => {}
                 () = sleep_until(check_at) => {
                     health.scheduling_delays.lock().record(check_at.elapsed());
-                    check_at = Instant::now() + CHECK_EVERY;
+                    check_at = Instant::now() + CHECK_INTERVAL;
                     self.check_writes(&mut operations, &mut entries);
                 }
             }
@@ -115,7 +115,7 @@ impl HealthMonitor {
         // leader has another problem.
         let elapsed = hint
             .leader(self.replica.id)
-            .map_or(Duration::ZERO, |_| CHECK_EVERY);
+            .map_or(Duration::ZERO, |_| CHECK_INTERVAL);
         // This node's own operations outlive a term. A leader also answers for all entries.
         let newest = self.writer.lock().newest_sequence();
         // A short write can pass an MTU black hole that stops the longer requests before it.

@@ -15,7 +15,7 @@ const STEP_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum interval between the leader's clock readings. A reading advances cluster time by at most
 /// [`STEP_MAX`], so this interval is much shorter, to allow for scheduling delays.
-pub(crate) const READ_EVERY: Duration = Duration::from_millis(250);
+pub(crate) const READ_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The clocks of a machine. The simulator provides clocks that drift.
 pub trait Clocks: Send + Sync + 'static {

@@ -14,7 +14,7 @@ use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::Outcome;
 use openraft::base::BoxFuture;
 
-use self::resumption::{Resumable, SEND_IDEMPOTENT_WITHIN, hides_unknown};
+use self::resumption::{IDEMPOTENT_SEND_WINDOW, Resumable, hides_unknown};
 use super::operations::Answer;
 use super::write_limits::{Admitted, ConcurrencyLimit};
 use super::writer::{Submitted, Writer};
@@ -85,12 +85,12 @@ impl Acquisition {
     fn submit(&self, acquire: Acquire, admitted: Admitted) -> Stage {
         let window = Duration::from_millis(acquire.window_ms);
         let is_idempotent = acquire.idempotency.is_some();
-        let send_within = is_idempotent.then_some(SEND_IDEMPOTENT_WITHIN);
+        let send_window = is_idempotent.then_some(IDEMPOTENT_SEND_WINDOW);
         let action = Action::Acquire(acquire);
         let attachment = |id| Some(self.attachment(id));
         match self
             .writer
-            .submit(action, admitted, window, send_within, attachment)
+            .submit(action, admitted, window, send_window, attachment)
         {
             Ok(operation) => Stage::Open {
                 operation,
@@ -117,11 +117,11 @@ impl Acquisition {
         let waited = now.saturating_sub(resumable.since);
         let (resume, rest) = resumable.resume(answer, waited)?;
         let is_idempotent = resume.acquire.idempotency.is_some();
-        let send_within = is_idempotent.then(|| SEND_IDEMPOTENT_WITHIN.saturating_sub(waited));
+        let send_window = is_idempotent.then(|| IDEMPOTENT_SEND_WINDOW.saturating_sub(waited));
         let action = Action::Resume(Box::new(resume));
         let attachment = |id| Some(self.attachment(id));
         self.writer
-            .submit(action, Admitted::default(), rest, send_within, attachment)
+            .submit(action, Admitted::default(), rest, send_window, attachment)
             .ok()
     }
 

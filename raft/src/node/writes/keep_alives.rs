@@ -18,7 +18,7 @@ use super::writer::Writer;
 use crate::api::NodeError;
 
 /// Minimum interval between two batches of session keep-alives.
-const BATCH_EVERY: Duration = Duration::from_millis(25);
+const BATCH_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Batch size at which a node counts as busy. Equals about 300 keep-alives per second.
 const BUSY_BATCH: usize = 8;
@@ -58,7 +58,7 @@ impl KeepAlives {
                 let dequeued = batch.drain(..).map(|(request, _queued)| request);
                 // A lost batch must not delay the next one. Each finishes within 10 s.
                 tokio::spawn(decide(Arc::clone(&writer), dequeued.collect()));
-                sleep(BATCH_EVERY).await;
+                sleep(BATCH_INTERVAL).await;
             }
         });
         Self {

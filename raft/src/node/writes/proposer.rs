@@ -24,7 +24,7 @@ use crate::peer::{ForwardError, PeerClient};
 /// Interval for resending operations that timed out or were rejected. Rejections are temporary: a
 /// leader rejects writes just after its election, and after an election timeout without contact
 /// with a quorum.
-const SWEEP_EVERY: Duration = Duration::from_millis(25);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(25);
 
 const BATCH_MAX: usize = 1024;
 
@@ -35,7 +35,7 @@ pub(crate) async fn run(
     mut queue: ProposerQueue,
 ) {
     let mut leader_changes = writer.leader.subscribe();
-    let mut sweep = tokio::time::interval(SWEEP_EVERY);
+    let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
     sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let inflight = Arc::new(InflightLimit::default());
     let mut sequences = Vec::with_capacity(BATCH_MAX);

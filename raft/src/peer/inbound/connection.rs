@@ -101,7 +101,7 @@ impl InboundConnection {
                 Purpose::Forward => config.forward_idle,
                 _ => config.idle,
             },
-            pong_every: config.stall / 4,
+            pong_interval: config.stall / 4,
             clock,
             replies: replies.clone(),
         };
@@ -217,7 +217,7 @@ struct Receiver {
     idle: Duration,
     /// Interval at which this node sends pong frames without being pinged. They act as keep-alives
     /// while data arrives from the peer.
-    pong_every: Duration,
+    pong_interval: Duration,
     clock: ConnectionClock,
     replies: FrameWriter,
 }
@@ -244,9 +244,9 @@ impl Receiver {
                 // A ping may be queued after a lot of data. So send unsolicited pongs while data
                 // arrives, unless a reply was sent recently.
                 let silence = now - pong_at;
-                if silence >= self.pong_every {
+                if silence >= self.pong_interval {
                     pong_at = now;
-                    let has_replied = self.replies.take_sent() && silence < 2 * self.pong_every;
+                    let has_replied = self.replies.take_sent() && silence < 2 * self.pong_interval;
                     if !has_replied {
                         let _ = self.replies.try_send(self.clock.pong());
                     }

@@ -16,7 +16,7 @@ use crate::peer::handler::{HandlerError, PeerHandler};
 use crate::peer::limits::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_IN_FLIGHT_MAX};
 
 /// Interval of progress messages to the sender during installation.
-const INSTALLING_EVERY: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(in crate::peer) enum Piece {
     Begin(SnapshotBegin),
@@ -119,7 +119,7 @@ async fn receive(
     }
     // 3. Install the snapshot. Progress messages keep the sender from timing out meanwhile.
     let mut install = sink.finish(vote, meta);
-    let mut installing = interval_at(Instant::now() + INSTALLING_EVERY, INSTALLING_EVERY);
+    let mut installing = interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL);
     loop {
         tokio::select! {
             biased;

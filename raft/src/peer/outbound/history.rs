@@ -12,7 +12,7 @@ use crate::peer::limits::HISTORY_CHUNK_BYTES_MAX;
 
 /// Timeout of each call, which includes the encoding of an image. The connection detects a silent
 /// peer sooner.
-const CALL_WITHIN: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl PeerClient {
     /// Reports this node's `coverage` to `node`, and returns the peer's at `log_index` or later.
@@ -62,7 +62,7 @@ impl PeerClient {
         let peer = self.known_peer(node).ok_or("not connected")?;
         let connection = peer.control.ready(self.endpoint().config.dial).await;
         let connection = connection.map_err(|reason| reason.to_string())?;
-        match connection.call(Call::History(call), CALL_WITHIN).await {
+        match connection.call(Call::History(call), CALL_TIMEOUT).await {
             Ok(Reply::Failed(reason)) => Err(reason),
             reply => reply.map_err(|error| error.to_string()),
         }

@@ -56,7 +56,7 @@ func TestLongJobKeepsItsLock(t *testing.T) {
 	a := start(t, locker, nil, func() { started <- locker.Held(job); <-finish }, job)
 	b := start(t, newLocker(t, minHold), nil, func() {}, job)
 	var lock *evermind.Lock
-	for deadline := time.After(patience); lock == nil; {
+	for deadline := time.After(testTimeout); lock == nil; {
 		a.advance()
 		select {
 		case lock = <-started:

@@ -29,7 +29,7 @@ func outcomeOfJob(t *testing.T, result error) string {
 		io.WriteString(w, `{"acquired":true,"released":true,"fencingToken":1,"expiresIn":3600000,"waited":0}`)
 	}))
 	defer node.Close()
-	client, err := evermind.New(evermind.Config{APIKey: "key", Endpoints: []string{node.URL}, Timeout: patience})
+	client, err := evermind.New(evermind.Config{APIKey: "key", Endpoints: []string{node.URL}, Timeout: testTimeout})
 	must(t, err)
 	defer client.Close()
 	locker, err := evermindcron.NewLocker(client, time.Hour)

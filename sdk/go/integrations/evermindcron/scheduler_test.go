@@ -16,8 +16,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience bounds every wait.
-const patience = 45 * time.Second
+// testTimeout bounds every wait.
+const testTimeout = 45 * time.Second
 
 var server *evermindtest.Server
 
@@ -110,7 +110,7 @@ func (l reportingLocker) Lock(ctx context.Context, job string) (gocron.Lock, err
 
 // advance moves the clock to the next tick.
 func (s *scheduler) advance() {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	must(s.t, s.clock.BlockUntilContext(ctx, s.jobs))
 	// If the clock stands exactly at a tick, gocron 2.23 can schedule that tick again and again.
@@ -141,7 +141,7 @@ func tick(schedulers ...*scheduler) (count int) {
 // tickUntilRun stands in for the ticks during which a lock is still held.
 func (s *scheduler) tickUntilRun() {
 	s.t.Helper()
-	for deadline := time.Now().Add(patience); tick(s) == 0; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); tick(s) == 0; time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			s.t.Fatal("the job never ran")
 		}
@@ -179,7 +179,7 @@ func receive[T any](t *testing.T, from <-chan T) T {
 	select {
 	case value := <-from:
 		return value
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("timed out")
 		panic("unreachable")
 	}

@@ -24,8 +24,9 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// patience bounds every wait. It is shorter than the long lease, so no test passes by its expiry.
-const patience = 45 * time.Second
+// testTimeout bounds every wait. It is shorter than the long lease, so no test passes by its
+// expiry.
+const testTimeout = 45 * time.Second
 
 var (
 	server *evermindtest.Server
@@ -147,7 +148,7 @@ func (c *candidate) connect() *evermind.Client {
 	}))
 	config := server.Config
 	config.Endpoints = []string{proxy.URL}
-	config.Timeout = patience // One test delays each response beyond the default.
+	config.Timeout = testTimeout // One test delays each response beyond the default.
 	client, err := evermind.New(config)
 	c.election.must(err)
 	c.election.Cleanup(func() {
@@ -210,7 +211,7 @@ func (e *election) must(err error) {
 
 func (e *election) await(what string, condition func() bool) {
 	e.Helper()
-	for deadline := time.Now().Add(patience); !condition(); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !condition(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			e.Fatalf("timed out waiting for %s", what)
 		}
@@ -222,7 +223,7 @@ func receive[T any](t *testing.T, what string, from <-chan T) T {
 	select {
 	case value := <-from:
 		return value
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatalf("timed out waiting for %s", what)
 		panic("unreachable")
 	}

@@ -18,7 +18,7 @@ const TrustMax = 24 * time.Hour
 
 const (
 	// The interval at which a longer lease is confirmed, so that its holder learns of a forced release.
-	confirmEvery = time.Minute
+	confirmInterval = time.Minute
 	// Renewals start at multiples of this time, or of 1 % of the lease, so that they share batches.
 	gridMax = 100 * time.Millisecond
 	// The delay after a failed renewal.
@@ -76,7 +76,7 @@ func (k *Keeper) Start(deadline clock.Moment) <-chan struct{} {
 func (k *Keeper) setDeadline(deadline clock.Moment) {
 	k.deadline = deadline
 	if k.IsLong() {
-		k.confirmAt = clock.Now().Deadline(confirmEvery)
+		k.confirmAt = clock.Now().Deadline(confirmInterval)
 	}
 }
 

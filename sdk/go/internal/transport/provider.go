@@ -20,7 +20,7 @@ const (
 	fetchInterval, fetchMax = time.Second, 30 * time.Second
 	// The time from the start of a fetch for which requests wait for it. After that their calls
 	// retry, so that a slow provider does not make a node look slow.
-	fetchPatience = 200 * time.Millisecond
+	fetchWaitMax = 200 * time.Millisecond
 )
 
 var errNoToken = errors.New("the token provider has not returned a new token")
@@ -49,11 +49,11 @@ func (p *provider) get() (token, error) {
 	defer p.mu.Unlock()
 	p.refreshIfDue()
 	if done := p.fetching; done != nil && p.expiresAt.Left() <= 0 {
-		patience := time.After(p.fetchedAt + fetchPatience - clock.Mono())
+		timeUp := time.After(p.fetchedAt + fetchWaitMax - clock.Mono())
 		p.mu.Unlock()
 		select {
 		case <-done:
-		case <-patience:
+		case <-timeUp:
 		}
 		p.mu.Lock()
 	}

@@ -9,7 +9,7 @@ from evermind._time import now
 
 T = TypeVar("T")
 
-_CHECK_EVERY = 1.0
+_CHECK_INTERVAL = 1.0
 
 
 class FileSetting(Generic[T]):
@@ -27,7 +27,7 @@ class FileSetting(Generic[T]):
 
     def get(self, refresh: bool = False) -> T:
         """Return the value. Check the file at most once a second, or now with `refresh`."""
-        if self._path and (refresh or now() - self._checked >= _CHECK_EVERY):
+        if self._path and (refresh or now() - self._checked >= _CHECK_INTERVAL):
             self._checked = now()
             with contextlib.suppress(OSError, ValueError):
                 # Opening a pipe again would block, and with it the signal of a loss.

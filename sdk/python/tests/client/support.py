@@ -15,11 +15,11 @@ import evermind.aio
 from evermind._http.request import Request
 from evermind.testing import DevCluster
 
-PATIENCE = 60
+TEST_TIMEOUT = 60
 
 
 def eventually(condition: Callable[[], object]) -> None:
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TEST_TIMEOUT
     while not condition():
         assert time.monotonic() < end, "the condition never became true"
         time.sleep(0.01)
@@ -44,7 +44,7 @@ def outcomes(client: evermind.Client, key: str) -> list[str]:
 def aio_twin(cluster: DevCluster, client: evermind.Client) -> evermind.aio.Client:
     """Create an asyncio client that shares the locks of `client`."""
     return evermind.aio.Client(
-        cluster.endpoints, api_key=cluster.api_key, prefix=client._prefix, timeout=PATIENCE
+        cluster.endpoints, api_key=cluster.api_key, prefix=client._prefix, timeout=TEST_TIMEOUT
     )
 
 
@@ -90,7 +90,7 @@ def run_python(cluster: DevCluster, *arguments: str) -> str:
         env={**os.environ, **cluster.env},
         capture_output=True,
         text=True,
-        timeout=2 * PATIENCE,
+        timeout=2 * TEST_TIMEOUT,
     )
     assert (process.returncode, process.stderr) == (0, ""), process.stderr
     return process.stdout

@@ -18,7 +18,7 @@ from evermind import Client, TelemetryEvent, aio
 from evermind._blocking.runtime import ThreadRuntime
 from evermind._time import now
 
-from .support import PATIENCE, eventually
+from .support import TEST_TIMEOUT, eventually
 
 GRANT = b'{"acquired":true,"config":{},"fencingToken":1,"waited":0,"expiresIn":600000}'
 RELEASED = b'{"released":true}'
@@ -115,7 +115,7 @@ def test_an_interrupt_of_the_next_caller_loses_no_release(leader: Leader) -> Non
                 break
 
 
-@pytest.mark.parametrize(("pause", "has_body"), [(2.2, True), (PATIENCE, True), (PATIENCE, False)])
+@pytest.mark.parametrize(("pause", "has_body"), [(2.2, True), (TEST_TIMEOUT, True), (TEST_TIMEOUT, False)])
 def test_a_pause_after_the_block_is_no_failure(
     leader: Leader,
     monkeypatch: pytest.MonkeyPatch,
@@ -126,7 +126,7 @@ def test_a_pause_after_the_block_is_no_failure(
     events: list[TelemetryEvent] = []
     if not has_body:
         # On a busy machine, the repetition could be hedged.
-        monkeypatch.setattr("evermind._core.release.RELEASE_HEDGE", PATIENCE)
+        monkeypatch.setattr("evermind._core.release.RELEASE_HEDGE", TEST_TIMEOUT)
 
     async def main() -> None:
         async with aio.Client(leader.url, api_key="k", telemetry=events.append) as client:

@@ -10,7 +10,7 @@ from evermind import aio
 from evermind._time import now
 from evermind.testing import DevCluster
 
-from .support import PATIENCE, aio_twin, eventually
+from .support import TEST_TIMEOUT, aio_twin, eventually
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ def test_a_loss_cancels_only_the_block(client: aio.Client) -> None:
         with pytest.raises(evermind.LockLost, match="session has ended"):  # noqa: PT012
             async with session.lock("k") as held:
                 closing = asyncio.create_task(session.aclose())
-                await asyncio.sleep(PATIENCE)
+                await asyncio.sleep(TEST_TIMEOUT)
                 pytest.fail("the block was not cancelled")
         assert held.lost.is_set()
         await closing
@@ -59,7 +59,7 @@ def test_a_cancelled_block_stays_cancelled_and_releases(
         @client.lock("k", lease=600)
         async def work() -> None:
             started.set()
-            await asyncio.sleep(PATIENCE)
+            await asyncio.sleep(TEST_TIMEOUT)
 
         task = asyncio.create_task(work())
         await started.wait()
@@ -69,7 +69,7 @@ def test_a_cancelled_block_stays_cancelled_and_releases(
             await asyncio.sleep(0)
         await asyncio.wait([task])
         assert task.cancelled()
-        await client.acquire("k", wait=PATIENCE)
+        await client.acquire("k", wait=TEST_TIMEOUT)
 
     asyncio.run(main())
 
@@ -137,7 +137,7 @@ def test_another_loop_can_release_and_close(client: aio.Client) -> None:
         assert not await asyncio.to_thread(asyncio.run, other.locked())
         assert lock.held.remaining()
         await asyncio.to_thread(asyncio.run, client.aclose())
-        await asyncio.wait_for(lock.held.lost.wait(), PATIENCE)
+        await asyncio.wait_for(lock.held.lost.wait(), TEST_TIMEOUT)
 
     asyncio.run(main())
 
@@ -152,7 +152,7 @@ def test_a_forgotten_client_stops_unless_it_holds_a_lock(
         del lock
         await aio_twin(evermind_cluster, evermind_client).get("k")
         gc.collect()
-        assert not (await asyncio.wait(asyncio.all_tasks() - before, timeout=PATIENCE))[1]
+        assert not (await asyncio.wait(asyncio.all_tasks() - before, timeout=TEST_TIMEOUT))[1]
         assert held.remaining()
 
     asyncio.run(main())
@@ -209,7 +209,7 @@ def test_responses_count_after_the_loop_was_blocked(monkeypatch: pytest.MonkeyPa
             writer.close()
         for name, module in list(sys.modules.items()):
             if name.startswith("evermind.") and hasattr(module, "now"):
-                monkeypatch.setattr(module, "now", lambda: now() + PATIENCE)
+                monkeypatch.setattr(module, "now", lambda: now() + TEST_TIMEOUT)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
@@ -220,7 +220,7 @@ def test_responses_count_after_the_loop_was_blocked(monkeypatch: pytest.MonkeyPa
     async def main() -> None:
         async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
             url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-            async with aio.Client([url], api_key="k", timeout=PATIENCE) as client:
+            async with aio.Client([url], api_key="k", timeout=TEST_TIMEOUT) as client:
                 assert not any(await asyncio.gather(*map(client.get, keys)))
 
     asyncio.run(main())

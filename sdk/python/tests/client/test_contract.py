@@ -20,7 +20,7 @@ from evermind._http.backoff import Budget
 from evermind._http.operations import ClientId, Operation
 from evermind.testing import DevCluster
 
-from .support import PATIENCE, aio_twin, eventually
+from .support import TEST_TIMEOUT, aio_twin, eventually
 
 
 def run_out_of_memory() -> None:
@@ -33,7 +33,7 @@ def test_a_dead_thread_loses_its_locks_and_is_replaced(evermind_client: Client) 
     lock.acquire()
     session = evermind_client.session(600)
     lock.held._runtime.post(run_out_of_memory)
-    assert all(event.wait(PATIENCE) for event in (called, lock.held.lost, session.lost))
+    assert all(event.wait(TEST_TIMEOUT) for event in (called, lock.held.lost, session.lost))
     with pytest.raises(evermind.LockLost, match="MemoryError"):
         lock.release()
     assert evermind_client.lock("other").acquire()
@@ -47,7 +47,7 @@ def test_a_failure_on_the_loop_cancels_the_blocks(
     async def work() -> None:
         async with client.lock("k", lease=600) as held:
             held._runtime.post(run_out_of_memory)
-            await asyncio.sleep(PATIENCE)
+            await asyncio.sleep(TEST_TIMEOUT)
 
     async def main() -> None:
         with pytest.raises(evermind.LockLost, match="MemoryError"):
@@ -62,7 +62,7 @@ def test_blocked_callbacks_use_8_threads_and_delay_no_signal(evermind_client: Cl
 
     def block(_: object) -> None:
         threads.append(threading.get_ident())
-        resume.wait(PATIENCE)
+        resume.wait(TEST_TIMEOUT)
 
     with evermind_client.session(600) as session:
         locks = [session.lock(f"k{number}", on_lost=block) for number in range(12)]
@@ -130,7 +130,7 @@ def test_a_callback_waits_until_a_thread_can_start(
     with monkeypatch.context() as patch:
         patch.setattr(threading.Thread, "start", Mock(side_effect=RuntimeError))
         session.close()
-    assert called.wait(PATIENCE)
+    assert called.wait(TEST_TIMEOUT)
 
 
 def test_a_session_ends_if_a_release_is_dropped(
@@ -141,7 +141,7 @@ def test_a_session_ends_if_a_release_is_dropped(
     lock = session.lock("k")
     lock.acquire()
     session._runtime.post(lock.held._grant.discard)
-    assert session.lost.wait(PATIENCE)
+    assert session.lost.wait(TEST_TIMEOUT)
 
 
 def test_pending_releases_are_bounded(

@@ -11,7 +11,7 @@ import evermind
 from evermind import aio
 from evermind.testing import DevCluster
 
-from .support import PATIENCE, call, close, copy, serving
+from .support import TEST_TIMEOUT, call, close, copy, serving
 
 
 @pytest.mark.parametrize("kind", [evermind.Client, aio.Client], ids=["blocking", "asyncio"])
@@ -35,7 +35,7 @@ def test_a_handshake_outlasts_its_call(secure: DevCluster, kind: Any) -> None:
         async with serving(relay) as address:
             options = {"api_key": secure.api_key, "ca_file": secure.ca_file, "timeout": timeout}
             client = kind(f"https://{address}", **options)
-            await asyncio.wait_for(get_until_it_succeeds(client), PATIENCE)
+            await asyncio.wait_for(get_until_it_succeeds(client), TEST_TIMEOUT)
             await close(client)
 
     asyncio.run(main())

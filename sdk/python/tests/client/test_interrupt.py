@@ -19,7 +19,7 @@ from evermind import Client, Lock, Unavailable
 from evermind._runtime.native import start_thread
 from evermind.testing import DevCluster
 
-from .support import PATIENCE, aio_twin, eventually, waiting
+from .support import TEST_TIMEOUT, aio_twin, eventually, waiting
 
 
 @contextmanager
@@ -77,7 +77,7 @@ def test_an_interrupt_at_any_call_leaks_no_lock(evermind_client: Client) -> None
                 with lock:
                     pass
                 sys.setprofile(None)
-            end = time.monotonic() + PATIENCE
+            end = time.monotonic() + TEST_TIMEOUT
             while client.get(f"k{calls}"):
                 assert time.monotonic() < end, f"call {calls} has leaked the lock"
             # A cycle that the background thread has taken over has fewer calls.
@@ -94,7 +94,7 @@ def test_a_block_that_nothing_can_end_is_released(
     evermind_cluster: DevCluster, evermind_client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # A lease above 24 h is renewed at this interval, and cannot expire during the test.
-    monkeypatch.setattr("evermind._core.renewal._CONFIRM_EVERY", 0.05)
+    monkeypatch.setattr("evermind._core.renewal._CONFIRM_INTERVAL", 0.05)
     client = evermind_client
 
     async def main() -> None:
@@ -118,7 +118,7 @@ def test_a_release_that_has_not_begun_is_sent(evermind_client: Client) -> None:
 
     def pause() -> None:
         paused.set()
-        interrupted.wait(PATIENCE)
+        interrupted.wait(TEST_TIMEOUT)
 
     runtime.post(pause)
     paused.wait()

@@ -15,7 +15,7 @@ from evermind._http import schedule
 from evermind._runtime import timers
 from evermind.testing import DevCluster
 
-from .support import PATIENCE, eventually, waiting
+from .support import TEST_TIMEOUT, eventually, waiting
 
 
 def test_a_held_lock_is_refused_and_described(evermind_client: Client) -> None:
@@ -40,7 +40,7 @@ def test_a_held_lock_is_refused_and_described(evermind_client: Client) -> None:
 def test_a_lease_that_is_too_short_is_named(evermind_client: Client) -> None:
     lock = evermind_client.lock("k", lease=0.001)
     with pytest.raises(evermind.LockLost, match=r"lease of 0\.001 seconds"), lock as held:
-        held.lost.wait(PATIENCE)
+        held.lost.wait(TEST_TIMEOUT)
 
 
 def test_a_bare_acquire_outlasts_the_default_wait(
@@ -56,7 +56,7 @@ def test_a_bare_acquire_outlasts_the_default_wait(
 
 
 def test_threads_share_a_decorated_function(evermind_client: Client) -> None:
-    lock = evermind_client.lock("k", lease=600, wait=PATIENCE)
+    lock = evermind_client.lock("k", lease=600, wait=TEST_TIMEOUT)
     tokens = []
 
     @lock
@@ -93,7 +93,7 @@ def test_a_release_with_after_keeps_the_lock_closed(evermind_client: Client) -> 
 
 def test_a_forced_release_calls_back(evermind_cluster: DevCluster, evermind_client: Client) -> None:
     licence, endpoints = evermind_cluster.info["licenceKey"], evermind_cluster.endpoints
-    api_key = evermind.create_api_key(licence, endpoints, permissions=["force"], timeout=PATIENCE)
+    api_key = evermind.create_api_key(licence, endpoints, permissions=["force"], timeout=TEST_TIMEOUT)
     seen: Future[object] = Future()
     # The callback can use the client.
     lock = evermind_client.lock(
@@ -102,11 +102,11 @@ def test_a_forced_release_calls_back(evermind_cluster: DevCluster, evermind_clie
     lock.acquire()
     held = lock.held
     with Client(
-        endpoints, api_key=api_key, prefix=evermind_client._prefix, timeout=PATIENCE
+        endpoints, api_key=api_key, prefix=evermind_client._prefix, timeout=TEST_TIMEOUT
     ) as operator:
         operator.force_release(held.key, held.fencing_token, reason="stuck")
-    assert held.lost.wait(PATIENCE)
-    assert "stuck" in str(seen.result(PATIENCE))
+    assert held.lost.wait(TEST_TIMEOUT)
+    assert "stuck" in str(seen.result(TEST_TIMEOUT))
     with pytest.raises(evermind.LockLost):
         lock.release()
 
@@ -120,7 +120,7 @@ def test_a_lock_is_lost_when_the_machine_wakes_up(
     # Unlike the clock for deadlines, the timeout of `poll` does not count sleep.
     for module in (timers, renewal):
         monkeypatch.setattr(module, "now", lambda: clock() + 7200)
-    assert lock.held.lost.wait(PATIENCE)
+    assert lock.held.lost.wait(TEST_TIMEOUT)
 
 
 @pytest.fixture
@@ -146,7 +146,7 @@ def test_a_wait_beyond_one_window_keeps_its_position(
     renewed = client_id.next + 6
     eventually(lambda: client_id.next >= renewed)
     client.release("k", lease.uuid)
-    assert first.result(PATIENCE).fencing_token > lease.fencing_token
+    assert first.result(TEST_TIMEOUT).fencing_token > lease.fencing_token
     assert not second.done()
 
 
@@ -161,7 +161,7 @@ def test_a_call_without_a_slot_waits_in_the_client(
     results |= {key: pool.submit(client.acquire, key, wait=600) for key in "bc"}
     eventually(lambda: len(client._engine.started()[1].slots._queue) == 2)
     client.release("b", leases["b"].uuid)
-    assert results["b"].result(PATIENCE)
+    assert results["b"].result(TEST_TIMEOUT)
     assert not waiting(client, "c")
     client.release("a", leases["a"].uuid)
     eventually(lambda: waiting(client, "c"))
@@ -173,7 +173,7 @@ def test_no_thread_outlives_a_closed_client(evermind_cluster: DevCluster) -> Non
     endpoint = evermind_cluster.endpoints[0].replace("127.0.0.1", "localhost")
     calls = []
     with Client(
-        endpoint, api_key=evermind_cluster.api_key, prefix="threads/", timeout=PATIENCE
+        endpoint, api_key=evermind_cluster.api_key, prefix="threads/", timeout=TEST_TIMEOUT
     ) as client:
         assert set(threading.enumerate()) <= before
         client.lock(
@@ -212,7 +212,7 @@ def test_a_forgotten_client_stops_unless_it_holds_a_lock(evermind_cluster: DevCl
     runtime.call(core.transport.pause(0.01))
     assert core.kept
     runtime.post(core.close)
-    runtime.join(PATIENCE)
+    runtime.join(TEST_TIMEOUT)
 
 
 def test_a_failing_callback_is_logged(

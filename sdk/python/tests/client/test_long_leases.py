@@ -8,7 +8,7 @@ import pytest
 from evermind import Client, LockOptions
 from evermind._time import DAY, LEASE_MAX
 
-from .support import PATIENCE, eventually
+from .support import TEST_TIMEOUT, eventually
 
 
 @pytest.mark.parametrize(
@@ -25,7 +25,7 @@ from .support import PATIENCE, eventually
 def test_a_long_lock_is_confirmed(
     evermind_client: Client, monkeypatch: pytest.MonkeyPatch, options: LockOptions
 ) -> None:
-    monkeypatch.setattr("evermind._core.renewal._CONFIRM_EVERY", 0.05)
+    monkeypatch.setattr("evermind._core.renewal._CONFIRM_INTERVAL", 0.05)
     lock = evermind_client.lock("k", **options)
     lock.acquire()
     held = lock.held
@@ -34,9 +34,9 @@ def test_a_long_lock_is_confirmed(
     assert 0.98 * DAY < held.remaining() <= 0.99 * DAY
     info = evermind_client.get("k")
     assert info
-    assert info.expires_in == pytest.approx(options["lease"], abs=2 * PATIENCE)
+    assert info.expires_in == pytest.approx(options["lease"], abs=2 * TEST_TIMEOUT)
     evermind_client.release("k", held.uuid)
-    assert held.lost.wait(PATIENCE)
+    assert held.lost.wait(TEST_TIMEOUT)
 
 
 @pytest.mark.parametrize("times", [{}, {"by": 1, "lease": 1}])

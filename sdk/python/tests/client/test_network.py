@@ -14,7 +14,7 @@ import evermind.aio
 from evermind._runtime.parser import ResponseParser
 from evermind.testing import DevCluster
 
-from .support import PATIENCE, call, close, run_code, serving
+from .support import TEST_TIMEOUT, call, close, run_code, serving
 
 
 def test_tls_with_the_ca_from_the_environment(secure: DevCluster) -> None:
@@ -51,7 +51,7 @@ def test_a_wrong_name_is_refused(secure: DevCluster, monkeypatch: pytest.MonkeyP
 
 def test_a_dead_name_server_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     has_ended = threading.Event()
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: has_ended.wait(PATIENCE))
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: has_ended.wait(TEST_TIMEOUT))
     client = evermind.Client("http://hangs.example", api_key="k", timeout=0.1)
     with client, pytest.raises(evermind.Unavailable, match=r"hangs\.example .* name server"):
         client.get("k")
@@ -96,7 +96,7 @@ def test_a_broken_response_is_an_error(response: bytes, message: str) -> None:
         # This call is not retried.
         with pytest.raises(evermind.OutcomeUnknown, match=message) as caught:
             evermind.create_api_key(
-                "evl_secret", f"http://127.0.0.1:{server.getsockname()[1]}", timeout=PATIENCE
+                "evl_secret", f"http://127.0.0.1:{server.getsockname()[1]}", timeout=TEST_TIMEOUT
             )
         thread.join()
     assert "evl_secret" not in str(caught.value)
@@ -112,10 +112,10 @@ def test_every_address_of_a_name_is_used_and_looked_up_again(
         return [(socket.AF_INET, 0, 0, "", (address, port)) for address in addresses]
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
-    monkeypatch.setattr("evermind._runtime.resolver._REFRESH_EVERY", 0)
+    monkeypatch.setattr("evermind._runtime.resolver._REFRESH_INTERVAL", 0)
     url = secure.endpoints[0].replace("127.0.0.1", "localhost")
     with evermind.Client(
-        url, api_key=secure.api_key, ca_file=secure.ca_file, timeout=PATIENCE
+        url, api_key=secure.api_key, ca_file=secure.ca_file, timeout=TEST_TIMEOUT
     ) as client:
         assert client.get("k") is None
 
@@ -136,16 +136,16 @@ def test_a_probe_resolves_the_name_of_the_leader(monkeypatch: pytest.MonkeyPatch
             serving(partial(node, b"Evermind-Prefer: this-node\r\n")) as leader,
         ):
             urls = f"http://{follower},http://{leader.replace('127.0.0.1', 'localhost')}"
-            client = evermind.Client(urls, api_key="k", timeout=PATIENCE)
+            client = evermind.Client(urls, api_key="k", timeout=TEST_TIMEOUT)
             while not (has_probed.is_set() and has_moved.is_set()):
                 with pytest.raises(evermind.EvermindError, match="not from an Evermind node"):
                     await call(client.acquire, "k", uuid="u", wait=0)
             await close(client)
 
     # Neither a hedge nor a second round may find the leader.
-    monkeypatch.setattr("evermind._http.schedule.Schedule._hedge_delay", lambda *_: PATIENCE)
-    monkeypatch.setattr("evermind._http.probe._PROBE_EVERY", PATIENCE)
-    asyncio.run(asyncio.wait_for(main(), PATIENCE))
+    monkeypatch.setattr("evermind._http.schedule.Schedule._hedge_delay", lambda *_: TEST_TIMEOUT)
+    monkeypatch.setattr("evermind._http.probe._PROBE_INTERVAL", TEST_TIMEOUT)
+    asyncio.run(asyncio.wait_for(main(), TEST_TIMEOUT))
 
 
 def test_the_ca_file_is_read_again(secure: DevCluster, tmp_path: Path) -> None:
@@ -153,7 +153,7 @@ def test_the_ca_file_is_read_again(secure: DevCluster, tmp_path: Path) -> None:
     with DevCluster(tls=True) as other:
         shutil.copy(str(other.ca_file), ca_file)
     with evermind.Client(
-        secure.endpoints, api_key=secure.api_key, ca_file=ca_file, timeout=PATIENCE
+        secure.endpoints, api_key=secure.api_key, ca_file=ca_file, timeout=TEST_TIMEOUT
     ) as client:
         ca_file.write_text("-----BEGIN CERT")
         with pytest.raises(evermind.Unavailable, match="EVERMIND_CA_FILE"):

@@ -10,7 +10,7 @@ from evermind._core import acquire
 from evermind._http import schedule
 from evermind.testing import DevCluster
 
-from .support import PATIENCE, eventually, outcomes, waiting
+from .support import TEST_TIMEOUT, eventually, outcomes, waiting
 
 POOL = AnyOf(["a", "b"])
 
@@ -44,7 +44,7 @@ def test_a_renewed_wait_gets_any_member(
         renewed = client_id.next + 2
         eventually(lambda: client_id.next >= renewed)
         client.release("b", leases["b"].uuid)
-        assert member.result(PATIENCE).key == "b"
+        assert member.result(TEST_TIMEOUT).key == "b"
         assert not waiting(client, "a")
 
 
@@ -59,7 +59,7 @@ def test_the_fixture_gives_each_test_a_member(
     evermind_client.acquire("a", lease=600)
     pytester.makepyfile(f"""
         import pytest, evermind, pytest_evermind
-        client = evermind.Client(prefix={evermind_client._prefix!r}, timeout={PATIENCE})
+        client = evermind.Client(prefix={evermind_client._prefix!r}, timeout={TEST_TIMEOUT})
         account = pytest_evermind.pool_fixture(["a", "b"], client=client, lease=600)
 
         @pytest.mark.parametrize("expected", ["b", "a", "b"])
@@ -67,6 +67,6 @@ def test_the_fixture_gives_each_test_a_member(
             assert account.key == expected
             assert "test_member" in client.get("b").metadata["test"]
     """)
-    pytester.runpytest_subprocess(timeout=2 * PATIENCE).assert_outcomes(passed=2, failed=1)
+    pytester.runpytest_subprocess(timeout=2 * TEST_TIMEOUT).assert_outcomes(passed=2, failed=1)
     expected = ["failure", "success", "success"]
     eventually(lambda: outcomes(evermind_client, "b") == expected)

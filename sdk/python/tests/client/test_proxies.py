@@ -20,7 +20,7 @@ from evermind import aio
 from evermind._proxy import proxy_for
 from evermind.testing import DevCluster
 
-from .support import PATIENCE, call, close, copy, serving
+from .support import TEST_TIMEOUT, call, close, copy, serving
 
 both_clients = pytest.mark.parametrize(
     "kind", [evermind.Client, aio.Client], ids=["blocking", "asyncio"]
@@ -63,7 +63,7 @@ def test_a_gateway_gets_the_client_certificate_under_an_absolute_name(
 ) -> None:
     resolve, resumed = socket.getaddrinfo, []
     monkeypatch.setattr(socket, "getaddrinfo", lambda _, *a, **k: resolve("127.0.0.1", *a, **k))
-    monkeypatch.setattr("evermind._http.schedule.Schedule._hedge_delay", lambda *_: PATIENCE)
+    monkeypatch.setattr("evermind._http.schedule.Schedule._hedge_delay", lambda *_: TEST_TIMEOUT)
 
     async def gateway(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if (await reader.readuntil(b"\r\n\r\n")).startswith(b"GET /base/v1/locks?"):
@@ -74,7 +74,7 @@ def test_a_gateway_gets_the_client_certificate_under_an_absolute_name(
         async with serving(gateway, context_for(ssl.Purpose.CLIENT_AUTH, pem)) as address:
             url = f"https://{address.replace('127.0.0.1', 'locks.test.')}/base/"
             context = context_for(ssl.Purpose.SERVER_AUTH, pem)
-            client = kind(url, api_key="k", ssl_context=context, timeout=PATIENCE)
+            client = kind(url, api_key="k", ssl_context=context, timeout=TEST_TIMEOUT)
             for _ in range(2):
                 assert await call(client.get, "k") is None
             await close(client)
@@ -108,12 +108,12 @@ def test_a_refused_client_certificate_ends_a_wait(
 
     async def main(port: int) -> None:
         urls = [f"https://127.0.0.1:{port}/{path}" for path in "ab"]
-        client = kind(urls, api_key="k", ssl_context=context, timeout=PATIENCE)
+        client = kind(urls, api_key="k", ssl_context=context, timeout=TEST_TIMEOUT)
         acquire = client.lock("k").acquire
         waiting = acquire() if kind is aio.Client else asyncio.to_thread(acquire)
         try:
             with pytest.raises(evermind.Unavailable, match="client certificate"):
-                await asyncio.wait_for(waiting, PATIENCE / 4)
+                await asyncio.wait_for(waiting, TEST_TIMEOUT / 4)
         finally:
             await close(client)
 
@@ -125,7 +125,7 @@ def test_a_refused_client_certificate_ends_a_wait(
         finally:
             gateway.shutdown()
     # No clean-up delays the closing, because no request has reached the cluster.
-    assert time.monotonic() - began < PATIENCE / 2
+    assert time.monotonic() - began < TEST_TIMEOUT / 2
 
 
 @both_clients
@@ -145,7 +145,7 @@ def test_tls_passes_through_a_tunnel(
         monkeypatch.setenv("HTTPS_PROXY", proxy_url)
         context = ssl.create_default_context(cafile=secure.ca_file)
         context.check_hostname = checks_name
-        options = {"api_key": secure.api_key, "ssl_context": context, "timeout": PATIENCE}
+        options = {"api_key": secure.api_key, "ssl_context": context, "timeout": TEST_TIMEOUT}
         client = kind("https://locks.test", **options)
         try:
             assert await call(client.get, "k") is None
@@ -161,7 +161,7 @@ def test_tls_passes_through_a_tunnel(
                 await get(f"me:wrong@{address}")
             assert "wrong" not in str(caught.value)
 
-    asyncio.run(asyncio.wait_for(main(), PATIENCE / 2))
+    asyncio.run(asyncio.wait_for(main(), TEST_TIMEOUT / 2))
 
 
 def test_plain_http_is_forwarded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -175,7 +175,7 @@ def test_plain_http_is_forwarded(monkeypatch: pytest.MonkeyPatch) -> None:
         async with serving(proxy) as address:
             monkeypatch.setenv("http_proxy", f"http://{USER}@{address}")
             async with aio.Client(
-                "http://locks.test/base", api_key="k", timeout=PATIENCE
+                "http://locks.test/base", api_key="k", timeout=TEST_TIMEOUT
             ) as client:
                 assert await client.get("k") is None
 

@@ -21,7 +21,7 @@ from evermind import Client, LockLost, Unauthorized, aio
 from evermind._time import now
 from evermind.testing import DevCluster
 
-from .support import PATIENCE, call, close, eventually, run_code
+from .support import TEST_TIMEOUT, call, close, eventually, run_code
 
 GRANT = {"acquired": True, "config": {}, "fencingToken": 1, "waited": 0, "released": True}
 PAGE = {"cursor": "b", "events": [{"type": "t"}]}
@@ -63,9 +63,9 @@ class Handler(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Node]:
-    monkeypatch.setattr("evermind._http.provider._CALL_EVERY", 0.05)
+    monkeypatch.setattr("evermind._http.provider._CALL_INTERVAL", 0.05)
     # A busy machine must not make a 401 look late.
-    monkeypatch.setattr("evermind._http.schedule._REFUSAL_LATE", PATIENCE)
+    monkeypatch.setattr("evermind._http.schedule._REFUSAL_LATE", TEST_TIMEOUT)
     with Node() as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
@@ -82,7 +82,7 @@ def token_of(client: Client, node: Node) -> str:
 @both
 def test_one_call_serves_all_requests(evermind_cluster: DevCluster, kind: Any) -> None:
     provider = Mock(return_value=evermind_cluster.api_key + "\n")
-    client = kind(evermind_cluster.endpoints, api_key=provider, timeout=PATIENCE)
+    client = kind(evermind_cluster.endpoints, api_key=provider, timeout=TEST_TIMEOUT)
     provider.assert_not_called()
 
     async def main() -> None:
@@ -99,11 +99,11 @@ def test_a_refresh_that_hangs_or_raises_keeps_the_token(
 ) -> None:
     old, resume = jwt(1000), threading.Event()
     provider = Mock(return_value=old)
-    with Client(node.url, api_key=provider, timeout=PATIENCE) as client:
+    with Client(node.url, api_key=provider, timeout=TEST_TIMEOUT) as client:
         assert token_of(client, node) == old
         state = client._engine.started()[1].transport._cluster.provider
         assert state
-        assert state._usable_until - state._refresh_at == pytest.approx(500, abs=PATIENCE)
+        assert state._usable_until - state._refresh_at == pytest.approx(500, abs=TEST_TIMEOUT)
         provider.side_effect = resume.wait
         state._refresh_at -= 500
         eventually(lambda: token_of(client, node) and provider.call_count == 2)
@@ -118,7 +118,7 @@ def test_a_refresh_that_hangs_or_raises_keeps_the_token(
 
 
 def test_an_expired_token_is_replaced_first(node: Node) -> None:
-    with Client(node.url, api_key=lambda: jwt(0.5), timeout=PATIENCE) as client:
+    with Client(node.url, api_key=lambda: jwt(0.5), timeout=TEST_TIMEOUT) as client:
         first = token_of(client, node)
         time.sleep(0.5)
         assert token_of(client, node) != first
@@ -127,7 +127,7 @@ def test_an_expired_token_is_replaced_first(node: Node) -> None:
 def test_calls_are_a_second_apart(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.undo()
     provider, start = Mock(side_effect=lambda: jwt(-30)), time.monotonic()
-    with Client(node.url, api_key=provider, timeout=PATIENCE) as client:
+    with Client(node.url, api_key=provider, timeout=TEST_TIMEOUT) as client:
         eventually(lambda: token_of(client, node) and provider.call_count > 1)
     assert time.monotonic() - start >= 1
 
@@ -164,8 +164,8 @@ def test_a_failure_is_the_cause(node: Node, kind: Any, result: object) -> None:
 def test_a_wait_outlasts_failures_at_first_and_after_a_401(node: Node) -> None:
     node.refuses = lambda token: token == "old"
     provider = Mock(side_effect=[OSError(), "old", *[OSError()] * 5, "new"])
-    client = Client(node.url, api_key=provider, timeout=PATIENCE)
-    with client, client.lock("k", wait=PATIENCE):
+    client = Client(node.url, api_key=provider, timeout=TEST_TIMEOUT)
+    with client, client.lock("k", wait=TEST_TIMEOUT):
         assert node.tokens[0] == "old"
         assert node.tokens[-1] == "new"
 
@@ -190,7 +190,7 @@ def test_an_async_provider_that_hangs_is_cancelled(
                     await client.get("k")
         monkeypatch.setattr("evermind._http.provider._CALL_MAX", 0.2)
         provider = Mock(side_effect=lambda: hang() if len(started) < 2 else asyncio.sleep(0, "key"))
-        async with aio.Client(node.url, api_key=provider, timeout=PATIENCE) as client:
+        async with aio.Client(node.url, api_key=provider, timeout=TEST_TIMEOUT) as client:
             assert await anext(client.events(key="k", after="a"))
             assert len(ended) == 2
 
@@ -202,7 +202,7 @@ def test_an_async_provider_that_hangs_is_cancelled(
 def test_a_401_is_repeated_only_with_another_token(node: Node) -> None:
     provider = Mock(side_effect=itertools.chain(["old"], itertools.repeat("new")))
     node.refuses = lambda token: token == "old"
-    with Client(node.url, api_key=provider, timeout=PATIENCE) as client:
+    with Client(node.url, api_key=provider, timeout=TEST_TIMEOUT) as client:
         assert token_of(client, node) == "new"
         node.refuses = lambda _: True
         with pytest.raises(Unauthorized) as caught:
@@ -222,9 +222,9 @@ def test_an_endless_wait_fails_if_no_token_matches(node: Node) -> None:
 def test_a_renewal_is_repeated_until_the_deadline(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("evermind._core.renewal._CONFIRM_EVERY", 0.05)
+    monkeypatch.setattr("evermind._core.renewal._CONFIRM_INTERVAL", 0.05)
     provider = Mock(return_value="old")
-    with Client(node.url, api_key=provider, timeout=PATIENCE) as client:
+    with Client(node.url, api_key=provider, timeout=TEST_TIMEOUT) as client:
         lock = client.lock("k")
         lock.acquire()
         held = lock.held
@@ -235,7 +235,7 @@ def test_a_renewal_is_repeated_until_the_deadline(
         node.expires_ms = 1000
         eventually(lambda: held.remaining() < 1)
         node.refuses = lambda _: True
-        assert held.lost.wait(PATIENCE)
+        assert held.lost.wait(TEST_TIMEOUT)
         assert now() >= held._grant.deadline()
         node.refuses = lambda _: False
         with pytest.raises(LockLost):

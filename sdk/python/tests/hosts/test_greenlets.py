@@ -1,5 +1,5 @@
 import pytest
-from client.support import PATIENCE
+from client.support import TEST_TIMEOUT
 
 import evermind
 
@@ -10,6 +10,6 @@ from .conftest import Start
 def test_a_patched_program(
     library: str, start: Start, evermind_client: evermind.Client, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    assert start(f"python -m green_app {library}").wait(PATIENCE) == 0
+    assert start(f"python -m green_app {library}").wait(TEST_TIMEOUT) == 0
     assert "Traceback" not in capfd.readouterr().err
     assert evermind_client.get("kept") is None

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from client.support import PATIENCE, eventually
+from client.support import TEST_TIMEOUT, eventually
 
 import evermind
 
@@ -36,7 +36,7 @@ def test_a_server(
         host, port = listener.getsockname()
 
     def get(path: str) -> int:
-        with contextlib.closing(http.client.HTTPConnection(host, port, PATIENCE)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(host, port, TEST_TIMEOUT)) as connection:
             connection.request("GET", path)
             with connection.getresponse() as response:
                 return response.status
@@ -51,5 +51,5 @@ def test_a_server(
         eventually(lambda: evermind_client.get("slow"))
         server.terminate()
         assert slow.result() == 200
-    assert server.wait(PATIENCE) in (0, -signal.SIGTERM)
+    assert server.wait(TEST_TIMEOUT) in (0, -signal.SIGTERM)
     assert not evermind_client.lock(["count", "kept", "slow"]).locked()

@@ -3,7 +3,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from client.support import PATIENCE, eventually
+from client.support import TEST_TIMEOUT, eventually
 
 import evermind
 from evermind.integrations.celery import Duplicate, Skipped
@@ -56,6 +56,6 @@ def test_celery(pool: str, start: Start, evermind_client: evermind.Client, tmp_p
         assert info
         worker.terminate()
         (tmp_path / "a-done").touch()
-        assert worker.wait(PATIENCE) == 0
+        assert worker.wait(TEST_TIMEOUT) == 0
         assert first.result == info.fencing_token
         assert not client.lock(["a", "a:queued"]).locked()

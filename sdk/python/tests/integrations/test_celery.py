@@ -22,11 +22,11 @@ T = TypeVar("T")
 HERE = Path(__file__).parent
 EXAMPLE = HERE.parents[1] / "examples" / "jobs"
 CHILDREN = 3
-PATIENCE = 60
+TEST_TIMEOUT = 60
 
 
 def until(condition: Callable[[], T | None]) -> T:
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TEST_TIMEOUT
     while not (value := condition()):
         assert time.monotonic() < deadline, "the condition never became true"
         time.sleep(0.02)
@@ -34,7 +34,7 @@ def until(condition: Callable[[], T | None]) -> T:
 
 
 def outcome(result: Any) -> Any:
-    return result.get(timeout=PATIENCE, interval=0.02)
+    return result.get(timeout=TEST_TIMEOUT, interval=0.02)
 
 
 class Worker:
@@ -147,7 +147,7 @@ def test_the_example_runs_once_in_celery_and_cron(
     def cron(customer: str) -> str:
         command = [sys.executable, str(EXAMPLE / "reports.py"), customer]
         env = {**os.environ, **evermind_cluster.env}
-        return subprocess.check_output(command, env=env, text=True, timeout=PATIENCE)
+        return subprocess.check_output(command, env=env, text=True, timeout=TEST_TIMEOUT)
 
     assert cron("apex") == "sent the report to apex\n"
     assert task("apex") is None

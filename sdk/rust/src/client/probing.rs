@@ -7,12 +7,12 @@ use crate::clock::Moment;
 use crate::transport::SEARCH_INTERVAL;
 
 /// After a failover, a client that is in use returns to its region within this time.
-const REGION_EVERY: Duration = Duration::from_mins(1);
+const REGION_INTERVAL: Duration = Duration::from_mins(1);
 
 impl Client {
     pub(super) fn seek_region(&self) {
         let prober = &self.nodes.prober;
-        if prober.has_region() && prober.try_start(REGION_EVERY) {
+        if prober.has_region() && prober.try_start(REGION_INTERVAL) {
             self.probe();
         }
     }

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::jwt;
 
 /// The minimum time between the starts of two calls.
-const CALL_EVERY: Duration = Duration::from_secs(1);
+const CALL_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const TIMED_OUT: &str = "no token in time";
 
@@ -100,7 +100,7 @@ impl TokenProvider {
     fn call(self: &Arc<Self>, state: &mut State) -> Pending {
         let start = match &state.latest {
             Some((_, pending)) if pending.has_changed().is_ok() => return pending.clone(),
-            Some((start, _)) => start.plus(CALL_EVERY).max(Moment::now()),
+            Some((start, _)) => start.plus(CALL_INTERVAL).max(Moment::now()),
             None => Moment::now(),
         };
         let (outcome, pending) = watch::channel(None);

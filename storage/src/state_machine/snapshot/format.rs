@@ -34,7 +34,7 @@ const FRAME_BYTES: usize = 256 << 10;
 const FRAME_BYTES_MAX: usize = FRAME_BYTES + codec::VALUE_BYTES_MAX * 2 + 64;
 /// Bytes written between syncs of a snapshot file. Frequent syncs keep the amount of unwritten data
 /// small, so that it does not delay a sync of the log.
-const SYNC_EVERY_BYTES: u64 = 1 << 20;
+const SYNC_INTERVAL_BYTES: u64 = 1 << 20;
 
 const HEADER: u8 = 1;
 const RECORDS: u8 = 2;
@@ -102,7 +102,7 @@ impl io::Write for FileOutput {
         write_all_at(&*self.file, bytes, self.offset)?;
         self.offset += bytes.len() as u64;
         self.unsynced += bytes.len() as u64;
-        if self.unsynced >= SYNC_EVERY_BYTES {
+        if self.unsynced >= SYNC_INTERVAL_BYTES {
             self.flush()?;
         }
         Ok(bytes.len())

@@ -18,7 +18,7 @@ pub const SNAPSHOT_BYTES_MAX: u64 = 8 << 30;
 
 /// Bytes received between syncs of a snapshot file. Frequent syncs keep the amount of unwritten
 /// data small, so that it does not delay a sync of the log.
-const SYNC_EVERY_BYTES: u64 = 8 << 20;
+const SYNC_INTERVAL_BYTES: u64 = 8 << 20;
 
 /// Writes the bytes of a snapshot to a temporary file without blocking the thread. The file is
 /// deleted if this is dropped before [`SnapshotReceiver::finish`].
@@ -63,7 +63,7 @@ impl SnapshotReceiver {
         }
         let offset = self.len;
         self.unsynced += bytes.len() as u64;
-        let sync = self.unsynced >= SYNC_EVERY_BYTES;
+        let sync = self.unsynced >= SYNC_INTERVAL_BYTES;
         if sync {
             self.unsynced = 0;
         }

@@ -76,7 +76,7 @@ impl SnapshotName {
 }
 
 /// Number of snapshot records written between two throttling pauses: 1 to 2 ms of work.
-const THROTTLE_EVERY_RECORDS: usize = 256;
+const THROTTLE_INTERVAL_RECORDS: usize = 256;
 
 pub(in crate::state_machine) struct SnapshotsOnDisk {
     pub(in crate::state_machine) newest: Option<(SnapshotName, SnapshotFile)>,
@@ -221,7 +221,7 @@ impl SnapshotStore {
         let mut writer = SnapshotWriter::start(out, SNAPSHOT, &meta)?;
         for (number, (key, record)) in records.enumerate() {
             writer.push(&RawRecord::new(&key, &record))?;
-            if number % THROTTLE_EVERY_RECORDS == THROTTLE_EVERY_RECORDS - 1 {
+            if number % THROTTLE_INTERVAL_RECORDS == THROTTLE_INTERVAL_RECORDS - 1 {
                 throttle();
             }
         }

@@ -12,7 +12,7 @@ use crate::disk::{Disk as _, RealDisk, parent_dir};
 /// Size of sled's page cache. Only the checkpointer reads from sled; requests read from memory.
 const CACHE_BYTES: u64 = 2 << 20;
 /// Timeout for sled's threads to release a table that this process has closed.
-const CLOSE_WITHIN: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of damaged directories to keep.
 const ASIDE_MAX: usize = 2;
 /// The free space that is left to the log: two segments.
@@ -126,15 +126,15 @@ impl TableEngine for SledTables {
     }
 }
 
-/// Waits up to [`CLOSE_WITHIN`] for sled's file lock, which sled's threads may hold briefly after a
-/// close. Checked before opening, because sled reports a locked file as if it were damaged.
+/// Waits up to [`CLOSE_TIMEOUT`] for sled's file lock, which sled's threads may hold briefly after
+/// a close. Checked before opening, because sled reports a locked file as if it were damaged.
 fn wait_until_closed(dir: &Path) -> Result<(), TableError> {
     let file = match File::options().read(true).write(true).open(dir.join("db")) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(TableError::new(error)),
     };
-    let deadline = Instant::now() + CLOSE_WITHIN;
+    let deadline = Instant::now() + CLOSE_TIMEOUT;
     loop {
         match file.try_lock() {
             // Closing the file releases the lock for sled.

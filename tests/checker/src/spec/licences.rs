@@ -13,7 +13,7 @@ use evermind_lock::names::{Key, Resource, TenantId};
 use evermind_lock::outcome::{Limit, Missing, Outcome, Refusal, RevokeReason};
 
 use super::limits::{
-    ALLOWANCE_MAX, EXPIRED_KEYS_PER_UNIT, LAST_USE_EVERY_MS, LICENCES_MAX, PAST_PERIODS_MAX,
+    ALLOWANCE_MAX, EXPIRED_KEYS_PER_UNIT, LAST_USE_INTERVAL_MS, LICENCES_MAX, PAST_PERIODS_MAX,
 };
 use super::{Model, no};
 use crate::records::{LicenceRecord, UsageRecord};
@@ -188,7 +188,7 @@ impl Model {
     pub(super) fn record_use(&mut self, key: KeyId) {
         let wall_ms = self.wall_ms;
         if let Some((_, key)) = self.keys.get_mut(&key) {
-            let is_old = |used_ms: u64| wall_ms.abs_diff(used_ms) >= LAST_USE_EVERY_MS;
+            let is_old = |used_ms: u64| wall_ms.abs_diff(used_ms) >= LAST_USE_INTERVAL_MS;
             if key.used_ms.is_none_or(is_old) {
                 key.used_ms = Some(wall_ms);
             }

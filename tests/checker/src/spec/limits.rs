@@ -90,7 +90,7 @@ pub(super) const ALLOWANCE_MAX: u64 = (1 << 53) - 1;
 /// Earlier periods whose usage a licence keeps.
 pub(super) const PAST_PERIODS_MAX: usize = 24;
 /// The last use of an API key is recorded this often, by the wall clock.
-pub(super) const LAST_USE_EVERY_MS: u64 = 60_000;
+pub(super) const LAST_USE_INTERVAL_MS: u64 = 60_000;
 /// Deleted API keys stored per licence.
 pub(super) const DELETED_KEYS_REMEMBERED: usize = 16;
 pub(super) const MEMBERS_MAX: usize = 64;

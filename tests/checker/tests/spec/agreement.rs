@@ -21,7 +21,7 @@ pub(crate) fn compare(
 ) -> TestCaseResult {
     let mut model = Model::new().with_budget(history.budget.expire, history.budget.command);
     let (mut pools, mut verdict) = (PoolRules::default(), Verdict::default());
-    let reload_every = 20 + history.storage.index(180) as u64;
+    let reload_interval = 20 + history.storage.index(180) as u64;
     let table = history.play(|table, (at, command)| {
         let index = at.log_index;
         let mut events = Vec::new();
@@ -41,7 +41,7 @@ pub(crate) fn compare(
         // An expired lease or wait has not been removed yet.
         let is_behind = table.next_deadline_ms() == Some(table.now_ms());
         prop_assert_eq!(model.is_behind(), is_behind, "backlog after {}", index);
-        if index.is_multiple_of(reload_every) {
+        if index.is_multiple_of(reload_interval) {
             compare_state(table, &model)?;
             *table = history.reloaded(table);
         }

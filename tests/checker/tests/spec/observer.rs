@@ -58,12 +58,12 @@ fn rules_hold() {
         history
     });
     check(&histories, 100, |history| {
-        let checkpoint_every = 1 + history.storage.index(19) as u64;
+        let checkpoint_interval = 1 + history.storage.index(19) as u64;
         let mut world = World::default();
         let mut kept = BTreeMap::new();
         let mut table = history.play(|table, (at, command)| {
             world.apply(table, at, command)?;
-            if at.log_index.is_multiple_of(checkpoint_every) {
+            if at.log_index.is_multiple_of(checkpoint_interval) {
                 update_checkpoint(&mut kept, table)?;
             }
             Ok(())

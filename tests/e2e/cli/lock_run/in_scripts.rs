@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{ENDS_WITHIN, UNAVAILABLE};
+use super::{EXIT_TIMEOUT, UNAVAILABLE};
 use crate::harness::command::run;
 use crate::harness::process::evermind;
 use crate::harness::scripted_node::{Node, obliging};
@@ -50,7 +50,7 @@ fn a_grace_above_a_third_of_the_lease_is_refused() {
         command.args(form.split(' '));
         command.args(["--url", &node.url, "--api-key", "evk"]);
         command.args([flag, "30s", "--grace", "11s", "--", "true"]);
-        run(command, ENDS_WITHIN).failed(2, &format!("raise {flag} to 33"));
+        run(command, EXIT_TIMEOUT).failed(2, &format!("raise {flag} to 33"));
     }
     assert!(node.paths().is_empty());
 }
@@ -63,7 +63,7 @@ fn a_leader_gets_the_api_key_only_on_request() {
         command.args(["elect", "k", "--url", &node.url]).args(flag);
         command.args(["--", "sh", "-c", "echo ${EVERMIND_API_KEY-none}"]);
         command.env("EVERMIND_API_KEY", "evk");
-        assert_eq!(run(command, ENDS_WITHIN).stdout, printed);
+        assert_eq!(run(command, EXIT_TIMEOUT).stdout, printed);
     }
 }
 

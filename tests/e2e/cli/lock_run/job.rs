@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use super::ENDS_WITHIN;
+use super::EXIT_TIMEOUT;
 use crate::harness::command::Running;
 use crate::harness::process::evermind;
 use crate::harness::scripted_node::{Answers, Node};
@@ -74,7 +74,7 @@ impl Job {
     /// Waits for the process to start.
     pub(super) fn pid(&self, name: &str) -> Pid {
         let read = || self.read(&format!("{name}.pid")).trim().parse().ok();
-        Pid::from_raw(until(name, ENDS_WITHIN, read))
+        Pid::from_raw(until(name, EXIT_TIMEOUT, read))
     }
 
     pub(super) fn has_exited(&self, name: &str) -> bool {
@@ -90,7 +90,7 @@ impl Job {
     }
 
     pub(super) fn await_exit(&self, name: &str) {
-        until(name, ENDS_WITHIN, || self.has_exited(name).then_some(()));
+        until(name, EXIT_TIMEOUT, || self.has_exited(name).then_some(()));
     }
 
     pub(super) fn sigterm_count(&self, name: &str) -> usize {

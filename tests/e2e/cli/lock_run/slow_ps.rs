@@ -8,7 +8,7 @@ use nix::sys::signal::{Signal, kill};
 
 use super::job::Job;
 use super::supervision::{healthy, never_extends};
-use super::{ENDS_WITHIN, LOST};
+use super::{EXIT_TIMEOUT, LOST};
 use crate::harness::command::Running;
 use crate::harness::process::{evermind, stripped};
 use crate::harness::scripted_node::Answers;
@@ -52,7 +52,7 @@ fn start(answers: Answers) -> Option<(Job, Running)> {
 fn assert_killed_when_ps_resumes(job: &Job, guard: Running) {
     job.create("resume");
     job.await_exit("group");
-    guard.end(ENDS_WITHIN).failed(LOST, "the lock was lost");
+    guard.end(EXIT_TIMEOUT).failed(LOST, "the lock was lost");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn a_recorded_group_stops_while_ps_hangs() {
     job.create("once");
     job.pid("ps");
     kill(job.pid("watchdog"), Signal::SIGKILL).unwrap();
-    until("the group has stopped", ENDS_WITHIN, || {
+    until("the group has stopped", EXIT_TIMEOUT, || {
         (job.state("group") == Some(b'T')).then_some(())
     });
     assert_killed_when_ps_resumes(&job, guard);
@@ -74,7 +74,7 @@ fn an_unknown_group_is_killed_after_a_slow_ps() {
     let Some((job, guard)) = start(never_extends) else {
         return;
     };
-    until("the command has stopped", ENDS_WITHIN, || {
+    until("the command has stopped", EXIT_TIMEOUT, || {
         (job.state("command") == Some(b'T')).then_some(())
     });
     // After 3 s the guard takes over from the watchdog.

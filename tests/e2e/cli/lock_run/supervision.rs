@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use super::job::Job;
-use super::{ENDS_WITHIN, LOST};
+use super::{EXIT_TIMEOUT, LOST};
 use crate::harness::command::Running;
 use crate::harness::process::evermind;
 use crate::harness::scripted_node::{Node, extended, obliging, renews_often};
@@ -33,7 +33,7 @@ fn assert_script_succeeds(node: &Node, script: &str) {
     bash.args(["-c", script])
         .arg(evermind().get_program())
         .env("EVERMIND_BASE_URL", &node.url);
-    let ended = Running::start(bash).end(ENDS_WITHIN);
+    let ended = Running::start(bash).end(EXIT_TIMEOUT);
     assert!(ended.status.success(), "{ended:?}");
 }
 
@@ -61,7 +61,7 @@ fn no_process_outlives_the_lease() {
                     )
                     .unwrap();
                     // The job's stdout closes when its last process has exited.
-                    guard.line(ENDS_WITHIN);
+                    guard.line(EXIT_TIMEOUT);
                     for name in NAMES {
                         job.await_exit(name);
                         let last_ms = job.last_write_ms(name);
@@ -81,7 +81,7 @@ fn a_background_process_gets_the_grace_period_before_the_lease_expires() {
     let flags = "--lease 9s --grace 3s --linger forever";
     Job::test(never_extends, flags, "work a &", |job, guard| {
         guard
-            .end(ENDS_WITHIN)
+            .end(EXIT_TIMEOUT)
             .failed(LOST, "killed processes that did not exit");
         assert!(job.has_exited("a"));
         assert_eq!(job.sigterm_count("a"), 1);
@@ -98,7 +98,7 @@ fn a_long_grace_period_ends_5_s_after_the_lock_is_gone() {
         renews_often(path, body)
     };
     Job::test(answers, "--lease 1m --grace 20s", "work a", |job, guard| {
-        guard.end(ENDS_WITHIN).failed(LOST, "gone");
+        guard.end(EXIT_TIMEOUT).failed(LOST, "gone");
         let grace_ms = job.last_write_ms("a") - job.last_write_ms("a.term");
         assert!((3_000..6_000).contains(&grace_ms), "{grace_ms}");
     });
@@ -113,12 +113,12 @@ fn the_lock_is_extended_until_background_processes_have_exited() {
         |job, guard| {
             job.await_exit("command");
             let before = job.count("extend");
-            until("an extension", ENDS_WITHIN, || {
+            until("an extension", EXIT_TIMEOUT, || {
                 (job.count("extend") > before).then_some(())
             });
             assert_eq!(job.count("release"), 0);
             job.stop_work();
-            let ended = guard.end(ENDS_WITHIN);
+            let ended = guard.end(EXIT_TIMEOUT);
             assert_eq!((ended.status.code(), &*ended.stderr), (Some(7), ""));
             assert_eq!((job.sigterm_count("a"), job.count("release")), (0, 1));
         },
@@ -130,11 +130,11 @@ fn a_process_that_lingers_too_long_is_named_and_killed_before_the_release() {
     for (linger, code) in [("50ms", 1), ("0", 0)] {
         let flags = format!("--lease 1m --grace 200ms --linger {linger}");
         Job::test(healthy, &flags, "work a & ready a", |job, guard| {
-            until("the release", ENDS_WITHIN, || {
+            until("the release", EXIT_TIMEOUT, || {
                 (job.count("release") > 0).then_some(())
             });
             assert!(job.has_exited("a"));
-            let ended = guard.end(ENDS_WITHIN);
+            let ended = guard.end(EXIT_TIMEOUT);
             assert_eq!(ended.status.code(), Some(code), "{ended:?}");
             let named = format!("{} (bash)", job.pid("a"));
             assert_eq!(ended.stderr.matches(&named).count(), 2, "{ended:?}");
@@ -147,12 +147,15 @@ fn the_signal_that_kills_a_script_reaches_its_tool_once() {
     Job::test(healthy, "--lease 1m", "work a; exit", |job, guard| {
         job.pid("a");
         guard.signal(SIGTERM);
-        until("SIGTERM", ENDS_WITHIN, || {
+        until("SIGTERM", EXIT_TIMEOUT, || {
             (job.sigterm_count("a") > 0).then_some(())
         });
         assert_eq!(job.count("release"), 0);
         job.stop_work();
-        assert_eq!(guard.end(ENDS_WITHIN).status.signal(), Some(SIGTERM as i32));
+        assert_eq!(
+            guard.end(EXIT_TIMEOUT).status.signal(),
+            Some(SIGTERM as i32)
+        );
         assert_eq!((job.sigterm_count("a"), job.count("release")), (1, 1));
     });
 }
@@ -172,7 +175,10 @@ fn a_signal_to_the_processes_named_evermind_reaches_the_command() {
         pkill.args(["-P", &guard.pid().to_string(), "-f", "evermind"]);
         assert!(pkill.status().unwrap().success());
         guard.signal(SIGTERM);
-        assert_eq!(guard.end(ENDS_WITHIN).status.signal(), Some(SIGTERM as i32));
+        assert_eq!(
+            guard.end(EXIT_TIMEOUT).status.signal(),
+            Some(SIGTERM as i32)
+        );
     });
 }
 
@@ -182,11 +188,14 @@ fn a_job_whose_background_process_is_interrupted_does_not_succeed() {
         job.await_exit("command");
         // The wait must have lasted for more than 1 s.
         let before = job.count("extend");
-        until("three extensions", ENDS_WITHIN, || {
+        until("three extensions", EXIT_TIMEOUT, || {
             (job.count("extend") >= before + 3).then_some(())
         });
         killpg(Pid::from_raw(guard.pid().cast_signed()), SIGTERM).unwrap();
-        assert_eq!(guard.end(ENDS_WITHIN).status.signal(), Some(SIGTERM as i32));
+        assert_eq!(
+            guard.end(EXIT_TIMEOUT).status.signal(),
+            Some(SIGTERM as i32)
+        );
     });
 }
 

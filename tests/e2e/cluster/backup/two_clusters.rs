@@ -31,7 +31,7 @@ fn slow_a_client_moves_on_to_the_restored_cluster_and_never_back() {
     let before = client.cluster_identity().unwrap();
     let mut events = client.watch(Watch::default());
     let mut next_event = || {
-        let next = async { tokio::time::timeout(ENDS_WITHIN, events.next()).await };
+        let next = async { tokio::time::timeout(EXIT_TIMEOUT, events.next()).await };
         runtime.block_on(next).unwrap().unwrap().value.kind
     };
     assert_eq!(next_event(), EventType::Progress);

@@ -13,7 +13,7 @@ use crate::harness::http::Connection;
 use crate::harness::load::StopAtEnd;
 
 /// The interval between two cycles of one client.
-const CYCLE_EVERY: Duration = Duration::from_millis(20);
+const CYCLE_INTERVAL: Duration = Duration::from_millis(20);
 /// The lease whose expiry hands a lock to a waiter.
 const LEASE_MS: u64 = 100;
 
@@ -76,10 +76,10 @@ pub(super) fn observe<T>(
                 call("/lock/release", &json!({ "key": key, "uuid": "a" })),
             ];
             // Corrects for coordinated omission, as HdrHistogram does.
-            let omitted = |took: &Duration| took.checked_sub(CYCLE_EVERY);
+            let omitted = |took: &Duration| took.checked_sub(CYCLE_INTERVAL);
             let samples = took.map(|took| std::iter::successors(Some(took), omitted));
             (observed.lock().unwrap().latencies).extend(samples.into_iter().flatten());
-            thread::sleep(CYCLE_EVERY.saturating_sub(took.iter().sum()));
+            thread::sleep(CYCLE_INTERVAL.saturating_sub(took.iter().sum()));
         }
     };
     let result = thread::scope(|scope| {

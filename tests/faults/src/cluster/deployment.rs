@@ -18,7 +18,7 @@ use evermind_harness::worker_threads;
 
 use crate::setup::Setup;
 
-const COMMAND_WITHIN: Duration = Duration::from_mins(1);
+const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The addresses of one machine.
 #[derive(Debug)]
@@ -155,7 +155,7 @@ impl Deployment {
 }
 
 fn output(command: Command) -> String {
-    let ended = run(command, COMMAND_WITHIN);
+    let ended = run(command, COMMAND_TIMEOUT);
     assert!(ended.status.success(), "{ended:?}");
     ended.stdout
 }

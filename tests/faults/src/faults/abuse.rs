@@ -115,7 +115,7 @@ fn under_abuse(context: &Context<'_>) -> Duration {
         );
         // Normal clients can still connect to every node.
         for id in NODES {
-            let serves = until_or(HONEST_WITHIN, || context.serves(id).then_some(()));
+            let serves = until_or(NORMAL_CLIENT_TIMEOUT, || context.serves(id).then_some(()));
             context.require(serves.is_some(), || {
                 format!("node {id} serves no normal client under abuse")
             });
@@ -205,7 +205,7 @@ fn open_files(pid: u32) -> usize {
 }
 
 /// Maximum time for a normal client to be served on a new connection.
-const HONEST_WITHIN: Duration = Duration::from_secs(10);
+const NORMAL_CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Without other load, each node answers each malformed request with a 4xx, and a malformed body
 /// under a valid key with 400.

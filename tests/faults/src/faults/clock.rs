@@ -15,7 +15,7 @@ use crate::setup::RATES;
 const HOUR_S: i64 = 3_600;
 const MILLION: u128 = 1_000_000;
 /// Allows for retries: the third node may win an election if nothing was committed without it.
-const LEADS_WITHIN: Duration = Duration::from_mins(2);
+const LEADERSHIP_TIMEOUT: Duration = Duration::from_mins(2);
 /// Number of the client that measures leases.
 const PROBE: u64 = 1_200;
 
@@ -117,24 +117,28 @@ pub(crate) fn rate(context: &Context<'_>) {
     while context.has_time() {
         for (skewed, name) in leaders {
             context.await_progress();
-            until("the node with the wrong clock leads", LEADS_WITHIN, || {
-                let leader = cluster.leader();
-                if leader == skewed {
-                    return Some(());
-                }
-                let third = others(skewed).into_iter().find(|id| *id != leader);
-                let third = third.expect("three nodes");
-                let term = cluster.term();
-                cluster.kill(third);
-                // Entries committed now are on the skewed node and not on the third one, so of
-                // these two only the skewed one can be elected.
-                context.sleep_ms(500);
-                cluster.kill(leader);
-                cluster.launch(third);
-                context.await_term_above(term, &[skewed, third]);
-                cluster.restart(leader);
-                None
-            });
+            until(
+                "the node with the wrong clock leads",
+                LEADERSHIP_TIMEOUT,
+                || {
+                    let leader = cluster.leader();
+                    if leader == skewed {
+                        return Some(());
+                    }
+                    let third = others(skewed).into_iter().find(|id| *id != leader);
+                    let third = third.expect("three nodes");
+                    let term = cluster.term();
+                    cluster.kill(third);
+                    // Entries committed now are on the skewed node and not on the third one, so of
+                    // these two only the skewed one can be elected.
+                    context.sleep_ms(500);
+                    cluster.kill(leader);
+                    cluster.launch(third);
+                    context.await_term_above(term, &[skewed, third]);
+                    cluster.restart(leader);
+                    None
+                },
+            );
             context.record_fault();
             for _ in 0..3 {
                 let term = cluster.term();

@@ -15,10 +15,10 @@ use crate::faults::messages::{CHECKPOINT_UNUSABLE, LOG_DAMAGED, SNAPSHOT_DAMAGED
 use crate::system::archive;
 
 /// Long enough to open the data. A refusal takes less than a second.
-const REFUSES_WITHIN: Duration = Duration::from_secs(15);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A member is replaced after 30 s of silence.
-const REPLACES_WITHIN: Duration = Duration::from_mins(1);
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_mins(1);
 
 const FLIPS_EACH: usize = 3;
 
@@ -121,7 +121,10 @@ pub(crate) fn wiped(context: &Context<'_>) {
     context.record_fault();
     cluster.launch(victim);
 
-    let id = until("the node rejoins", REPLACES_WITHIN, || cluster.view(victim)).id;
+    let id = until("the node rejoins", REPLACEMENT_TIMEOUT, || {
+        cluster.view(victim)
+    })
+    .id;
     context.load.rejoined(victim, wiped_at, id);
     context.require(id != victim, || {
         format!("node {victim} kept its id without its data")
@@ -129,7 +132,7 @@ pub(crate) fn wiped(context: &Context<'_>) {
     let expected = [others(victim), vec![id]].concat();
     until(
         "the new id votes instead of the old id",
-        REPLACES_WITHIN,
+        REPLACEMENT_TIMEOUT,
         || {
             context.await_progress();
             let status = cluster.get(victim, "/v1/cluster")?.json();
@@ -172,7 +175,7 @@ fn refuses(context: &Context<'_>, id: u64, message: &str) {
     let cluster = context.cluster;
     let before = cluster.reports(id, message);
     cluster.launch(id);
-    let status = cluster.node(id).exit(REFUSES_WITHIN);
+    let status = cluster.node(id).exit(REFUSAL_TIMEOUT);
     let refused =
         status.is_some_and(|status| !status.success()) && cluster.reports(id, message) > before;
     context.require(refused, || {
@@ -189,7 +192,7 @@ fn refuses(context: &Context<'_>, id: u64, message: &str) {
 fn starts_or_refuses(context: &Context<'_>, id: u64) -> bool {
     let cluster = context.cluster;
     cluster.launch(id);
-    let answer = until_or(REFUSES_WITHIN, || {
+    let answer = until_or(REFUSAL_TIMEOUT, || {
         if !cluster.node(id).is_running() {
             return Some(false);
         }

@@ -12,7 +12,7 @@ use crate::faults::messages::{DNS_BYPASSED, DNS_FAILED};
 use crate::system::name_server::{Dns, STALE_ADDRESS};
 
 /// Every node grants locks again this long after a restart or a reconnect.
-const RESUMES_WITHIN: Duration = Duration::from_secs(10);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Each fault in turn, with a restart of the leader.
 pub(crate) fn each(context: &Context<'_>) {
@@ -99,12 +99,14 @@ fn restart(context: &Context<'_>, ids: &[u64]) {
 fn await_grants(context: &Context<'_>) {
     let start = Instant::now();
     for id in NODES {
-        until(&format!("node {id} grants a lock"), RESUMES_WITHIN, || {
-            context.serves(id).then_some(())
-        });
+        until(
+            &format!("node {id} grants a lock"),
+            RECOVERY_TIMEOUT,
+            || context.serves(id).then_some(()),
+        );
     }
     let took = start.elapsed();
-    context.require(took <= RESUMES_WITHIN, || {
+    context.require(took <= RECOVERY_TIMEOUT, || {
         format!("grants resumed after {took:.1?}")
     });
 }

@@ -15,8 +15,8 @@ use crate::context::Context;
 use crate::faults::messages::DISK_STALLED;
 
 /// With a healthy majority, grants resume within this time after the freeze.
-const GRANTS_WITHIN: Duration = Duration::from_secs(10);
-const WITHIN: Duration = Duration::from_secs(20);
+const GRANT_TIMEOUT: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) fn leader(context: &Context<'_>) {
     repeat(context, |leader| vec![leader]);
@@ -61,19 +61,19 @@ fn freeze(context: &Context<'_>, victims: fn(u64) -> Vec<u64>, disturb: impl Fn(
     context.record_fault();
     disturb(others(leader)[1]);
     for (id, before) in victims.iter().zip(reported) {
-        until(&format!("node {id} logs its stall"), WITHIN, || {
+        until(&format!("node {id} logs its stall"), STEP_TIMEOUT, || {
             (reports(id) > before).then_some(())
         });
         context.record_effect("stalls logged", 1);
     }
     if healthy.len() > victims.len() {
         for id in &healthy {
-            until(&format!("node {id} grants"), WITHIN, || {
+            until(&format!("node {id} grants"), STEP_TIMEOUT, || {
                 context.serves(*id).then_some(())
             });
         }
         let took = frozen_at.elapsed();
-        context.require(took <= GRANTS_WITHIN, || {
+        context.require(took <= GRANT_TIMEOUT, || {
             format!("grants resumed {took:?} after the freeze of node {victims:?}")
         });
         context.note(format!("grants after {} ms", took.as_millis()));
@@ -90,7 +90,7 @@ fn check_reports(context: &Context<'_>, stalled: &[u64]) {
     let commands = ["cluster", "doctor"].map(|name| {
         let mut command = cluster.deployment.command();
         command.arg(name);
-        let ended = run(command, WITHIN);
+        let ended = run(command, STEP_TIMEOUT);
         ended.stdout + &ended.stderr
     });
     for id in stalled {
@@ -130,11 +130,11 @@ pub(crate) fn demotion(context: &Context<'_>) {
         let frozen = images(context).freeze(stalled);
         context.record_fault();
         set_role("learner");
-        until("the stall is logged", WITHIN, || {
+        until("the stall is logged", STEP_TIMEOUT, || {
             (cluster.reports(stalled, DISK_STALLED) > reported).then_some(())
         });
         context.record_effect("stalls logged", 1);
-        until("the healthy majority grants", GRANTS_WITHIN, || {
+        until("the healthy majority grants", GRANT_TIMEOUT, || {
             context.serves(healthy).then_some(())
         });
         set_role("voter");

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::faults::messages::NO_SPACE;
 
 /// The log's segments are allocated ahead: a node may run for a while on a full disk.
-const MEETS_FULL_DISK_WITHIN: Duration = Duration::from_mins(1);
+const DISK_FULL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The log has room for more than this time under the load of the tests.
 const SERVES_FOR: Duration = Duration::from_secs(4);
@@ -30,7 +30,7 @@ pub(crate) fn of_other_files(context: &Context<'_>) {
         let before = reports();
         fill(&filler);
         context.record_fault();
-        let reported = until_or(MEETS_FULL_DISK_WITHIN, || {
+        let reported = until_or(DISK_FULL_TIMEOUT, || {
             // Refill the space that purged log segments free.
             fill(&filler);
             (reports() > before).then_some(())
@@ -106,7 +106,7 @@ fn fill_and_restart_all(context: &Context<'_>) {
     let reports = || -> u64 { ids.iter().map(|id| cluster.reports(*id, NO_SPACE)).sum() };
     let before = reports();
     context.record_fault();
-    let met = until_or(MEETS_FULL_DISK_WITHIN, || {
+    let met = until_or(DISK_FULL_TIMEOUT, || {
         fill_all();
         (reports() > before).then_some(())
     });

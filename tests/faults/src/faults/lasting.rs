@@ -18,9 +18,9 @@ use crate::load::StopAtEnd;
 /// Longer than any row, so that a lost lock can only be caused by the fault.
 const HELD_MS: u64 = 900_000;
 /// The timeout of one request. The long polls of this module return earlier.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(4);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum time for which a client retries a request.
-const SERVED_WITHIN: Duration = Duration::from_secs(30);
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_MS: u64 = 1_000;
 const PAUSE: Duration = Duration::from_millis(30);
 /// First number of the clients that watch.
@@ -80,7 +80,7 @@ impl<'a> Client<'a> {
         let cluster = self.context.cluster;
         let request = request.bearer(&cluster.api_key);
         let connection = Connection::open(cluster.node(self.node).http);
-        let answer = connection.and_then(|mut open| open.call(&request, ANSWERS_WITHIN));
+        let answer = connection.and_then(|mut open| open.call(&request, RESPONSE_TIMEOUT));
         let served = answer
             .ok()
             .filter(|answer| !matches!(answer.status, 429 | 500..));
@@ -92,7 +92,7 @@ impl<'a> Client<'a> {
     }
 
     fn insist(&mut self, request: &Request) -> Answer {
-        let ends = Instant::now() + SERVED_WITHIN;
+        let ends = Instant::now() + SERVICE_TIMEOUT;
         loop {
             if let Some(answer) = self.ask(request.clone()) {
                 return answer;

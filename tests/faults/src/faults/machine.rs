@@ -15,7 +15,7 @@ use crate::faults::messages::TOO_MANY_FILES;
 use crate::system::tool;
 
 /// The limit that docs/operate/failures.md gives for SIGTERM.
-const STOPS_WITHIN: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// SIGTERM to the leader: it transfers leadership before it exits.
 pub(crate) fn transfer(context: &Context<'_>) {
@@ -43,7 +43,7 @@ pub(crate) fn rolling(context: &Context<'_>) {
 }
 
 fn stop(context: &Context<'_>, id: u64) {
-    let status = context.cluster.terminate(id, STOPS_WITHIN);
+    let status = context.cluster.terminate(id, STOP_TIMEOUT);
     context.record_fault();
     let is_graceful = status.is_some_and(|status| status.success());
     context.require(is_graceful, || format!("node {id} exited with {status:?}"));

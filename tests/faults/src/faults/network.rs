@@ -18,7 +18,7 @@ pub(super) const HEALED_MS: u64 = 2_000;
 /// Number of the client that tries an isolated node.
 const PROBE: u64 = 1_500;
 /// The probe's timeout, which is shorter than the partition.
-const PROBE_WITHIN: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum term increase per fault: a few failed elections. Without pre-vote, an isolated node
 /// would add three terms per second.
 const TERMS_PER_FAULT: u64 = 5;
@@ -144,7 +144,7 @@ fn check_isolated(context: &Context<'_>, leader: u64, term: u64) {
     // One request that is certain to reach it during the partition.
     let key = format!("isolated-{}", context.load.timeline.now().0);
     let mut caller = context.caller(PROBE, leader);
-    let reply = caller.disconnect_after(&Operation::acquire(&key, &key, 1_000, 0), PROBE_WITHIN);
+    let reply = caller.disconnect_after(&Operation::acquire(&key, &key, 1_000, 0), PROBE_TIMEOUT);
     let granted = matches!(reply, Reply::Granted { .. });
     context.require(!granted, || {
         format!("the isolated node {leader} answered {reply:?}")

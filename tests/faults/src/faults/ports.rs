@@ -11,11 +11,11 @@ use crate::load::operation::Operation;
 use crate::system::firewall::{Cut, Firewall};
 
 /// The longest time in which the other nodes may grant no lock.
-const GRANTS_WITHIN: Duration = Duration::from_secs(5);
+const GRANT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than the 6 s after which peers close a silent connection.
 const CUT_FOR: Duration = Duration::from_secs(8);
 /// Short, so that a request that is stuck at the old leader does not hide the recovery.
-const PROBE_WITHIN: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Number of the client that tries the other nodes.
 const PROBE: u64 = 1_600;
 
@@ -47,7 +47,7 @@ fn cut(context: &Context<'_>, victim: u64, cuts: &[Cut]) {
     context.record_fault();
     let gap = longest_gap(context, &others(victim));
     context.note(format!("no grant for {} ms", gap.as_millis()));
-    context.require(gap <= GRANTS_WITHIN, || {
+    context.require(gap <= GRANT_TIMEOUT, || {
         format!("the other nodes granted no lock for {gap:.1?} with {cuts:?} of node {victim} cut")
     });
     context.record_effect("packets dropped", firewall.dropped());
@@ -69,7 +69,7 @@ fn longest_gap(context: &Context<'_>, ids: &[u64]) -> Duration {
         for (caller, granted_at) in &mut probes {
             let key = format!("port-{}", context.load.timeline.now().0);
             let acquire = Operation::acquire(&key, &key, 1_000, 0);
-            let reply = caller.disconnect_after(&acquire, PROBE_WITHIN);
+            let reply = caller.disconnect_after(&acquire, PROBE_TIMEOUT);
             longest = longest.max(granted_at.elapsed());
             match reply {
                 Reply::Granted { .. } => *granted_at = Instant::now(),
@@ -77,7 +77,7 @@ fn longest_gap(context: &Context<'_>, ids: &[u64]) -> Duration {
             }
         }
         // The end of the cut must not shorten a gap.
-        if start.elapsed() >= CUT_FOR && (is_serving || longest > GRANTS_WITHIN) {
+        if start.elapsed() >= CUT_FOR && (is_serving || longest > GRANT_TIMEOUT) {
             return longest;
         }
         context.sleep_ms(50);

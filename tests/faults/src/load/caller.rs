@@ -78,7 +78,7 @@ impl<'a> Caller<'a> {
     pub(crate) fn insist(&mut self, operation: &Operation) -> Option<Record> {
         let give_up = Instant::now() + GIVES_UP_AFTER;
         loop {
-            let reply = match self.send(operation, operation.answer_within(), false) {
+            let reply = match self.send(operation, operation.response_timeout(), false) {
                 Some(record) if is_last(operation, &record) => return Some(record),
                 other => reply_of(other),
             };
@@ -97,12 +97,12 @@ impl<'a> Caller<'a> {
     }
 
     pub(crate) fn call_once(&mut self, operation: &Operation) -> Reply {
-        reply_of(self.send(operation, operation.answer_within(), false))
+        reply_of(self.send(operation, operation.response_timeout(), false))
     }
 
     /// Sends the operation and returns its answer, but records it as lost, as if a proxy failed.
     pub(crate) fn discard_answer(&mut self, operation: &Operation) -> Reply {
-        reply_of(self.send(operation, operation.answer_within(), true))
+        reply_of(self.send(operation, operation.response_timeout(), true))
     }
 
     /// Sends the operation, and disconnects if there is no answer within `after`.

@@ -17,7 +17,7 @@ const QUIET: Duration = Duration::from_secs(2);
 const OBSERVED: Duration = Duration::from_secs(3);
 
 /// After the last fault, every client must be served within this time.
-const SERVED_WITHIN_MS: u64 = 30_000;
+const SERVICE_TIMEOUT_MS: u64 = 30_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct HealthyPeriods(Mutex<State>);
@@ -77,7 +77,7 @@ impl HealthyPeriods {
     pub(crate) fn unserved(&self, history: &History, clients: u64) -> Vec<Violation> {
         let healed = self.state().healed;
         healed.map_or_else(Vec::new, |healed| {
-            check_served(history, 0..clients, healed, SERVED_WITHIN_MS)
+            check_served(history, 0..clients, healed, SERVICE_TIMEOUT_MS)
         })
     }
 }

@@ -29,7 +29,7 @@ pub(crate) type Commands = BTreeMap<String, Vec<String>>;
 /// The interval at which a holder asks its library for the remaining time.
 const POLL: Duration = Duration::from_millis(100);
 /// After the last fault, each caller must get a lock within this time.
-pub(super) const PROGRESS_WITHIN: Duration = Duration::from_secs(30);
+pub(super) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(crate) struct Libraries(Mutex<Judge>);
@@ -61,11 +61,11 @@ impl Libraries {
     /// Waits until each caller has used a lock that it requested after `healed`, and each library
     /// has used every kind of lock. Otherwise returns a failure that names the others.
     pub(crate) fn await_progress(&self, healed: Instant) -> Option<String> {
-        let within = PROGRESS_WITHIN.saturating_sub(healed.elapsed());
+        let within = PROGRESS_TIMEOUT.saturating_sub(healed.elapsed());
         let idle = || self.judge().idle_since(healed);
         until_or(within, || idle().is_empty().then_some(()));
         let idle = idle().join("; ");
-        (!idle.is_empty()).then(|| format!("within {PROGRESS_WITHIN:?} of the last fault: {idle}"))
+        (!idle.is_empty()).then(|| format!("within {PROGRESS_TIMEOUT:?} of the last fault: {idle}"))
     }
 
     /// Judges the run. The libraries allow for clocks that are at most 1 % fast.
@@ -108,9 +108,9 @@ fn await_features(driver: &Driver<'_>, cluster: &Cluster) {
         ),
     ] {
         let count = || total(cluster, metric);
-        let before = until("the nodes report metrics", PROGRESS_WITHIN, count);
+        let before = until("the nodes report metrics", PROGRESS_TIMEOUT, count);
         let what = format!("{} {what}", driver.language);
-        until(&what, PROGRESS_WITHIN, || {
+        until(&what, PROGRESS_TIMEOUT, || {
             caller.round(Kind::Exclusive, Duration::ZERO);
             (count()? > before).then_some(())
         });

@@ -87,7 +87,7 @@ impl Operation {
         }
     }
 
-    pub(super) fn answer_within(&self) -> Duration {
+    pub(super) fn response_timeout(&self) -> Duration {
         match self.op {
             Op::Acquire {
                 retry_attempts,

@@ -16,7 +16,7 @@ use fastrand::Rng;
 use self::connection::{Connection, Route};
 use crate::cluster::Cluster;
 use crate::load::Load;
-use crate::load::libraries::PROGRESS_WITHIN;
+use crate::load::libraries::PROGRESS_TIMEOUT;
 
 /// The locks that clients of both protocols use.
 pub(crate) const KEYS: [&str; 3] = ["mixed-0", "mixed-1", "mixed-2"];
@@ -76,11 +76,11 @@ fn hold(connection: &mut Connection<'_>, rng: &mut Rng, key: &str, value: &str) 
 pub(crate) fn await_progress(load: &Load, healed: Moment) -> Option<String> {
     let passed = Duration::from_nanos(load.timeline.now().0 - healed.0);
     let idle = || load.recorder.with(|history| idle_since(history, healed));
-    let within = PROGRESS_WITHIN.saturating_sub(passed);
+    let within = PROGRESS_TIMEOUT.saturating_sub(passed);
     until_or(within, || idle().is_empty().then_some(()));
     let idle = idle().join(", ");
     (!idle.is_empty())
-        .then(|| format!("within {PROGRESS_WITHIN:?} of the last fault, {idle} got no lock"))
+        .then(|| format!("within {PROGRESS_TIMEOUT:?} of the last fault, {idle} got no lock"))
 }
 
 pub(super) fn is_grant(call: &RedisCall) -> bool {

@@ -15,9 +15,9 @@ use crate::cluster::Cluster;
 
 const INTERVAL: Duration = Duration::from_millis(700);
 /// A healthy node answers at once; another one is skipped.
-const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Delay before rereading the applied index: a snapshot is in use just before it is reported.
-const SETTLES_WITHIN: Duration = Duration::from_millis(30);
+const SETTLE_DELAY: Duration = Duration::from_millis(30);
 const PAGE: usize = 1_000;
 
 #[derive(Debug, Default)]
@@ -64,7 +64,7 @@ impl TableViews {
 
 fn get(connection: &mut Connection, path: &str, bearer: &str) -> Option<Value> {
     let request = Request::get(path).bearer(bearer);
-    let answer = connection.call(&request, ANSWERS_WITHIN).ok()?;
+    let answer = connection.call(&request, RESPONSE_TIMEOUT).ok()?;
     (answer.status == 200).then(|| answer.json())
 }
 
@@ -79,7 +79,7 @@ fn view(cluster: &Cluster, id: u64) -> Option<LiveView> {
     let from = applied(&mut connection)?;
     let path = format!("/v1/locks?consistency=stale&limit={PAGE}");
     let page = get(&mut connection, &path, key)?;
-    thread::sleep(SETTLES_WITHIN);
+    thread::sleep(SETTLE_DELAY);
     let until = applied(&mut connection)?;
     let locks = page["locks"].as_array()?;
     let last = locks.last().filter(|_| !page["cursor"].is_null());

@@ -10,7 +10,7 @@ use crate::http::Request;
 use crate::until::until;
 
 /// A new node votes after it has kept up for 10 s. A member can be replaced after 30 s of silence.
-const SETTLED_WITHIN: Duration = Duration::from_mins(2);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(2);
 
 impl TestCluster {
     /// Returns the id of the cluster that `machine` belongs to, as 8 hexadecimal digits.
@@ -38,7 +38,7 @@ impl TestCluster {
         }
         self.admit(role, id, through);
         node.start();
-        until("the node has joined", SETTLED_WITHIN, || self.status(id));
+        until("the node has joined", SETTLE_TIMEOUT, || self.status(id));
     }
 
     /// Admits the name of node `id` as a `voter` or a `learner`, via the member `through`.
@@ -93,7 +93,7 @@ impl TestCluster {
     /// Waits until the cluster has this many members, and all of them vote. Returns their ids.
     #[track_caller]
     pub fn await_voters(&self, through: u64, count: usize) -> BTreeSet<u64> {
-        until(&format!("{count} nodes vote"), SETTLED_WITHIN, || {
+        until(&format!("{count} nodes vote"), SETTLE_TIMEOUT, || {
             let members = self.members(through);
             let is_settled = members.len() == count && members.iter().all(|(_, votes)| *votes);
             is_settled.then(|| members.into_iter().map(|(id, _)| id).collect())
@@ -103,7 +103,7 @@ impl TestCluster {
     /// Waits until `node` is no longer a member.
     #[track_caller]
     pub fn await_removed(&self, through: u64, node: u64) {
-        until(&format!("node {node} is removed"), SETTLED_WITHIN, || {
+        until(&format!("node {node} is removed"), SETTLE_TIMEOUT, || {
             let members = self.members(through);
             let is_removed = !members.is_empty() && members.iter().all(|(id, _)| *id != node);
             is_removed.then_some(())

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::thread;
 
 use super::arguments::random_hex;
-use super::operator::COMMAND_WITHIN;
+use super::operator::COMMAND_TIMEOUT;
 use super::{NODES, SPARES, TestCluster};
 use crate::command::run;
 use crate::ports::Ports;
@@ -65,7 +65,7 @@ impl TestCluster {
         let mut init = cluster.operator(&["init", "--out"]);
         init.arg(cluster.node_file());
         init.args(NODES.map(|machine| cluster.name(machine)));
-        let ended = run(init, COMMAND_WITHIN);
+        let ended = run(init, COMMAND_TIMEOUT);
         assert!(ended.status.success(), "{ended:?}");
         let contexts = fs::read_to_string(cluster.dir().join("contexts.toml")).unwrap();
         let (_, token) = contexts.split_once("admin-token = \"").unwrap();

@@ -3,12 +3,12 @@
 use std::process::Command;
 use std::time::Duration;
 
-use super::{NODES, READY_WITHIN, TestCluster};
+use super::{NODES, READY_TIMEOUT, TestCluster};
 use crate::command::{Ended, run};
 use crate::process::evermind;
 use crate::until::until;
 
-pub(super) const COMMAND_WITHIN: Duration = Duration::from_mins(1);
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
 
 impl TestCluster {
     /// Starts machines 1 to 3, bootstraps their cluster, and waits until they are ready.
@@ -28,7 +28,9 @@ impl TestCluster {
         self.await_ready();
         // A node that lacks the key needs a leader to look it up, and the test may kill the leader.
         for id in self.running() {
-            until("the node has the API key", READY_WITHIN, || self.status(id));
+            until("the node has the API key", READY_TIMEOUT, || {
+                self.status(id)
+            });
         }
     }
 
@@ -44,13 +46,13 @@ impl TestCluster {
             command.env("EVERMIND_BASE_URL", format!("http://{}", first.http));
             command.args(machines.iter().map(|id| self.peer_address(*id).to_string()));
             // The command would wait too, but it polls less often.
-            until("the first node has started", READY_WITHIN, || {
+            until("the first node has started", READY_TIMEOUT, || {
                 assert!(first.is_running(), "node {} has exited", first.id);
                 let answer = self.look(first.id, "/v1/cluster")?;
                 (answer.code() != "not_ready").then_some(())
             });
         }
-        let ended = run(command, COMMAND_WITHIN);
+        let ended = run(command, COMMAND_TIMEOUT);
         assert!(ended.status.success(), "{ended:?}");
     }
 
@@ -58,7 +60,7 @@ impl TestCluster {
     #[track_caller]
     pub fn operate(&self, line: &str) -> Ended {
         let words: Vec<_> = line.split_whitespace().collect();
-        run(self.operator(&words), COMMAND_WITHIN * 2)
+        run(self.operator(&words), COMMAND_TIMEOUT * 2)
     }
 
     /// Like [`Self::operate`], and asserts that the command succeeds.

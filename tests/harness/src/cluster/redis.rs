@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::{TestCluster, named};
 use crate::ports::redis_address;
-use crate::redis::{Connection, REPLY_WITHIN};
+use crate::redis::{Connection, REPLY_TIMEOUT};
 
 impl TestCluster {
     /// Starts three nodes that also listen for Redis clients, and waits until they are ready.
@@ -43,6 +43,6 @@ impl TestCluster {
     /// Opens a Redis connection with `api_key`, or panics.
     #[track_caller]
     pub fn redis_with(&self, id: u64, api_key: &str) -> Connection {
-        Connection::log_in(self.redis_address(id), api_key, REPLY_WITHIN).unwrap()
+        Connection::log_in(self.redis_address(id), api_key, REPLY_TIMEOUT).unwrap()
     }
 }

@@ -14,7 +14,7 @@ use super::super::until::until_or;
 use super::{Runner, Step, said};
 
 /// Long enough for the expected output or state to appear, even on a busy machine.
-const SEEN_WITHIN: Duration = Duration::from_secs(20);
+const EXPECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Shell<'a> {
     child: Child,
@@ -134,14 +134,14 @@ impl<'a> Shell<'a> {
         self.terminal = None;
         let leader = nix::unistd::Pid::from_raw(self.child.id().cast_signed());
         let _ = nix::sys::signal::kill(leader, nix::sys::signal::Signal::SIGHUP);
-        let ended = until_or(SEEN_WITHIN, || self.child.try_wait().unwrap());
+        let ended = until_or(EXPECT_TIMEOUT, || self.child.try_wait().unwrap());
         if ended.is_none() {
             self.missed.push("(the shell is still running)".to_owned());
         }
     }
 
     fn see(&mut self, what: &str) {
-        let seen = until_or(SEEN_WITHIN, || {
+        let seen = until_or(EXPECT_TIMEOUT, || {
             let text = self.text.lock().unwrap();
             said(&text).iter().any(|line| line == what).then_some(())
         });
@@ -152,7 +152,7 @@ impl<'a> Shell<'a> {
 
     fn state(&mut self, expected: char) {
         let harness = std::process::id().to_string();
-        let seen = until_or(SEEN_WITHIN, || {
+        let seen = until_or(EXPECT_TIMEOUT, || {
             let pid = fs::read_to_string(self.dir.join("pid")).ok()?;
             let (state, mut parent) = stat(pid.trim()).unwrap_or(('-', String::new()));
             // A shell treats a signal differently until it has begun to wait for its command.

@@ -11,7 +11,7 @@ use super::super::until::until_or;
 use super::{Runner, said};
 
 /// A row takes 2 s, but up to eight starts of Node.js take far longer on a busy machine.
-const ENDS_WITHIN: Duration = Duration::from_mins(2);
+const EXIT_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Shell functions for all rows. `say` prints the output that is compared.
 pub(super) const LIBRARY: &str = r#"
@@ -54,7 +54,7 @@ pub(super) fn play(text: &str, runner: &Runner, dir: &Path, key: &str) -> Vec<St
         .stdout(file.try_clone().unwrap())
         .stderr(file);
     let mut child = command.spawn().expect("setsid and bash are installed");
-    let ended = until_or(ENDS_WITHIN, || child.try_wait().unwrap());
+    let ended = until_or(EXIT_TIMEOUT, || child.try_wait().unwrap());
     let mut seen = said(&fs::read_to_string(&output).unwrap_or_default());
     if ended.is_none() {
         let _ = child.kill();

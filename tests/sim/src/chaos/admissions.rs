@@ -10,7 +10,7 @@ use crate::node::name;
 use crate::trace;
 use crate::world::World;
 
-const LOOK_EVERY_US: u64 = 250_000;
+const POLL_INTERVAL_US: u64 = 250_000;
 
 /// A part of the reason that such a node gives.
 pub const NOT_ADMITTED: &str = "has not admitted the name";
@@ -23,7 +23,7 @@ pub(super) struct Admissions {
 
 impl Admissions {
     pub(super) fn tick(&mut self, world: &World) {
-        if !world.now_us().is_multiple_of(LOOK_EVERY_US) {
+        if !world.now_us().is_multiple_of(POLL_INTERVAL_US) {
             return;
         }
         for (id, place) in &world.places {

@@ -8,7 +8,7 @@ use crate::trace;
 use crate::world::{World, usual_link};
 
 /// If the disk stays idle, the power is cut after this time.
-const CUT_WITHIN_US: u64 = 30_000;
+const CUT_DELAY_MAX_US: u64 = 30_000;
 
 fn on_every_link(world: &World, change: impl Fn(&mut Link)) {
     let machines = world.layout.machines();
@@ -73,7 +73,7 @@ impl Chaos {
                     if world.places[id].host.is_running() {
                         self.starts.remove(id);
                         fail(world, *id, self.rng.between(0, 3), testing::Fault::PowerOff);
-                        self.cuts.insert(*id, world.now_us() + CUT_WITHIN_US);
+                        self.cuts.insert(*id, world.now_us() + CUT_DELAY_MAX_US);
                     }
                 }
             }

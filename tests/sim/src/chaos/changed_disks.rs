@@ -13,7 +13,7 @@ use crate::trace;
 use crate::world::World;
 
 /// Maximum time that a node may run on a disk that it must refuse, while its peers are up.
-const REFUSES_WITHIN_US: u64 = 10_000_000;
+const REFUSAL_TIMEOUT_US: u64 = 10_000_000;
 
 /// Minimum number of a node's starts that its peers must have seen since a copy was made.
 const STARTS_SINCE_COPY: u64 = 1;
@@ -130,7 +130,7 @@ impl ChangedDisks {
             (Kind::RotLog, _) if has_started => {
                 Err(format!("node {id} started with a damaged log"))
             }
-            (Kind::OldDisk, _) if world.now_us() > changed.since_us + REFUSES_WITHIN_US => Err(
+            (Kind::OldDisk, _) if world.now_us() > changed.since_us + REFUSAL_TIMEOUT_US => Err(
                 format!("node {id} keeps running despite {:?}", changed.kind),
             ),
             (kind, Some(damage)) if has_started => {

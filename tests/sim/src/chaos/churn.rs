@@ -13,7 +13,7 @@ use crate::node::name;
 use crate::trace;
 use crate::world::World;
 
-const ASK_EVERY_US: u64 = 1_000_000;
+const RETRY_INTERVAL_US: u64 = 1_000_000;
 
 /// A part of the message with which a removed node exits.
 pub(super) const REMOVED: &str = "was removed from the cluster";
@@ -86,7 +86,7 @@ impl Churn {
     pub(super) fn tick(&mut self, world: &World, is_healthy: bool) -> Option<Kind> {
         let change = self.0.as_mut()?;
         let now_us = world.now_us();
-        if now_us < change.asked_us + ASK_EVERY_US {
+        if now_us < change.asked_us + RETRY_INTERVAL_US {
             return None;
         }
         change.asked_us = now_us;

@@ -8,7 +8,7 @@ use super::churn::{REMOVED, is_whole};
 use crate::net::HostId;
 use crate::world::World;
 
-const LOOK_EVERY_US: u64 = 50_000;
+const POLL_INTERVAL_US: u64 = 50_000;
 
 /// No replacement may begin after this time without a fault.
 const QUIET_US: u64 = 3_000_000;
@@ -46,7 +46,7 @@ impl Spare {
         if !is_healthy {
             self.disturbed_us = now_us;
         }
-        if !now_us.is_multiple_of(LOOK_EVERY_US) {
+        if !now_us.is_multiple_of(POLL_INTERVAL_US) {
             return Ok(());
         }
         self.is_changing = !is_whole(world);

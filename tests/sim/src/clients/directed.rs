@@ -28,7 +28,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Clients;
 use super::exchange::Exchange;
-use super::workload::PATIENCE;
+use super::workload::LONG_TIMEOUT;
 use crate::net::HostId;
 use crate::node::ADMIN_TOKEN;
 use crate::rng::Rng;
@@ -183,7 +183,7 @@ impl Caller {
         let request = request.body(Full::new(body.unwrap_or_default()));
         let request = request.expect("a valid request");
         let mut exchange = Exchange::new(&self.clients, 0);
-        let answered = timeout(PATIENCE, async {
+        let answered = timeout(LONG_TIMEOUT, async {
             let response = exchange.send(node, request).await?;
             let (head, body) = response.into_parts();
             Some((head, body.collect().await.ok()?.to_bytes()))

@@ -5,7 +5,7 @@ use tokio::task::JoinSet;
 use super::Clients;
 use super::exchange::Exchange;
 use super::question::Question;
-use super::workload::{PATIENCE, acquire};
+use super::workload::{LONG_TIMEOUT, acquire};
 
 /// The number under which these requests are recorded. The other clients count from 1.
 const NUMBER: u64 = 0;
@@ -20,7 +20,7 @@ pub(super) async fn open_everywhere(clients: &Clients) {
         let clients = clients.clone();
         requests.spawn(async move {
             let mut exchange = Exchange::new(&clients, NUMBER);
-            exchange.ask(node, &mut opening, PATIENCE).await;
+            exchange.ask(node, &mut opening, LONG_TIMEOUT).await;
         });
     }
     while requests.join_next().await.is_some() {}

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use self::connection::Connection;
 pub use self::scripts::survive;
 use super::Clients;
-use super::workload::PATIENCE;
+use super::workload::LONG_TIMEOUT;
 use crate::net::HostId;
 use crate::rng::Rng;
 
@@ -61,7 +61,7 @@ pub async fn try_once(clients: Clients, host: HostId) {
     let name = format!("redis-at-{host}");
     let commands = vec![(KEYS[0], RedisOp::Try(name.clone(), 300))];
     let mut connection = Connection::new(&clients, name, vec![host]);
-    connection.send(commands, PATIENCE).await;
+    connection.send(commands, LONG_TIMEOUT).await;
 }
 
 impl Client {
@@ -77,12 +77,12 @@ impl Client {
     /// Sends commands in one pipeline, and returns the reply to the first, if it was sent.
     async fn send(&mut self, commands: Vec<(&str, RedisOp)>) -> Option<RedisReply> {
         // A patient client outlasts the node, which then must close the connection.
-        let patience = match self.rng.between(0, 19) {
+        let reply_timeout = match self.rng.between(0, 19) {
             0 => Duration::from_millis(self.rng.between(1, 10)),
             1..4 => Duration::from_secs(1),
-            _ => PATIENCE,
+            _ => LONG_TIMEOUT,
         };
-        self.connection.send(commands, patience).await
+        self.connection.send(commands, reply_timeout).await
     }
 
     async fn round(&mut self) {

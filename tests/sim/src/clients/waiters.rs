@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use super::Clients;
 use super::exchange::Exchange;
 use super::question::Question;
-use super::workload::{PATIENCE, acquire};
+use super::workload::{LONG_TIMEOUT, acquire};
 
 /// The number under which these requests are recorded. The other clients count from 1.
 const NUMBER: u64 = 0;
@@ -39,7 +39,7 @@ pub(super) async fn wait_everywhere(clients: &Clients) {
             let clients = clients.clone();
             waits.spawn(async move {
                 let mut exchange = Exchange::new(&clients, NUMBER);
-                exchange.ask(node, &mut waits_there, PATIENCE).await;
+                exchange.ask(node, &mut waits_there, LONG_TIMEOUT).await;
             });
         }
     }

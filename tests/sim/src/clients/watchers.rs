@@ -19,7 +19,7 @@ use crate::rng::Rng;
 use crate::trace;
 
 /// The timeout for response headers, which is longer than an election.
-const PATIENCE: Duration = Duration::from_secs(6);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 /// Chance per event, in parts per thousand, that the client crashes and loses unprocessed events.
 const FAILS_PER_MILLE: u64 = 10;
 
@@ -97,7 +97,11 @@ impl Watcher<'_> {
             path = format!("{path}&wait={}", self.rng.between(0, 2_000));
         }
         let secret = self.filter.tenant.as_ref().map_or(ADMIN_TOKEN, |_| API_KEY);
-        let asked = timeout(PATIENCE, self.exchange.send(node, get(&path, secret))).await;
+        let asked = timeout(
+            REQUEST_TIMEOUT,
+            self.exchange.send(node, get(&path, secret)),
+        )
+        .await;
         let response = asked.ok().flatten();
         watched.status = response.as_ref().map(|response| response.status().as_u16());
         trace!(
@@ -127,7 +131,7 @@ impl Watcher<'_> {
 
     async fn read(&mut self, slot: usize, polls: bool, mut body: Incoming) {
         if polls {
-            let Ok(Ok(body)) = timeout(PATIENCE, body.collect()).await else {
+            let Ok(Ok(body)) = timeout(REQUEST_TIMEOUT, body.collect()).await else {
                 return;
             };
             let body = serde_json::from_slice(&body.to_bytes()).unwrap_or(Value::Null);

@@ -26,11 +26,11 @@ mod situations;
 /// Locks that all clients of a tenant compete for.
 pub(super) const SHARED_KEYS: u64 = 3;
 
-/// The request timeout of a patient client, which is longer than any waiting window.
-pub(super) const PATIENCE: Duration = Duration::from_secs(17);
+/// The timeout of a request that may wait, which is longer than any waiting window.
+pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(17);
 
 /// The timeout of all requests except waiting acquires.
-const SHORT: Duration = Duration::from_secs(6);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(6);
 
 const TRIES_MAX: u32 = 6;
 
@@ -226,7 +226,7 @@ impl<'a> Client<'a> {
 
     async fn release(&mut self, acquire: &Question) {
         let mut release = self.same(acquire, Op::Release);
-        self.ask(&mut release, SHORT).await;
+        self.ask(&mut release, SHORT_TIMEOUT).await;
     }
 
     /// Another operation of the same uuid.
@@ -312,12 +312,12 @@ impl<'a> Client<'a> {
             acquire.server_uuid = false;
         }
         // An impatient client disconnects, and must not strand those behind it in the queue.
-        let patience = if self.rng.chance(120) {
+        let reply_timeout = if self.rng.chance(120) {
             Duration::from_millis(self.rng.between(20, 600))
         } else {
-            PATIENCE
+            LONG_TIMEOUT
         };
-        match self.ask(&mut acquire, patience).await {
+        match self.ask(&mut acquire, reply_timeout).await {
             Reply::Granted { token, .. } => self.hold(&acquire, token).await,
             // The client may hold the lock. Only some clients release it to be safe.
             Reply::Unknown if !acquire.uuid.is_empty() && self.rng.chance(500) => {
@@ -333,7 +333,7 @@ impl<'a> Client<'a> {
         let Some(kept) = self.kept.clone() else {
             let mut question = self.question(acquire(120_000, 0, 0));
             question.key = self.own("kept");
-            if let Reply::Granted { .. } = self.ask(&mut question, SHORT).await {
+            if let Reply::Granted { .. } = self.ask(&mut question, SHORT_TIMEOUT).await {
                 self.kept = Some(question);
             }
             return;
@@ -345,7 +345,7 @@ impl<'a> Client<'a> {
             self.rng.between(1, 10_000)
         };
         let mut extend = self.same(&kept, Op::Extend { extend_by_ms });
-        self.ask(&mut extend, SHORT).await;
+        self.ask(&mut extend, SHORT_TIMEOUT).await;
     }
 
     async fn hold(&mut self, acquire: &Question, token: u64) {
@@ -359,17 +359,17 @@ impl<'a> Client<'a> {
                 5..=6 => {
                     let extend_by_ms = self.rng.pick(&[200, 1_000, 3_000]);
                     let mut extend = self.same(acquire, Op::Extend { extend_by_ms });
-                    self.ask(&mut extend, SHORT).await;
+                    self.ask(&mut extend, SHORT_TIMEOUT).await;
                     if self.rng.chance(250) {
                         // A retry although the first reply had arrived.
-                        self.ask(&mut extend, SHORT).await;
+                        self.ask(&mut extend, SHORT_TIMEOUT).await;
                     }
                 }
                 // With a uuid made by the server, the log could not distinguish it from the first
                 // one.
                 7 if !acquire.server_uuid => {
                     let mut again = self.same(acquire, acquire.op.clone());
-                    self.ask(&mut again, SHORT).await;
+                    self.ask(&mut again, SHORT_TIMEOUT).await;
                 }
                 8 => self.think().await,
                 _ => sleep(Duration::from_millis(self.rng.between(0, 1_500))).await,
@@ -384,7 +384,7 @@ impl<'a> Client<'a> {
             // A release by another uuid must not end the lease.
             let mut other = self.same(acquire, Op::Release);
             other.uuid = format!("other-{}-{}", self.number, self.made);
-            self.ask(&mut other, SHORT).await;
+            self.ask(&mut other, SHORT_TIMEOUT).await;
             let mut read = self.same(acquire, Op::Read);
             self.ask(&mut read, Duration::from_secs(7)).await;
         }
@@ -392,9 +392,9 @@ impl<'a> Client<'a> {
         if self.rng.chance(50) {
             self.close(&release);
         }
-        self.ask(&mut release, SHORT).await;
+        self.ask(&mut release, SHORT_TIMEOUT).await;
         if self.rng.chance(100) {
-            self.ask(&mut release, SHORT).await;
+            self.ask(&mut release, SHORT_TIMEOUT).await;
         }
         if self.rng.chance(200) && acquire.idempotency.is_some() {
             self.old = Some(acquire.clone());

@@ -32,19 +32,19 @@ const UNKNOWN_OUTCOME_PER_MILLE: u64 = 500;
 /// A node gives up an undecided operation after 10 s of its own clock.
 const UNKNOWN_OUTCOME_US: u64 = 10_500_000;
 /// A cluster that does not serve after this time skips the absence.
-const SERVES_WITHIN_US: u64 = 5_000_000;
+const SERVICE_TIMEOUT_US: u64 = 5_000_000;
 /// Share of the remaining seeds with faults that end with [`Run::old_disk`], per thousand.
 const OLD_DISK_PER_MILLE: u64 = 300;
 /// A cluster without faults decides an action within this time.
-const DECIDED_WITHIN_US: u64 = 100_000;
+const DECISION_TIMEOUT_US: u64 = 100_000;
 /// A spare node has replaced a dead voter after this time, which includes an election.
-const REPLACED_WITHIN_US: u64 = 8_000_000;
+const REPLACEMENT_TIMEOUT_US: u64 = 8_000_000;
 /// Share of seeds with faults that end with [`Run::new_addresses`], per thousand.
 const NEW_ADDRESSES_PER_MILLE: u64 = 120;
 /// Share of the other such seeds without a stranger that end with [`Run::cloned_disk`].
 const CLONE_PER_MILLE: u64 = 200;
 /// A clone of a running node exits within this time.
-const CLONE_EXITS_WITHIN_US: u64 = 10_000_000;
+const CLONE_EXIT_TIMEOUT_US: u64 = 10_000_000;
 
 impl Run {
     /// Runs the directed fault of the seed, if it has one. [`Run::heal`] ends the fault.
@@ -121,7 +121,7 @@ impl Run {
     fn expect_refusals(&mut self, actions: Vec<Action>) -> Result<(), String> {
         for action in actions {
             let mut decided = self.world.decide(action.clone());
-            self.steps(DECIDED_WITHIN_US)?;
+            self.steps(DECISION_TIMEOUT_US)?;
             match decided.try_recv() {
                 Ok(Outcome::Refused(_)) => {}
                 other => return Err(format!("change not refused: {action:?} gave {other:?}")),
@@ -187,7 +187,7 @@ impl Run {
 
     fn expect_outcome(&mut self, action: &Action, expected: Outcome) -> Result<(), String> {
         let mut decided = self.world.decide(action.clone());
-        self.steps(DECIDED_WITHIN_US)?;
+        self.steps(DECISION_TIMEOUT_US)?;
         let outcome = decided.try_recv();
         if outcome != Ok(expected) {
             return Err(format!("wrong outcome: {action:?} gave {outcome:?}"));
@@ -222,7 +222,7 @@ impl Run {
             address: rng.pick(&[original, STRANGER]),
             disk: Some(original),
         });
-        let by_us = self.world.now_us() + CLONE_EXITS_WITHIN_US;
+        let by_us = self.world.now_us() + CLONE_EXIT_TIMEOUT_US;
         while let Some(clone) = &mut self.world.stranger {
             let ended = clone.process.seen().ended.clone();
             if ended.is_some() && !clone.disk.is_marked_removed() {
@@ -249,7 +249,7 @@ impl Run {
         let Some(id) = self.chaos.restart_follower(&mut self.world) else {
             return Ok(());
         };
-        for _ in 0..SERVES_WITHIN_US / WAIT_BEFORE_US {
+        for _ in 0..SERVICE_TIMEOUT_US / WAIT_BEFORE_US {
             self.steps(WAIT_BEFORE_US)?;
             if self.chaos.roll_back(&mut self.world, id) {
                 break;
@@ -266,7 +266,7 @@ impl Run {
         let Some(dead) = self.chaos.kill_voter(&mut self.world) else {
             return Ok(());
         };
-        let by_us = self.world.now_us() + REPLACED_WITHIN_US;
+        let by_us = self.world.now_us() + REPLACEMENT_TIMEOUT_US;
         let all_vote = |world: &World| world.others(dead).iter().all(|id| world.is_voter(*id));
         while !all_vote(&self.world) {
             if self.world.now_us() > by_us {
@@ -331,7 +331,7 @@ impl Run {
     /// Ends the faults. Returns `true` if the cluster serves requests soon after.
     fn serves_again(&mut self) -> Result<bool, String> {
         self.chaos.heal(&mut self.world);
-        let by_us = self.world.now_us() + SERVES_WITHIN_US;
+        let by_us = self.world.now_us() + SERVICE_TIMEOUT_US;
         while self.chaos.harms_clients(&self.world) || self.world.leader().is_none() {
             if self.world.now_us() > by_us {
                 return Ok(false);

@@ -17,7 +17,7 @@ const TRANSIT_MS: u64 = 4;
 const NOTICED_US: u64 = 5_000;
 
 /// After the last fault, every client must be served within this time.
-const SERVED_WITHIN_MS: u64 = 30_000;
+const SERVICE_TIMEOUT_MS: u64 = 30_000;
 
 /// Records the periods without faults.
 #[derive(Debug, Default)]
@@ -82,7 +82,7 @@ impl HealthyPeriods {
     pub fn judge(self, world: &World, history: &History) -> (Health, Vec<Violation>) {
         let unserved = self.healed_us.map(|us| {
             let clients = 1..=world.clients_started();
-            check_served(history, clients, moment(us), SERVED_WITHIN_MS)
+            check_served(history, clients, moment(us), SERVICE_TIMEOUT_MS)
         });
         let ends_at_once = u64::from(world.apply_budget().expire).div_ceil(12);
         let health = Health::new(self.ended, TRANSIT_MS, ends_at_once);

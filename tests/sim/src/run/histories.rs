@@ -7,7 +7,7 @@ use crate::world::World;
 
 /// A node asks a member that was silent again after 30 s at most.
 const AGREE_US_MAX: u64 = 40_000_000;
-const ASK_EVERY_US: u64 = 50_000;
+const POLL_INTERVAL_US: u64 = 50_000;
 
 /// Runs the cluster until all histories are equal. Fails if they stay different.
 pub(super) fn check_equal(world: &mut World) -> Result<(), String> {
@@ -45,7 +45,7 @@ fn images(world: &mut World) -> Vec<Option<Vec<u8>>> {
             }
         });
     }
-    let until_us = world.now_us() + ASK_EVERY_US;
+    let until_us = world.now_us() + POLL_INTERVAL_US;
     while world.now_us() < until_us {
         world.tick();
     }

@@ -15,7 +15,7 @@ use crate::net::HostId;
 use crate::node::TENANT;
 use crate::world::World;
 
-const EVERY_US: u64 = 100_000;
+const CHECK_INTERVAL_US: u64 = 100_000;
 
 /// Delay before rereading the applied index: a snapshot is installed just before it changes.
 const CLOSES_US: u64 = 3_000;
@@ -60,7 +60,7 @@ impl LiveTables {
             open.view.until = node.applied_index();
             same.then_some(open.view)
         }));
-        if now_us.is_multiple_of(EVERY_US) {
+        if now_us.is_multiple_of(CHECK_INTERVAL_US) {
             for id in world.places.keys() {
                 let view = running(world, *id).and_then(|node| view(*id, &node));
                 let process = world.places[id].starts;

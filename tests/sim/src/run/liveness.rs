@@ -25,7 +25,7 @@ const GAP_US_PER_LEADER: u64 = 15_000_000;
 const HEALTHY_GAP_US_MAX: u64 = 10_000_000;
 /// The cluster must still grant locks this long after a fault began.
 const OBSERVED_US: u64 = 8_000_000;
-const CHECK_EVERY_US: u64 = 100_000;
+const CHECK_INTERVAL_US: u64 = 100_000;
 
 /// 1 Mbit/s.
 const SLOW_LINK_BYTES_PER_SECOND: u64 = 125_000;
@@ -102,7 +102,7 @@ impl Run {
         let gap_us_max = (layout.voters - layout.majority() as u64 + 1) * GAP_US_PER_LEADER;
         let mut granted_us = began_us;
         while granted_us < began_us + OBSERVED_US {
-            self.steps(CHECK_EVERY_US)?;
+            self.steps(CHECK_INTERVAL_US)?;
             if grants.swap(0, Ordering::Relaxed) > 0 {
                 granted_us = self.world.now_us();
             }

@@ -30,18 +30,18 @@ const ROUND_TRIPS_US: [(HostId, HostId, u64); 3] =
 const LOCAL_US: (u64, u64) = (100, 500);
 /// A segment may take this much longer than half the round trip.
 const JITTER_US: u64 = 3_000;
-/// Duration of the fault-free period: normally, and in every [`LONG_EVERY`]th seed.
+/// Duration of the fault-free period: normally, and in every [`LONG_SEED_INTERVAL`]th seed.
 const QUIET_US: (u64, u64) = (20 * SECOND_US, 600 * SECOND_US);
-const LONG_EVERY: u64 = 20;
+const LONG_SEED_INTERVAL: u64 = 20;
 /// With all nodes up, a leader is elected and all nodes are ready within this time.
 const READY_US: u64 = 20 * SECOND_US;
 /// The preferred node leads again within this time after its return.
 const BACK_US: u64 = 45 * SECOND_US;
 /// A client that waits at a lost node fails over within this time.
-const PATIENCE_US: u64 = 40 * SECOND_US;
+const FAILOVER_TIMEOUT_US: u64 = 40 * SECOND_US;
 /// A release at the leader takes at most this much longer than the nearest follower's round trip.
 const OWN_US: u64 = 10_000;
-const CHECK_EVERY_US: u64 = 10_000;
+const CHECK_INTERVAL_US: u64 = 10_000;
 
 struct Run {
     world: World,
@@ -78,7 +78,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     }
     // An election takes longer than in one region.
     world.bootstrapped_us = 10 * SECOND_US;
-    let is_long = seed.is_multiple_of(LONG_EVERY);
+    let is_long = seed.is_multiple_of(LONG_SEED_INTERVAL);
     if is_long {
         // As many requests as in a short seed.
         world.clients.think_max *= 10;
@@ -181,9 +181,11 @@ impl Run {
         self.until("another region leads", READY_US, |world| {
             world.leader().is_some_and(|leader| leader != HOME)
         })?;
-        self.until("a lock is granted without it", PATIENCE_US, |world| {
-            world.has_granted_since(lost_us)
-        })?;
+        self.until(
+            "a lock is granted without it",
+            FAILOVER_TIMEOUT_US,
+            |world| world.has_granted_since(lost_us),
+        )?;
         self.steps(self.rng.between(0, 20 * SECOND_US))?;
         if is_cut {
             cut(&self.world, false);
@@ -231,7 +233,7 @@ impl Run {
                 let seconds = within_us / SECOND_US;
                 return Err(format!("{what}: not within {seconds} s; nodes: {nodes:?}"));
             }
-            self.steps(CHECK_EVERY_US)?;
+            self.steps(CHECK_INTERVAL_US)?;
         }
         Ok(())
     }
@@ -246,7 +248,7 @@ impl Run {
 
     fn step(&mut self) -> Result<(), String> {
         self.world.tick();
-        if !self.world.now_us().is_multiple_of(CHECK_EVERY_US) {
+        if !self.world.now_us().is_multiple_of(CHECK_INTERVAL_US) {
             return Ok(());
         }
         if let Some(ended) = NODES.iter().find_map(|id| self.world.ended(*id)) {

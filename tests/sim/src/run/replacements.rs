@@ -17,7 +17,7 @@ const SURVIVOR: HostId = 1;
 /// The state after this many replacements is the baseline for the state at the end.
 const FIRST: u64 = 20;
 /// A replacement takes about 4 s with the simulator's timing.
-const REPLACED_WITHIN: Duration = Duration::from_mins(1);
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The result of a replacement run.
 #[derive(Debug, Serialize)]
@@ -88,12 +88,12 @@ fn remembered(world: &World) -> Result<Remembered, String> {
 }
 
 fn until(world: &mut World, what: &str, is_so: impl Fn(&World) -> bool) -> Result<(), String> {
-    let by_us = world.now_us() + u64::try_from(REPLACED_WITHIN.as_micros()).expect("a minute");
+    let by_us = world.now_us() + u64::try_from(REPLACEMENT_TIMEOUT.as_micros()).expect("a minute");
     while !is_so(world) {
         if world.now_us() > by_us {
             let nodes = world.view(None).nodes;
             return Err(format!(
-                "{what}: not within {REPLACED_WITHIN:?}; nodes: {nodes:?}"
+                "{what}: not within {REPLACEMENT_TIMEOUT:?}; nodes: {nodes:?}"
             ));
         }
         for _ in 0..50 {

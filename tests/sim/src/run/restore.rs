@@ -107,7 +107,7 @@ const FROZEN_LATE: (u64, &str) = (21, "key-21");
 /// Runs a seed.
 pub fn seed(seed: u64, trace: &Trace) -> Report {
     let rng = Rng::new(seed).named("restore");
-    let (turn, scripts) = (seed / super::RESTORE_EVERY, SCRIPTS.len() as u64);
+    let (turn, scripts) = (seed / super::RESTORE_SEED_INTERVAL, SCRIPTS.len() as u64);
     let (loss, recovery) = SCRIPTS[usize::try_from(turn % scripts).expect("a small number")];
     trace!(trace, "script: {loss:?}, {recovery:?}");
     let mut world = World::new(&rng, trace.clone());

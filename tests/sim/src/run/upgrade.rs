@@ -11,7 +11,7 @@ use crate::rng::Rng;
 use crate::world::World;
 
 /// A fault can lose the request, so the operator repeats it at this interval.
-const ASK_EVERY_US: u64 = 100_000;
+const RETRY_INTERVAL_US: u64 = 100_000;
 /// The time for which the operator proposes the action of the new version.
 #[cfg(feature = "next-version")]
 const USES_FOR_US: u64 = 3_000_000;
@@ -34,7 +34,7 @@ impl Upgrade {
 
     pub(super) fn tick(&self, world: &World) {
         let now_us = world.now_us();
-        let is_due = now_us >= self.from_us && now_us.is_multiple_of(ASK_EVERY_US);
+        let is_due = now_us >= self.from_us && now_us.is_multiple_of(RETRY_INTERVAL_US);
         if !is_due || !world.layout.is_upgraded {
             return;
         }

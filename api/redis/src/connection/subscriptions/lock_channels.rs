@@ -21,7 +21,7 @@ use crate::resp::Reply;
 
 const CHANNELS_MAX: usize = 1_024;
 /// A node without a leader sees no release. A waiter sends nothing, so a timer must notice that.
-const CHECK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 const TOO_MANY: &str =
     "a connection subscribes to at most 1024 channels of locks; use more connections";
@@ -74,7 +74,7 @@ impl LockChannels {
         let tenant = client.tenant().ok_or(Error::NoAuth)?;
         let active = self.active.get_or_insert_with(|| Active {
             watch: gateway.watch_releases(tenant),
-            check_at: Instant::now() + CHECK_EVERY,
+            check_at: Instant::now() + CHECK_INTERVAL,
         });
         let keys: Vec<_> = new.values().flatten().cloned().collect();
         if let Err(refusal) = active.watch.add(&keys) {
@@ -125,7 +125,7 @@ impl LockChannels {
         let Some(active) = &mut self.active else {
             return Ok(Vec::new());
         };
-        active.check_at = Instant::now() + CHECK_EVERY;
+        active.check_at = Instant::now() + CHECK_INTERVAL;
         let mut free = active.watch.take();
         free.retain(|key| is_vacant(client, key));
         let channels = self.channels.iter();

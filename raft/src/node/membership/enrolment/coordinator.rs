@@ -32,7 +32,7 @@ use crate::node::waiting::succession;
 use crate::peer::{EnrolReply, EnrolRequest, Surveyed, ask};
 
 /// Timeout for a member's reply, which follows a durable write.
-const REPLY_WITHIN: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
@@ -137,7 +137,7 @@ async fn propose(
     let cluster = plan.cluster;
     let address = member.address.clone();
     let request = EnrolRequest::Propose { cluster, node: id };
-    match ask(node.endpoint, &address, &request, REPLY_WITHIN).await {
+    match ask(node.endpoint, &address, &request, REPLY_TIMEOUT).await {
         // The survey is outdated.
         Ok((peer, _)) if peer.history.disk != member.contact.history.disk => {
             Err(BootstrapError::Busy)
@@ -161,7 +161,7 @@ pub(super) async fn announce(node: &Newcomer<'_>, plan: &BootstrapPlan) -> Resul
     for member in plan.members.iter().filter(|member| member.disk != own_disk) {
         let address = &member.peer;
         loop {
-            let why = match ask(node.endpoint, address, &request, REPLY_WITHIN).await {
+            let why = match ask(node.endpoint, address, &request, REPLY_TIMEOUT).await {
                 Ok((_, EnrolReply::Accepted)) => break,
                 Ok((peer, EnrolReply::Refused(why))) => {
                     if peer.history.disk == member.disk || peer.cluster.is_some() || spare == 0 {

@@ -12,7 +12,7 @@ use super::newcomer::Newcomer;
 use crate::peer::{EnrolReply, EnrolRequest, ask, survey_all};
 
 /// Timeout of a join request. Long, because the contacted member may have to wait for an election.
-const JOIN_WITHIN: Duration = Duration::from_secs(12);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The pause between two attempts. It doubles, up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(200);
@@ -124,7 +124,7 @@ async fn ask_to_join(
     address: &str,
     request: &EnrolRequest,
 ) -> Result<Joined, String> {
-    let asked = ask(node.endpoint, address, request, JOIN_WITHIN).await;
+    let asked = ask(node.endpoint, address, request, JOIN_TIMEOUT).await;
     let (_, reply) = asked.map_err(|error| error.to_string())?;
     match reply {
         EnrolReply::Joined {

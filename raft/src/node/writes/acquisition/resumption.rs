@@ -25,7 +25,7 @@ use crate::node::writes::operations::Answer;
 /// 3. *The leader is suspended.* If the other nodes decided anything meanwhile, they did so in a
 ///    newer term, and the old term's entry cannot commit (Raft paper, section 5.4). Otherwise no
 ///    retry was decided either, and cluster time stood still.
-pub(super) const SEND_IDEMPOTENT_WITHIN: Duration = Duration::from_millis(IDEMPOTENCY_MS - 20_000);
+pub(super) const IDEMPOTENT_SEND_WINDOW: Duration = Duration::from_millis(IDEMPOTENCY_MS - 20_000);
 
 /// A copy of a waiting acquire request, kept to requeue it if the leader wrongly considers this
 /// node dead and drops the request.
@@ -44,7 +44,7 @@ impl Resumable {
         let window = Duration::from_millis(self.acquire.window_ms);
         let rest = window.checked_sub(waited).filter(|rest| !rest.is_zero())?;
         let is_idempotent = self.acquire.idempotency.is_some();
-        if is_idempotent && waited >= SEND_IDEMPOTENT_WITHIN {
+        if is_idempotent && waited >= IDEMPOTENT_SEND_WINDOW {
             return None;
         }
         let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);

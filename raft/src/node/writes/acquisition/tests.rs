@@ -93,11 +93,11 @@ fn a_wait_with_an_unknown_end_resumes_only_with_an_idempotency_key() {
 
 #[test]
 fn an_idempotent_wait_does_not_resume_after_its_idempotency_record_may_have_expired() {
-    let before = SEND_IDEMPOTENT_WITHIN.saturating_sub(Duration::from_millis(1));
+    let before = IDEMPOTENT_SEND_WINDOW.saturating_sub(Duration::from_millis(1));
     for answer in [Ok(detached().with_details(None)), Err(NodeError::Unknown)] {
         let resume = |waited| resumable(true).resume(&answer, waited);
         assert!(resume(before).is_some());
-        assert!(resume(SEND_IDEMPOTENT_WITHIN).is_none());
+        assert!(resume(IDEMPOTENT_SEND_WINDOW).is_none());
     }
 }
 
@@ -176,7 +176,7 @@ async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
     let (writer, _queue) = testing::writer();
     let mut acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), limit());
     // No timer has moved, but the record of a repetition on another node may have expired.
-    let resumed_at = writer.clock.since_boot() + SEND_IDEMPOTENT_WITHIN;
+    let resumed_at = writer.clock.since_boot() + IDEMPOTENT_SEND_WINDOW;
     let sent = writer.lock().send(1, LEADER, resumed_at);
     assert!(sent.is_none());
     assert_eq!(acquisition.decision().await, Err(NodeError::no_leader()));

@@ -85,7 +85,7 @@ impl Writer {
     }
 
     /// Submits an operation that may wait for a lock for up to `window`. It is resent until it is
-    /// applied, for at most `send_within`. For an acquire, `attachment` identifies its queue entry.
+    /// applied, for at most `send_window`. For an acquire, `attachment` identifies its queue entry.
     /// All timeouts include the time spent waiting for admission.
     ///
     /// # Errors
@@ -96,10 +96,10 @@ impl Writer {
         action: Action,
         admitted: Admitted,
         window: Duration,
-        send_within: Option<Duration>,
+        send_window: Option<Duration>,
         attachment: impl FnOnce(OpId) -> Option<Attachment>,
     ) -> Result<Submitted, NodeError> {
-        let submitted = self.open(action, admitted, window, send_within, |operations, id| {
+        let submitted = self.open(action, admitted, window, send_window, |operations, id| {
             if let Some(attachment) = attachment(id) {
                 operations.attach(attachment);
             }
@@ -115,7 +115,7 @@ impl Writer {
         action: Action,
         admitted: Admitted,
         window: Duration,
-        send_within: Option<Duration>,
+        send_window: Option<Duration>,
         opened: impl FnOnce(&mut Operations, OpId),
     ) -> Result<Submitted, NodeError> {
         evermind_lock::mutant!(TenthRefused, one in 10: return Err(NodeError::no_leader()));
@@ -126,8 +126,8 @@ impl Writer {
         let now = Instant::now();
         let Admitted { permit, waited } = admitted;
         let ends_after = window + UNKNOWN_AFTER;
-        let send_within = send_within.map_or(ends_after, |within| ends_after.min(within));
-        let expires = self.clock.since_boot() + send_within.saturating_sub(waited);
+        let send_window = send_window.map_or(ends_after, |within| ends_after.min(within));
+        let expires = self.clock.since_boot() + send_window.saturating_sub(waited);
         let (caller, answer) = oneshot::channel();
         let mut operations = self.lock();
         let id = operations.open(action, expires, caller)?;

@@ -13,7 +13,7 @@ from evermind._runtime.native import Poller, WakeupSocket, green_library
 from evermind._time import now
 
 # A wait for an event checks its condition this often, in case no thread is left to set it.
-_CHECK_EVERY = 5.0
+_CHECK_INTERVAL = 5.0
 
 
 class Latch(NamedTuple):
@@ -129,7 +129,7 @@ class PolledEvent(threading.Event):
         self._latches.add(latch)
         try:
             while not self.is_set() and (left := end - now()) > 0:
-                latch.wait(min(left, _CHECK_EVERY))
+                latch.wait(min(left, _CHECK_INTERVAL))
         finally:
             self._latches.discard(latch)
         return self.is_set()

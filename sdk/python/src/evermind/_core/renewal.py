@@ -13,7 +13,7 @@ from evermind._time import DAY, now
 # The delay after a failed renewal.
 _AGAIN = 0.5
 # The interval at which a lease above 24 h is renewed, so that its holder learns of its end.
-_CONFIRM_EVERY = 60.0
+_CONFIRM_INTERVAL = 60.0
 # Renewals start at multiples of 1 % of the lease, or of this time, so that they share batches.
 _TICK_MAX = 0.1
 
@@ -61,7 +61,7 @@ class Renewal:
             self._owner.lose(self._request.trouble if self._request else None)
             return
         is_long = self._span > DAY
-        due = self._confirmed + _CONFIRM_EVERY if is_long else self.deadline - self._span * 2 / 3
+        due = self._confirmed + _CONFIRM_INTERVAL if is_long else self.deadline - self._span * 2 / 3
         due = max(due, self._not_before)
         if time >= due and not self.is_running:
             self.is_running = True

@@ -15,7 +15,7 @@ from evermind._time import now
 # A round needs this many responses to acquires within this time, so a quiet client never probes.
 _PROBE_AFTER_RESPONSES, _PROBE_WINDOW = 10, 10.0
 # The least time between two rounds. Each round that fails doubles it.
-_PROBE_EVERY, _DOUBLINGS_MAX = 10.0, 6
+_PROBE_INTERVAL, _DOUBLINGS_MAX = 10.0, 6
 # The time limit of one round, including name resolution.
 _ROUND_MAX = 5.0
 
@@ -64,8 +64,8 @@ class Probe:
                 connection.send(wire.probe(node), partial(self._receive, node, connection))
 
     def _start(self) -> None:
-        increase = _PROBE_EVERY * ((1 << self._doublings) - 1) * (1 - jitter() / 2)
-        self._round_end, self._next_round = now() + _ROUND_MAX, now() + _PROBE_EVERY + increase
+        increase = _PROBE_INTERVAL * ((1 << self._doublings) - 1) * (1 - jitter() / 2)
+        self._round_end, self._next_round = now() + _ROUND_MAX, now() + _PROBE_INTERVAL + increase
         self._forwarded, self._doublings = 0, min(self._doublings + 1, _DOUBLINGS_MAX)
         self._asked.clear()
         for node in self._others():

@@ -14,7 +14,7 @@ from evermind._secrets import redact
 from evermind._time import now
 
 # The least time between two calls, and the time after which a call is given up.
-_CALL_EVERY = 1.0
+_CALL_INTERVAL = 1.0
 _CALL_MAX = 30.0
 _LATE = "it did not return in time"
 
@@ -47,7 +47,7 @@ class Provider:
         """Call `function` once there is a usable token, or the provider has failed."""
         if not self.is_fresh() and not self._is_busy:
             self._is_busy = True
-            self._runtime.timers.call_at(max(now(), self._called_at + _CALL_EVERY), self._start)
+            self._runtime.timers.call_at(max(now(), self._called_at + _CALL_INTERVAL), self._start)
         if now() < self._usable_until:
             function()
         else:

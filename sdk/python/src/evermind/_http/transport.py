@@ -18,7 +18,7 @@ from evermind._time import now
 
 _NUMBERED = ("/lock/acquire", "/lock/extend", "/lock/release", "/v1/sessions")
 # The least time between two moves away from a busy node. The other nodes may be unreachable.
-_MOVE_EVERY = 60.0
+_MOVE_INTERVAL = 60.0
 
 
 class Transport:
@@ -69,10 +69,10 @@ class Transport:
 
     def move_on(self) -> None:
         """Move later calls to the next endpoint, because the current node is busy."""
-        if now() - self._moved >= _MOVE_EVERY:
+        if now() - self._moved >= _MOVE_INTERVAL:
             self._moved = now()
             self._router.demote(self._router.nodes[0])
-            self._router.probe.postpone(self._moved + _MOVE_EVERY)
+            self._router.probe.postpone(self._moved + _MOVE_INTERVAL)
 
     def begin_close(self) -> None:
         """Fail all current and later calls, except releases."""

@@ -15,7 +15,7 @@ Address: TypeAlias = tuple[int, Any]
 """An address family and a socket address."""
 
 _ADDRESSES_MAX = 16
-_REFRESH_EVERY = 1.0
+_REFRESH_INTERVAL = 1.0
 
 
 class Resolver:
@@ -48,7 +48,7 @@ class Resolver:
 
     def refresh(self) -> None:
         """Start a look-up, unless one is running or has just succeeded."""
-        if self.literal or self._is_running or now() - self._succeeded < _REFRESH_EVERY:
+        if self.literal or self._is_running or now() - self._succeeded < _REFRESH_INTERVAL:
             return
         self._is_running = True
         try:

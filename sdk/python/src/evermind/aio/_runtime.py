@@ -20,7 +20,7 @@ from evermind.aio._connection import LoopConnection, start_task
 T = TypeVar("T")
 
 # A caller on another loop checks this often that the client's loop still runs.
-_CHECK_EVERY = 0.2
+_CHECK_INTERVAL = 0.2
 
 
 class LoopRuntime(Runtime):
@@ -118,7 +118,7 @@ class LoopRuntime(Runtime):
         while not call.done():
             if not self.loop.is_running():
                 raise self.refusal()
-            await asyncio.wait([future], timeout=_CHECK_EVERY)
+            await asyncio.wait([future], timeout=_CHECK_INTERVAL)
         if call.cancelled():
             raise self.refusal()
         return await future

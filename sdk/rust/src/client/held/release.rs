@@ -96,15 +96,15 @@ impl Release {
     /// Returns the outcome within the release timeout. If the release is still unconfirmed, it
     /// continues in the background.
     pub(super) async fn send(self: Arc<Self>) -> Result<(), Error> {
-        let patience = self.client.release_timeout();
+        let timeout = self.client.release_timeout();
         let until = Moment::now().plus(match self.persistence {
-            Persistence::None => patience,
+            Persistence::None => timeout,
             Persistence::Lease(length) => length.max(TRY_MIN),
             Persistence::Session { .. } => Duration::MAX,
         });
         let acceptance = self.plan.acceptance();
         let mut attempt: Attempt = Box::pin(Arc::clone(&self).attempt(until, acceptance));
-        let (outcome, running) = match within(patience, &mut attempt).await {
+        let (outcome, running) = match within(timeout, &mut attempt).await {
             Some(outcome) => (outcome, None),
             None => (Err(self.unconfirmed()), Some(attempt)),
         };

@@ -14,7 +14,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The time limit of one renewal, whatever the client's limit is. Another renewal follows it.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which a lease above 24 h is renewed, so that its holder learns of a loss.
-const CONFIRM_EVERY: Duration = Duration::from_mins(1);
+const CONFIRM_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The request that renews a lease: an extend, or a keep-alive.
 pub(super) trait Renew {
@@ -31,7 +31,7 @@ pub(super) fn due_at(deadline: Moment, length: Duration) -> Moment {
 /// Returns when to renew a lease whose `deadline` has just been confirmed.
 fn next_due(deadline: Moment, length: Duration) -> Moment {
     if length > TRUST_MAX {
-        Moment::now().plus(CONFIRM_EVERY.min(deadline.left() / 3))
+        Moment::now().plus(CONFIRM_INTERVAL.min(deadline.left() / 3))
     } else {
         due_at(deadline, length)
     }
@@ -76,7 +76,7 @@ mod tests {
         for length_ms in [86_400_001, 1 << 31, 1 << 32, u64::MAX] {
             let before = Moment::now();
             let due = next_due(before.plus(TRUST_MAX), Duration::from_millis(length_ms));
-            assert!((before..=Moment::now()).contains(&due.minus(CONFIRM_EVERY)));
+            assert!((before..=Moment::now()).contains(&due.minus(CONFIRM_INTERVAL)));
         }
     }
 }

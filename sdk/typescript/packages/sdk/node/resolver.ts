@@ -11,7 +11,7 @@ import { addressOf, proxyFor } from './proxy.js';
 /** The most addresses of one name. */
 const ADDRESSES_MAX = 16;
 /** The minimum interval in ms between two look-ups of a name. */
-const LOOK_UP_EVERY = 1_000;
+const LOOKUP_INTERVAL = 1_000;
 
 /** Makes each address of a host name an endpoint. */
 export class DnsResolver implements Resolver {
@@ -49,7 +49,7 @@ export class DnsResolver implements Resolver {
     const results = await promisify(dns.lookup)(hostname, { all: true, hints: dns.ADDRCONFIG }).catch(
       () => [],
     );
-    this.#lookUps.set(url, monotonic() + LOOK_UP_EVERY);
+    this.#lookUps.set(url, monotonic() + LOOKUP_INTERVAL);
     for (const endpoint of this.#endpoints.all) if (endpoint.url === url) endpoint.isResolving = false;
     if (results.length > 0) {
       this.#unresolved.delete(hostname);

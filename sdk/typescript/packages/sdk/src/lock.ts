@@ -17,7 +17,7 @@ import { later } from './timers.js';
 /** An extension stays this many ms below the server's limit on the remaining lease. */
 const FILL_MARGIN = 60_000;
 /** The interval in ms between two confirmations of a lease above 24 h. */
-const CONFIRM_EVERY = 60_000;
+const CONFIRM_INTERVAL = 60_000;
 /** Delay after an extension that failed for a reason other than the network, in ms. */
 const EXTEND_AGAIN = 500;
 /** The minimum interval between two extensions, in ms. */
@@ -54,7 +54,7 @@ export class LeasedGrant extends Grant {
     super(owner, reply, terms);
     const { waited, expiresIn } = reply.body as AcquireResponse;
     this.#owner = owner;
-    if (expiresIn > LEASE_MAX) this.#extendAgainAt = reply.received.monotonic + CONFIRM_EVERY;
+    if (expiresIn > LEASE_MAX) this.#extendAgainAt = reply.received.monotonic + CONFIRM_INTERVAL;
     this.#renew(reply, waited, expiresIn);
   }
 
@@ -169,7 +169,7 @@ export class LeasedGrant extends Grant {
     const fillMax = (this.#isLong() ? LONG_LEASE_MAX : LEASE_MAX) - FILL_MARGIN;
     const extendBy = Math.max(1, Math.floor(Math.min(this.lease, fillMax) - unused));
     // A lease that the cluster does not fill is due again at once.
-    const interval = this.#isLong() ? CONFIRM_EVERY : Math.min(EXTEND_INTERVAL_MIN, this.lease / 3);
+    const interval = this.#isLong() ? CONFIRM_INTERVAL : Math.min(EXTEND_INTERVAL_MIN, this.lease / 3);
     this.#extendAgainAt = monotonic() + interval;
     await this.#sendExtend(extendBy);
     this.#extending = undefined;

@@ -3,7 +3,7 @@ import type { EvermindError } from './errors.js';
 import { redact } from './http/secrets.js';
 
 /** The interval in ms at which a file is read while its value is in use. */
-const READ_EVERY = 1_000;
+const READ_INTERVAL = 1_000;
 
 /** The subset of `node:fs` that settings use. */
 export interface Files {
@@ -53,7 +53,7 @@ export function fileSetting<T>(
     }
   };
   const get = () => {
-    if (monotonic() - readAt >= READ_EVERY) reload();
+    if (monotonic() - readAt >= READ_INTERVAL) reload();
     return value;
   };
   reload();

@@ -7,7 +7,7 @@ import type { Setting } from './setting.js';
 import { later } from './timers.js';
 
 /** The least time in ms between two calls of a provider. */
-const CALL_EVERY = 1_000;
+const CALL_INTERVAL = 1_000;
 /** The time in ms after which a call of a provider is given up. */
 const CALL_MAX = 30_000;
 const LATE = 'it did not return in time';
@@ -50,7 +50,7 @@ export class ProvidedToken implements Setting<string> {
   }
 
   async #refresh(): Promise<void> {
-    const delay = Math.max(0, this.#calledAt + CALL_EVERY - monotonic());
+    const delay = Math.max(0, this.#calledAt + CALL_INTERVAL - monotonic());
     this.#busyUntil = monotonic() + delay + CALL_MAX;
     if (delay > 0) await new Promise<void>((resolve) => later(delay, resolve));
     this.#calledAt = monotonic();

@@ -6,7 +6,7 @@ import { shared } from '../../harness/shared.ts';
 import { type RoundRobin, roundRobin } from './proxy.ts';
 
 /** The time for which an element is awaited, in ms. A busy machine needs seconds. */
-const PATIENCE = 60_000;
+const TEST_TIMEOUT = 60_000;
 
 export interface Consoles {
   /** Returns the address of a round-robin proxy of the shared cluster. */
@@ -32,7 +32,7 @@ export function useChromium(): Consoles {
 
   const blank = async () => {
     const context = await browser.newContext({ reducedMotion: 'reduce' });
-    context.setDefaultTimeout(PATIENCE);
+    context.setDefaultTimeout(TEST_TIMEOUT);
     const page = await context.newPage();
     const errors: string[] = [];
     page.on('pageerror', (error) => errors.push(error.message));

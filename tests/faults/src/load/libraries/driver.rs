@@ -18,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::load::Load;
 
 /// Longer than any call. A campaign has no time limit, and lasts through a whole fault.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(90);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The receivers of the outstanding results, by command id. `None` once the driver has exited.
 type Pending = Mutex<Option<HashMap<String, Sender<Value>>>>;
@@ -123,7 +123,7 @@ impl<'a> Driver<'a> {
                     self.count_error(&line);
                     break;
                 }
-                Err(RecvTimeoutError::Timeout) if start.elapsed() < ANSWERS_WITHIN => {}
+                Err(RecvTimeoutError::Timeout) if start.elapsed() < RESPONSE_TIMEOUT => {}
                 Err(error) => {
                     self.has_failed.store(true, Ordering::Relaxed);
                     let failure = format!("{} did not answer {}: {error}", self.language, call.op);

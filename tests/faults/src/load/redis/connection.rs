@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::load::Load;
 
 /// Longer than a healthy cluster may take.
-const REPLY_WITHIN: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::load) enum Route {
@@ -95,7 +95,7 @@ impl<'a> Connection<'a> {
     fn dial(&mut self) -> Option<Open> {
         let cluster = self.cluster;
         let log_in =
-            |id| redis::Connection::log_in(cluster.redis(id), &cluster.api_key, REPLY_WITHIN).ok();
+            |id| redis::Connection::log_in(cluster.redis(id), &cluster.api_key, REPLY_TIMEOUT).ok();
         let ids = cluster.ids();
         self.dialled += 1;
         let mut node = ids[self.dialled % ids.len()];

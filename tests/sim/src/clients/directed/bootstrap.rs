@@ -14,7 +14,7 @@ use crate::net::HostId;
 use crate::node::ADMIN_TOKEN;
 use crate::trace;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The arguments of a bootstrap.
 #[derive(Debug, Clone, Default)]
@@ -46,7 +46,7 @@ impl Bootstrap {
         let request = request.body(Full::new(self.backup.clone().unwrap_or_default()));
         let request = request.expect("a valid request");
         let mut exchange = Exchange::new(clients, 0);
-        let (response, _) = exchange.exchange(node, request, PATIENCE).await;
+        let (response, _) = exchange.exchange(node, request, REQUEST_TIMEOUT).await;
         let (status, body) =
             response.map_or((0, Value::Null), |(parts, body)| (parts.status, body));
         trace!(

@@ -6,7 +6,7 @@ use super::{BOOTSTRAPPED_MS, sleep_ms};
 use crate::clients::Clients;
 use crate::clients::exchange::Exchange;
 use crate::clients::question::Question;
-use crate::clients::workload::{PATIENCE, acquire};
+use crate::clients::workload::{LONG_TIMEOUT, acquire};
 
 /// The number under which these requests are recorded.
 const NUMBER: u64 = 3_000;
@@ -31,7 +31,7 @@ pub async fn hand_off(clients: Clients) {
             ("next-at-", acquire(50, 1, 900)),
         ] {
             let mut question = Question::new(key.clone(), format!("{uuid}{key}"), op);
-            exchange.ask(node, &mut question, PATIENCE).await;
+            exchange.ask(node, &mut question, LONG_TIMEOUT).await;
         }
         sleep_ms(rng.between(1, 100)).await;
     }
@@ -44,7 +44,7 @@ pub async fn wait_long(clients: Clients) {
     let mut held = Question::new("free-last".to_owned(), "free-last-held".to_owned(), held);
     let nodes = clients.net.nodes();
     let mut holder = Exchange::new(&clients, NUMBER);
-    holder.ask(nodes[0], &mut held, PATIENCE).await;
+    holder.ask(nodes[0], &mut held, LONG_TIMEOUT).await;
     let mut waits = JoinSet::new();
     for node in nodes {
         let mut wait = Question {
@@ -57,7 +57,7 @@ pub async fn wait_long(clients: Clients) {
         let clients = clients.clone();
         waits.spawn(async move {
             let mut exchange = Exchange::new(&clients, NUMBER);
-            exchange.ask(node, &mut wait, PATIENCE).await;
+            exchange.ask(node, &mut wait, LONG_TIMEOUT).await;
         });
     }
     waits.join_all().await;

@@ -20,7 +20,7 @@ use crate::rng::Rng;
 use crate::trace;
 
 /// The timeout of a request. It is short, so that one silent node does not stop all changes.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most targets that are frozen at once, so that most requests still get their locks.
 const FROZEN_MAX: usize = 3;
@@ -189,7 +189,12 @@ impl<'a> Freezer<'a> {
         let (query, body) = call.request();
         let (node, path) = (clients.any_node(&self.rng), path + &query);
         let mut exchange = Exchange::new(clients, 0);
-        let answered = exchange.call(node, (method, &path, body.as_ref()), &secret, PATIENCE);
+        let answered = exchange.call(
+            node,
+            (method, &path, body.as_ref()),
+            &secret,
+            REQUEST_TIMEOUT,
+        );
         if let Some((status, body)) = answered.await {
             (call.status, call.body) = (Some(status), body);
         }

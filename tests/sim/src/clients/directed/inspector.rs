@@ -16,7 +16,7 @@ use crate::rng::Rng;
 use crate::trace;
 
 /// The timeout of a request. It is short, so that one silent node does not stop all reads.
-const PATIENCE: Duration = Duration::from_millis(700);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The most pages of one listing.
 const PAGES_MAX: usize = 4;
@@ -159,7 +159,9 @@ impl Inspector<'_> {
     /// Sends a request to a random node. Returns the body of a success.
     async fn read(&mut self, path: &str, secret: &str, tenant: &str) -> Option<Value> {
         let node = self.clients.any_node(&self.rng);
-        let answered = self.exchange.exchange(node, get(path, secret), PATIENCE);
+        let answered = self
+            .exchange
+            .exchange(node, get(path, secret), REQUEST_TIMEOUT);
         let (parts, body) = answered.await.0.ok()?;
         let status = parts.status;
         trace!(

@@ -11,7 +11,7 @@ use super::sleep_ms;
 use crate::clients::Clients;
 use crate::clients::exchange::Exchange;
 use crate::clients::question::Question;
-use crate::clients::workload::{PATIENCE, acquire};
+use crate::clients::workload::{LONG_TIMEOUT, acquire};
 
 /// The number under which these requests are recorded.
 const NUMBER: u64 = 3_001;
@@ -29,7 +29,7 @@ pub async fn work(clients: Clients, grants: Weak<AtomicU64>) {
             let grants = grants.clone();
             requests.spawn(async move {
                 let reply = Exchange::new(&clients, NUMBER)
-                    .ask(node, &mut question, PATIENCE)
+                    .ask(node, &mut question, LONG_TIMEOUT)
                     .await;
                 if let (Reply::Granted { .. }, Some(grants)) = (reply, grants.upgrade()) {
                     grants.fetch_add(1, Ordering::Relaxed);

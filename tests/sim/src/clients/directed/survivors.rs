@@ -21,7 +21,7 @@ use crate::node::ADMIN_TOKEN;
 use crate::rng::Rng;
 
 /// The request timeout, which is longer than these clients wait.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A lease or a session is renewed once this much of it has passed, in ms.
 const RENEW_AFTER_MS: u64 = 1_000;
@@ -85,7 +85,7 @@ impl Survivor<'_> {
 
     async fn ask(&mut self, question: &mut Question) -> Reply {
         let node = self.clients.any_node(&self.rng);
-        self.exchange.ask(node, question, PATIENCE).await
+        self.exchange.ask(node, question, REQUEST_TIMEOUT).await
     }
 
     async fn cycle(&mut self) {

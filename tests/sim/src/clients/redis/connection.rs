@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::clients::Clients;
-use crate::clients::workload::PATIENCE;
+use crate::clients::workload::LONG_TIMEOUT;
 use crate::net::{CLIENTS, HostId, SimStream};
 use crate::node::{API_KEY, REDIS_PORT};
 use crate::rng::Rng;
@@ -44,24 +44,24 @@ impl Connection {
         }
     }
 
-    /// Sends commands in one pipeline, and disconnects if the replies take longer than `patience`.
+    /// Sends commands in one pipeline, and disconnects if the replies miss `reply_timeout`.
     /// Returns the first reply; `None` if nothing was sent.
     pub(super) async fn send(
         &mut self,
         commands: Vec<(&str, RedisOp)>,
-        patience: Duration,
+        reply_timeout: Duration,
     ) -> Option<RedisReply> {
         let open = match self.open.take().filter(|_| self.rng.chance(970)) {
             Some(open) => open,
             None => timeout(LOGIN_TIMEOUT, self.log_in()).await.ok()??,
         };
-        self.exchange(open, commands, patience).await
+        self.exchange(open, commands, reply_timeout).await
     }
 
     /// Sends a command only on the connection of the last command, which has the client's watch.
     pub(super) async fn send_in_watch(&mut self, key: &str, op: RedisOp) -> Option<RedisReply> {
         let open = self.open.take()?;
-        self.exchange(open, vec![(key, op)], PATIENCE).await
+        self.exchange(open, vec![(key, op)], LONG_TIMEOUT).await
     }
 
     pub(super) fn close(&mut self) {
@@ -72,13 +72,13 @@ impl Connection {
         &mut self,
         mut open: Open,
         commands: Vec<(&str, RedisOp)>,
-        patience: Duration,
+        reply_timeout: Duration,
     ) -> Option<RedisReply> {
         let clients = &self.clients;
         let applied = || clients.applied.load(Ordering::Relaxed);
         let invoked = clients.now();
         let applied_before = applied();
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + reply_timeout;
         let lines = commands.iter().flat_map(|(key, op)| lines(key, op));
         open.write(lines.collect::<Vec<_>>().into_iter()).await;
         let mut pipeline: Vec<RedisCall> = Vec::new();

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use super::connection::Connection;
 use super::{Client, KEYS};
 use crate::clients::Clients;
-use crate::clients::workload::PATIENCE;
+use crate::clients::workload::LONG_TIMEOUT;
 
 /// The locks that are hashes. No Redis client stores a string in them, which would be a type error.
 /// Other clients take the last one over HTTP.
@@ -26,11 +26,15 @@ pub async fn survive(clients: Clients, number: u64) {
     let mut connection = Connection::new(&clients, name.clone(), clients.net.nodes());
     while !clients.is_over() {
         let acquire = RedisOp::TryOrRenew(name.clone(), SURVIVING_LEASE_MS);
-        let reply = connection.send(vec![(KEYS[0], acquire)], PATIENCE).await;
+        let reply = connection
+            .send(vec![(KEYS[0], acquire)], LONG_TIMEOUT)
+            .await;
         sleep(Duration::from_millis(rng.between(100, 1_000))).await;
         if matches!(reply, Some(RedisReply::Integer(1 | 2))) && rng.chance(500) {
             let release = RedisOp::Release(name.clone());
-            connection.send(vec![(KEYS[0], release)], PATIENCE).await;
+            connection
+                .send(vec![(KEYS[0], release)], LONG_TIMEOUT)
+                .await;
         }
     }
 }
@@ -67,8 +71,8 @@ impl Client {
         for _ in 0..2 {
             let add = || vec![(key, RedisOp::AddToLease(value.clone(), 150))];
             tokio::join!(
-                self.connection.send(add(), PATIENCE),
-                self.twin.send(add(), PATIENCE)
+                self.connection.send(add(), LONG_TIMEOUT),
+                self.twin.send(add(), LONG_TIMEOUT)
             );
         }
         if self.rng.chance(800) {
@@ -91,7 +95,7 @@ impl Client {
         let watchdog = async {
             for _ in 0..4 {
                 self.connection
-                    .send(vec![(key, renew.clone())], PATIENCE)
+                    .send(vec![(key, renew.clone())], LONG_TIMEOUT)
                     .await;
             }
         };
@@ -99,7 +103,7 @@ impl Client {
             for _ in 0..3 {
                 let acquire = RedisOp::Try(value.clone(), self.rng.pick(&[1, 3, 8, 20, 100]));
                 for op in [acquire, RedisOp::Release(value.clone())] {
-                    self.twin.send(vec![(hot.as_str(), op)], PATIENCE).await;
+                    self.twin.send(vec![(hot.as_str(), op)], LONG_TIMEOUT).await;
                 }
             }
         };
@@ -123,7 +127,7 @@ impl Client {
             let reply = self.send(leave.clone()).await;
             // A library also resends a command whose reply is only late, and to another node.
             if !reply.is_some_and(|reply| reply.is_decided()) || self.rng.chance(300) {
-                self.twin.send(leave, PATIENCE).await;
+                self.twin.send(leave, LONG_TIMEOUT).await;
             }
             if self.rng.chance(700) {
                 self.send(vec![(key, RedisOp::DeleteReceipt(receipt))])
@@ -159,7 +163,7 @@ impl Client {
         if is_watched && self.connection.send_in_watch(key, RedisOp::Get).await == own {
             if self.rng.chance(400) {
                 let renew = RedisOp::Renew(value.clone(), LEASE_MS);
-                self.twin.send(vec![(key, renew)], PATIENCE).await;
+                self.twin.send(vec![(key, renew)], LONG_TIMEOUT).await;
             }
             let exec = RedisOp::Exec(value.clone());
             if self.connection.send_in_watch(key, exec).await == Some(RedisReply::Integer(1)) {

@@ -4,7 +4,7 @@ use evermind_checker::health::is_answered;
 use evermind_checker::history::{Op, Reply};
 use tokio::task::JoinSet;
 
-use super::{Client, SHORT};
+use super::{Client, SHORT_TIMEOUT};
 use crate::clients::exchange::Exchange;
 use crate::clients::question::Question;
 
@@ -52,7 +52,9 @@ impl Client<'_> {
                 let mut exchange = Exchange::new(&clients, number);
                 let mut reply = None;
                 for node in nodes {
-                    reply = exchange.ask_in_batch(node, &mut question, SHORT).await;
+                    reply = exchange
+                        .ask_in_batch(node, &mut question, SHORT_TIMEOUT)
+                        .await;
                     if reply.as_ref().is_none_or(is_answered) {
                         break;
                     }

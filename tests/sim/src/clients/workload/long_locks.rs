@@ -3,7 +3,7 @@
 use evermind_checker::history::{LONGEST_LEASE_MS, NO_EXPIRY, Op, Reply};
 use evermind_lock::claim::LockMode;
 
-use super::{Client, PATIENCE, SHORT, acquire};
+use super::{Client, LONG_TIMEOUT, SHORT_TIMEOUT, acquire};
 use crate::clients::question::Question;
 
 /// Just above 24 h, above 2^32 ms, the longest lease, and none.
@@ -22,7 +22,7 @@ impl Client<'_> {
             1 if held.options.lock_delay_ms == 0 => held.options.keys = keys,
             _ => {}
         }
-        let Reply::Granted { token, .. } = self.ask(&mut held, SHORT).await else {
+        let Reply::Granted { token, .. } = self.ask(&mut held, SHORT_TIMEOUT).await else {
             return;
         };
         for _ in 0..self.rng.between(0, 2) {
@@ -36,7 +36,7 @@ impl Client<'_> {
                 }
             };
             let mut extend = self.on_any_key(&held, op);
-            self.ask(&mut extend, SHORT).await;
+            self.ask(&mut extend, SHORT_TIMEOUT).await;
             self.read_own(&held).await;
         }
         match self.rng.between(0, 4) {
@@ -48,11 +48,11 @@ impl Client<'_> {
             1 => {
                 let mut release = self.on_any_key(&held, Op::Release);
                 release.options.after_ms = self.rng.pick(&[0, 100, LONGEST_LEASE_MS]);
-                self.ask(&mut release, SHORT).await;
+                self.ask(&mut release, SHORT_TIMEOUT).await;
             }
             2 | 3 => {
                 let mut shorten = self.on_any_key(&held, Op::SetLease { lease_ms: 100 });
-                self.ask(&mut shorten, SHORT).await;
+                self.ask(&mut shorten, SHORT_TIMEOUT).await;
             }
             _ => {}
         }
@@ -64,12 +64,12 @@ impl Client<'_> {
         let mut held = self.question(acquire(200, 0, 0));
         held.key = self.own("downgraded");
         held.options.lock_delay_ms = 200;
-        let Reply::Granted { .. } = self.ask(&mut held, SHORT).await else {
+        let Reply::Granted { .. } = self.ask(&mut held, SHORT_TIMEOUT).await else {
             return;
         };
         let mut shared = self.same(&held, held.op.clone());
         (shared.options.mode, shared.options.lock_delay_ms) = (LockMode::Shared, 0);
-        if let Reply::Granted { token, .. } = self.ask(&mut shared, SHORT).await {
+        if let Reply::Granted { token, .. } = self.ask(&mut shared, SHORT_TIMEOUT).await {
             self.succeed(&shared, token).await;
         }
     }
@@ -78,7 +78,7 @@ impl Client<'_> {
     async fn succeed(&mut self, held: &Question, token: u64) {
         let mut next = self.question(acquire(100, 3, 150));
         next.key.clone_from(&held.key);
-        if let Reply::Granted { token, .. } = self.ask(&mut next, PATIENCE).await {
+        if let Reply::Granted { token, .. } = self.ask(&mut next, LONG_TIMEOUT).await {
             self.write(&next, token);
         }
         self.write(held, token);

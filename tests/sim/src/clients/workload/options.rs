@@ -6,7 +6,7 @@ use evermind_checker::history::options::Options;
 use evermind_checker::history::{Op, Reply};
 use evermind_lock::claim::LockMode;
 
-use super::{Client, PATIENCE, SHORT, acquire};
+use super::{Client, LONG_TIMEOUT, SHORT_TIMEOUT, acquire};
 use crate::clients::question::Question;
 
 // Keys that start with `shared-1` are within the prefix of a restricted API key.
@@ -104,12 +104,12 @@ impl Client<'_> {
         });
         let (key, options) = self.options(lease_ms, session);
         (acquire.key, acquire.options) = (key.to_owned(), options);
-        let patience = if self.rng.chance(60) {
+        let reply_timeout = if self.rng.chance(60) {
             Duration::from_millis(self.rng.between(20, 600))
         } else {
-            PATIENCE
+            LONG_TIMEOUT
         };
-        if let Reply::Granted { token, .. } = self.ask(&mut acquire, patience).await {
+        if let Reply::Granted { token, .. } = self.ask(&mut acquire, reply_timeout).await {
             self.hold_with_options(&acquire, token).await;
             self.end_hold(acquire).await;
         }
@@ -146,7 +146,7 @@ impl Client<'_> {
                 (3..9, _) => {
                     let extend_by_ms = self.rng.pick(&[200, 500, 1_000]);
                     let mut extend = self.on_any_key(acquire, Op::Extend { extend_by_ms });
-                    self.ask(&mut extend, SHORT).await;
+                    self.ask(&mut extend, SHORT_TIMEOUT).await;
                 }
                 (9, _) | (10..12, Some(_)) => {
                     let (operator, key) = (&mut self.operator, &acquire.key);
@@ -156,7 +156,7 @@ impl Client<'_> {
                 (16, _) => {
                     let lease_ms = self.rng.between(1, 1_500);
                     let mut set = self.on_any_key(acquire, Op::SetLease { lease_ms });
-                    self.ask(&mut set, SHORT).await;
+                    self.ask(&mut set, SHORT_TIMEOUT).await;
                 }
                 _ => self.pause(400).await,
             }
@@ -172,7 +172,7 @@ impl Client<'_> {
             mode: held.options.mode,
             ..Options::default()
         };
-        if let Reply::Granted { token, .. } = self.ask(&mut rival, SHORT).await {
+        if let Reply::Granted { token, .. } = self.ask(&mut rival, SHORT_TIMEOUT).await {
             self.write(&rival, token);
             self.pause(100).await;
             self.release(&rival).await;
@@ -194,7 +194,7 @@ impl Client<'_> {
                 LockMode::Shared => LockMode::Exclusive,
                 _ => LockMode::Shared,
             };
-            if let Reply::Granted { token, .. } = self.ask(&mut again, PATIENCE).await {
+            if let Reply::Granted { token, .. } = self.ask(&mut again, LONG_TIMEOUT).await {
                 self.pause(300).await;
                 self.write(&again, token);
                 acquire = again;
@@ -205,13 +205,13 @@ impl Client<'_> {
         if is_deferred {
             release.options.after_ms = self.rng.between(100, 1_000);
         }
-        self.ask(&mut release, SHORT).await;
+        self.ask(&mut release, SHORT_TIMEOUT).await;
         if is_deferred {
             match self.rng.between(0, 3) {
                 0 => self.read_own(&acquire).await,
                 1 => {
                     let mut extend = self.on_any_key(&acquire, Op::Extend { extend_by_ms: 500 });
-                    self.ask(&mut extend, SHORT).await;
+                    self.ask(&mut extend, SHORT_TIMEOUT).await;
                 }
                 _ => {}
             }

@@ -4,7 +4,7 @@ use evermind_checker::history::{Op, Reply};
 use evermind_lock::claim::LockMode;
 use tokio::task::JoinSet;
 
-use super::{Client, PATIENCE, SHORT};
+use super::{Client, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::clients::exchange::Exchange;
 use crate::clients::question::Question;
 
@@ -61,7 +61,7 @@ impl Client<'_> {
         if self.rng.chance(150) {
             return self.cancel(acquire).await;
         }
-        let Reply::Granted { token, .. } = self.ask(&mut acquire, PATIENCE).await else {
+        let Reply::Granted { token, .. } = self.ask(&mut acquire, LONG_TIMEOUT).await else {
             return;
         };
         self.pause(200).await;
@@ -70,11 +70,11 @@ impl Client<'_> {
             if self.rng.chance(500) {
                 acquire.idempotency = self.idempotency();
             }
-            self.ask(&mut acquire, PATIENCE).await;
+            self.ask(&mut acquire, LONG_TIMEOUT).await;
         }
         if self.rng.chance(850) {
             let mut release = self.on_any_key(&acquire, Op::Release);
-            self.ask(&mut release, SHORT).await;
+            self.ask(&mut release, SHORT_TIMEOUT).await;
         }
     }
 
@@ -82,10 +82,10 @@ impl Client<'_> {
     async fn cancel(&mut self, mut acquire: Question) {
         let mut release = self.on_any_key(&acquire, Op::Release);
         let mut second = Exchange::new(self.clients, self.number);
-        let waiting = second.ask(self.node, &mut acquire, PATIENCE);
+        let waiting = second.ask(self.node, &mut acquire, LONG_TIMEOUT);
         let releasing = async {
             self.pause(100).await;
-            self.ask(&mut release, SHORT).await;
+            self.ask(&mut release, SHORT_TIMEOUT).await;
         };
         tokio::join!(waiting, releasing);
     }

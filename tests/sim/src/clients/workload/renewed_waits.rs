@@ -7,7 +7,7 @@ use evermind_checker::history::numbering::numbered;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::{Client, PATIENCE, SHORT, acquire};
+use super::{Client, LONG_TIMEOUT, SHORT_TIMEOUT, acquire};
 use crate::clients::exchange::Exchange;
 
 impl Client<'_> {
@@ -30,7 +30,7 @@ impl Client<'_> {
             let mut waits = waits.clone();
             requests.spawn(async move {
                 let mut exchange = Exchange::new(&clients, number);
-                exchange.ask(node, &mut waits, PATIENCE).await;
+                exchange.ask(node, &mut waits, LONG_TIMEOUT).await;
             });
             sleep(Duration::from_millis(self.rng.between(20, 300))).await;
         }
@@ -39,7 +39,7 @@ impl Client<'_> {
             extend.idempotency = Some(self.next_operation());
             self.settle(&names);
             extend.settles = names;
-            self.ask(&mut extend, SHORT).await;
+            self.ask(&mut extend, SHORT_TIMEOUT).await;
         }
         self.release(&held).await;
         while requests.join_next().await.is_some() {}

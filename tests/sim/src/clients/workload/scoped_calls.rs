@@ -9,7 +9,7 @@ use evermind_lock::claim::LockMode;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::{Client, SHORT, acquire};
+use super::{Client, SHORT_TIMEOUT, acquire};
 use crate::clients::Clients;
 use crate::clients::exchange::{Exchange, OnAcceptance, get};
 use crate::clients::question::Question;
@@ -61,7 +61,8 @@ impl Scoped<'_> {
         let mut first = None;
         for _ in 0..rng.pick(&[1, 1, 1, 1, 2, 3]) {
             let mut acquire = self.any_acquire(hold_ms).await;
-            let Reply::Granted { token, .. } = self.client.ask(&mut acquire, SHORT).await else {
+            let Reply::Granted { token, .. } = self.client.ask(&mut acquire, SHORT_TIMEOUT).await
+            else {
                 break;
             };
             releases.push(self.release_of(&acquire));
@@ -74,7 +75,7 @@ impl Scoped<'_> {
             0 => {
                 let mut waits = self.rival(&held, acquire(300, 2, 100));
                 let mut exchange = Exchange::new(clients, self.client.number);
-                let waiting = exchange.ask(clients.any_node(&rng), &mut waits, SHORT);
+                let waiting = exchange.ask(clients.any_node(&rng), &mut waits, SHORT_TIMEOUT);
                 tokio::join!(waiting, self.release_within(40, &held, releases));
             }
             1 => {
@@ -89,7 +90,7 @@ impl Scoped<'_> {
                 second.prefers_async = false;
                 second.idempotency.take_if(|_| rng.chance(700));
                 let mut exchange = Exchange::new(clients, self.client.number);
-                let racing = exchange.ask(clients.any_node(&rng), &mut second, SHORT);
+                let racing = exchange.ask(clients.any_node(&rng), &mut second, SHORT_TIMEOUT);
                 tokio::join!(racing, self.release_within(12, &held, releases));
             }
             _ => self.release_within(0, &held, releases).await,
@@ -122,7 +123,7 @@ impl Scoped<'_> {
         }
         if client.rng.chance(100) {
             let mut open = client.for_session("", SessionOp::Open { ttl_ms: 2_000 });
-            if let Reply::SessionOpen(_) = client.ask(&mut open, SHORT).await {
+            if let Reply::SessionOpen(_) = client.ask(&mut open, SHORT_TIMEOUT).await {
                 question.op = acquire(0, 0, 0);
                 question.options.session = Some(open.uuid);
             }
@@ -179,15 +180,18 @@ impl Scoped<'_> {
         });
         let releasing = async {
             let replies = match &mut all[..] {
-                [only] => vec![releases.ask(*leader, only, SHORT).await],
-                several => releases.ask_as_batch(*leader, several, SHORT).await,
+                [only] => vec![releases.ask(*leader, only, SHORT_TIMEOUT).await],
+                several => releases.ask_as_batch(*leader, several, SHORT_TIMEOUT).await,
             };
             releases.on_acceptance = None;
             replies
         };
         let continuing = async {
             if let (Ok(()), Some(mut next)) = (accepted.await, next) {
-                let reply = client.exchange.ask(client.node, &mut next, SHORT).await;
+                let reply = client
+                    .exchange
+                    .ask(client.node, &mut next, SHORT_TIMEOUT)
+                    .await;
                 client.finish(&next, &reply);
             }
         };

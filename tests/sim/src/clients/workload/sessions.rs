@@ -6,7 +6,7 @@ use evermind_checker::history::sessions::SessionOp;
 use evermind_checker::history::{Op, Reply};
 use tokio::time::{Instant, sleep_until};
 
-use super::{Client, SHORT};
+use super::{Client, SHORT_TIMEOUT};
 use crate::clients::question::Question;
 
 impl Client<'_> {
@@ -15,7 +15,7 @@ impl Client<'_> {
         let mut open = self.for_session("", SessionOp::Open { ttl_ms });
         open.idempotency = self.idempotency();
         let mut again = open.clone();
-        let Reply::SessionOpen(opened) = self.ask(&mut open, SHORT).await else {
+        let Reply::SessionOpen(opened) = self.ask(&mut open, SHORT_TIMEOUT).await else {
             return;
         };
         let id = open.uuid;
@@ -45,7 +45,7 @@ impl Client<'_> {
             0 | 1 => self.keep_alive(&id).await,
             2 => self.acquire_with_options(Some(&id)).await,
             3 => self.ask_session("", SessionOp::List).await,
-            4 if again.idempotency.is_some() => drop(self.ask(&mut again, SHORT).await),
+            4 if again.idempotency.is_some() => drop(self.ask(&mut again, SHORT_TIMEOUT).await),
             _ => {}
         }
     }
@@ -56,7 +56,7 @@ impl Client<'_> {
 
     async fn ask_session(&mut self, id: &str, op: SessionOp) {
         let mut question = self.for_session(id, op);
-        self.ask(&mut question, SHORT).await;
+        self.ask(&mut question, SHORT_TIMEOUT).await;
     }
 
     pub(super) fn for_session(&self, id: &str, op: SessionOp) -> Question {

@@ -6,7 +6,7 @@ use evermind_checker::history::{Op, Reply};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::{Client, PATIENCE, SHORT, acquire};
+use super::{Client, LONG_TIMEOUT, SHORT_TIMEOUT, acquire};
 use crate::clients::exchange::Exchange;
 use crate::clients::question::Question;
 use crate::net::HostId;
@@ -41,7 +41,7 @@ impl Client<'_> {
         let waiting = second.ask(node, &mut waits, leaves);
         let releasing = async {
             sleep(Duration::from_millis(releases_ms)).await;
-            self.ask(&mut release, SHORT).await;
+            self.ask(&mut release, SHORT_TIMEOUT).await;
         };
         tokio::join!(waiting, releasing);
     }
@@ -53,11 +53,11 @@ impl Client<'_> {
         let (node, mut second) = (self.node, Exchange::new(self.clients, self.number));
         let mut gives_up = self.same(&waits, Op::Release);
         let mut release = self.same(&held, Op::Release);
-        let waiting = second.ask(node, &mut waits, PATIENCE);
+        let waiting = second.ask(node, &mut waits, LONG_TIMEOUT);
         let releasing = async {
             sleep(Duration::from_millis(self.rng.between(10, 60))).await;
-            self.ask(&mut gives_up, SHORT).await;
-            self.ask(&mut release, SHORT).await;
+            self.ask(&mut gives_up, SHORT_TIMEOUT).await;
+            self.ask(&mut release, SHORT_TIMEOUT).await;
         };
         tokio::join!(waiting, releasing);
     }
@@ -74,7 +74,7 @@ impl Client<'_> {
             waits.idempotency = (number < 6).then(|| format!("{}-{number}", waits.uuid));
             requests.spawn(async move {
                 let mut exchange = Exchange::new(&clients, client);
-                exchange.ask(node, &mut waits, PATIENCE).await;
+                exchange.ask(node, &mut waits, LONG_TIMEOUT).await;
             });
         }
         while requests.join_next().await.is_some() {}
@@ -108,14 +108,14 @@ impl Client<'_> {
                 let mut exchange = Exchange::new(&clients, client);
                 for _ in 0..20 {
                     sleep(pause).await;
-                    exchange.ask(elsewhere, &mut read, SHORT).await;
+                    exchange.ask(elsewhere, &mut read, SHORT_TIMEOUT).await;
                 }
             });
         }
         for _ in 0..12 {
             let mut acquire = self.same(&first, first.op.clone());
             acquire.uuid = format!("{}-{}", self.number, self.made);
-            self.ask(&mut acquire, SHORT).await;
+            self.ask(&mut acquire, SHORT_TIMEOUT).await;
             self.release(&acquire).await;
         }
         while reads.join_next().await.is_some() {}
@@ -124,11 +124,11 @@ impl Client<'_> {
     pub(super) async fn misuse_idempotency_key(&mut self) {
         let mut first = self.acquire();
         first.idempotency = Some(format!("reused-{}-{}", self.number, self.made));
-        let reply = self.ask(&mut first, PATIENCE).await;
+        let reply = self.ask(&mut first, LONG_TIMEOUT).await;
         let mut second = self.acquire();
         second.idempotency.clone_from(&first.idempotency);
         second.op = acquire(1_234, 0, 0);
-        self.ask(&mut second, PATIENCE).await;
+        self.ask(&mut second, LONG_TIMEOUT).await;
         if let Reply::Granted { .. } = reply {
             self.release(&first).await;
         }

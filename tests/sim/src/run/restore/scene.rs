@@ -9,7 +9,7 @@ use crate::world::World;
 
 pub(super) const SECOND_US: u64 = 1_000_000;
 /// Each step that waits for the cluster completes within this time.
-const WITHIN_US: u64 = 15 * SECOND_US;
+const STEP_TIMEOUT_US: u64 = 15 * SECOND_US;
 
 pub(super) struct Scene {
     pub(super) world: World,
@@ -27,13 +27,13 @@ impl Scene {
         Moment(self.world.now_us() * 1_000)
     }
 
-    /// Runs until a condition holds. Fails after [`WITHIN_US`].
+    /// Runs until a condition holds. Fails after [`STEP_TIMEOUT_US`].
     pub(super) fn until(
         &mut self,
         what: &str,
         mut is_so: impl FnMut(&World) -> bool,
     ) -> Result<(), String> {
-        let by_us = self.world.now_us() + WITHIN_US;
+        let by_us = self.world.now_us() + STEP_TIMEOUT_US;
         while !is_so(&self.world) {
             if self.world.now_us() > by_us {
                 let nodes = self.world.view(None).nodes;

@@ -7,10 +7,10 @@ import type { Endpoints } from './endpoints.js';
 import type { HttpResponse, Send } from './exchange.js';
 
 /** The minimum intervals in ms between two measurements for a region, and two searches for the leader. */
-const MEASURE_EVERY = 60_000;
-const SEARCH_EVERY = 10_000;
+const MEASURE_INTERVAL = 60_000;
+const SEARCH_INTERVAL = 10_000;
 /** The longest interval in ms between two searches. Each search that fails doubles the interval. */
-const SEARCH_EVERY_MAX = 640_000;
+const SEARCH_INTERVAL_MAX = 640_000;
 /** A search starts after followers have answered this many consecutive acquires, within this many ms. */
 const SEARCH_AFTER = 10;
 const SEARCH_WINDOW = 10_000;
@@ -30,7 +30,7 @@ export class Prober {
   /** The earliest monotonic times of the next measurement, and of the next search. */
   #measureAt: number;
   #searchAt = isWorkerd() ? Infinity : -Infinity;
-  #searchInterval = SEARCH_EVERY;
+  #searchInterval = SEARCH_INTERVAL;
   /** The number of consecutive responses from followers, and the monotonic time of the first. */
   #followerResponses = 0;
   #countedSince = 0;
@@ -47,7 +47,7 @@ export class Prober {
     const { all } = this.#endpoints;
     const now = monotonic();
     if (now < this.#measureAt || all.some(({ isResolving }) => isResolving)) return;
-    this.#measureAt = now + MEASURE_EVERY;
+    this.#measureAt = now + MEASURE_INTERVAL;
     const probes = all.map(async (endpoint) => ({ endpoint, distance: await this.#distance(endpoint) }));
     void Promise.all(probes).then((results) => {
       const ready = results.filter(({ distance }) => distance < Infinity);
@@ -60,7 +60,7 @@ export class Prober {
   record(response: HttpResponse): void {
     if (isFromLeader(response)) {
       this.#followerResponses = 0;
-      this.#searchInterval = SEARCH_EVERY;
+      this.#searchInterval = SEARCH_INTERVAL;
       return;
     }
     const now = monotonic();
@@ -69,8 +69,8 @@ export class Prober {
     if (this.#followerResponses < SEARCH_AFTER || now < this.#searchAt) return;
     const interval = this.#searchInterval;
     this.#followerResponses = 0;
-    this.#searchAt = now + interval - (Math.random() * (interval - SEARCH_EVERY)) / 2;
-    this.#searchInterval = Math.min(2 * interval, SEARCH_EVERY_MAX);
+    this.#searchAt = now + interval - (Math.random() * (interval - SEARCH_INTERVAL)) / 2;
+    this.#searchInterval = Math.min(2 * interval, SEARCH_INTERVAL_MAX);
     for (const other of this.#endpoints.all.slice(1)) {
       if (!other.isResolving) void this.#preferIfLeader(other, clusterOf(response));
     }

@@ -25,7 +25,7 @@ import { type Runner, runWaiting } from './waiting.js';
 const TIMEOUT = 3_000;
 const TIMEOUT_MAX = 86_400_000;
 /** The minimum interval in ms between two switches from a busy node to the next endpoint. */
-const MOVE_EVERY = 60_000;
+const MOVE_INTERVAL = 60_000;
 /** W3C Trace Context, section 3.2. */
 const TRACEPARENT = /^[\da-f]{2}-[\da-f]{32}-[\da-f]{16}-[\da-f]{2}$/;
 
@@ -160,9 +160,9 @@ export class Transport implements Runner {
   moveOn(): void {
     const { endpoints } = this.#route;
     const [current] = endpoints.all;
-    if (!current || this.region || monotonic() - this.#moved < MOVE_EVERY) return;
+    if (!current || this.region || monotonic() - this.#moved < MOVE_INTERVAL) return;
     this.#moved = monotonic();
-    this.#prober.postponeSearch(MOVE_EVERY);
+    this.#prober.postponeSearch(MOVE_INTERVAL);
     endpoints.markSlow(current);
   }
 

@@ -18,7 +18,7 @@ final class Endpoints {
   private static final int ADDRESSES_MAX = 16;
 
   /** The other nodes may be unreachable, so a busy node is left at most this often. */
-  private static final Duration MOVE_EVERY = Duration.ofMinutes(1);
+  private static final Duration MOVE_INTERVAL = Duration.ofMinutes(1);
 
   final LeaderSearch leaderSearch;
   private final Transport transport;
@@ -87,7 +87,7 @@ final class Endpoints {
 
   void leaveBusyNode() {
     if (mayMoveAt.isPast()) {
-      mayMoveAt = Moment.after(MOVE_EVERY);
+      mayMoveAt = Moment.after(MOVE_INTERVAL);
       // Back at the leader, the client could not leave it again before then.
       leaderSearch.pauseUntil(mayMoveAt);
       markSlow(best());

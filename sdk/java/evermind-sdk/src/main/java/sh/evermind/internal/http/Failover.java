@@ -14,7 +14,7 @@ final class Failover implements TimerGroup.Member {
   private static final int WAITING_REQUESTS_MAX = 3;
 
   /** A wait may never end, so it logs an outage after this many retries: about twice a minute. */
-  private static final int WARN_EVERY = 30;
+  private static final int WARN_INTERVAL_RETRIES = 30;
 
   final Call call;
   private final Transport transport;
@@ -230,7 +230,7 @@ final class Failover implements TimerGroup.Member {
     } else {
       retryReason = failure.code();
       wakeAt(pacing.retryAt(attempt, failure));
-      if (++retries % WARN_EVERY == 0 && !call.wait.isZero()) {
+      if (++retries % WARN_INTERVAL_RETRIES == 0 && !call.wait.isZero()) {
         transport.reporter.warn("still waiting for the cluster: " + failure.message());
       }
     }

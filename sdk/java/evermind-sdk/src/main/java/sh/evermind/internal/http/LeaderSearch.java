@@ -13,10 +13,10 @@ import sh.evermind.internal.runtime.Monitor;
  * (docs/reference/clients.md). Probes are outside the lanes, so they delay no call.
  */
 final class LeaderSearch {
-  /** A client with fewer acquires within {@link #MISSES_WITHIN} would not repay the probes. */
+  /** A client with fewer acquires within {@link #MISSES_WINDOW} would not repay the probes. */
   private static final int MISSES_MAX = 10;
 
-  private static final Duration MISSES_WITHIN = Duration.ofSeconds(10);
+  private static final Duration MISSES_WINDOW = Duration.ofSeconds(10);
   private static final Duration INTERVAL_MIN = Duration.ofSeconds(10);
   private static final Duration INTERVAL_MAX = Duration.ofSeconds(640);
   private static final Duration SEARCH_MAX = Duration.ofSeconds(2);
@@ -49,7 +49,7 @@ final class LeaderSearch {
     }
     if (misses == 0 || missesEnd.isPast()) {
       misses = 0;
-      missesEnd = Moment.after(MISSES_WITHIN);
+      missesEnd = Moment.after(MISSES_WINDOW);
     }
     if (++misses >= MISSES_MAX && endpoints.count() > 1 && mayStartAt.isPast()) {
       misses = 0;

@@ -12,7 +12,7 @@ import sh.evermind.internal.runtime.Moment;
 
 /** A setting that may come from a file, which is then read again when it changes. Thread-safe. */
 public final class Reloadable<T> {
-  private static final Duration CHECK_EVERY = Duration.ofSeconds(1);
+  private static final Duration CHECK_INTERVAL = Duration.ofSeconds(1);
   private static final int BYTES_MAX = 4 << 20;
 
   private final Path file;
@@ -41,7 +41,7 @@ public final class Reloadable<T> {
     Reloadable<T> setting = new Reloadable<>(Objects.requireNonNull(file, "file"), parser);
     try {
       setting.load();
-      setting.checkAt = Moment.after(CHECK_EVERY);
+      setting.checkAt = Moment.after(CHECK_INTERVAL);
       return setting;
     } catch (IOException | IllegalArgumentException e) {
       // The path may be the API key itself, in the wrong variable.
@@ -60,7 +60,7 @@ public final class Reloadable<T> {
     if (file == null) {
       return value;
     }
-    checkAt = Moment.after(CHECK_EVERY);
+    checkAt = Moment.after(CHECK_INTERVAL);
     try {
       // Opening a pipe again would block.
       if (Files.isRegularFile(file)) {

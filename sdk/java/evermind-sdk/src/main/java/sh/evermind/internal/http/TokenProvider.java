@@ -18,13 +18,13 @@ public final class TokenProvider {
   /** The time after which a fetch is given up. */
   public static final Duration FETCH_MAX = Duration.ofSeconds(30);
 
-  private static final Duration FETCH_EVERY = Duration.ofSeconds(1);
+  private static final Duration FETCH_INTERVAL = Duration.ofSeconds(1);
 
   /**
    * The time from the start of a fetch for which requests wait for it. After that their calls
    * retry, so that a slow provider does not make a node look slow.
    */
-  private static final Duration PATIENCE = Duration.ofMillis(200);
+  private static final Duration FETCH_WAIT_MAX = Duration.ofMillis(200);
 
   /** A value of the provider. Versions count the values from 1, also equal ones. */
   record Token(String value, long version) {
@@ -67,8 +67,8 @@ public final class TokenProvider {
       startFetch();
     }
     try {
-      while (fetcher != null && hasPassed(expiresAt) && !fetchedAt.plus(PATIENCE).isPast()) {
-        TimeUnit.NANOSECONDS.timedWait(this, fetchedAt.plus(PATIENCE).remaining().toNanos());
+      while (fetcher != null && hasPassed(expiresAt) && !fetchedAt.plus(FETCH_WAIT_MAX).isPast()) {
+        TimeUnit.NANOSECONDS.timedWait(this, fetchedAt.plus(FETCH_WAIT_MAX).remaining().toNanos());
       }
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
@@ -97,7 +97,7 @@ public final class TokenProvider {
   }
 
   private boolean mayFetch() {
-    Duration pause = fetcher == null ? FETCH_EVERY : fetchMax;
+    Duration pause = fetcher == null ? FETCH_INTERVAL : fetchMax;
     return !isClosed && (fetchedAt == null || fetchedAt.plus(pause).isPast());
   }
 

@@ -22,7 +22,7 @@ final class Renewal {
   private static final Duration AGAIN = Duration.ofMillis(500);
 
   /** The interval for a long lease, so that its holder learns of a forced release. */
-  private static final Duration CONFIRM_EVERY = Duration.ofMinutes(1);
+  private static final Duration CONFIRM_INTERVAL = Duration.ofMinutes(1);
 
   /** The time for the cluster to confirm a deadline that only the wall clock has passed. */
   private static final Duration DOUBT_MAX = Duration.ofSeconds(1);
@@ -120,7 +120,7 @@ final class Renewal {
 
   private void moveDeadline(Moment time) {
     deadline = time;
-    confirmAt = Moment.after(CONFIRM_EVERY);
+    confirmAt = Moment.after(CONFIRM_INTERVAL);
     // A request from before the machine slept confirms nothing.
     isDoubted &= remaining().isZero();
     if (!isDoubted) {
