@@ -35,6 +35,7 @@ use crate::cli::{debug_build, output};
 
 /// Time to wait for the nodes to exit after SIGTERM. A node needs at most 10 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bounds the start, so that a cluster that never becomes ready causes an error and no hang.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Run a three-node cluster on this machine, for development

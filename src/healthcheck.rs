@@ -12,6 +12,7 @@ use evermind_server::tls::local_config;
 
 use crate::cli::client_error::to_failure;
 
+/// Bounds the DNS lookup and the request, so that a hang is reported with its cause.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Check that a node is ready

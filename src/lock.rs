@@ -32,6 +32,7 @@ use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
+/// The lease without `--lease`. It equals the default lease of the client libraries.
 const DEFAULT_LEASE: Duration = Duration::from_secs(10);
 
 /// Run a command under a lock; acquire, release and show locks

@@ -17,6 +17,7 @@ use crate::admission::slots::{Slot, Slots};
 /// The initial backoff after `accept` fails, doubled on each failure up to [`ACCEPT_PAUSE_MAX`].
 /// Without it, a process that has no file descriptors left would spin.
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(5);
+/// Caps the backoff, so that the listener resumes soon after file descriptors are free again.
 const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The interval at which the accept loop checks whether evicted connections have closed.

@@ -19,6 +19,7 @@ import (
 	"evermind.sh/evermind/internal/transport"
 )
 
+// The default time limit of a call. Hedging reaches five nodes within it.
 const defaultTimeout = 3 * time.Second
 
 // Config configures a [Client]. The zero value reads the variables that "evermind dev" prints.

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 /// Maximum number of queued audit lines. While the queue is full, admin changes are rejected.
 const WAITING_MAX: usize = 64;
+/// Bounds the wait for a line's sync, so that an admin request does not hang on a stalled disk.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Line = (String, oneshot::Sender<io::Result<()>>);

@@ -12,6 +12,7 @@ use tokio::time::{MissedTickBehavior, interval};
 /// at a time, and for a new snapshot, which is written before the previous one is deleted.
 const LOW_BYTES: u64 = 1 << 30;
 
+/// The interval at which free space is measured, and so the longest delay of a warning.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// While disk space is low, the warning is repeated after this many checks.

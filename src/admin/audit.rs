@@ -14,6 +14,7 @@ use crate::cli::client_error::to_failure;
 use crate::cli::output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
+/// The pause between two requests of `--follow`, and so the longest delay of a new event.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show the audit log of administrative changes

@@ -15,7 +15,10 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// The response timeout of a benchmark client. It must exceed the wait for a lock (up to 5 s) plus
 /// the server's request timeout (10 s).
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(16);
+/// The lease of a cycle's lock, and the TTL of a session. It equals the default lease of the
+/// clients.
 const LEASE_MS: u64 = 10_000;
+/// The interval between the keep-alives of one client. The clients are spread evenly over it.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Benchmark {

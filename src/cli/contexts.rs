@@ -22,6 +22,7 @@ pub(crate) const FILE_VARIABLE: &str = "EVERMIND_CONTEXTS_FILE";
 const NAME_LEN_MAX: usize = 63;
 /// Time to wait for another command's change, which takes two syncs.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+/// The interval at which the file lock is tried, because a blocking lock has no timeout.
 const LOCK_POLL: Duration = Duration::from_millis(10);
 
 /// One cluster, and this user's credentials for it. Has no `Debug`, because it holds secrets.

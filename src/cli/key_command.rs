@@ -23,6 +23,8 @@ const TIMEOUT: Duration = Duration::from_secs(25);
 const OUTPUT_BYTES_MAX: usize = 32 << 10;
 /// The first run is repeated for only this long, because the command may be mistyped.
 const FIRST_RETRY_FOR: Duration = Duration::from_secs(5);
+/// The pause before a failed first run is repeated, so that the command does not run in a tight
+/// loop.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The shell's exit codes for a program that is not executable, or not found.
 const NOT_STARTED: [&str; 2] = ["exited with code 126", "exited with code 127"];

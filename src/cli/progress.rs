@@ -5,6 +5,7 @@ use std::time::Duration;
 use evermind_client::Client;
 use evermind_process::say;
 
+/// The delay of the first progress message, so that a command of normal speed prints none.
 const FIRST_MESSAGE_AFTER: Duration = Duration::from_secs(2);
 /// Interval at which a slow command checks the client's last error, to report why it is waiting.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ use super::directory::Directory;
 use super::node::Node;
 use crate::cli::client_error::to_failure;
 
+/// The interval between two readiness checks. It is short, because it adds to the start time.
 const POLL: Duration = Duration::from_millis(25);
 /// The name of the lock that readiness probes read. The lock is never acquired.
 const PROBE: &str = "evermind-dev-ready";

@@ -18,6 +18,7 @@ use super::finding::{Finding, Severity};
 const WRITE_BYTES: usize = 4_096;
 /// Number of test writes: enough to estimate the 95th percentile.
 const WRITES: usize = 100;
+/// Ends the test writes early, so that a slow disk does not hold up the report.
 const WRITES_TIME: Duration = Duration::from_secs(3);
 /// The p95 fsync latency at which a disk is reported as slow, as in docs/operate/alerts.md.
 const SLOW: Duration = Duration::from_millis(50);

@@ -10,8 +10,9 @@ use super::finding::{Finding, Severity};
 use super::machine::severity_of_free;
 use crate::admin::cluster::views::{self, View};
 
-/// The thresholds of the alerts `EvermindVerySlowDisk` and `EvermindCpuStarved`.
+/// The threshold of the alert `EvermindVerySlowDisk`.
 const SLOW_SYNC_MS: u64 = 100;
+/// The threshold of the alert `EvermindCpuStarved`.
 const STARVED_MS: u64 = 25;
 
 const LINK_HINT: &str = "check the node's link for a lack of bandwidth, for packet loss, and for an MTU that is larger than the path allows (ping -M do -s SIZE)";

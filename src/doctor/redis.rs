@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::finding::Finding;
 
 const CHECK: &str = "Redis";
+/// A port counts as closed after this time, because a firewall may drop packets silently.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A refused script is reported for a day, so that the script of a nightly job is noticed.
 const REPORTED_FOR: Duration = Duration::from_hours(24);

@@ -22,6 +22,7 @@ const LOCKS_MAX: usize = 20;
 const QUEUE_MAX: u32 = 10;
 /// Maximum records of the history that are searched for waiters. The open ones come first.
 const RECORDS_MAX: u32 = 1_000;
+/// The pause between two listings of the holders, and so the delay after the last release.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Holders<'a> {

@@ -15,7 +15,9 @@ use crate::freeze::show::who_and_why;
 
 /// The delay before the holder is read. The first progress message follows 1 s later.
 const READ_AFTER: Duration = Duration::from_secs(1);
+/// The interval at which the holder is read again. It is long, because only a message needs it.
 const READ_INTERVAL: Duration = Duration::from_secs(30);
+/// The pause after a temporary error in an unlimited wait, so that an outage causes no tight loop.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A wait of at least this length has no time limit: `--wait forever`.
 const FOREVER: Duration = Duration::from_millis(u64::MAX / 2);

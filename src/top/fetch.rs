@@ -15,6 +15,7 @@ use super::picture::Picture;
 use crate::admin::cluster::views::query_all;
 use crate::freeze::under;
 
+/// The usual pause between two reads, which limits the load that one screen puts on the cluster.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of locks in one request: the maximum of the API.
 const PAGE_LOCKS: u32 = 1_000;
@@ -22,10 +23,13 @@ const PAGE_LOCKS: u32 = 1_000;
 const PAGES_MAX: usize = 20;
 /// The pause after reading all locks, as a multiple of the time that it took.
 const PAUSE_FACTOR: u32 = 2;
+/// Caps the pause after reading all locks, so that a large table is still refreshed.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The minimum time between two reads of a queue, for example while an arrow key is held down.
 const QUEUE_PAUSE: Duration = Duration::from_millis(100);
+/// The pause between two reads of the deadlocks, each of which makes a node search its waiters.
 const DEADLOCKS_PAUSE: Duration = Duration::from_secs(2);
+/// The pause between two reads of the freezes, which change less often than locks.
 const FREEZES_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) struct Clients {

@@ -19,7 +19,8 @@ use crate::contract::problem::{Problem, RateLimited};
 /// The maximum number of per-address token buckets. Beyond it, new addresses share one bucket.
 const ADDRESSES_MAX: usize = 10_000;
 
-/// The minimum interval between two sweeps that drop idle (fully refilled) token buckets.
+/// The minimum interval between two sweeps that drop idle (fully refilled) token buckets. A sweep
+/// visits every bucket, so it must not run for every request.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Rate<K: Hash + Eq + Clone> {

@@ -14,7 +14,8 @@ const UNKNOWN_FOR: Duration = Duration::from_secs(1);
 /// The maximum number of cached unknown keys. An uncached key costs a linearizable read.
 const UNKNOWN_MAX: usize = 10_000;
 
-/// The minimum interval between two sweeps for expired entries.
+/// The minimum interval between two sweeps for expired entries. A sweep visits every entry, so it
+/// must not run for every request.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The hashes of keys that a recent linearizable read did not find.

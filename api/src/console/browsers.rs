@@ -31,7 +31,9 @@ use crate::contract::secrets::hash;
 /// automatically, but another site cannot make them send this header.
 pub(crate) const FROM_CONSOLE: HeaderName = HeaderName::from_static("x-evermind-console");
 
+/// A login lasts 8 hours, which bounds the use of a stolen cookie.
 const LOGIN_LIFETIME_MS: u64 = 8 * 60 * 60 * 1_000;
+/// A ticket is a credential, and only has to last until a browser redeems it.
 pub(crate) const TICKET_LIFETIME_MS: u64 = 60_000;
 /// The cookie name prefix that makes browsers accept the cookie only from this host over HTTPS, so
 /// that another site of the domain cannot replace it (RFC 6265bis, section 4.1.3.2).

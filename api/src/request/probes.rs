@@ -11,6 +11,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::backend::Backend;
 
+/// A member that has not responded by then counts as unreachable, so that it cannot block the
+/// report on the other members.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Long enough for two syncs of 1 s, and shorter than the 3 s for which the command line waits.
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(2_500);

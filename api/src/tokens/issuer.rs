@@ -12,9 +12,12 @@ use super::discovery;
 use super::key_set::{FETCH_INTERVAL, KeySet};
 use super::saved_keys::{KeyFile, SavedKeys};
 
+/// The pause after a failed fetch. It is shorter than [`FETCH_INTERVAL`], because the keys may be
+/// missing or out of date.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The shortest pause between two fetches. It bounds the requests that forged tokens can cause.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(2);
+/// Bounds a whole fetch, so that an issuer that hangs cannot prevent the next fetch.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time for which a token with an unknown key waits for a fetch.
 const WAIT_MAX: Duration = Duration::from_secs(5);

@@ -2,6 +2,7 @@
 
 use crate::histogram::Histogram;
 
+/// The length of a period. Statistics are kept by period, so that old traffic drops out of them.
 pub(super) const PERIOD_MS: u64 = 15 * 60 * 1_000;
 
 #[derive(Debug, Clone, Default)]

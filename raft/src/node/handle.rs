@@ -36,6 +36,7 @@ use super::writes::write_limits::{WriteLimits, forcing_tenant};
 use crate::api::{Consistency, MemberState, NodeError};
 use crate::peer::PeerClient;
 
+/// Bounds the wait of a stopping node for its `DetachNode`, which cannot commit without a quorum.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time that an action waits for the first entries of a new cluster.

@@ -17,6 +17,8 @@ use tokio::time::timeout;
 use self::error::BootstrapError;
 use crate::log_throttle::LogThrottle;
 
+/// Bounds the wait of a bootstrap request, so that the operator gets a response even if a member
+/// stays unreachable.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of different reasons that are logged in one minute.

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+/// The first ceiling of a retry delay. It is low, so that a brief failure costs little time.
 pub(crate) const DELAY_FIRST: Duration = Duration::from_millis(50);
+/// Caps the backoff, so that a call resumes soon after an outage.
 pub(crate) const DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// The retry state of one call: exponential backoff with full jitter.

@@ -21,7 +21,9 @@ use crate::timer::Timer;
 use crate::tls::{Trust, tls_config};
 use crate::transport::{Authorization, Call, Reply, Transport};
 
+/// The default time limit of a call. Hedging reaches five nodes within it.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// A request without a response is closed after this time, which frees its place in the lane.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time without a response after which a request is also sent to another node (hedged).
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
@@ -30,6 +32,7 @@ const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(400);
 /// The shortest hedge delay of a renewal.
 const HEDGE_RENEWAL_MIN: Duration = Duration::from_millis(250);
 /// When its node is busy, the client switches to the next endpoint at most once in this interval.
+/// The other nodes may be just as busy.
 const MOVE_INTERVAL: Duration = Duration::from_mins(1);
 
 const WAIT_SLOTS_MAX: usize = 1_000;

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use crate::error::Error;
 
+/// The least time between two checks of the source, so that most requests read no file.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type Load<T> = Box<dyn Fn() -> Option<T> + Send + Sync>;

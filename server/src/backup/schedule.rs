@@ -20,6 +20,7 @@ use super::retention::Retention;
 use super::{bucket, child};
 use crate::at_least::AtLeast;
 
+/// The default of `--backup-every`. A restore loses the changes since the last backup.
 const DEFAULT_INTERVAL: Duration = Duration::from_hours(1);
 /// Keeps the addition of an interval to an `Instant` from overflowing.
 const INTERVAL_MAX: Duration = Duration::from_hours(24 * 3_650);
@@ -30,6 +31,7 @@ const FIRST_AFTER: Duration = Duration::from_mins(1);
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 /// Timeout of one backup, unless the backup interval is shorter.
 const SAVE_TIMEOUT: Duration = Duration::from_mins(10);
+/// Bounds a listing of the backups, so that a destination that hangs cannot stop the schedule.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) type Every = AtLeast<60>;

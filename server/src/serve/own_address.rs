@@ -12,8 +12,11 @@ use super::interfaces;
 use crate::config::ServeConfig;
 use crate::settings::peer_address::PeerAddress;
 
+/// Bounds a DNS lookup, so that one name without a response does not block the other names.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The first pause between two attempts. It is short, because the node's start waits for them.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
+/// Caps the backoff, so that the node starts soon after its name resolves.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// A search for the peer address of this node.

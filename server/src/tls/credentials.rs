@@ -16,6 +16,7 @@ use super::source::Source;
 
 /// A certificate that expires within this time causes a daily warning.
 const WARN_BEFORE: Duration = Duration::from_hours(30 * 24);
+/// The interval between two expiry warnings, so that the frequent checks do not flood the log.
 const WARN_INTERVAL: Duration = Duration::from_hours(24);
 
 /// A node's TLS credentials, which are reloaded or renewed while it runs.

@@ -16,6 +16,7 @@ use super::chain::certificates;
 
 /// The key algorithm, P-256. It signs handshakes several times faster than P-384.
 static KEYS: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
+/// A CA is valid for 10 years, because its replacement affects every party that trusts it.
 const AUTHORITY_VALID: Duration = Duration::from_hours(3_652 * 24);
 /// Certificates are backdated by this much, for machines whose clock is behind.
 pub(super) const CLOCK_SLACK: Duration = Duration::from_hours(1);

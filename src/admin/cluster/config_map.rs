@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 /// Where the kubelet mounts the credentials of a pod's service account.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const KEY: &str = "cluster-id";
+/// Bounds a request to the Kubernetes API server, because the HTTP client has no timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Kubernetes limits the data of a `ConfigMap` to 1 MiB.
 const RESPONSE_BYTES_MAX: usize = 2 << 20;

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use super::views::{self, View, query_all};
 use crate::cli::client_error::to_failure;
 
+/// The pause between two queries. It is short, because an operator waits for the outcome.
 const QUERY_INTERVAL: Duration = Duration::from_millis(250);
 /// A wait that ends sooner than this prints no progress.
 const QUIET: Duration = Duration::from_secs(1);

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout};
 const ATTEMPTS_MAX: usize = 32;
 /// An address is assumed not to be a load balancer after this many responses from the same node.
 const SAME_NODE_MAX: usize = 8;
+/// Bounds the search for more nodes behind a load balancer, which may never route to some of them.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 /// The response timeout of a status query.

@@ -17,6 +17,7 @@ const IDLE_BUFFER_BYTES_MAX: usize = 2 * 1024;
 /// The most bytes that are read and discarded before a close, and the time for it. Closing a socket
 /// with unread bytes resets it, and the client would lose the last replies.
 const DISCARD_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// Bounds the discarding, so that a client that never closes its end cannot keep the connection.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The connection must close, after the replies so far.

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The range of `Retry-After`.
+/// The shortest `Retry-After`, which counts whole seconds.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The longest `Retry-After`, so that a flood cannot defer later clients without bound.
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 
 /// A node invites one retry a second for this many connections that it has room for. A retry may

@@ -15,6 +15,8 @@ use crate::api::NodeError;
 use crate::node::shared::applied_index;
 use crate::node::watch::{EventPosition, LockEventLog};
 
+/// Bounds the wait for a history that is still being loaded or copied, so that the client gets an
+/// error and can try another node.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Node {

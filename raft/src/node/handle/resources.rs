@@ -16,7 +16,8 @@ use crate::node::shared::{StopReason, with_cause};
 use crate::node::tasks::checkpoints::SharedCheckpoints;
 use crate::peer::PeerServer;
 
-/// Time that a stopping node waits for its disk to store a [`Mark`].
+/// Time that a stopping node waits for its disk to store a [`Mark`]. A stalled disk must not
+/// prevent the stop.
 const MARK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]

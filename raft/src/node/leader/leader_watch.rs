@@ -22,6 +22,7 @@ use crate::peer::PeerClient;
 /// connect after this node starts.
 const WARN_UNREACHED_AFTER: Duration = Duration::from_secs(3);
 
+/// The polling interval while no leader serves. There is then no deadline to sleep until.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Tracks the leader until Raft stops, then requests shutdown of the node.

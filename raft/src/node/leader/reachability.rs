@@ -21,6 +21,7 @@ use crate::node::consensus::{Raft, is_quorum};
 use crate::node::shared::{Leadership, PeerDirectory};
 use crate::peer::{PeerClient, ReadIndexError};
 
+/// The pause between two checks of the leader. It is short, because it adds to the outage.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Reachability {

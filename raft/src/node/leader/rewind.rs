@@ -22,6 +22,7 @@ use crate::peer::{PeerClient, survey_all};
 /// The pause between two checks doubles from the first value to the second. It starts short because
 /// a new leader may still be applying the entries with the wrong date.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// Caps the pause between two checks. It is also the time that a correction gets to be applied.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Compares the cluster's date with this machine's clock whenever this node is the leader.

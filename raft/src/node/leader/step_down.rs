@@ -20,6 +20,8 @@ use crate::node::consensus::{Raft, is_quorum};
 use crate::node::shared::{Abstention, Leadership, PeerDirectory};
 use crate::peer::PeerEndpoint;
 
+/// The interval at which the leader samples its progress. A stall is measured in these steps, so
+/// the interval must be well below the limit on a stall.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A term that lasts this long resets the limit.

@@ -11,7 +11,10 @@ use tokio::time::Instant;
 use crate::node::consensus::Raft;
 use crate::node::shared::{Leadership, PeerDirectory, Preferences};
 
+/// Bounds the wait for the next leader. It exceeds the longest election timeout of both profiles.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+/// A successor must acknowledge a heartbeat within this time, because a transfer to a failed node
+/// would interrupt writes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Transfers leadership to `to`, or else to the best other voter, if any. Fails if `to` is not a

@@ -27,6 +27,8 @@ use crate::node::shared::{LeaderHint, Leadership, PeerDirectory, Replica, Transf
 use crate::node::writes::proposer::propose;
 use crate::peer::PeerClient;
 
+/// The pause between two rounds of a membership change, so that a step that must wait does not
+/// spin.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Interval at which the leader checks for a preferred leader, a dead voter or a version upgrade.

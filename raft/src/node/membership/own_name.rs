@@ -13,6 +13,7 @@ use crate::node::shared::Replica;
 use crate::node::writes::writer::Writer;
 use crate::peer::{PeerEndpoint, host_of};
 
+/// The pause after a proposal of the name, so that a refused name does not flood the log.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Records `name` as soon as it is free. Returns when this member has a name.

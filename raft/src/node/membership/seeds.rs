@@ -17,8 +17,9 @@ use crate::node::waiting::Waiting;
 use crate::node::waiting::succession;
 use crate::peer::{PeerClient, Succession, Survey, Surveyed, SurveyedMember, survey_all};
 
-/// The pause between two surveys doubles from the first value to the second.
+/// The first pause between two surveys. It doubles, so that a long outage causes few surveys.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
+/// Caps the backoff, so that the node finds its peers soon after they return.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// After this time without a leader, a cluster is not merely holding an election.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(10);

@@ -17,6 +17,7 @@ use crate::node::shared::{LeaderHint, Leadership, Replica};
 use crate::node::writes::writer::{LEADER_WAIT_MAX, Writer};
 use crate::peer::PeerClient;
 
+/// The pause before a read is retried at the same leader. It is short, because a client waits.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 type Done = oneshot::Sender<Result<(), NodeError>>;

@@ -14,6 +14,7 @@ use crate::peer::LEADER_PREFERENCE_DEFAULT;
 
 /// Minimum time after an election before leadership moves to a node with a higher priority.
 const WAIT_MIN: Duration = Duration::from_secs(30);
+/// Caps the doubled delay, so that leadership still returns to a node that has become stable.
 const WAIT_MAX: Duration = Duration::from_mins(10);
 /// If a higher-priority node loses leadership within this time of gaining it, the delay before the
 /// next transfer to a higher-priority node doubles.

@@ -12,6 +12,7 @@ use crate::node::reads::read_barrier::ReadBarrier;
 use crate::node::shared::{Replica, Shutdown};
 use crate::node::writes::writer::Writer;
 
+/// The pause after a failed attempt to catch up, so that a node without a leader does not spin.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// Maximum time that a starting node waits for the cluster settings and the initial API key to be

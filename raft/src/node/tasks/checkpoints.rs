@@ -12,6 +12,7 @@ use tokio::time::sleep;
 /// The shared handle of the task that writes checkpoints; `None` after shutdown.
 pub(crate) type SharedCheckpoints = Arc<Mutex<Option<CheckpointTask>>>;
 
+/// The shortest interval between two checkpoints, so that many changes share one write.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The checkpoint interval grows by 1 s per this many changed records, to batch writes under load.

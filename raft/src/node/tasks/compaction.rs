@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::node::consensus::Raft;
 
+/// The pause between two checks of the log's size, so that the task does not wake for every entry.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time after which a snapshot is requested again if the previous request produced none.

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use crate::node::membership::peer_disks::PeerDisks;
 use crate::node::shared::Leadership;
 
+/// The interval at which pending writes are sampled. With [`CHECKS_MAX`], it defines a stall.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The disk counts as stalled if a sync stays pending for this many checks (3 s). Counting checks

@@ -20,6 +20,7 @@ use crate::peer::PeerClient;
 
 /// The first delay before a silent member is asked again. It doubles up to [`RETRY_MAX`].
 const RETRY_MIN: Duration = Duration::from_millis(250);
+/// Caps the backoff, so that the repair resumes even after a member's long absence.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// The number of unfinished rounds after which the node serves the history that it has.
 const ROUNDS_BEFORE_READS: u32 = 2;

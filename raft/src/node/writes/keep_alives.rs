@@ -17,7 +17,8 @@ use tokio::time::sleep;
 use super::writer::Writer;
 use crate::api::NodeError;
 
-/// Minimum interval between two batches of session keep-alives.
+/// Minimum interval between two batches of session keep-alives. It lets many keep-alives share one
+/// log entry.
 const BATCH_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Batch size at which a node counts as busy. Equals about 300 keep-alives per second.

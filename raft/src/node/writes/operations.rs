@@ -37,6 +37,7 @@ use crate::node::shared::LeaderHint;
 /// Initial resend timeout, doubled at each resend. Only a safety net: a new leader or a broken
 /// connection triggers a resend immediately.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
+/// Caps the backoff of resends, so that a lost operation is not delayed without bound.
 const RESEND_AFTER_MAX: Duration = Duration::from_secs(8);
 /// Maximum resend timeout while this node is lagging or receives no appends. In that state the node
 /// cannot see that its commands were applied, so a short timeout would cause needless resends.

@@ -15,7 +15,8 @@ use crate::peer::codec::messages::{
 use crate::peer::handler::{HandlerError, PeerHandler};
 use crate::peer::limits::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_IN_FLIGHT_MAX};
 
-/// Interval of progress messages to the sender during installation.
+/// Interval of progress messages to the sender during installation. They keep the sender from
+/// timing out.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(in crate::peer) enum Piece {

@@ -28,6 +28,7 @@ use crate::peer::auth::origin::is_plausible;
 use crate::peer::codec::append::append_body;
 use crate::peer::codec::messages::{AppendOutcome, Call, Reply};
 
+/// The first delay before openraft retries an unreachable peer, so that it does not spin.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum delay before openraft retries an unreachable peer.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);

@@ -13,6 +13,7 @@ _KEY_MAX = 512
 _KEYS_MAX = 64
 _PERMITS_MAX = 1_000_000
 _METADATA_MAX = 1024
+# The default wait equals the server's default: 10 retries of 500 ms.
 _WAIT_DEFAULT = 5.0
 
 

@@ -9,6 +9,7 @@ from evermind._time import now
 
 T = TypeVar("T")
 
+# The least time between two checks of the source, so that most requests read no file.
 _CHECK_INTERVAL = 1.0
 
 

@@ -13,8 +13,11 @@ from evermind._blocking.client import Client
 
 __all__ = ["DevCluster"]
 
+# Bounds the server's start, so that a test fails and does not hang.
 _START_MAX = 60.0
+# The server is killed after this time. A node needs at most 10 s to stop.
 _STOP_MAX = 20.0
+# The timeout of a test's client. It is long, so that a busy machine fails no test.
 _CALL_MAX = 30.0
 
 

@@ -13,8 +13,10 @@ use crate::queued_acquire::QueuedAcquire;
 use crate::response::Response;
 use crate::telemetry::{AcquireOutcome, Hook, TelemetryEvent};
 
-/// The bounds of the interval, which doubles, at which a call without a wait slot tries its lock.
+/// The first interval at which a call without a wait slot tries its lock. The interval doubles, so
+/// that many such calls cause little load.
 const POLL_FIRST: Duration = Duration::from_millis(250);
+/// Caps the polling interval, so that a long wait still finds a free lock.
 const POLL_MAX: Duration = Duration::from_secs(30);
 
 impl Client {

@@ -18,6 +18,7 @@ use crate::transport::{Call, Transport};
 const CHECK_AFTER: Duration = Duration::from_millis(800);
 /// Readiness probes stop this long after a call starts. The call then relies on normal retries.
 const CHECK_UNTIL: Duration = Duration::from_secs(3);
+/// The pause between two probes, so that a node that fails at once is not probed in a tight loop.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The time that a fail-fast call waits for any node to report ready. If none does, the call fails.
 /// [`CHECK_AFTER`] plus this time must stay below 3 s, the documented limit of a fail-fast call.

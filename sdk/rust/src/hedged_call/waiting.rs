@@ -17,9 +17,11 @@ use crate::transport::{Heartbeats, Reply};
 
 /// A node sends a heartbeat each second. It is left after this silence, and up to the jitter more.
 const SILENCE: Duration = Duration::from_millis(2_500);
+/// Spreads the failovers, so that the waiters of a silent node do not all reconnect at once.
 const SILENCE_JITTER: Duration = Duration::from_millis(500);
-/// The first and the highest limit on silence if no node is heard, as behind a proxy that buffers.
+/// The first limit on silence if no node is heard, as behind a proxy that buffers. It doubles.
 const BUFFERED_FIRST: Duration = Duration::from_secs(4);
+/// Caps the limit on silence, so that a call still leaves a node that has really failed.
 const BUFFERED_MAX: Duration = Duration::from_secs(16);
 /// The time for which the cluster keeps a queue position without a request.
 const POSITION_KEPT: Duration = Duration::from_secs(3);

@@ -8,6 +8,7 @@ use crate::clock::Moment;
 
 /// A client with fewer acquires in [`WINDOW`] would gain less than the probes cost.
 const RESPONSES_MIN: u32 = 10;
+/// The period in which responses of followers are counted, so that rare calls start no search.
 const WINDOW: Duration = Duration::from_secs(10);
 /// The least time between two searches. Each search that fails doubles it.
 pub(crate) const SEARCH_INTERVAL: Duration = Duration::from_secs(10);

@@ -14,8 +14,9 @@ use crate::clock::Moment;
 use crate::error::Error;
 use crate::jwt;
 
-/// The minimum time between the starts of two calls.
+/// The least time between the starts of two calls, so that refusals cannot flood the provider.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
+/// Bounds a call of the provider, so that a call that hangs cannot prevent the next call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const TIMED_OUT: &str = "no token in time";
 

@@ -19,6 +19,7 @@ use crate::admin::cluster::poll::Progress;
 use crate::admin::cluster::views::{self, QUERY_TIMEOUT, View, query_all};
 use crate::cli::client_error::to_failure;
 
+/// The pause between two attempts, so that the command does not spin while the nodes start.
 const PAUSE: Duration = Duration::from_millis(250);
 /// The pause after a refused upload of a backup.
 const UPLOAD_PAUSE: Duration = Duration::from_secs(3);
@@ -26,7 +27,9 @@ const UPLOAD_PAUSE: Duration = Duration::from_secs(3);
 const CONFLICT_GRACE: Duration = Duration::from_secs(10);
 /// Fencing tokens come from the clock. A cluster that starts this much later has higher ones.
 const SUCCESSOR_DELAY: Duration = Duration::from_secs(2);
+/// A request gets at least this time, so that an attempt near the deadline can still succeed.
 const REQUEST_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+/// Bounds one request. It exceeds the 30 s for which a node waits for a bootstrap.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 const START_NODES: &str = "start every node with `evermind serve --config node.toml` and check its log, then run this command again; if a machine is gone, list the remaining hosts";

@@ -16,6 +16,7 @@ use crate::types::TypeConfig;
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
+/// The interval at which a full disk is checked, because no event reports free space.
 const DISK_FULL_PAUSE: Duration = Duration::from_secs(5);
 
 /// Builds a snapshot of the table as of the creation of this builder.

@@ -34,6 +34,7 @@ use crate::peer::{EnrolReply, EnrolRequest, Surveyed, ask};
 /// Timeout for a member's reply, which follows a durable write.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The pause before a member is contacted again. It is short, because the bootstrap waits for it.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// A bootstrap that no other bootstrap can displace.

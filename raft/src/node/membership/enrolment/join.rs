@@ -16,6 +16,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The pause between two attempts. It doubles, up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(200);
+/// Caps the backoff, so that the node joins soon after the cluster can accept it.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The addresses of the other members.

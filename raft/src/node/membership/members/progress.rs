@@ -12,6 +12,7 @@ use crate::api::LAG_MAX;
 /// A node counts as caught up if it lags by at most this many log entries, or only by entries
 /// written within the last [`RECENT`].
 const LAG_ENTRIES_MAX: u64 = 1_000;
+/// The tolerated lag in time. Under load, even a healthy node lags by many entries.
 const RECENT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]

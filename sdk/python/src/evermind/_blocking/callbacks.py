@@ -13,7 +13,9 @@ from evermind._runtime.timers import Timers
 from evermind._telemetry import guarded
 from evermind._time import now
 
+# The polling interval while the pool drains. It is short, because the caller is blocked.
 _JOIN_STEP = 0.002
+# The interval at which a backlog is checked, in case no thread could be started.
 _CHECK_AFTER = 0.05
 # A thread stays for this time, so that a stream of events does not start a thread for each.
 _LINGER = 0.02

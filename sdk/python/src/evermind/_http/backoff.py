@@ -4,7 +4,9 @@ import random
 
 from evermind._time import now
 
+# The first ceiling of a retry delay. It is low, so that a brief failure costs little time.
 _CEILING_FIRST = 0.05
+# Caps the backoff, so that a call resumes soon after an outage.
 _CEILING_MAX = 2.0
 _TOKENS_MAX = 100.0
 _TOKENS_PER_SUCCESS = 0.1

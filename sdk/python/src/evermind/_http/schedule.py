@@ -16,6 +16,7 @@ _QUEUED_AFTER = 1.0
 # The time for which the cluster keeps a position without a request, and the longest delay of a
 # retry meanwhile.
 _POSITION_KEPT, _QUEUED_CEILING = 3.0, 0.25
+# The shortest hedge delay of a renewal, so that a near deadline causes no burst of hedges.
 _RENEWAL_HEDGE_MIN = 0.25
 # The longest time by which a busy client postpones a hedge.
 _LAG_MAX = 1.0
@@ -27,6 +28,7 @@ _HOLD_OFF_POLL = 5.0
 _RETRY_DELAY_MAX_MS = 60_000
 # A call gives up after this many prompt 401s in a row: a provider may never run out of tokens.
 _REFUSALS_MAX = 3
+# A later 401 is not counted, because the token may have expired while the request waited.
 _REFUSAL_LATE = 1.0
 
 

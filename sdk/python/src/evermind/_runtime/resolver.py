@@ -15,6 +15,7 @@ Address: TypeAlias = tuple[int, Any]
 """An address family and a socket address."""
 
 _ADDRESSES_MAX = 16
+# The pause after a successful look-up, so that many failed requests cause only one look-up.
 _REFRESH_INTERVAL = 1.0
 
 

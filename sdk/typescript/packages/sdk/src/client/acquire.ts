@@ -9,6 +9,7 @@ import type { Core } from './core.js';
 
 /** The longest time in ms that the server lets an acquire wait for a lock. */
 const WINDOW_MAX = 600_000;
+/** The longest time in ms that the server lets an acquire wait for several keys. */
 const MULTI_KEY_WINDOW_MAX = 60_000;
 /** The server's default retry count and delay (ms), used to compute an acquire's maximum wait. */
 const RETRY_ATTEMPTS = 10;

@@ -27,6 +27,7 @@ final class Feed implements LockWatcher {
   /** Only a response shows that a node is alive: two silent polls fit into the default lease. */
   private static final Duration POLL = Duration.ofSeconds(3);
 
+  /** The time limit of a long poll. It leaves time for the response after the poll's window. */
   private static final Duration POLL_MAX = POLL.plusMillis(1_500);
 
   /** A watcher has no time limit. It logs a warning after each such period of failures. */

@@ -13,6 +13,7 @@ import sh.evermind.internal.lease.KeptSession;
 
 /** The {@link LockSource} that {@link Evermind} and {@link Session} have in common. Thread-safe. */
 public abstract sealed class Locker implements LockSource permits Evermind, Session {
+  /** The default wait equals the server's default: 10 retries of 500 ms. */
   static final Duration DEFAULT_WAIT = Duration.ofSeconds(5);
 
   final Core core;

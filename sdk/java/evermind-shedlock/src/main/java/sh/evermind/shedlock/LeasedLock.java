@@ -11,6 +11,7 @@ final class LeasedLock extends AbstractSimpleLock {
   /** The cluster's limit for the remaining time of a lease. */
   private static final Duration MAX_LEASE = Duration.ofDays(366);
 
+  /** The shortest lease, because the API counts whole milliseconds. */
   private static final Duration MIN_LEASE = Duration.ofMillis(1);
 
   private final TaskGrant grant;

@@ -10,6 +10,7 @@ import sh.evermind.internal.runtime.TimerGroup;
 
 /** One HTTP request in flight. */
 final class Exchange implements TimerGroup.Member, Connection.Listener {
+  /** A request without a response is closed after this time, which frees its place in the lane. */
   private static final Duration RESPONSE_MAX = Duration.ofSeconds(5);
 
   private enum Phase {

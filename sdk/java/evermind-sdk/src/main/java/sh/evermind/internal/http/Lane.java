@@ -41,6 +41,7 @@ final class Lane implements TimerGroup.Member {
   /** A request is recent for this long, so that a stalled request holds nothing back. */
   private static final Duration RECENT_FOR = Duration.ofMillis(10);
 
+  /** The time without batches after a refused batch, since the next would be refused too. */
   private static final Duration SINGLES_FOR = Duration.ofSeconds(10);
 
   final Endpoint endpoint;

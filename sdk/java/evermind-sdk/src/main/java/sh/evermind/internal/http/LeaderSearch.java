@@ -16,9 +16,18 @@ final class LeaderSearch {
   /** A client with fewer acquires within {@link #MISSES_WINDOW} would not repay the probes. */
   private static final int MISSES_MAX = 10;
 
+  /** The period in which responses of followers are counted, so that rare calls start no search. */
   private static final Duration MISSES_WINDOW = Duration.ofSeconds(10);
+
+  /**
+   * The first interval between two searches. It doubles, because the leader may be out of reach.
+   */
   private static final Duration INTERVAL_MIN = Duration.ofSeconds(10);
+
+  /** Caps the interval, so that the client still finds a leader that becomes reachable. */
   private static final Duration INTERVAL_MAX = Duration.ofSeconds(640);
+
+  /** Bounds a search, so that a silent endpoint cannot keep it open. */
   private static final Duration SEARCH_MAX = Duration.ofSeconds(2);
 
   private final Monitor monitor;

@@ -11,11 +11,22 @@ import sh.evermind.internal.runtime.Moment;
 
 /** Decides when a call sends its next request: a hedge, the successor of a wait, or a retry. */
 final class Pacing {
+  /** Caps the first hedge delay, so that a long timeout does not slow down a failover. */
   private static final Duration HEDGE_MAX = Duration.ofSeconds(1);
+
+  /** A release is hedged early, because the next holder may be waiting for it. */
   private static final Duration RELEASE_HEDGE = Duration.ofMillis(400);
+
+  /** The shortest hedge delay of a renewal, so that a near deadline causes no burst of hedges. */
   private static final Duration RENEWAL_HEDGE_MIN = Duration.ofMillis(250);
+
+  /** The first ceiling of a retry delay. It is low, so that a brief failure costs little time. */
   private static final Duration BACKOFF_MIN = Duration.ofMillis(50);
+
+  /** Caps the backoff, so that a call resumes soon after an outage. */
   private static final Duration BACKOFF_MAX = Duration.ofSeconds(2);
+
+  /** Caps the backoff of a waiter, whose position the cluster keeps for only 3 s. */
   private static final Duration BACKOFF_QUEUED_MAX = Duration.ofMillis(250);
 
   /**

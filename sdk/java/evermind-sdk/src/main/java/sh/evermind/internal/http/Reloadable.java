@@ -12,7 +12,9 @@ import sh.evermind.internal.runtime.Moment;
 
 /** A setting that may come from a file, which is then read again when it changes. Thread-safe. */
 public final class Reloadable<T> {
+  /** The least time between two checks of the source, so that most requests read no file. */
   private static final Duration CHECK_INTERVAL = Duration.ofSeconds(1);
+
   private static final int BYTES_MAX = 4 << 20;
 
   private final Path file;

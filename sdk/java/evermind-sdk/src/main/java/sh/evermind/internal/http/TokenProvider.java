@@ -18,6 +18,7 @@ public final class TokenProvider {
   /** The time after which a fetch is given up. */
   public static final Duration FETCH_MAX = Duration.ofSeconds(30);
 
+  /** The least time between the starts of two calls, so that refusals cannot flood the provider. */
   private static final Duration FETCH_INTERVAL = Duration.ofSeconds(1);
 
   /**

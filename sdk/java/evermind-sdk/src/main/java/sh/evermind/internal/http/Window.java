@@ -13,6 +13,7 @@ import sh.evermind.internal.runtime.Moment;
  * @param end the earliest moment at which the server can end this part; null for the last part
  */
 record Window(String body, boolean waits, Moment end) {
+  /** A wait is renewed this long before its window ends, which leaves time for retries. */
   private static final Duration RENEW_BEFORE = Duration.ofSeconds(40);
 
   /** The longest retry delay that the server allows. Fewer retries use less licence quota. */

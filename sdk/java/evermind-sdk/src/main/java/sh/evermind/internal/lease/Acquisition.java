@@ -22,7 +22,9 @@ public final class Acquisition {
   /** The server's limits on one wait. */
   private static final Duration WINDOW_MAX = Duration.ofMinutes(10);
 
+  /** The longest window that the server allows for several keys. */
   private static final Duration MULTI_KEY_WINDOW_MAX = Duration.ofMinutes(1);
+
   private static final long DEFAULT_LEASE_MS = 10_000;
 
   /** The ways to keep a grant. */

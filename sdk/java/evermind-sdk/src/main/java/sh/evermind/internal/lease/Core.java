@@ -28,6 +28,7 @@ public final class Core {
   /** The longest time for which closing waits for holders in other threads. */
   private static final Duration HOLDERS_MAX = Duration.ofSeconds(2);
 
+  /** The polling interval of a closing client. It is short, because the caller is blocked. */
   private static final Duration CLOSE_POLL = Duration.ofMillis(5);
 
   public final PlainGrants plainGrants = new PlainGrants();

@@ -19,6 +19,7 @@ final class Renewal {
    */
   static final Duration TICK = Duration.ofMillis(200);
 
+  /** The pause after a failed renewal, so that a prompt error causes no tight loop. */
   private static final Duration AGAIN = Duration.ofMillis(500);
 
   /** The interval for a long lease, so that its holder learns of a forced release. */
