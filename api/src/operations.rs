@@ -3,7 +3,7 @@
 
 pub(crate) mod acquire;
 pub(crate) mod held;
-pub(crate) mod read;
+pub(crate) mod parse;
 pub(crate) mod reply;
 pub(crate) mod session;
 mod window;

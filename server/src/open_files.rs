@@ -38,9 +38,12 @@ pub fn connections_max(
             "raise the limit, for example with `ulimit -n {advised}` or systemd's LimitNOFILE=; a node needs one file per connection plus {RESERVED}"
         )));
     }
-    let wanted = configured.unwrap_or(Limits::default().connections_max);
+    let requested = configured.unwrap_or(Limits::default().connections_max);
     let is_low = open_files < advised;
-    Ok((wanted.min(open_files - RESERVED), is_low.then_some(advised)))
+    Ok((
+        requested.min(open_files - RESERVED),
+        is_low.then_some(advised),
+    ))
 }
 
 #[cfg(test)]
@@ -57,10 +60,10 @@ mod tests {
             let digits = line.unwrap().trim_end_matches('s');
             digits.parse::<u64>().unwrap()
         };
-        let wanted = Limits::default().connections_max;
+        let requested = Limits::default().connections_max;
         assert_eq!(
             connections_max(value("LimitNOFILE="), None).unwrap(),
-            (wanted, None)
+            (requested, None)
         );
         assert!(value("TimeoutStopSec=") > shutdown::TIMEOUT.as_secs() + 1);
     }

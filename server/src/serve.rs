@@ -139,9 +139,9 @@ pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<
     umask(Mode::from_bits_truncate(0o077));
     disable_core_dumps();
     let open_files = raise_open_file_limit();
-    let (connections_max, wanted) =
+    let (connections_max, advised) =
         open_files::connections_max(open_files, config.connections_max)?;
-    if wanted.is_some() {
+    if advised.is_some() {
         tracing::warn!(
             open_files,
             connections = connections_max,

@@ -165,13 +165,13 @@ fn open_files(dir: &Path) -> Finding {
             CHECK,
             format!("the open file limit {whose} allows {connections} connections"),
         ),
-        Ok((connections, Some(wanted))) => Finding::warning(
+        Ok((connections, Some(advised))) => Finding::warning(
             CHECK,
             format!(
                 "the limit {whose} is {hard} open files, which allows only {connections} connections"
             ),
             format!(
-                "raise it with ulimit -n {wanted}, or LimitNOFILE={wanted} in the systemd unit"
+                "raise it with ulimit -n {advised}, or LimitNOFILE={advised} in the systemd unit"
             ),
         ),
         Err(failure) => {

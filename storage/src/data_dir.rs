@@ -203,7 +203,7 @@ impl DataDir {
             Some(member) => Err(DataDirError::OtherName {
                 path: self.path.clone(),
                 found: member.name.clone(),
-                wanted: name.clone(),
+                configured: name.clone(),
             }),
             None => {
                 let cluster = self.enrolment().settled();

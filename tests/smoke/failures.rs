@@ -118,12 +118,12 @@ fn a_failed_replacement_does_not_cost_the_old_voter() {
     assert_eq!(accepted.status, 204, "{accepted}");
     // Before it has kept up for the 10 s that make it a voter.
     cluster.kill(4);
-    for wanted in [
+    for request_body in [
         json!({ "role": "leaving" }),
         json!({ "role": "learner" }),
         json!({ "role": "voter", "replaces": leader }),
     ] {
-        let change = Request::json_by("PUT", "/admin/cluster/members/4", &wanted);
+        let change = Request::json_by("PUT", "/admin/cluster/members/4", &request_body);
         let refused = cluster
             .client(leader)
             .send(&change.bearer(&cluster.admin_token));

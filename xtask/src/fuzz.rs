@@ -60,7 +60,7 @@ pub(crate) fn run(workspace: &Workspace, minutes: u64, target: Option<&str>) -> 
     );
     let targets: Vec<&'static str> = TARGETS
         .into_iter()
-        .filter(|name| target.is_none_or(|wanted| wanted == *name))
+        .filter(|name| target.is_none_or(|requested| requested == *name))
         .collect();
     if targets.is_empty() {
         bail!(

@@ -100,7 +100,7 @@ impl<'a> Call<'a> {
     /// Returns the purpose of the call, given its latest `steps`.
     pub(crate) fn intent(&self, steps: Option<&Steps>) -> Intent {
         let steps = steps.map_or(&[][..], Steps::as_slice);
-        let has = |is_wanted: fn(&Step) -> bool| steps.iter().any(is_wanted);
+        let has = |is_match: fn(&Step) -> bool| steps.iter().any(is_match);
         match &self.body {
             _ if has(Step::may_grant) => Intent::Acquire,
             _ if has(|step| step.effect == Effect::Release) => Intent::Release,

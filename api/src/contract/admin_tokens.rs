@@ -119,8 +119,8 @@ impl AdminTokens {
     /// Returns the name of a token. Compares hashes, so that timing reveals nothing about the
     /// tokens.
     pub(crate) fn name_of(&self, text: &[u8]) -> Option<&Arc<str>> {
-        let wanted = hash(text);
-        let found = self.0.iter().find(|(_, token)| *token == wanted);
+        let presented = hash(text);
+        let found = self.0.iter().find(|(_, token)| *token == presented);
         found.map(|(name, _)| name)
     }
 }

@@ -267,7 +267,7 @@ pub(crate) fn unavailable(
 
 /// Returns the message for an acquire that found a pool or a semaphore fully in use.
 fn exhausted(reason: HeldReason, config: &Config) -> Option<String> {
-    let wanted = match (&config.any_of, config.mode.limit) {
+    let requested = match (&config.any_of, config.mode.limit) {
         (Some(_), _) => "the pool has no free member".to_owned(),
         (None, Some(limit)) => {
             format!("the semaphore has too few of its {limit} permits available")
@@ -275,8 +275,8 @@ fn exhausted(reason: HeldReason, config: &Config) -> Option<String> {
         (None, None) => return None,
     };
     match reason {
-        HeldReason::NoWait => Some(wanted + ", and the request does not wait"),
-        HeldReason::WindowPassed => Some(wanted + ", and the waiting window has passed"),
+        HeldReason::NoWait => Some(requested + ", and the request does not wait"),
+        HeldReason::WindowPassed => Some(requested + ", and the waiting window has passed"),
         _ => None,
     }
 }

@@ -62,24 +62,24 @@ pub(crate) enum Acquired {
 pub(crate) async fn acquire<B: Backend>(
     state: &AppState<B>,
     caller: &Authentication,
-    wanted: &AcquireBody,
+    request: &AcquireBody,
     idempotency: Option<Idempotency>,
     if_queued: IfQueued<'_>,
 ) -> Result<(Reply<Acquired>, B::Pending), Problem> {
-    let mut config = config(wanted);
+    let mut config = config(request);
     let default_owner = caller.default_owner();
     let has_token = caller.has_token();
-    let failed = |problem: Problem, config| Err(problem.soften(wanted.soft_fail).config(config));
+    let failed = |problem: Problem, config| Err(problem.soften(request.soft_fail).config(config));
     let caller = match caller.key() {
         Ok(caller) => caller,
         Err(problem) => return failed(problem, config),
     };
     let window_ms = window::draw(
-        wanted.wait.retry_attempts,
-        wanted.wait.retry_delay_ms,
-        wanted.wait.retry_jitter_ms,
+        request.wait.retry_attempts,
+        request.wait.retry_delay_ms,
+        request.wait.retry_jitter_ms,
     );
-    let mut acquire = wanted.action(caller.id, config.uuid.clone(), window_ms, idempotency);
+    let mut acquire = request.action(caller.id, config.uuid.clone(), window_ms, idempotency);
     // The lock of a session takes the session's owner.
     if config.owner.is_none() && config.lease.is_some() {
         acquire.claim.description.owner = default_owner;
@@ -115,7 +115,7 @@ pub(crate) async fn acquire<B: Backend>(
             }
             Reply {
                 advice: advice(state, &caller.tenant, &config.key),
-                body: Acquired::Granted(grant(state, wanted, granted, details.terms, config)),
+                body: Acquired::Granted(grant(state, request, granted, details.terms, config)),
                 log_index,
             }
         }
@@ -160,8 +160,8 @@ pub(crate) async fn acquire<B: Backend>(
 }
 
 /// Returns the parameters of an acquire for its response. Generates a uuid if it has none.
-fn config(wanted: &AcquireBody) -> Config {
-    let claim = &wanted.claim;
+fn config(request: &AcquireBody) -> Config {
+    let claim = &request.claim;
     let lease_ms = claim.lease_ms;
     let has_lease = claim.options.session.is_none();
     Config {
@@ -170,11 +170,11 @@ fn config(wanted: &AcquireBody) -> Config {
         any_of: claim.options.keys.pool().cloned(),
         lease: has_lease.then_some(shown_ms(lease_ms)),
         no_expiry: lease_ms == NO_EXPIRY,
-        retry_attempts: wanted.wait.retry_attempts,
-        retry_delay: wanted.wait.retry_delay_ms,
-        retry_jitter: wanted.wait.retry_jitter_ms,
-        uuid: wanted.uuid.clone().unwrap_or_else(new_holder),
-        fifo: wanted.fifo,
+        retry_attempts: request.wait.retry_attempts,
+        retry_delay: request.wait.retry_delay_ms,
+        retry_jitter: request.wait.retry_jitter_ms,
+        uuid: request.uuid.clone().unwrap_or_else(new_holder),
+        fifo: request.fifo,
         owner: claim.description.owner.clone(),
         mode: mode_fields(claim.options.mode),
         max_hold: claim.options.max_hold_ms,
@@ -191,7 +191,7 @@ fn new_holder() -> Holder {
 /// Builds the response body for a grant.
 fn grant<B: Backend>(
     state: &AppState<B>,
-    wanted: &AcquireBody,
+    request: &AcquireBody,
     granted: Granted,
     terms: Option<GrantTerms>,
     mut config: Config,
@@ -201,14 +201,14 @@ fn grant<B: Backend>(
         .waits
         .observe(Duration::from_millis(granted.waited_ms));
     let expires_in = granted.expires_in_ms;
-    mutant!(FullLeaseReported: let expires_in = wanted.claim.lease_ms);
+    mutant!(FullLeaseReported: let expires_in = request.claim.lease_ms);
     config.uuid = granted.holder;
     let fence_from = fence_from(
-        wanted.claim.options.mode,
+        request.claim.options.mode,
         granted.fencing_token,
         terms.as_ref(),
     )
-    .filter(|_| wanted.has_mode);
+    .filter(|_| request.has_mode);
     // An earlier request with the same uuid may have set other terms than this request asks for.
     if let Some(terms) = terms {
         config.owner = config.owner.and(terms.owner);

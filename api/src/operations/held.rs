@@ -24,14 +24,14 @@ use crate::request::state::AppState;
 pub(crate) async fn extend<B: Backend>(
     state: &AppState<B>,
     caller: &Authentication,
-    wanted: ExtendBody,
+    request: ExtendBody,
     idempotency: Option<Idempotency>,
 ) -> Result<Reply<Extended<KeySet>>, Problem> {
-    let soft_fail = wanted.soft_fail;
+    let soft_fail = request.soft_fail;
     let soften = |problem: Problem| problem.soften(soft_fail);
     let caller = caller.key().map_err(soften)?;
-    let resource = resource(&caller.tenant, wanted.keys.first());
-    let action = Action::Extend(wanted.action(caller.id, idempotency));
+    let resource = resource(&caller.tenant, request.keys.first());
+    let action = Action::Extend(request.action(caller.id, idempotency));
     let extending = pin!(state.backend.decide_for(&caller.tenant, action));
     let decision = respond::decision(state.limits.answer_margin, extending).await;
     let Decision { log_index, outcome } = decision.map_err(soften)?;
@@ -44,7 +44,7 @@ pub(crate) async fn extend<B: Backend>(
                 state.find_local(|table| table.waiting_behind_shared(&resource, fencing_token));
             let extended = Extended {
                 extended: true,
-                keys: wanted.keys.set().cloned(),
+                keys: request.keys.set().cloned(),
                 message: (),
                 expires_in_ms: shown_ms(expires_in_ms),
                 no_expiry: expires_in_ms == NO_EXPIRY,
@@ -70,14 +70,14 @@ pub(crate) async fn extend<B: Backend>(
 pub(crate) async fn release<B: Backend>(
     state: &AppState<B>,
     caller: &Authentication,
-    wanted: ReleaseBody,
+    request: ReleaseBody,
     idempotency: Option<Idempotency>,
     acceptance: Option<&Acceptance>,
 ) -> Result<Reply<Released<KeySet>>, Problem> {
-    let soft_fail = wanted.soft_fail;
+    let soft_fail = request.soft_fail;
     let soften = |problem: Problem| problem.soften(soft_fail);
     let caller = caller.key().map_err(soften)?;
-    let release = wanted.action(caller.id, idempotency);
+    let release = request.action(caller.id, idempotency);
     let backend = &state.backend;
     let tenant = &caller.tenant;
     let releasing = match acceptance {
@@ -95,7 +95,7 @@ pub(crate) async fn release<B: Backend>(
     }
     let released = Released {
         released: true,
-        keys: wanted.keys.set().cloned(),
+        keys: request.keys.set().cloned(),
         message: (),
     };
     Ok(Reply::new(log_index, released))

@@ -333,9 +333,9 @@ pub(crate) fn bearer<'a>(headers: &'a HeaderMap, what: &str) -> Result<&'a [u8],
     }
     let (scheme, secret) = value.as_bytes().split_at(value.len().min("Bearer ".len()));
     if !scheme.eq_ignore_ascii_case(b"Bearer ") {
-        let wanted = what.to_lowercase();
+        let placeholder = what.to_lowercase();
         return Err(unauthorized(format!(
-            "the scheme must be Bearer: Authorization: Bearer <{wanted}>"
+            "the scheme must be Bearer: Authorization: Bearer <{placeholder}>"
         )));
     }
     if !is_secret(secret) && !is_jwt(secret) {

@@ -32,7 +32,7 @@ use crate::console::browsers::Browser;
 use crate::contract::decode;
 use crate::contract::problem::Problem;
 use crate::operations::acquire::{Acquired, IfQueued, acquire};
-use crate::operations::{held, read, session};
+use crate::operations::{held, parse, session};
 use crate::request::acceptance::Acceptance;
 use crate::request::auth::{Authentication, authenticate, may_acquire};
 use crate::request::body;
@@ -193,10 +193,10 @@ async fn run<B: Backend>(
     let headers = Ok(request::retry_headers(&operation));
     let result = match operation.op {
         BatchOp::Acquire => {
-            let (wanted, idempotency) = read::acquire(state, body, headers)?;
+            let (request, idempotency) = parse::acquire(state, body, headers)?;
             reserve(Purpose::Acquire)?;
             let (reply, pending) =
-                acquire(state, caller, &wanted, idempotency, IfQueued::Report).await?;
+                acquire(state, caller, &request, idempotency, IfQueued::Report).await?;
             let status = match reply.body {
                 Acquired::Granted(_) => 200,
                 Acquired::Queued { .. } => STATUS_QUEUED,
@@ -204,16 +204,16 @@ async fn run<B: Backend>(
             return Ok((reply.result(status, SuccessBody::Acquire), Some(pending)));
         }
         BatchOp::Extend => {
-            let (wanted, idempotency) = read::extend(state, body, headers)?;
+            let (request, idempotency) = parse::extend(state, body, headers)?;
             reserve(Purpose::Keep)?;
             mutant!(BatchedExtendLosesNumber: let idempotency = None);
-            let reply = held::extend(state, caller, wanted, idempotency).await?;
+            let reply = held::extend(state, caller, request, idempotency).await?;
             reply.result(200, SuccessBody::Extend)
         }
         BatchOp::Release => {
-            let (wanted, idempotency) = read::release(state, body, headers)?;
+            let (request, idempotency) = parse::release(state, body, headers)?;
             reserve(Purpose::Keep)?;
-            let reply = held::release(state, caller, wanted, idempotency, acceptance).await?;
+            let reply = held::release(state, caller, request, idempotency, acceptance).await?;
             reply.result(200, SuccessBody::Release)
         }
         BatchOp::KeepAlive => {

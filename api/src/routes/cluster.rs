@@ -66,22 +66,22 @@ pub(crate) async fn change<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: MemberRequest = decode::body(&bytes)?;
-    let soften = |problem: Problem| problem.soften(wanted.soft_fail);
-    let role = member_role(&wanted).map_err(soften)?;
+    let request: MemberRequest = decode::body(&bytes)?;
+    let soften = |problem: Problem| problem.soften(request.soft_fail);
+    let role = member_role(&request).map_err(soften)?;
     let action = Action::ChangeMember(ChangeMember {
         node,
         role,
-        replaces: wanted.replaces,
+        replaces: request.replaces,
     });
     let status = state.backend.status().cluster;
     let gives_up =
-        |old: &_| role != Role::Voter || wanted.replaces.is_some_and(|other| other != *old);
+        |old: &_| role != Role::Voter || request.replaces.is_some_and(|other| other != *old);
     let itself = status
         .left_without(node)
         .filter(gives_up)
         .map(|old| (node, old));
-    let replaced = wanted
+    let replaced = request
         .replaces
         .and_then(|other| Some((other, status.left_without(other)?)));
     if let Some((node, old)) = itself.or(replaced) {
@@ -90,14 +90,14 @@ pub(crate) async fn change<B: Backend>(
     let member = status.members.iter().find(|member| member.id == node);
     let loses_vote = member
         .is_some_and(|member| member.voter && role != Role::Voter && member.wanted != Some(role));
-    if loses_vote && !wanted.force {
+    if loses_vote && !request.force {
         let checked = check_majority_without(&state.backend, &status, &[node]).await;
         checked.map_err(soften)?;
     }
     let before = member.and_then(|member| member.wanted).map(wanted_role);
     let record = Record::new(sender, Actor::AdminToken(operator.0), &action);
     let record = record
-        .with_any("force", wanted.force.then_some(true))
+        .with_any("force", request.force.then_some(true))
         .with_any("before", before);
     let changed = record.decide(&state, action, respond::done).await;
     changed.map_err(soften)
@@ -119,15 +119,15 @@ pub(crate) async fn lead<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: LeaderRequest = decode::body(&bytes)?;
-    let soften = |problem: Problem| problem.soften(wanted.soft_fail);
-    check_node("node", wanted.node).map_err(soften)?;
+    let request: LeaderRequest = decode::body(&bytes)?;
+    let soften = |problem: Problem| problem.soften(request.soft_fail);
+    check_node("node", request.node).map_err(soften)?;
     let record = Record::of(sender, Actor::AdminToken(operator.0), "transfer-leadership");
     let hand_over = move |state: Arc<AppState<B>>| async move {
-        Ok((state.backend.hand_over(wanted.node).await?, None))
+        Ok((state.backend.hand_over(request.node).await?, None))
     };
     let handed_over = record
-        .with_any("member", wanted.node)
+        .with_any("member", request.node)
         .around(&state, hand_over)
         .await;
     handed_over.map_err(soften)?;

@@ -50,9 +50,9 @@ pub(crate) async fn add<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: FreezeRequest = decode::body(&bytes)?;
-    let soften = |problem: Problem| problem.soften(wanted.soft_fail);
-    let add = new_freeze(&wanted, who.key(), tenant, default_owner(&who)).map_err(soften)?;
+    let request: FreezeRequest = decode::body(&bytes)?;
+    let soften = |problem: Problem| problem.soften(request.soft_fail);
+    let add = new_freeze(&request, who.key(), tenant, default_owner(&who)).map_err(soften)?;
     who.may(&state, Permission::Freeze, add.id.target.text())
         .map_err(soften)?;
     if who.key().is_none() {

@@ -47,10 +47,10 @@ pub(crate) async fn create<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: ApiKeyRequest = decode::body_with_secrets(&bytes)?;
+    let request: ApiKeyRequest = decode::body_with_secrets(&bytes)?;
     let created = async {
-        let terms = key_terms(&wanted, state.wall_ms())?;
-        let (id, licence) = find_licence(&state, &connection, &wanted.licence_key).await?;
+        let terms = key_terms(&request, state.wall_ms())?;
+        let (id, licence) = find_licence(&state, &connection, &request.licence_key).await?;
         let secret = Secret::new(SecretKind::ApiKey)?;
         let hash = secret.hash();
         let terms = (!terms.is_unlimited()).then_some(terms);
@@ -64,7 +64,7 @@ pub(crate) async fn create<B: Backend>(
     };
     created
         .await
-        .map_err(|problem: Problem| problem.soften(wanted.soft_fail))
+        .map_err(|problem: Problem| problem.soften(request.soft_fail))
 }
 
 /// Create an API key of a licence
@@ -88,9 +88,9 @@ pub(crate) async fn issue<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: IssueApiKeyRequest = decode::body(&bytes)?;
+    let request: IssueApiKeyRequest = decode::body(&bytes)?;
     let created = async {
-        let terms = issued_terms(&wanted, state.wall_ms())?;
+        let terms = issued_terms(&request, state.wall_ms())?;
         let secret = Secret::new(SecretKind::ApiKey)?;
         let action = Action::IssueApiKey {
             licence,
@@ -103,7 +103,7 @@ pub(crate) async fn issue<B: Backend>(
     };
     created
         .await
-        .map_err(|problem: Problem| problem.soften(wanted.soft_fail))
+        .map_err(|problem: Problem| problem.soften(request.soft_fail))
 }
 
 fn show_secret(secret: Secret) -> impl FnOnce(Outcome) -> Result<Response<Body>, Outcome> {
@@ -164,22 +164,22 @@ pub(crate) async fn delete<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: DeleteApiKeyRequest = decode::body_with_secrets(&bytes)?;
+    let request: DeleteApiKeyRequest = decode::body_with_secrets(&bytes)?;
     let deleted = async {
-        check_secret("apiKey", &wanted.api_key)?;
-        check_secret("licenceKey", &wanted.licence_key)?;
-        if let Some(fault) = SecretKind::ApiKey.fault(&wanted.api_key) {
+        check_secret("apiKey", &request.api_key)?;
+        check_secret("licenceKey", &request.licence_key)?;
+        if let Some(fault) = SecretKind::ApiKey.fault(&request.api_key) {
             return Err(Problem::new(Code::ApiKeyNotFound, fault));
         }
-        let (id, licence) = find_licence(&state, &connection, &wanted.licence_key).await?;
-        let (action, key, found) = if let Some(key) = parse_key_id(&wanted.api_key) {
+        let (id, licence) = find_licence(&state, &connection, &request.licence_key).await?;
+        let (action, key, found) = if let Some(key) = parse_key_id(&request.api_key) {
             (
                 Action::DeleteApiKeyById { licence: id, key },
                 Some(key),
                 None,
             )
         } else {
-            let hash = hash(wanted.api_key.as_bytes());
+            let hash = hash(request.api_key.as_bytes());
             // After the deletion, the key's id can no longer be looked up.
             let found = auth::find_key(&state, &state.unknown_api_keys, hash, LockTable::api_key);
             let found = respond::read(state.limits.answer_margin, found).await?;
@@ -197,7 +197,7 @@ pub(crate) async fn delete<B: Backend>(
     };
     deleted
         .await
-        .map_err(|problem| problem.soften(wanted.soft_fail))
+        .map_err(|problem| problem.soften(request.soft_fail))
 }
 
 /// Looks up the active licence for the licence key `key`, and returns its id and the key's hash. An

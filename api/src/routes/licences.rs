@@ -50,18 +50,18 @@ pub(crate) async fn create<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: CreateLicenceRequest = decode::body(&bytes)?;
-    let created = create_licence(&state, (operator, sender), &wanted).await;
-    created.map_err(|problem| problem.soften(wanted.soft_fail))
+    let request: CreateLicenceRequest = decode::body(&bytes)?;
+    let created = create_licence(&state, (operator, sender), &request).await;
+    created.map_err(|problem| problem.soften(request.soft_fail))
 }
 
 async fn create_licence<B: Backend>(
     state: &Arc<AppState<B>>,
     (operator, sender): (Operator, Sender),
-    wanted: &CreateLicenceRequest,
+    request: &CreateLicenceRequest,
 ) -> Result<Response<Body>, Problem> {
     let secret = Secret::new(SecretKind::LicenceKey)?;
-    let licence = new_licence(wanted, secret.hash(), state.wall_ms())?;
+    let licence = new_licence(request, secret.hash(), state.wall_ms())?;
     let tenant = licence.tenant.to_string();
     let action = Action::CreateLicence(licence);
     let reply = move |outcome| match outcome {
@@ -175,9 +175,10 @@ pub(crate) async fn update<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: UpdateLicenceRequest = decode::body(&bytes)?;
-    let update = licence_update(&wanted, licence, state.wall_ms());
-    let action = Action::UpdateLicence(update.map_err(|problem| problem.soften(wanted.soft_fail))?);
+    let request: UpdateLicenceRequest = decode::body(&bytes)?;
+    let update = licence_update(&request, licence, state.wall_ms());
+    let action =
+        Action::UpdateLicence(update.map_err(|problem| problem.soften(request.soft_fail))?);
     let before = find(&state, licence)
         .await
         .ok()
@@ -192,7 +193,7 @@ pub(crate) async fn update<B: Backend>(
         } else {
             problem
         };
-        problem.soften(wanted.soft_fail)
+        problem.soften(request.soft_fail)
     })
 }
 

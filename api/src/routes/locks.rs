@@ -14,7 +14,7 @@ use crate::backend::{Backend, PendingAcquire};
 use crate::contract::idempotency::RetryHeaders;
 use crate::contract::problem::Problem;
 use crate::operations::acquire::{self, Acquired, IfQueued};
-use crate::operations::{held, read};
+use crate::operations::{held, parse};
 use crate::request::acceptance::Acceptance;
 use crate::request::auth::{Authentication, authenticate};
 use crate::request::body;
@@ -54,12 +54,12 @@ pub(crate) async fn acquire<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let acceptance = request.extensions().get::<Acceptance>().cloned();
     let (headers, caller, bytes) = open(&state, &connection, request, Purpose::Acquire).await?;
-    let (wanted, idempotency) = read::acquire(&state, &bytes, RetryHeaders::of(&headers))?;
+    let (request, idempotency) = parse::acquire(&state, &bytes, RetryHeaders::of(&headers))?;
     // Free the request's memory, because the wait may take minutes.
     drop((headers, bytes));
     let if_queued = acceptance.as_ref().map_or(IfQueued::Wait, IfQueued::Accept);
     let (reply, pending) =
-        acquire::acquire(&state, &caller, &wanted, idempotency, if_queued).await?;
+        acquire::acquire(&state, &caller, &request, idempotency, if_queued).await?;
     let was_queued = acceptance.is_some_and(|head| head.complete().is_some());
     if !was_queued && matches!(&reply.body, Acquired::Granted(grant) if grant.waited_ms == 0) {
         let delivered = move || pending.delivered();
@@ -90,9 +90,9 @@ pub(crate) async fn extend<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let (headers, caller, bytes) = open(&state, &connection, request, Purpose::Keep).await?;
-    let (wanted, idempotency) = read::extend(&state, &bytes, RetryHeaders::of(&headers))?;
+    let (request, idempotency) = parse::extend(&state, &bytes, RetryHeaders::of(&headers))?;
     drop((headers, bytes));
-    let reply = held::extend(&state, &caller, wanted, idempotency).await?;
+    let reply = held::extend(&state, &caller, request, idempotency).await?;
     Ok(reply.respond(Body::from))
 }
 
@@ -119,9 +119,9 @@ pub(crate) async fn release<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let acceptance = request.extensions().get::<Acceptance>().cloned();
     let (headers, caller, bytes) = open(&state, &connection, request, Purpose::Keep).await?;
-    let (wanted, idempotency) = read::release(&state, &bytes, RetryHeaders::of(&headers))?;
+    let (request, idempotency) = parse::release(&state, &bytes, RetryHeaders::of(&headers))?;
     drop((headers, bytes));
-    let reply = held::release(&state, &caller, wanted, idempotency, acceptance.as_ref()).await?;
+    let reply = held::release(&state, &caller, request, idempotency, acceptance.as_ref()).await?;
     Ok(reply.respond(Body::from))
 }
 

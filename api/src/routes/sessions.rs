@@ -44,13 +44,13 @@ pub(crate) async fn open<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: SessionRequest<_> = decode::body(&bytes)?;
+    let request: SessionRequest<_> = decode::body(&bytes)?;
     let opened = async {
         let admitted = keeper.0.admitted()?;
         let room = connection.check_room();
         room.inspect_err(|problem| state.refusal_log.note(admitted.caller.licence, problem))?;
-        let ttl_ms = wanted.ttl_ms;
-        let mut description = session::validate(&wanted)?;
+        let ttl_ms = request.ttl_ms;
+        let mut description = session::validate(&request)?;
         description.owner = description.owner.or_else(|| admitted.default_owner());
         let mut id = SessionId([0; 16]);
         getrandom::fill(&mut id.0)?;
@@ -67,7 +67,7 @@ pub(crate) async fn open<B: Backend>(
         operations::session::decide(&state, &admitted.caller, id, step).await
     };
     let opened = opened.await.map(|reply| response(&reply));
-    opened.map_err(|problem| problem.soften(wanted.soft_fail))
+    opened.map_err(|problem| problem.soften(request.soft_fail))
 }
 
 /// Keep a session alive

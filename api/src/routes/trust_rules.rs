@@ -53,17 +53,17 @@ pub(crate) async fn create<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: TrustRuleRequest = decode::body(&bytes)?;
-    let rule = trust_rule(&wanted.trust_rule)?;
+    let request: TrustRuleRequest = decode::body(&bytes)?;
+    let rule = trust_rule(&request.trust_rule)?;
     let terms = IssueApiKeyRequest {
-        name: wanted.name,
-        expires: wanted.expires,
-        prefix: wanted.prefix,
-        permissions: wanted.permissions,
+        name: request.name,
+        expires: request.expires,
+        prefix: request.prefix,
+        permissions: request.permissions,
         soft_fail: false,
     };
     let terms = issued_terms(&terms, state.wall_ms())?;
-    let replaces = wanted.replaces.as_deref().map(parse_key_id);
+    let replaces = request.replaces.as_deref().map(parse_key_id);
     let replaces = replaces
         .map(|id| id.ok_or(Refusal::ApiKeyNotFound))
         .transpose()?;

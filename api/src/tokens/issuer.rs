@@ -27,7 +27,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 pub(super) struct Issuer {
     fetched: watch::Receiver<Fetched>,
     /// `None` for inline keys.
-    wanted: Option<Arc<Notify>>,
+    fetch_trigger: Option<Arc<Notify>>,
 }
 
 #[derive(Default)]
@@ -43,7 +43,7 @@ struct Fetched {
 impl Issuer {
     pub(super) fn new(url: &TrustText, source: &KeySource, saved: &SavedKeys) -> Self {
         let (sender, fetched) = watch::channel(Fetched::default());
-        let wanted = match source {
+        let fetch_trigger = match source {
             KeySource::Inline(jwks) => {
                 let keys = KeySet::parse(jwks.as_bytes()).unwrap_or_default();
                 sender.send_modify(|fetched| fetched.keys = Arc::new(keys));
@@ -52,19 +52,22 @@ impl Issuer {
             KeySource::Discovery { ca } => {
                 let (keys, file) = saved.open(url, ca.as_deref());
                 sender.send_modify(|fetched| fetched.keys = Arc::new(keys));
-                let wanted = Arc::new(Notify::new());
+                let fetch_trigger = Arc::new(Notify::new());
                 let (url, ca) = (url.clone(), ca.clone());
-                let fetching = fetch(url, ca, file, sender.clone(), Arc::clone(&wanted));
+                let fetching = fetch(url, ca, file, sender.clone(), Arc::clone(&fetch_trigger));
                 tokio::spawn(async move {
                     tokio::select! {
                         () = sender.closed() => {}
                         () = fetching => {}
                     }
                 });
-                Some(wanted)
+                Some(fetch_trigger)
             }
         };
-        Self { fetched, wanted }
+        Self {
+            fetched,
+            fetch_trigger,
+        }
     }
 
     pub(super) fn keys(&self) -> Arc<KeySet> {
@@ -81,10 +84,10 @@ impl Issuer {
     /// `is_forgery_likely` skips the wait if the keys are only seconds old.
     pub(super) async fn refresh(mut self, tried: Arc<KeySet>, is_forgery_likely: bool) -> bool {
         let asked = Instant::now();
-        let Some(wanted) = &self.wanted else {
+        let Some(fetch_trigger) = &self.fetch_trigger else {
             return true;
         };
-        wanted.notify_one();
+        fetch_trigger.notify_one();
         let began = self.fetched.borrow().began;
         if is_forgery_likely && began.is_some_and(|began| asked < began + 2 * PAUSE_MIN) {
             return true;
@@ -101,7 +104,7 @@ async fn fetch(
     ca: Option<String>,
     mut file: Option<KeyFile>,
     last: watch::Sender<Fetched>,
-    wanted: Arc<Notify>,
+    fetch_trigger: Arc<Notify>,
 ) {
     loop {
         let began = Some(Instant::now());
@@ -134,6 +137,6 @@ async fn fetch(
             file.save(keys).await;
         }
         sleep(PAUSE_MIN).await;
-        let _ = timeout(pause, wanted.notified()).await;
+        let _ = timeout(pause, fetch_trigger.notified()).await;
     }
 }

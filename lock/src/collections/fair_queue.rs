@@ -131,10 +131,10 @@ mod tests {
                     prop_assert_eq!(queue.remove(&group, ms, item), set.remove(&(ms, item, group)));
                 }
                 prop_assert_eq!(queue.len(), set.len());
-                for wanted in [None, Some(&group)] {
-                    let first = queue.first(wanted).map(|(group, ms, item)| (ms, *item, *group));
+                for filter in [None, Some(&group)] {
+                    let first = queue.first(filter).map(|(group, ms, item)| (ms, *item, *group));
                     let mut all = set.iter().copied();
-                    prop_assert_eq!(first, all.find(|(.., group)| wanted.is_none_or(|w| w == group)));
+                    prop_assert_eq!(first, all.find(|(.., group)| filter.is_none_or(|w| w == group)));
                 }
             }
         }

@@ -91,8 +91,8 @@ fn already_holds(
     let held = lock.grants.options_of(grant.fencing_token);
     let downgrades = match (held.mode, claim.options.mode) {
         _ if !held.has_scope_of(&claim.options) => return Err(Refusal::UuidInUse),
-        (current, wanted)
-            if current == wanted && held.lock_delay_ms == claim.options.lock_delay_ms =>
+        (current, requested)
+            if current == requested && held.lock_delay_ms == claim.options.lock_delay_ms =>
         {
             false
         }

@@ -121,12 +121,12 @@ impl TableView {
             key,
         });
         // Each shard yields its locks in order. Merge them: `heads` has the next key of each shard.
-        let is_wanted = |(resource, _): &(&Resource, _)| {
+        let is_match = |(resource, _): &(&Resource, _)| {
             resource.tenant == *tenant && resource.key.as_str().starts_with(prefix)
         };
         let shards = self.locks.shards_from(from.as_ref());
         let mut shards: Vec<_> = shards
-            .map(|shard| shard.take_while(is_wanted).peekable())
+            .map(|shard| shard.take_while(is_match).peekable())
             .collect();
         let heads = shards.iter_mut().enumerate();
         let mut heads: BinaryHeap<_> = heads

@@ -23,7 +23,7 @@ impl LockTable {
         let start = tenant.map(|tenant| (tenant.clone(), 0));
         let all = self.state.sessions.after(start.max(after.cloned()));
         let mut all = all
-            .take_while(|(session, _)| tenant.is_none_or(|wanted| session.tenant == *wanted))
+            .take_while(|(session, _)| tenant.is_none_or(|filter| session.tenant == *filter))
             .peekable();
         let mut sessions = Vec::new();
         let mut bytes = 0;

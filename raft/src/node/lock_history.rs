@@ -168,12 +168,12 @@ impl LockHistory {
     }
 
     async fn wait_for(&self, is_ready: impl Fn(&Status) -> bool) -> Status {
-        let wanted = Some(self.queue.lock().log_index());
+        let target = Some(self.queue.lock().log_index());
         let mut status = self.status.subscribe();
-        if status.borrow().log_index < wanted {
+        if status.borrow().log_index < target {
             self.work.notify_one();
         }
-        let ready = status.wait_for(|status| status.log_index >= wanted && is_ready(status));
+        let ready = status.wait_for(|status| status.log_index >= target && is_ready(status));
         *ready.await.expect("`self` owns the sender")
     }
 

@@ -43,8 +43,8 @@ fn is_writable(stderr: &io::StderrLock<'_>) -> bool {
     } else {
         PollTimeout::from(FULL_PIPE_TIMEOUT_MS)
     };
-    let mut wanted = [PollFd::new(stderr.as_fd(), PollFlags::POLLOUT)];
-    let is_full = matches!(poll(&mut wanted, timeout), Ok(0));
+    let mut poll_fds = [PollFd::new(stderr.as_fd(), PollFlags::POLLOUT)];
+    let is_full = matches!(poll(&mut poll_fds, timeout), Ok(0));
     IS_STUCK.store(is_full, Ordering::Relaxed);
     !is_full
 }

@@ -51,10 +51,10 @@ pub(crate) fn dry_run(settings: Settings, parse_url: ParseUrl) -> Result<(), Fai
     let error = match (stored, config.place.name.clone()) {
         _ if marker.exists() => DataDirError::Superseded { marker },
         (Err(error), _) => error,
-        (Ok(Some(found)), Some(wanted)) if found != wanted => DataDirError::OtherName {
+        (Ok(Some(found)), Some(configured)) if found != configured => DataDirError::OtherName {
             path: config.data_dir,
             found,
-            wanted,
+            configured,
         },
         _ => return check_certificate(&config),
     };

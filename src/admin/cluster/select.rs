@@ -21,14 +21,16 @@ impl Selected {
         if let Ok(id) = text.parse() {
             return Ok(Self::Id(id));
         }
-        let wanted = text.parse::<NodeName>();
-        let wanted = wanted.as_ref().map_or(text, NodeName::as_str);
+        let requested = text.parse::<NodeName>();
+        let requested = requested.as_ref().map_or(text, NodeName::as_str);
         let names = names(cluster);
-        let has_label = |name: &&str| name.split('.').next() == Some(wanted);
+        let has_label = |name: &&str| name.split('.').next() == Some(requested);
         let similar: Vec<_> = names.iter().copied().filter(has_label).collect();
-        let id = wanted.strip_prefix("node-").and_then(|id| id.parse().ok());
+        let id = requested
+            .strip_prefix("node-")
+            .and_then(|id| id.parse().ok());
         match (&similar[..], id) {
-            _ if names.contains(wanted) => Ok(Self::Name(wanted.to_owned())),
+            _ if names.contains(requested) => Ok(Self::Name(requested.to_owned())),
             ([name], _) => Ok(Self::Name((*name).to_owned())),
             ([], Some(id)) => Ok(Self::Id(id)),
             ([], None) => Err(no_such_node(text)),

@@ -26,14 +26,14 @@ pub enum DataDirError {
         path: PathBuf,
     },
     /// The directory belongs to a node with another name.
-    #[error("{path} belongs to the node named {found}, but this node is named {wanted}")]
+    #[error("{path} belongs to the node named {found}, but this node is named {configured}")]
     OtherName {
         /// The directory.
         path: PathBuf,
         /// The name stored in the directory.
         found: NodeName,
         /// The name of the node that tried to open the directory.
-        wanted: NodeName,
+        configured: NodeName,
     },
     /// A newer cluster has replaced the cluster that the directory belongs to.
     #[error(

@@ -34,12 +34,12 @@ fn slow_every_watcher_sees_each_change_once_and_in_order_while_nodes_are_killed(
         .patient();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cycle = |key: &str| {
-        let wanted = AcquireRequest {
+        let request = AcquireRequest {
             owner: Some("ann".into()),
             ..AcquireRequest::new(key, SOON)
         };
         runtime.block_on(async {
-            let grant = client.acquire(&wanted).await.unwrap().value;
+            let grant = client.acquire(&request).await.unwrap().value;
             let uuid = &grant.config.uuid;
             client.release(key, uuid).await.unwrap();
             grant.fencing_token

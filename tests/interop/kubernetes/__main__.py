@@ -24,8 +24,8 @@ def main():
     parser.add_argument("binary", metavar="EVERMIND_BINARY")
     parser.add_argument("steps", nargs="*", metavar="STEP", help=f"default: {' '.join(names)}")
     arguments = parser.parse_args()
-    binary, wanted = arguments.binary, arguments.steps
-    if not set(wanted) <= set(names):
+    binary, requested = arguments.binary, arguments.steps
+    if not set(requested) <= set(names):
         parser.error(f"the steps are {' '.join(names)}")
     if os.getpid() != 1:
         # When the first process of a PID namespace exits, the kernel ends all others.
@@ -50,7 +50,7 @@ def main():
     api.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": labels}})
     release = Release(Kubelet(api, network, directory, NAMESPACE, binary))
     for step in STEPS:
-        if wanted and step is not STEPS[0] and step.__name__ not in wanted:
+        if requested and step is not STEPS[0] and step.__name__ not in requested:
             continue
         start = time.monotonic()
         step(release)

@@ -39,8 +39,8 @@ def pod_settings(_):
     assert set(found) == {"node", "bootstrap", "pre-upgrade", "pre-rollback", "test"}
     for component, pod in found.items():
         spec = pod["spec"]
-        wanted = marks if component == "node" else {**marks, **overrides}
-        assert all(wanted.items() <= pod["metadata"][field].items() for field in ("labels", "annotations")), pod
+        expected = marks if component == "node" else {**marks, **overrides}
+        assert all(expected.items() <= pod["metadata"][field].items() for field in ("labels", "annotations")), pod
         assert all(c["resources"]["limits"] == limits for c in spec["containers"] + spec.get("initContainers", [])), pod
         assert spec["serviceAccountName"] == "default"
         assert spec["automountServiceAccountToken"] == (component == "bootstrap")
@@ -94,8 +94,8 @@ def next_chart_version(release):
     """https://github.com/hashicorp/consul-helm/issues/86: the chart's version was in an immutable field."""
     run("helm", "package", CHART, "--version=99.0.0", "--app-version=99.0.0", cwd=release.kubelet.directory)
     chart = release.kubelet.directory / "evermind-99.0.0.tgz"
-    wanted = first(render({}, NAME, NAMESPACE, chart, validation="client"), "StatefulSet")
-    run("kubectl", "replace", "--dry-run=server", "--filename=-", input=json.dumps(wanted))
+    expected = first(render({}, NAME, NAMESPACE, chart, validation="client"), "StatefulSet")
+    run("kubectl", "replace", "--dry-run=server", "--filename=-", input=json.dumps(expected))
 
 
 STEPS = [

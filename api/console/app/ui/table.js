@@ -63,9 +63,9 @@ const CARD_ROWS = 10;
  * @param {{ label: string, help?: string, note?: Child, columns: Column<T>[], rows?: T[], rowKey: (row: T) => unknown, empty: string }} props
  */
 export function Paged({ label, help, note, rows, empty, ...rest }) {
-  const [wanted, setPage] = useState(0);
+  const [requested, setPage] = useState(0);
   const total = rows?.length ?? 0;
-  const page = Math.max(0, Math.min(wanted, Math.ceil(total / CARD_ROWS) - 1));
+  const page = Math.max(0, Math.min(requested, Math.ceil(total / CARD_ROWS) - 1));
   return html`<${Card} title=${label} help=${help} note=${note} flush>
     <${Table} label=${label} rows=${rows?.slice(page * CARD_ROWS, (page + 1) * CARD_ROWS)} empty=${html`<${Empty} title=${empty} />`} ...${rest} />
     <${Pager} page=${page} size=${CARD_ROWS} total=${total} onPage=${setPage} />

@@ -10,10 +10,10 @@ const SECOND_FIELD: Error = Error::NotALock(
     "a hash has one field, its holder; for a read-write lock or a semaphore, use an Evermind client",
 );
 
-/// Returns the value of the field `wanted`, if the key has it.
-fn field_value(key: &mut BufferedKey, wanted: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+/// Returns the value of the field `field_name`, if the key has it.
+fn field_value(key: &mut BufferedKey, field_name: &[u8]) -> Result<Option<Vec<u8>>, Error> {
     match key.value().as_ref().map(Data::decode) {
-        Some(Data::Hash { field, value }) => Ok((field == wanted).then(|| value.to_vec())),
+        Some(Data::Hash { field, value }) => Ok((field == field_name).then(|| value.to_vec())),
         Some(Data::String(_)) => Err(Error::WrongType),
         None => Ok(None),
     }

@@ -70,12 +70,12 @@ pub(crate) async fn first_key<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: FirstKeyRequest = decode::body_with_secrets(&bytes)?;
+    let request: FirstKeyRequest = decode::body_with_secrets(&bytes)?;
     let added = async {
-        if let Some(fault) = chosen_key_fault(&wanted.api_key) {
+        if let Some(fault) = chosen_key_fault(&request.api_key) {
             return Err(Problem::invalid(fault));
         }
-        let hash = hash(wanted.api_key.as_bytes());
+        let hash = hash(request.api_key.as_bytes());
         let tenant = TenantId::new(BOOTSTRAP_TENANT).expect("the tenant is valid");
         let is_known =
             |table: &LockTable| table.api_key(&hash).is_some() || table.is_refused(&hash, &tenant);
@@ -86,5 +86,5 @@ pub(crate) async fn first_key<B: Backend>(
         audit::change(&state, (operator, sender), action).await
     };
     let added: Result<_, Problem> = added.await;
-    added.map_err(|problem| problem.soften(wanted.soft_fail))
+    added.map_err(|problem| problem.soften(request.soft_fail))
 }

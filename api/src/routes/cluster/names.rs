@@ -42,16 +42,16 @@ pub(crate) async fn change_name<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: NameRequest = decode::body(&bytes)?;
-    let soften = |problem: Problem| problem.soften(wanted.soft_fail);
-    let role = role(&wanted.role).map_err(soften)?;
+    let request: NameRequest = decode::body(&bytes)?;
+    let soften = |problem: Problem| problem.soften(request.soft_fail);
+    let role = role(&request.role).map_err(soften)?;
     if role == Role::Leaving {
-        let checked = check_removal(&state.backend, &name, wanted.force).await;
+        let checked = check_removal(&state.backend, &name, request.force).await;
         checked.map_err(soften)?;
     }
     let action = Action::AdmitName { name, role };
     let record = Record::new(sender, Actor::AdminToken(operator.0), &action);
-    let record = record.with_any("force", wanted.force.then_some(true));
+    let record = record.with_any("force", request.force.then_some(true));
     let changed = record.decide(&state, action, respond::done).await;
     changed.map_err(soften)
 }

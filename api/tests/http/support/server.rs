@@ -109,11 +109,11 @@ impl Server {
         // Small, so that a client that does not read blocks the server soon.
         rustix::net::sockopt::set_socket_send_buffer_size(&listener, 4 * 1024).unwrap();
         let address = listener.local_addr().unwrap();
-        let (shutdown, wanted) = oneshot::channel();
+        let (shutdown, shutdown_signal) = oneshot::channel();
         let (app, gateway) = App::with_gateway(fake.clone(), limits, access);
         app.reload(admin_tokens(), MetricsAccess::Off, None);
         let serving = tokio::spawn(serve(listener, app.clone(), async move {
-            let _ = wanted.await;
+            let _ = shutdown_signal.await;
         }));
         Self {
             address,

@@ -64,8 +64,8 @@ impl Store {
             open.map_while(|(id, record)| matches!(id, Open::Grant(_)).then_some(record))
         };
         // A release with `after` has reported its outcome, although its record is still open.
-        let latest_ms = |ended: Option<&Record>, is_wanted: fn(&Record) -> bool| {
-            let released = grants().filter(|record| is_wanted(record));
+        let latest_ms = |ended: Option<&Record>, is_match: fn(&Record) -> bool| {
+            let released = grants().filter(|record| is_match(record));
             let released = released.filter_map(Record::finished).max();
             let latest = released.max(ended.and_then(Record::finished));
             latest.map_or(0, |at| at.wall_ms)

@@ -113,7 +113,7 @@ impl Lock {
         crate::mutant!(LimitNotChecked: if mode.limit().is_some() { return Ok(()) });
         match (self.mode().map(LockMode::limit), mode.limit()) {
             (None, _) => Ok(()),
-            (Some(current), wanted) if current == wanted => Ok(()),
+            (Some(current), requested) if current == requested => Ok(()),
             (Some(Some(limit)), Some(_)) => Err(Refusal::LimitMismatch { limit, attempts: 0 }),
             _ => Err(Refusal::KindMismatch),
         }

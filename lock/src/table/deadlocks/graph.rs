@@ -207,7 +207,7 @@ impl<'a> Graph<'a> {
         let reduced = reduce(&self.nodes);
         let members: Vec<_> = self.members(&reduced).collect();
         let newest_first = || members.iter().rev();
-        let own = newest_first().find(|(_, wait)| wait.keys().any(|wanted| wanted == key));
+        let own = newest_first().find(|(_, wait)| wait.keys().any(|awaited| awaited == key));
         let (start, _) = own.or_else(|| {
             let is_member = |at: usize| reduced.deadlocks[at].is_some();
             let root = self.roots.iter().find(|at| reduced.stuck[**at].is_some())?;

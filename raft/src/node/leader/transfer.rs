@@ -25,7 +25,7 @@ pub(crate) async fn transfer(
     directory: &PeerDirectory,
     to: Option<NodeId>,
 ) -> Result<(), String> {
-    let wanted = to;
+    let requested = to;
     let metrics = raft.metrics();
     let me = metrics.borrow_watched().id;
     let mut fit = successors(
@@ -56,7 +56,7 @@ pub(crate) async fn transfer(
         return Ok(());
     }
     let _in_progress = directory.transfers.subscribe();
-    if wanted.is_some() {
+    if requested.is_some() {
         check_responds(raft, to).await?;
     }
     tracing::info!(to, "transferring leadership");
@@ -69,7 +69,7 @@ pub(crate) async fn transfer(
     let moved =
         moved.map_err(|_| format!("node {to} was not elected within {TRANSFER_TIMEOUT:?}"))?;
     match moved.current_leader {
-        Some(other) if wanted.is_some_and(|wanted| wanted != other) => {
+        Some(other) if requested.is_some_and(|requested| requested != other) => {
             Err(format!("node {other} was elected instead of node {to}"))
         }
         _ => Ok(()),

@@ -124,8 +124,8 @@ impl PeerDisks {
     }
 
     pub(crate) async fn save(&self) -> Result<(), DataDirError> {
-        let wanted = self.known.lock().changes;
-        self.save_up_to(wanted).await
+        let target = self.known.lock().changes;
+        self.save_up_to(target).await
     }
 
     /// Returns an id of the write in progress, for detecting a stalled disk; `None` if idle.

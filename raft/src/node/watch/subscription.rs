@@ -115,13 +115,13 @@ impl Subscription {
         })
     }
 
-    /// Returns up to 256 unread events that match the filter and `is_wanted`, without waiting.
+    /// Returns up to 256 unread events that match the filter and `is_match`, without waiting.
     ///
     /// # Errors
     /// [`EventsLost::Gone`] if unread events were evicted.
     pub fn read(
         &mut self,
-        is_wanted: impl Fn(LockChange) -> bool,
+        is_match: impl Fn(LockChange) -> bool,
     ) -> Result<EventBatch, EventsLost> {
         let state = self.log.0.lock();
         let newest = EventPosition::after_entry(state.upto);
@@ -142,7 +142,7 @@ impl Subscription {
                     break;
                 }
                 batch.upto = *at;
-                if self.filter.has(event) && is_wanted(event.change) {
+                if self.filter.has(event) && is_match(event.change) {
                     size += bytes(event);
                     batch.events.push((*at, event.clone()));
                 }

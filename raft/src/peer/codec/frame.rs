@@ -82,12 +82,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
         let mut has_read = false;
         loop {
-            let wanted = self.wanted()?;
-            if self.buffer.len() >= wanted && wanted > PREFIX_BYTES {
+            let needed_bytes = self.needed_bytes()?;
+            if self.buffer.len() >= needed_bytes && needed_bytes > PREFIX_BYTES {
                 self.turn_frames += 1;
-                self.turn_bytes += wanted;
+                self.turn_bytes += needed_bytes;
                 self.buffer.advance(PREFIX_BYTES);
-                let frame = self.buffer.split_to(wanted - PREFIX_BYTES).freeze();
+                let frame = self.buffer.split_to(needed_bytes - PREFIX_BYTES).freeze();
                 return Ok(Received::Frame(frame));
             }
             if has_read {
@@ -95,7 +95,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
             has_read = true;
             self.buffer.reserve(
-                (wanted - self.buffer.len()).clamp(self.max.min(READ_BYTES_MIN), READ_AHEAD_BYTES),
+                (needed_bytes - self.buffer.len())
+                    .clamp(self.max.min(READ_BYTES_MIN), READ_AHEAD_BYTES),
             );
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
                 return if self.buffer.is_empty() {
@@ -108,12 +109,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     pub(crate) fn has_frame(&self) -> bool {
-        self.wanted()
-            .is_ok_and(|wanted| wanted > PREFIX_BYTES && self.buffer.len() >= wanted)
+        self.needed_bytes().is_ok_and(|needed_bytes| {
+            needed_bytes > PREFIX_BYTES && self.buffer.len() >= needed_bytes
+        })
     }
 
     /// Returns the bytes needed for the next frame, or for its length prefix if that is incomplete.
-    fn wanted(&self) -> Result<usize, FrameError> {
+    fn needed_bytes(&self) -> Result<usize, FrameError> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX_BYTES>() else {
             return Ok(PREFIX_BYTES);
         };

@@ -105,15 +105,15 @@ describe('the console behind a round-robin proxy', () => {
     expect(before).toHaveLength(50);
     // The row of a lock that has been free for some seconds is used again, so only held locks count.
     const held = (all: typeof before) => all.filter(([key]) => !String(key).startsWith('a-short/'));
-    const wanted = operations + (OPERATIONS_PER_SECOND * WATCH_MS) / 1_000;
+    const expected = operations + (OPERATIONS_PER_SECOND * WATCH_MS) / 1_000;
     const watchedMs = await timed(() =>
       until('the load has run', async () => {
         expect(await layout(page)).toEqual(expect.arrayContaining(held(before)));
         await sleep(200);
-        return load.operations >= wanted;
+        return load.operations >= expected;
       }),
     );
-    measured(`${wanted - operations} operations of the load`, watchedMs, WATCH_MS * 1.1);
+    measured(`${expected - operations} operations of the load`, watchedMs, WATCH_MS * 1.1);
 
     // 2. A part of the owner finds the lock.
     await search.pressSequentially('host-4', { delay: 50 });

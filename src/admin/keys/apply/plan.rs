@@ -31,8 +31,8 @@ impl Change<'_> {
         match self {
             Self::CreateLicence(_) | Self::UpdateLicence(..) => 0,
             Self::DeleteRule(licence, (_, old)) => {
-                let wanted = file.iter().filter(|it| is_named(licence, &it.name));
-                let mut rules = wanted.flat_map(|it| &it.rules);
+                let desired = file.iter().filter(|it| is_named(licence, &it.name));
+                let mut rules = desired.flat_map(|it| &it.rules);
                 if rules.any(|rule| rule.overlaps(old)) {
                     4
                 } else {
@@ -54,31 +54,31 @@ pub(super) fn plan<'a>(
     now: Date,
 ) -> Result<Vec<Change<'a>>, Failure> {
     let mut changes = Vec::new();
-    for wanted in file {
-        let Some(current) = find(wanted, cluster)? else {
-            check_dates(wanted, None, now)?;
-            changes.push(Change::CreateLicence(wanted));
-            for rule in &wanted.rules {
-                check_dates(wanted, Some(rule), now)?;
-                changes.push(Change::CreateRule(None, wanted, rule));
+    for desired in file {
+        let Some(current) = find(desired, cluster)? else {
+            check_dates(desired, None, now)?;
+            changes.push(Change::CreateLicence(desired));
+            for rule in &desired.rules {
+                check_dates(desired, Some(rule), now)?;
+                changes.push(Change::CreateRule(None, desired, rule));
             }
             continue;
         };
-        if expiry(current) != wanted.expires {
-            check_dates(wanted, None, now)?;
+        if expiry(current) != desired.expires {
+            check_dates(desired, None, now)?;
         }
-        if (current.limit, expiry(current)) != (wanted.quota, wanted.expires) {
-            changes.push(Change::UpdateLicence(current, wanted));
+        if (current.limit, expiry(current)) != (desired.quota, desired.expires) {
+            changes.push(Change::UpdateLicence(current, desired));
         }
-        for change in rule_changes(file, current, wanted) {
+        for change in rule_changes(file, current, desired) {
             if let Change::CreateRule(.., rule) | Change::ReplaceRule(.., rule) = &change {
-                check_dates(wanted, Some(rule), now)?;
+                check_dates(desired, Some(rule), now)?;
             }
             changes.push(change);
         }
     }
     for current in cluster {
-        if file.iter().any(|wanted| is_named(current, &wanted.name)) {
+        if file.iter().any(|desired| is_named(current, &desired.name)) {
             continue;
         }
         // The rules of a revoked licence still occupy their issuer and audience.
@@ -162,10 +162,10 @@ fn is_named(licence: &LicenceInfo, name: &str) -> bool {
 
 /// Returns the licence that an entry of the file describes, or `None` if it must be created.
 fn find<'a>(
-    wanted: &Licence,
+    desired: &Licence,
     cluster: &'a [LicenceInfo],
 ) -> Result<Option<&'a LicenceInfo>, Failure> {
-    let name = &wanted.name;
+    let name = &desired.name;
     let mut named = cluster.iter().filter(|licence| is_named(licence, name));
     let found = match (named.next(), named.next()) {
         (None, _) if name == BUILT_IN => {
@@ -186,8 +186,8 @@ fn find<'a>(
         period,
         ..
     } = found;
-    if wanted.tenant.as_ref().unwrap_or(tenant) != tenant
-        || wanted.period.as_ref().unwrap_or(&Period::Month) != period
+    if desired.tenant.as_ref().unwrap_or(tenant) != tenant
+        || desired.period.as_ref().unwrap_or(&Period::Month) != period
     {
         let fault = format!("licence {name:?}: the tenant and the period of {id} cannot change");
         return Err(Failure::usage(fault).hint(format!(
@@ -205,15 +205,15 @@ fn stored(licence: &LicenceInfo) -> impl Iterator<Item = Stored<'_>> {
 fn rule_changes<'a>(
     file: &[Licence],
     current: &'a LicenceInfo,
-    wanted: &'a Licence,
+    desired: &'a Licence,
 ) -> Vec<Change<'a>> {
     // A rule whose issuer and audience move to another licence must be gone before any replacement.
     let (moved, mut old): (Vec<_>, Vec<_>) = stored(current).partition(|(_, old)| {
-        let others = file.iter().filter(|other| other.name != wanted.name);
+        let others = file.iter().filter(|other| other.name != desired.name);
         let mut rules = others.flat_map(|other| &other.rules);
         rules.any(|rule| rule.has_audience_of(old))
     });
-    let mut new: Vec<_> = wanted.rules.iter().collect();
+    let mut new: Vec<_> = desired.rules.iter().collect();
     let mut changes = Vec::new();
     let mut pair = |new: &mut Vec<&'a Rule>, is_pair: &dyn Fn(&Rule, &Rule) -> bool| {
         new.retain(|&rule| {
@@ -244,7 +244,7 @@ fn rule_changes<'a>(
     });
     let deleted = moved.into_iter().chain(old);
     changes.extend(deleted.map(|old| Change::DeleteRule(current, old)));
-    changes.extend((new.into_iter()).map(|rule| Change::CreateRule(Some(current), wanted, rule)));
+    changes.extend((new.into_iter()).map(|rule| Change::CreateRule(Some(current), desired, rule)));
     changes
 }
 

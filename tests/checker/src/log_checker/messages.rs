@@ -85,12 +85,12 @@ impl Messages {
                 reason: HeldReason::NoWait | HeldReason::WindowPassed,
                 ..
             } => {
-                let wanted = match options.mode.limit() {
+                let requested = match options.mode.limit() {
                     Some(_) => "semaphore",
                     None if options.any_of.is_empty() => "lock",
                     None => "pool",
                 };
-                format!("{} of a {wanted}", refusal_name(refusal))
+                format!("{} of a {requested}", refusal_name(refusal))
             }
             Refusal::ExtendPastLimit {
                 left_ms: 86_400_001..,

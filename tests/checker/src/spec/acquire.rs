@@ -225,32 +225,34 @@ impl Model {
         let Some(terms) = attempt.terms else {
             return Outcome::Stale;
         };
-        let mut wanted = attempt.options.clone();
-        wanted.mode = self.with_pinned_limit(resource, wanted.mode);
-        let locks = queues_of(resource, &wanted);
-        if let Err(refusal) = self.check_same_keys(&locks, &attempt.holder, &wanted) {
+        let mut requested = attempt.options.clone();
+        requested.mode = self.with_pinned_limit(resource, requested.mode);
+        let locks = queues_of(resource, &requested);
+        if let Err(refusal) = self.check_same_keys(&locks, &attempt.holder, &requested) {
             return no(refusal);
         }
         let own = self.own_lock(resource, &attempt.holder);
         if let Some(held) = self.held_by(&own, &attempt.holder) {
             let scope = |terms: &OptionsRecord| (terms.session, terms.max_hold_ms);
-            if scope(&held.terms) != scope(&wanted) {
+            if scope(&held.terms) != scope(&requested) {
                 return no(Refusal::UuidInUse);
             }
             let held = held.clone();
-            return self.hold_again(&own, attempt, &held, &wanted);
+            return self.hold_again(&own, attempt, &held, &requested);
         }
         if let Some(ticket) = self.ticket_of(resource, &attempt.holder) {
             let waiter = self.waiter_at(resource, ticket);
-            if waiter.is_some_and(|waiter| waiter.terms != wanted) {
+            if waiter.is_some_and(|waiter| waiter.terms != requested) {
                 return no(Refusal::UuidInUse);
             }
-            if let (0, Err(refusal)) = (terms.window_ms, self.check_blockers(&locks, wanted.mode)) {
+            if let (0, Err(refusal)) =
+                (terms.window_ms, self.check_blockers(&locks, requested.mode))
+            {
                 return no(refusal);
             }
             return self.attach(resource, ticket, attempt);
         }
-        self.take_anew(&locks, attempt, terms, wanted)
+        self.take_anew(&locks, attempt, terms, requested)
     }
 
     /// The uuid neither holds nor waits for any of these locks.
@@ -259,19 +261,19 @@ impl Model {
         locks: &[Resource],
         attempt: &mut Attempt,
         mut terms: Terms,
-        wanted: OptionsRecord,
+        requested: OptionsRecord,
     ) -> Outcome {
         let (resource, licence, key_count) =
-            (&locks[0], attempt.caller.licence, wanted.key_count());
-        let mismatch = match wanted.mode {
+            (&locks[0], attempt.caller.licence, requested.key_count());
+        let mismatch = match requested.mode {
             LockMode::Permits { permits, limit } if permits > limit => {
                 let attempts = attempt.resumed.map_or(0, |(_, paid)| paid);
                 Err(Refusal::LimitMismatch { limit, attempts })
             }
             mode => (locks.iter()).try_for_each(|lock| self.check_kind(lock, mode)),
         };
-        let is_free = |lock| self.is_available(lock, wanted.mode);
-        let free = match wanted.pool {
+        let is_free = |lock| self.is_available(lock, requested.mode);
+        let free = match requested.pool {
             Some(_) => self.pick_member(locks, u64::MAX),
             None => locks.iter().all(is_free).then(|| resource.clone()),
         };
@@ -279,7 +281,7 @@ impl Model {
         let is_certain = match mismatch {
             Err(_) => self.check_cleanup(),
             Ok(()) if free.is_none() && terms.window_ms == 0 => {
-                self.check_blockers(locks, wanted.mode)
+                self.check_blockers(locks, requested.mode)
             }
             Ok(()) => Ok(()),
         };
@@ -292,12 +294,12 @@ impl Model {
         }
         let first_attempt = key_count.saturating_sub(attempt.credit);
         if let Some(free) = &free {
-            if let Some(limit) = self.grant_limit(free, &wanted, &attempt.description) {
+            if let Some(limit) = self.grant_limit(free, &requested, &attempt.description) {
                 return no(Refusal::LimitReached(limit));
             }
             self.charge(licence, first_attempt);
             self.claim(free, locks, &attempt.holder, &attempt.description);
-            let waiter = self.waiter(attempt, terms, wanted);
+            let waiter = self.waiter(attempt, terms, requested);
             let granted = self.grant(free, &waiter, Some(attempt.operation));
             return granted.unwrap_or(Outcome::Stale);
         }
@@ -306,14 +308,14 @@ impl Model {
             for lock in locks {
                 self.tell_of(lock.clone(), LockChange::Used(LockUse::RefusedAtOnce), None);
             }
-            return self.refuse_to_wait(locks, wanted.pool.is_some(), attempt, terms);
+            return self.refuse_to_wait(locks, requested.pool.is_some(), attempt, terms);
         }
-        if let Some(limit) = self.wait_limit(locks, &wanted, &attempt.description) {
+        if let Some(limit) = self.wait_limit(locks, &requested, &attempt.description) {
             return no(Refusal::LimitReached(limit));
         }
         self.charge(licence, first_attempt);
         self.claim(resource, locks, &attempt.holder, &attempt.description);
-        let waiter = self.waiter(attempt, terms, wanted);
+        let waiter = self.waiter(attempt, terms, requested);
         self.join(resource, waiter);
         Outcome::Queued
     }
@@ -326,13 +328,13 @@ impl Model {
         held: &HeldRecord,
         asked: &OptionsRecord,
     ) -> Outcome {
-        let (grant, present, wanted) = (&held.grant, held.terms.mode, asked.mode);
-        let shares_now = present == LockMode::Exclusive && wanted == LockMode::Shared;
-        if present == LockMode::Shared && wanted == LockMode::Exclusive {
+        let (grant, present, requested) = (&held.grant, held.terms.mode, asked.mode);
+        let shares_now = present == LockMode::Exclusive && requested == LockMode::Shared;
+        if present == LockMode::Shared && requested == LockMode::Exclusive {
             return no(Refusal::WouldDeadlock);
         }
         // A reader may still have the lock delay from before its downgrade.
-        let is_same = held.terms == *asked || [present, wanted] == [LockMode::Shared; 2];
+        let is_same = held.terms == *asked || [present, requested] == [LockMode::Shared; 2];
         let is_allowed = if shares_now {
             !grant.is_long()
         } else {
@@ -357,7 +359,7 @@ impl Model {
             self.tell(
                 std::slice::from_ref(resource),
                 &grant.holder,
-                wanted,
+                requested,
                 change,
             );
             self.grant_next(resource, None);

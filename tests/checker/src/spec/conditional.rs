@@ -129,11 +129,10 @@ impl Model {
             Expected::Value(value) => stored == Some(value),
             Expected::State(expected) => expected == state,
         };
-        let is_wanted =
-            is_lock(step) && (self.connected.contains_key(lock) || self.is_frozen(lock));
+        let is_match = is_lock(step) && (self.connected.contains_key(lock) || self.is_frozen(lock));
         let is_allowed = match step.effect {
             Effect::Read => true,
-            Effect::Create { .. } => is_free || stored.is_some() && !is_wanted,
+            Effect::Create { .. } => is_free || stored.is_some() && !is_match,
             Effect::Update { .. } | Effect::Release => stored.is_some(),
             Effect::Prolong {
                 fencing_token,

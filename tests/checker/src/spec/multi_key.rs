@@ -97,12 +97,12 @@ impl Model {
         &self,
         locks: &[Resource],
         holder: &Holder,
-        wanted: &OptionsRecord,
+        requested: &OptionsRecord,
     ) -> Result<(), Refusal> {
         let mut own = locks
             .iter()
             .filter_map(|lock| self.terms_of(&self.own_lock(lock, holder), holder));
-        if own.any(|own| own.keys != wanted.keys || own.pool != wanted.pool) {
+        if own.any(|own| own.keys != requested.keys || own.pool != requested.pool) {
             return Err(Refusal::UuidInUse);
         }
         Ok(())

@@ -24,7 +24,7 @@ const FORMATS: &str = include_str!("../../../../lock/tests/formats.txt");
 struct Missing(BTreeSet<String>);
 
 impl Missing {
-    /// Starts with [`WANTED`], and each action, outcome and refusal that has a recorded layout.
+    /// Starts with [`REQUIRED`], and each action, outcome and refusal that has a recorded layout.
     fn all() -> Self {
         let recorded = FORMATS.lines().filter_map(|line| {
             let name = names(line.split(' ').nth(2)?).next()?;
@@ -37,7 +37,7 @@ impl Missing {
         });
         Self(
             recorded
-                .chain(WANTED.iter().map(ToString::to_string))
+                .chain(REQUIRED.iter().map(ToString::to_string))
                 .collect(),
         )
     }
@@ -175,7 +175,7 @@ fn names(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The events, and the particular cases of outcomes, that the histories must reach.
-const WANTED: &[&str] = &[
+const REQUIRED: &[&str] = &[
     "Applied Lock Read Foreign",
     "Applied Lock Create Free",
     "Applied Lock Create Stored",

@@ -101,13 +101,13 @@ impl<'a> Client<'a> {
         }
     }
 
-    fn acquire(&mut self, wanted: &Value) -> Answer {
-        let mut wanted = wanted.clone();
-        wanted["retryAttempts"] = json!(0);
-        if wanted.get("session").is_none() {
-            wanted["lease"] = json!(HELD_MS);
+    fn acquire(&mut self, request_body: &Value) -> Answer {
+        let mut request_body = request_body.clone();
+        request_body["retryAttempts"] = json!(0);
+        if request_body.get("session").is_none() {
+            request_body["lease"] = json!(HELD_MS);
         }
-        self.insist(&Request::json("/lock/acquire", &wanted))
+        self.insist(&Request::json("/lock/acquire", &request_body))
     }
 }
 
@@ -198,14 +198,14 @@ fn contend(context: &Context<'_>, is_over: &AtomicBool, refused: &AtomicU64) {
     let mut rounds = 0;
     while !is_over.load(Ordering::Relaxed) {
         rounds += 1;
-        for mut wanted in contenders() {
-            wanted["uuid"] = json!(format!("contender-{rounds}"));
-            wanted["retryAttempts"] = json!(0);
-            let Some(answer) = client.ask(Request::json("/lock/acquire", &wanted)) else {
+        for mut request_body in contenders() {
+            request_body["uuid"] = json!(format!("contender-{rounds}"));
+            request_body["retryAttempts"] = json!(0);
+            let Some(answer) = client.ask(Request::json("/lock/acquire", &request_body)) else {
                 continue;
             };
             context.require(answer.status == 423, || {
-                format!("{wanted} is held by others, but the request got {answer:?}")
+                format!("{request_body} is held by others, but the request got {answer:?}")
             });
             refused.fetch_add(u64::from(answer.status == 423), Ordering::Relaxed);
         }

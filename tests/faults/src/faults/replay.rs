@@ -53,8 +53,8 @@ fn acquire(lease_ms: u64) -> Op {
     }
 }
 
-fn is_refused(reply: &Reply, wanted: &str) -> bool {
-    matches!(reply, Reply::Refused { code, .. } if code == wanted)
+fn is_refused(reply: &Reply, expected: &str) -> bool {
+    matches!(reply, Reply::Refused { code, .. } if code == expected)
 }
 
 /// An acquire that is repeated after its lock was released must not acquire it again.

@@ -197,8 +197,8 @@ fn forward(
     use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
     let mut packet = [0; 2048];
     while !stop.load(Ordering::Relaxed) {
-        let mut wanted = [PollFd::new(device.as_fd(), PollFlags::POLLIN)];
-        if poll(&mut wanted, PollTimeout::from(100_u8)).is_err() {
+        let mut poll_fds = [PollFd::new(device.as_fd(), PollFlags::POLLIN)];
+        if poll(&mut poll_fds, PollTimeout::from(100_u8)).is_err() {
             continue;
         }
         while let Ok(length) = device.recv(&mut packet) {

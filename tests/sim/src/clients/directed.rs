@@ -70,17 +70,17 @@ impl Caller {
     /// with that API key, and the licence key; `None` if a request fails.
     async fn enrol(clients: &Clients, tenant: &'static str) -> Option<(Self, Value)> {
         let admin = Self::new(clients, tenant, ADMIN_TOKEN);
-        let wanted = json!({"name": tenant, "identity": tenant});
-        let (_, mut licence) = admin.post("/admin/licences", wanted).await;
+        let request_body = json!({"name": tenant, "identity": tenant});
+        let (_, mut licence) = admin.post("/admin/licences", request_body).await;
         let licence_key = licence.get_mut("licenceKey")?.take();
         let permissions = ["acquire", "read", "force"];
-        let wanted = json!({"licenceKey": licence_key, "permissions": permissions});
-        Some((admin.with_new_key(wanted).await?, licence_key))
+        let request_body = json!({"licenceKey": licence_key, "permissions": permissions});
+        Some((admin.with_new_key(request_body).await?, licence_key))
     }
 
     /// Creates an API key, and returns a caller that uses it; `None` if the request fails.
-    async fn with_new_key(&self, wanted: Value) -> Option<Self> {
-        let (_, key) = self.post("/api-key", wanted).await;
+    async fn with_new_key(&self, request_body: Value) -> Option<Self> {
+        let (_, key) = self.post("/api-key", request_body).await;
         Some(Self {
             secret: key["apiKey"].as_str()?.to_owned(),
             ..self.clone()

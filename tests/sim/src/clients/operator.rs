@@ -219,18 +219,18 @@ impl<'a> Operator<'a> {
     }
 
     async fn issue(&mut self) {
-        let mut wanted = json!({"name": "simulated", "identity": LICENSED_TENANT});
+        let mut request_body = json!({"name": "simulated", "identity": LICENSED_TENANT});
         match self.rng.between(0, 3) {
-            0 => wanted["limit"] = json!(self.rng.between(20, 120)),
-            1 => wanted["expires"] = json!(self.date_in(2, 12)),
+            0 => request_body["limit"] = json!(self.rng.between(20, 120)),
+            1 => request_body["expires"] = json!(self.date_in(2, 12)),
             2 => {
-                wanted["limit"] = json!(self.rng.between(100, 500));
-                wanted["period"] = json!("month");
+                request_body["limit"] = json!(self.rng.between(100, 500));
+                request_body["period"] = json!("month");
             }
             _ => {}
         }
         let made = self
-            .call(Method::POST, "/admin/licences", Some(&wanted))
+            .call(Method::POST, "/admin/licences", Some(&request_body))
             .await;
         if let (Some(id), Some(secret)) =
             (text(made.as_ref(), "id"), text(made.as_ref(), "licenceKey"))

@@ -52,6 +52,6 @@ impl GatewayClient {
 
 /// Searches the text instead of parsing it, which would take longer. The gateway writes no
 /// whitespace.
-fn contains(body: &[u8], wanted: &[u8]) -> bool {
-    body.windows(wanted.len()).any(|part| part == wanted)
+fn contains(body: &[u8], needle: &[u8]) -> bool {
+    body.windows(needle.len()).any(|part| part == needle)
 }

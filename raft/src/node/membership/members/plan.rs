@@ -60,7 +60,7 @@ impl View {
             return Some(Step::FinishJoint);
         }
         // 1. New members get the log first.
-        let joining = self.wanted(|member| member.role != Role::Leaving);
+        let joining = self.members_where(|member| member.role != Role::Leaving);
         let missing: BTreeSet<_> = joining.difference(&self.nodes).copied().collect();
         if !missing.is_empty() {
             return Some(Step::AddLearners(missing));
@@ -75,7 +75,10 @@ impl View {
                 ..leave(old)
             }));
         }
-        if let Some(new) = self.wanted(|new| self.is_address_in_use(new)).first() {
+        if let Some(new) = self
+            .members_where(|new| self.is_address_in_use(new))
+            .first()
+        {
             return Some(Step::Refuse(*new));
         }
         if let Some((dead, spare)) = self.vacancy() {
@@ -112,7 +115,7 @@ impl View {
         if !gone.is_empty() {
             return Some(Step::RemoveNodes(gone));
         }
-        let left = self.wanted(|member| member.role == Role::Leaving);
+        let left = self.members_where(|member| member.role == Role::Leaving);
         let mut left = left.difference(&self.nodes);
         left.find(|node| !self.busy.contains(node))
             .copied()
@@ -138,10 +141,10 @@ impl View {
                 .all(|node| self.members.contains_key(node))
     }
 
-    fn wanted(&self, is_wanted: impl Fn(&Member) -> bool) -> BTreeSet<NodeId> {
+    fn members_where(&self, is_match: impl Fn(&Member) -> bool) -> BTreeSet<NodeId> {
         let members = self.members.values();
         members
-            .filter(|member| is_wanted(member))
+            .filter(|member| is_match(member))
             .map(|member| member.node)
             .collect()
     }
@@ -149,7 +152,7 @@ impl View {
     fn next_voters(&self) -> BTreeSet<NodeId> {
         // Added next to a lost predecessor, it would be a fourth voter, and the next failure would
         // lose the quorum.
-        let joins = self.wanted(|member| {
+        let joins = self.members_where(|member| {
             member.role == Role::Voter
                 && self.ready.contains(&member.node)
                 && self.predecessors(member).next().is_none()
@@ -174,7 +177,7 @@ impl View {
     /// Returns the joining members that are to replace `node`. There can be several if an earlier
     /// replacement attempt failed.
     fn successors(&self, node: NodeId) -> BTreeSet<NodeId> {
-        self.wanted(|member| member.replaces == Some(node) && self.is_joining(member))
+        self.members_where(|member| member.replaces == Some(node) && self.is_joining(member))
     }
 
     /// Returns the old members that `member` is to replace, excluding any already marked as
@@ -204,7 +207,7 @@ impl View {
     /// Returns a voter whose removal should be cancelled, because its replacement was removed
     /// before promotion. Excludes voters that have been unreachable for a long time (`lost`).
     fn deserted(&self) -> Option<NodeId> {
-        let leaving = self.wanted(|member| member.role == Role::Leaving);
+        let leaving = self.members_where(|member| member.role == Role::Leaving);
         let failed = leaving.difference(&self.voters);
         let mut old = failed.filter_map(|node| self.members[node].replaces);
         old.find(|old| {
@@ -242,7 +245,7 @@ impl View {
     /// Returns a dead voter and an up-to-date learner to promote in its place. `None` if there is
     /// no such pair, or another replacement is in progress.
     fn vacancy(&self) -> Option<(NodeId, NodeId)> {
-        let voters = self.wanted(|member| member.role == Role::Voter);
+        let voters = self.members_where(|member| member.role == Role::Voter);
         let is_vacant = |node: &&NodeId| {
             let successors = self.successors(**node);
             successors.is_subset(&self.dead) && (voters.contains(node) || !successors.is_empty())
@@ -261,7 +264,7 @@ impl View {
     }
 
     fn spares(&self) -> BTreeSet<NodeId> {
-        self.wanted(|member| member.role == Role::Learner)
+        self.members_where(|member| member.role == Role::Learner)
     }
 
     fn has_majority(&self, voters: &BTreeSet<NodeId>) -> bool {

@@ -49,10 +49,10 @@ class Exchange:
 
     def __init__(self, lane: _Lane, attempts: list[Attempt]) -> None:
         self.sent = now()
-        self.wanted = len(attempts)
+        self.open_count = len(attempts)
         """The number of attempts that still await the response."""
-        self.may_wait = self.wanted == 1 and attempts[0].may_wait
-        self._is_batch = self.wanted > 1
+        self.may_wait = self.open_count == 1 and attempts[0].may_wait
+        self._is_batch = self.open_count > 1
         self._lane = lane
         self._lag = lane.cluster.runtime.timers.lag
         self._attempts = attempts
@@ -94,7 +94,7 @@ class Exchange:
 
     def may_arrive(self) -> bool:
         """Return `False` if the request has ended, and its connection is not open yet."""
-        return self._connection.is_established or self.wanted > 0
+        return self._connection.is_established or self.open_count > 0
 
     def lag(self) -> float:
         """Return the part of the request's age that the client has caused, and not the node."""
@@ -117,11 +117,11 @@ class Exchange:
 
     def _drop_one(self) -> None:
         # A cancelled operation stays in the batch. The last cancellation ends the request.
-        if self.wanted == 1:
+        if self.open_count == 1:
             self._lane.pool.cancel(self._connection)
             self._finish()
-        elif self.wanted:
-            self.wanted -= 1
+        elif self.open_count:
+            self.open_count -= 1
 
     def _expire(self) -> None:
         runtime = self._lane.cluster.runtime
@@ -135,7 +135,7 @@ class Exchange:
         self._receive(TimeoutError("timed out"))
 
     def _finish(self) -> list[Attempt]:
-        attempts, self._attempts, self.wanted = self._attempts, [], 0
+        attempts, self._attempts, self.open_count = self._attempts, [], 0
         self._lane.finish(self)
         if self._timer:
             self._timer.cancel()

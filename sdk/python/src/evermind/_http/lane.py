@@ -81,8 +81,8 @@ class Lane:
             return False
         overlapping = 0
         for exchange in self._recent:
-            if exchange.wanted and now() - exchange.sent < _OVERLAP_MAX:
-                overlapping += exchange.wanted
+            if exchange.open_count and now() - exchange.sent < _OVERLAP_MAX:
+                overlapping += exchange.open_count
         return overlapping < _DIRECT_MAX
 
     def _flush(self) -> None:

@@ -55,9 +55,9 @@ pub(super) fn check(client: &Client, request: &AcquireRequest) -> Result<(), Err
                     && outer.lock.lease().loss().is_none()
             });
             match request.limit.zip(permits(request)) {
-                Some((limit, wanted)) => {
+                Some((limit, requested)) => {
                     let held: u32 = own.filter_map(|outer| outer.permits).sum();
-                    held > 0 && held.saturating_add(wanted) > limit
+                    held > 0 && held.saturating_add(requested) > limit
                 }
                 None => own.any(|outer| !outer.is_shared || request.mode != Some(Mode::Shared)),
             }

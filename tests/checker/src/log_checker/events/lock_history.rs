@@ -43,7 +43,7 @@ fn check_listing(
         let found = requests.find(&listing.tenant, record);
         let found = found.and_then(|all| Request::until(all, at));
         let request = found.ok_or_else(|| format!("{record} is not in the log up to {at:?}"))?;
-        if !is_wanted(listing, &request) {
+        if !is_match(listing, &request) {
             return Err(format!("{record} is outside the request or its scope"));
         }
         if !listed.insert(request.place()) {
@@ -68,7 +68,7 @@ fn check_listing(
     let mut has_gap = false;
     let all = requests.of(&listing.tenant);
     for request in all.filter_map(|all| Request::until(all, at)) {
-        if is_wanted(listing, &request)
+        if is_match(listing, &request)
             && is_reached(&request)
             && !request.gets_other_member()
             && !listed.contains(&request.place())
@@ -119,7 +119,7 @@ fn extent(listing: &Inspection) -> Result<(Place, u64), String> {
     Ok((at.ok_or("it has no page")?, complete_ms))
 }
 
-fn is_wanted(listing: &Inspection, request: &Request<'_>) -> bool {
+fn is_match(listing: &Inspection, request: &Request<'_>) -> bool {
     listing.covers(request.key()) && request.ended_ms().is_none_or(|ms| ms >= listing.since_ms)
 }
 

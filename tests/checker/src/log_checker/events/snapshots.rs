@@ -87,12 +87,12 @@ fn is_of(watched: &Watched, model: &Model) -> bool {
             )
         })
         .collect();
-    let is_wanted = |resource: &Resource| {
+    let is_match = |resource: &Resource| {
         let (tenant, key) = (resource.tenant.as_str(), resource.key.as_str());
         watched.filter.has(tenant, key)
     };
     let present = model.live_grants().into_iter();
-    let present = present.filter(|(resource, _)| is_wanted(resource));
+    let present = present.filter(|(resource, _)| is_match(resource));
     let present = present.map(|(resource, grant)| (resource.key.as_str().to_owned(), grant));
     told == present.collect()
 }

@@ -40,9 +40,9 @@ type Queue<'a> = Vec<(&'a TenantId, u64, Work)>;
 type Round = VecDeque<TenantId>;
 
 /// The first work of a tenant in a queue, or of any tenant.
-fn first_of<'a>(queue: &'a Queue<'_>, wanted: Option<&TenantId>) -> Option<(u64, &'a Work)> {
+fn first_of<'a>(queue: &'a Queue<'_>, filter: Option<&TenantId>) -> Option<(u64, &'a Work)> {
     let mut all = queue.iter();
-    let (_, last_ms, work) = all.find(|(tenant, ..)| wanted.is_none_or(|w| w == *tenant))?;
+    let (_, last_ms, work) = all.find(|(tenant, ..)| filter.is_none_or(|w| w == *tenant))?;
     Some((*last_ms, work))
 }
 

@@ -79,9 +79,9 @@ impl Model {
     fn multi_key_waiters(&self, id: &FreezeId) -> Vec<(u64, Resource)> {
         let mut found = Vec::new();
         for (first, queue) in &self.queues {
-            let is_wanted =
+            let is_match =
                 |waiter: &&WaiterRecord| waiter.terms.keys.is_some() && first.tenant == id.tenant;
-            let waiters = queue.values().filter(is_wanted);
+            let waiters = queue.values().filter(is_match);
             found.extend(waiters.map(|waiter| (waiter.ticket, first.clone())));
         }
         found

@@ -95,16 +95,16 @@ impl Model {
     pub(in crate::spec) fn grant_limit(
         &self,
         first: &Resource,
-        wanted: &OptionsRecord,
+        requested: &OptionsRecord,
         says: &Description,
     ) -> Option<Limit> {
-        let bytes = if *wanted == OptionsRecord::default() {
+        let bytes = if *requested == OptionsRecord::default() {
             LEASE_BYTES + allocated(HOLDER_BYTES_MAX)
         } else {
             GRANT_WITH_OPTIONS_BYTES
         };
-        let locks = queues_of(first, wanted);
-        self.lease_limit(first, wanted.named().map_or(1, KeySet::count))
+        let locks = queues_of(first, requested);
+        self.lease_limit(first, requested.named().map_or(1, KeySet::count))
             .or_else(|| self.byte_limit(&locks, bytes))
             .or_else(|| self.description_limit(first, says))
     }
@@ -149,12 +149,12 @@ impl Model {
     pub(in crate::spec) fn wait_limit(
         &self,
         locks: &[Resource],
-        wanted: &OptionsRecord,
+        requested: &OptionsRecord,
         says: &Description,
     ) -> Option<Limit> {
-        if (wanted.mode != LockMode::Exclusive || locks.len() > 1 || self.is_any_frozen(locks))
+        if (requested.mode != LockMode::Exclusive || locks.len() > 1 || self.is_any_frozen(locks))
             && let Some(limit) =
-                self.lease_limit(&locks[0], wanted.named().map_or(1, KeySet::count))
+                self.lease_limit(&locks[0], requested.named().map_or(1, KeySet::count))
         {
             return Some(limit);
         }

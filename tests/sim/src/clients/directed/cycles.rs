@@ -107,8 +107,8 @@ async fn party(caller: Caller, owner: String, keys: [&'static str; 2]) {
     let mut session = None;
     // Leases that wait in a cycle are no deadlock.
     if rng.chance(900) {
-        let wanted = json!({"ttl": rng.pick(&[1_000, 2_000, 2_000]), "owner": owner});
-        let (_, opened) = caller.post("/v1/sessions", wanted).await;
+        let request_body = json!({"ttl": rng.pick(&[1_000, 2_000, 2_000]), "owner": owner});
+        let (_, opened) = caller.post("/v1/sessions", request_body).await;
         session = opened.get("id").cloned();
     }
     for (key, window_ms) in keys.into_iter().zip([100, rng.between(600, 1_400)]) {

@@ -51,8 +51,8 @@ async fn enrol(clients: &Clients) -> Option<(Caller, Caller)> {
     while !clients.is_over() {
         if let Some((caller, licence_key)) = Caller::enrol(clients, cycles::TENANT).await {
             clients.has_cycles.store(true, Ordering::Relaxed);
-            let wanted = json!({"licenceKey": licence_key, "prefix": SCOPE});
-            if let Some(scoped) = caller.with_new_key(wanted).await {
+            let request_body = json!({"licenceKey": licence_key, "prefix": SCOPE});
+            if let Some(scoped) = caller.with_new_key(request_body).await {
                 return Some((caller, scoped));
             }
         }

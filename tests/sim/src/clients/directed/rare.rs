@@ -160,9 +160,9 @@ async fn semaphores(c: &Caller) {
 }
 
 async fn sessions(c: &Caller) {
-    let (once, wanted) = (c.with_header("idempotency-key", "s"), json!({"ttl": 5_000}));
-    expect("", once.post("/v1/sessions", wanted.clone()).await);
-    let opened = expect("", once.post("/v1/sessions", wanted).await);
+    let (once, request_body) = (c.with_header("idempotency-key", "s"), json!({"ttl": 5_000}));
+    expect("", once.post("/v1/sessions", request_body.clone()).await);
+    let opened = expect("", once.post("/v1/sessions", request_body).await);
     let session = json!({"session": opened["id"]});
     expect("", c.acquire("tied", "holder", session.clone()).await);
     expect("session_lock", c.extend("tied").await);
@@ -178,10 +178,10 @@ async fn sessions(c: &Caller) {
 
 async fn api_keys(c: &Caller, licence_key: &Value) {
     let expires_s = c.now_ms() / 1_000 + 2;
-    let wanted = json!({
+    let request_body = json!({
         "licenceKey": licence_key, "expires": date(expires_s), "permissions": ["acquire"],
     });
-    let limited = c.with_new_key(wanted).await;
+    let limited = c.with_new_key(request_body).await;
     let limited = limited.expect("a healthy cluster issues API keys");
     let path = "/v1/locks?key=held&fencingToken=1";
     expect("forbidden", limited.delete(path).await);
@@ -201,8 +201,8 @@ async fn api_keys(c: &Caller, licence_key: &Value) {
 /// Uses up the quota of a licence, and revokes the licence while a request waits.
 async fn quota(clients: &Clients) {
     let admin = Caller::new(clients, TENANT, ADMIN_TOKEN);
-    let wanted = json!({"name": "small", "identity": TENANT, "limit": 2});
-    let licence = expect("", admin.post("/admin/licences", wanted).await);
+    let request_body = json!({"name": "small", "identity": TENANT, "limit": 2});
+    let licence = expect("", admin.post("/admin/licences", request_body).await);
     let c = admin.with_new_key(json!({"licenceKey": licence["licenceKey"]}));
     let c = c.await.expect("a healthy cluster issues API keys");
     expect("", c.acquire("metered", "holder", json!({})).await);

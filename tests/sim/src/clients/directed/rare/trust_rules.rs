@@ -53,8 +53,8 @@ impl Caller {
 
 pub(super) async fn run(clients: &Clients) {
     let admin = Caller::new(clients, TENANT, ADMIN_TOKEN);
-    let wanted = json!({"name": "ruled", "identity": TENANT});
-    let licence = expect("", admin.post("/admin/licences", wanted).await);
+    let request_body = json!({"name": "ruled", "identity": TENANT});
+    let licence = expect("", admin.post("/admin/licences", request_body).await);
     let licence = licence["id"].as_str().expect("a licence has an id");
     let rule = Rule::new(licence, 1);
     let key = admin.create_rule(&rule, &Value::Null).await;

@@ -19,10 +19,10 @@ pub(crate) fn acquire<B: Backend>(
     body: &[u8],
     headers: Result<RetryHeaders<'_>, Problem>,
 ) -> Result<Valid<AcquireBody>, Problem> {
-    let request = parse(body)?;
-    let wanted = AcquireBody::new(&request);
-    valid(state, wanted, headers, AcquireBody::fingerprint)
-        .map_err(|problem| problem.soften(request.soft_fail))
+    let json = deserialize(body)?;
+    let request = AcquireBody::new(&json);
+    valid(state, request, headers, AcquireBody::fingerprint)
+        .map_err(|problem| problem.soften(json.soft_fail))
 }
 
 pub(crate) fn extend<B: Backend>(
@@ -30,10 +30,10 @@ pub(crate) fn extend<B: Backend>(
     body: &[u8],
     headers: Result<RetryHeaders<'_>, Problem>,
 ) -> Result<Valid<ExtendBody>, Problem> {
-    let request = parse(body)?;
-    let wanted = ExtendBody::new(&request);
-    valid(state, wanted, headers, ExtendBody::fingerprint)
-        .map_err(|problem| problem.soften(request.soft_fail))
+    let json = deserialize(body)?;
+    let request = ExtendBody::new(&json);
+    valid(state, request, headers, ExtendBody::fingerprint)
+        .map_err(|problem| problem.soften(json.soft_fail))
 }
 
 pub(crate) fn release<B: Backend>(
@@ -41,23 +41,23 @@ pub(crate) fn release<B: Backend>(
     body: &[u8],
     headers: Result<RetryHeaders<'_>, Problem>,
 ) -> Result<Valid<ReleaseBody>, Problem> {
-    let request = parse(body)?;
-    let wanted = ReleaseBody::new(&request);
-    valid(state, wanted, headers, ReleaseBody::fingerprint)
-        .map_err(|problem| problem.soften(request.soft_fail))
+    let json = deserialize(body)?;
+    let request = ReleaseBody::new(&json);
+    valid(state, request, headers, ReleaseBody::fingerprint)
+        .map_err(|problem| problem.soften(json.soft_fail))
 }
 
-fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Problem> {
+fn deserialize<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Problem> {
     decode::fast(body).map_or_else(|| decode::body(body), Ok)
 }
 
 fn valid<B: Backend, T>(
     state: &AppState<B>,
-    wanted: Result<T, Problem>,
+    request: Result<T, Problem>,
     headers: Result<RetryHeaders<'_>, Problem>,
     fingerprint: impl FnOnce(&T) -> [u8; 16],
 ) -> Result<Valid<T>, Problem> {
-    let wanted = wanted?;
-    let idempotency = idempotency(headers?, || fingerprint(&wanted), || state.cluster_ms())?;
-    Ok((wanted, idempotency))
+    let request = request?;
+    let idempotency = idempotency(headers?, || fingerprint(&request), || state.cluster_ms())?;
+    Ok((request, idempotency))
 }
