@@ -94,16 +94,16 @@ pub struct Timing {
     /// Time for which a new node must keep up with the log before it is promoted to voter.
     pub promotion: Duration,
     /// Time after which an unresponsive member may be replaced by a new node at the same address.
-    pub lost: Duration,
+    pub replacement_delay: Duration,
     /// A node rejects requests with "no leader" after this long without contact with the leader
     /// (or, if it is the leader, with a quorum). Well above the election timeout, so that a busy
     /// machine does not reject requests that it could serve.
-    pub silence: Duration,
+    pub leader_contact_timeout: Duration,
     /// Time without an acknowledged append after which the leader considers a node dead. Acquires
     /// queued through that node are not granted until their clients reconnect.
     ///
-    /// Must exceed both `silence` and openraft's `quorum_loss_probe_interval`.
-    pub dead: Duration,
+    /// Must exceed both `leader_contact_timeout` and openraft's `quorum_loss_probe_interval`.
+    pub node_failure_timeout: Duration,
     /// Multiplier (at least 1) for the limits on the operations that one tenant may have in
     /// progress on a node. If commits are slow, higher limits are needed to reach the same
     /// throughput.
@@ -124,9 +124,9 @@ impl Timing {
         election_max: Duration::from_millis(350),
         failover: Duration::from_secs(1),
         promotion: Duration::from_secs(10),
-        lost: Duration::from_secs(30),
-        silence: Duration::from_millis(1_500),
-        dead: Duration::from_millis(1_600),
+        replacement_delay: Duration::from_secs(30),
+        leader_contact_timeout: Duration::from_millis(1_500),
+        node_failure_timeout: Duration::from_millis(1_600),
         write_limit_scale: 1,
         listen_alone: Duration::from_millis(1_500),
         peers: &PeerConfig::LAN,
@@ -140,9 +140,9 @@ impl Timing {
         election_max: Duration::from_millis(1_200),
         failover: Duration::from_secs(3),
         promotion: Duration::from_secs(20),
-        lost: Duration::from_secs(30),
-        silence: Duration::from_secs(5),
-        dead: Duration::from_millis(5_500),
+        replacement_delay: Duration::from_secs(30),
+        leader_contact_timeout: Duration::from_secs(5),
+        node_failure_timeout: Duration::from_millis(5_500),
         write_limit_scale: 8,
         listen_alone: Duration::from_millis(1_500),
         peers: &PeerConfig::WAN,

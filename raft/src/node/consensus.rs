@@ -95,14 +95,17 @@ mod tests {
             // The longest normal election: the lease, a timeout, a pre-vote, a vote, and an entry.
             let election = 2 * timing.election_max + 3 * round_trip;
             assert!(
-                election < timing.silence,
+                election < timing.leader_contact_timeout,
                 "{name}: an election refuses requests"
             );
             assert!(election < timing.failover, "{name}");
             let probe = config.quorum_loss_probe_interval.map(Duration::from_millis);
-            assert!(probe.is_some_and(|probe| probe < timing.silence), "{name}");
             assert!(
-                timing.silence < timing.dead,
+                probe.is_some_and(|probe| probe < timing.leader_contact_timeout),
+                "{name}"
+            );
+            assert!(
+                timing.leader_contact_timeout < timing.node_failure_timeout,
                 "{name}: it serves clients that are skipped"
             );
             // To connect takes five round trips at most, and one more if a packet is lost.

@@ -123,7 +123,7 @@ impl Zone {
 /// Timing with faster membership changes than in production, because simulated runs are short.
 pub const TIMING: Timing = Timing {
     promotion: Duration::from_millis(700),
-    lost: Duration::from_secs(2),
+    replacement_delay: Duration::from_secs(2),
     ..Timing::LAN
 };
 

@@ -43,7 +43,7 @@ pub(crate) async fn run(
         leadership: Arc::clone(&leadership),
         directory,
         peers,
-        silence_max: timing.silence,
+        silence_max: timing.leader_contact_timeout,
         leading: None,
         unreached_since: None,
     };

@@ -65,7 +65,7 @@ impl Reachability {
         };
         let since = Instant::now();
         let mut outvoted_since = None;
-        while silence() < timing.silence && !self.peers.is_connected(leader) {
+        while silence() < timing.leader_contact_timeout && !self.peers.is_connected(leader) {
             // A leader that has died is left to the usual election.
             if silence() < timing.silence_min() {
                 if since.elapsed() >= timing.peers.dial {

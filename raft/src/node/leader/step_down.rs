@@ -108,7 +108,7 @@ impl StepDown {
             } else {
                 0
             };
-            let limit = 2 * self.timing.silence * (1 << doublings);
+            let limit = 2 * self.timing.leader_contact_timeout * (1 << doublings);
             // Commands that never reach this leader leave no entry pending.
             let is_unreached = since.elapsed() >= limit
                 && self.others_are_quorum(&now, |state| state == Some(MemberState::WritesStalled));
@@ -123,8 +123,8 @@ impl StepDown {
                      hint: check the bandwidth and the MTU of this node's link, and the disks of the other nodes"
                 );
                 self.leadership.abstention.send_replace(Some(Abstention {
-                    until: Instant::now() + 3 * self.timing.silence,
-                    last_resort_until: Instant::now() + 40 * self.timing.silence,
+                    until: Instant::now() + 3 * self.timing.leader_contact_timeout,
+                    last_resort_until: Instant::now() + 40 * self.timing.leader_contact_timeout,
                 }));
                 break;
             }
@@ -160,7 +160,9 @@ impl StepDown {
         let membership = now.membership_config.membership();
         let others: BTreeSet<NodeId> = membership
             .voter_ids()
-            .filter(|node| *node != now.id && silence(now, *node) < self.timing.silence)
+            .filter(|node| {
+                *node != now.id && silence(now, *node) < self.timing.leader_contact_timeout
+            })
             .filter(|node| accept(self.leadership.health.reported(*node)))
             .collect();
         is_quorum(membership.get_joint_config(), &others)

@@ -50,7 +50,13 @@ pub(super) fn spawn_consensus_tasks(
         timing,
     };
     background.spawn(elections.run(node.resources.log.watch_vote_writes()));
-    let leader_tasks = LeaderTasks::new(replica(), directory(), raft(), bootstrap, timing.dead);
+    let leader_tasks = LeaderTasks::new(
+        replica(),
+        directory(),
+        raft(),
+        bootstrap,
+        timing.node_failure_timeout,
+    );
     background.spawn(leader_tasks.run(leadership().leader.subscribe()));
     background.spawn(heartbeats::run(raft(), timing.heartbeat));
     let step_down = StepDown {

@@ -289,7 +289,7 @@ impl Leader<'_> {
         let timing = self.terms.timing;
         let leading = self.since.elapsed();
         // This node may have been the one that was cut off, so the other first gets time to reconnect.
-        if leading < 2 * timing.silence {
+        if leading < 2 * timing.leader_contact_timeout {
             return leading;
         }
         // All members ping each other at the keep-alive interval.
@@ -336,7 +336,7 @@ impl Leader<'_> {
             nodes: membership.nodes().map(|(node, _)| *node).collect(),
             live: with_me(progress.live()),
             ready: with_me(progress.kept_up_for(timing.promotion, now)),
-            lost: progress.silent_for(timing.lost),
+            lost: progress.silent_for(timing.replacement_delay),
             dead,
             busy,
         }
