@@ -109,7 +109,7 @@ impl World {
     fn new(seed: u64, clients: Clients) -> (Self, AcquireParams) {
         let mut random = Random(seed);
         let work_ms = random.between(50.0, 2_000.0);
-        let asked = AcquireParams {
+        let requested = AcquireParams {
             since_ms: 0,
             lease_ms: (work_ms * random.between(3.0, 300.0)) as u32,
             window_ms: (work_ms * random.between(2.0, 30.0)).min(300_000.0) as u32,
@@ -128,7 +128,7 @@ impl World {
             load: 0.2 + 0.6 * random.part(),
             random,
         };
-        (world, asked)
+        (world, requested)
     }
 
     fn jobs(&mut self, count: usize) -> Vec<Job> {
@@ -162,11 +162,11 @@ impl World {
 }
 
 /// Runs jobs, and returns the statistics that a node then has for the lock.
-fn watched(jobs: &[Job], asked: AcquireParams) -> (Replay, LockStatistics, LockSummary) {
+fn watched(jobs: &[Job], requested: AcquireParams) -> (Replay, LockStatistics, LockSummary) {
     let mut statistics = LockStatistics::new(0);
     let mut now_ms = 0;
     let mut resource = None;
-    let replay = run(jobs, asked, &mut |event| {
+    let replay = run(jobs, requested, &mut |event| {
         // The last client may have failed: nobody waits for its lease to end.
         if event.at_ms <= jobs[jobs.len() - 1].at_ms {
             now_ms = event.at_ms;
@@ -179,8 +179,8 @@ fn watched(jobs: &[Job], asked: AcquireParams) -> (Replay, LockStatistics, LockS
     (replay, statistics, summary)
 }
 
-fn take(advice: &[Advice], asked: AcquireParams) -> AcquireParams {
-    let mut then = asked;
+fn take(advice: &[Advice], requested: AcquireParams) -> AcquireParams {
+    let mut then = requested;
     for advice in advice {
         match *advice {
             Advice::LongerLease(ms) | Advice::ShorterLease(ms) => then.lease_ms = ms as u32,
@@ -194,8 +194,8 @@ fn take(advice: &[Advice], asked: AcquireParams) -> AcquireParams {
 }
 
 /// The advice on retries alone changes no wait, and costs what the recorded waits had predicted.
-fn check_retries(seed: u64, jobs: &[Job], asked: AcquireParams, before: &Replay) {
-    let then = take(&[], asked);
+fn check_retries(seed: u64, jobs: &[Job], requested: AcquireParams, before: &Replay) {
+    let then = take(&[], requested);
     let after = run(jobs, then, &mut |_| ());
     assert!(
         after.waits_ms == before.waits_ms && after.attempts <= before.attempts,
@@ -269,20 +269,20 @@ struct Outcome {
 
 impl Outcome {
     fn of(seed: u64, clients: Clients) -> Self {
-        let (mut world, asked) = World::new(seed, clients);
+        let (mut world, requested) = World::new(seed, clients);
         let jobs = world.jobs(JOBS);
         let once = |job| Job { repeats: 0, ..job };
         let few: Vec<_> = world.jobs(190).into_iter().map(once).collect();
-        assert_eq!(advise(&watched(&few, asked).2), [], "seed {seed}");
-        let (before, statistics, lock) = watched(&jobs, asked);
-        check_retries(seed, &jobs, asked, &before);
+        assert_eq!(advise(&watched(&few, requested).2), [], "seed {seed}");
+        let (before, statistics, lock) = watched(&jobs, requested);
+        check_retries(seed, &jobs, requested, &before);
         let advice = advise(&lock);
-        let then = take(&advice, asked);
+        let then = take(&advice, requested);
         let recorded = replay::jobs(&statistics.arrivals(&lock.resource));
         let others = world.jobs(20_000);
-        let late = |asked: AcquireParams| {
+        let late = |requested: AcquireParams| {
             let works = others.iter().filter(|job| job.work_ms < NEVER_MS);
-            let late = works.filter(|job| job.work_ms > asked.lease_ms.into());
+            let late = works.filter(|job| job.work_ms > requested.lease_ms.into());
             late.count() as u64
         };
         Self {
@@ -290,9 +290,9 @@ impl Outcome {
             before,
             after: run(&jobs, then, &mut |_| ()),
             forecast: run(&recorded, then, &mut |_| ()),
-            is_as_short: (then.window_ms == asked.window_ms || clients == Clients::Persistent)
-                && then.lease_ms <= asked.lease_ms,
-            late: [asked, then].map(late),
+            is_as_short: (then.window_ms == requested.window_ms || clients == Clients::Persistent)
+                && then.lease_ms <= requested.lease_ms,
+            late: [requested, then].map(late),
         }
     }
 }

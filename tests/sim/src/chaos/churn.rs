@@ -23,7 +23,7 @@ struct Change {
     id: HostId,
     /// The id of the node when the change began.
     node: u64,
-    asked_us: u64,
+    requested_us: u64,
     /// A demoted node has lost its vote.
     is_demoted: bool,
     /// True once joint consensus has been observed.
@@ -67,7 +67,7 @@ impl Churn {
             kind,
             id,
             node,
-            asked_us: 0,
+            requested_us: 0,
             is_demoted: false,
             was_joint: false,
         });
@@ -86,10 +86,10 @@ impl Churn {
     pub(super) fn tick(&mut self, world: &World, is_healthy: bool) -> Option<Kind> {
         let change = self.0.as_mut()?;
         let now_us = world.now_us();
-        if now_us < change.asked_us + RETRY_INTERVAL_US {
+        if now_us < change.requested_us + RETRY_INTERVAL_US {
             return None;
         }
-        change.asked_us = now_us;
+        change.requested_us = now_us;
         let leader = leader(world)?;
         let status = leader.status();
         let member = status.members.iter().find(|m| m.id == change.node);
@@ -109,8 +109,8 @@ impl Churn {
         if is_done {
             return self.0.take().map(|change| change.kind);
         }
-        let is_asked = member.is_none_or(|member| member.wanted == Some(role));
-        if change.kind != Kind::NewDisk && !is_asked {
+        let is_requested = member.is_none_or(|member| member.wanted == Some(role));
+        if change.kind != Kind::NewDisk && !is_requested {
             // A fault could delay a removal by name until the machine has joined again.
             let action = if role == Role::Leaving && is_healthy {
                 let name = name(change.id);

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use self::malformed::Malformed;
 use self::transport::Member;
 use super::exchange::Exchange;
-use super::question::Question;
+use super::request::ClientRequest;
 use crate::net::HostId;
 use crate::rng::Rng;
 
@@ -66,7 +66,7 @@ impl Batches {
     }
 
     /// Counts the features of an operation that succeeded in a batch with other operations.
-    fn count_success(&self, question: &Question, reply: &Reply) {
+    fn count_success(&self, request: &ClientRequest, reply: &Reply) {
         self.count(match reply {
             Reply::Granted { .. } => "acquire",
             Reply::Extended { .. } => "extend",
@@ -74,12 +74,12 @@ impl Batches {
             Reply::SessionOpen(_) => "keep-alive",
             _ => return,
         });
-        match question.idempotency.as_deref().map(numbered) {
+        match request.idempotency.as_deref().map(numbered) {
             Some(Some(_)) => self.count("numbered operation"),
             Some(None) => self.count("Idempotency-Key"),
             None => {}
         }
-        if !question.options.keys.is_empty() {
+        if !request.options.keys.is_empty() {
             self.count("operation on several keys");
         }
     }
@@ -87,41 +87,41 @@ impl Batches {
 
 impl Exchange<'_> {
     /// Sends an operation in a batch or as a single request, at random.
-    pub(super) async fn ask_either_way(
+    pub(super) async fn invoke_either_way(
         &mut self,
         node: HostId,
-        question: &mut Question,
+        request: &mut ClientRequest,
         within: Duration,
     ) -> Option<Reply> {
         let Batches { rng, per_mille, .. } = &*self.clients.batches;
         if rng.chance(*per_mille) {
-            self.ask_in_batch(node, question, within).await
+            self.invoke_in_batch(node, request, within).await
         } else {
-            Some(self.ask(node, question, within).await)
+            Some(self.invoke(node, request, within).await)
         }
     }
 
     /// Sends operations of the first API key as a batch of their own, and repeats none.
-    pub(super) async fn ask_as_batch(
+    pub(super) async fn invoke_as_batch(
         &mut self,
         node: HostId,
-        questions: &mut [Question],
+        requests: &mut [ClientRequest],
         within: Duration,
     ) -> Vec<Reply> {
         let clients = self.clients;
-        let member = |question: &Question| {
-            let operation = question.batch_operation(&clients.numbering);
+        let member = |request: &ClientRequest| {
+            let operation = request.batch_operation(&clients.numbering);
             let operation = operation.expect("a batch can hold this operation");
-            Member::new(operation, question.prefers_async, within)
+            Member::new(operation, request.prefers_async, within)
         };
-        let (members, results): (_, Vec<_>) = questions.iter().map(member).unzip();
+        let (members, results): (_, Vec<_>) = requests.iter().map(member).unzip();
         let api_key = clients.issued.api_key_of(false, clients.now());
         self.send_batch(node, &api_key.secret, members).await;
         let mut replies = Vec::new();
-        for (question, result) in questions.iter_mut().zip(results) {
+        for (request, result) in requests.iter_mut().zip(results) {
             let result = result.await.expect("every member is answered");
-            let answer = result.read(question);
-            replies.push(self.record(result.sent, question, api_key.clone(), answer));
+            let answer = result.read(request);
+            replies.push(self.record(result.sent, request, api_key.clone(), answer));
         }
         replies
     }
@@ -129,18 +129,18 @@ impl Exchange<'_> {
     /// Sends an operation in the open batch of its API key, or in a new batch to `node`. An
     /// operation that cannot be batched is sent alone. Repeats a queued acquire as a single request,
     /// or returns `None` to abandon it.
-    pub(super) async fn ask_in_batch(
+    pub(super) async fn invoke_in_batch(
         &mut self,
         node: HostId,
-        question: &mut Question,
+        request: &mut ClientRequest,
         within: Duration,
     ) -> Option<Reply> {
         let (clients, batches) = (self.clients, &*self.clients.batches);
-        let Some(operation) = question.batch_operation(&clients.numbering) else {
-            return Some(self.ask(node, question, within).await);
+        let Some(operation) = request.batch_operation(&clients.numbering) else {
+            return Some(self.invoke(node, request, within).await);
         };
-        let api_key = clients.issued.api_key_of(question.tenant, clients.now());
-        let (member, result) = Member::new(operation, question.prefers_async, within);
+        let api_key = clients.issued.api_key_of(request.tenant, clients.now());
+        let (member, result) = Member::new(operation, request.prefers_async, within);
         if batches.join(&api_key.secret, member) {
             sleep(Duration::from_millis(batches.rng.between(1, GATHER_MS_MAX))).await;
             let members = batches.state().open.remove(&api_key.secret);
@@ -148,13 +148,13 @@ impl Exchange<'_> {
             self.send_batch(node, &api_key.secret, members).await;
         }
         let result = result.await.expect("the opener answers every member");
-        let (sent, answer) = (result.sent, result.read(question));
+        let (sent, answer) = (result.sent, result.read(request));
         if result.members > 1 {
-            batches.count_success(question, &answer.reply);
+            batches.count_success(request, &answer.reply);
         }
         let is_queued = answer.no_reply == Some(NoReply::Queued);
-        let reply = self.record(sent, question, api_key, answer);
-        if !is_queued || !matches!(question.op, Op::Acquire { .. }) {
+        let reply = self.record(sent, request, api_key, answer);
+        if !is_queued || !matches!(request.op, Op::Acquire { .. }) {
             return Some(reply);
         }
         match batches.rng.between(0, 99) {
@@ -172,7 +172,7 @@ impl Exchange<'_> {
         } else {
             clients.any_node(&batches.rng)
         };
-        let reply = self.ask(node, question, within).await;
+        let reply = self.invoke(node, request, within).await;
         if matches!(reply, Reply::Granted { .. }) {
             batches.count("queued, repeated and granted");
         }

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::Clients;
 use super::operator::ApiKey;
-use super::question::Question;
+use super::request::ClientRequest;
 use crate::net::{CLIENTS, HostId};
 use crate::node::HTTP_PORT;
 use crate::trace;
@@ -117,9 +117,9 @@ impl Answer {
         }
     }
 
-    pub(super) fn read(question: &mut Question, parts: Parts, body: &Value) -> Self {
+    pub(super) fn read(request: &mut ClientRequest, parts: Parts, body: &Value) -> Self {
         let (reply, malformed) =
-            question.read(parts.status, parts.retry_after_s, parts.is_accepted, body);
+            request.read(parts.status, parts.retry_after_s, parts.is_accepted, body);
         Self {
             no_reply: (reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown),
             holder: matches!(reply, Reply::Held(_)).then(|| HolderView::of(body)),
@@ -178,34 +178,34 @@ impl<'a> Exchange<'a> {
     }
 
     /// Sends a request to one node. The client disconnects if there is no reply within this time.
-    pub(super) async fn ask(
+    pub(super) async fn invoke(
         &mut self,
         node: HostId,
-        question: &mut Question,
+        request: &mut ClientRequest,
         within: Duration,
     ) -> Reply {
         let clients = self.clients;
-        let api_key = clients.issued.api_key_of(question.tenant, clients.now());
-        let mut request = question.request(&api_key.secret, &self.clients.numbering);
+        let api_key = clients.issued.api_key_of(request.tenant, clients.now());
+        let mut http_request = request.to_http(&api_key.secret, &self.clients.numbering);
         // One client in four waits like a plain HTTP client.
-        let is_acquire = matches!(question.op, Op::Acquire { .. });
+        let is_acquire = matches!(request.op, Op::Acquire { .. });
         if is_acquire && clients.has_heartbeats && !self.number.is_multiple_of(4) {
-            let headers = request.headers_mut();
+            let headers = http_request.headers_mut();
             headers.insert("prefer", HeaderValue::from_static("respond-async"));
             headers.insert(header::TE, HeaderValue::from_static("trailers"));
         }
-        let (response, sent) = self.exchange(node, request, within).await;
+        let (response, sent) = self.exchange(node, http_request, within).await;
         let answer = response.map_or_else(Answer::none, |(parts, body)| {
-            Answer::read(question, parts, &body)
+            Answer::read(request, parts, &body)
         });
-        self.record(sent, question, api_key, answer)
+        self.record(sent, request, api_key, answer)
     }
 
     /// Adds an operation that has just been answered to the history, and returns its reply.
     pub(super) fn record(
         &self,
         sent: Sent,
-        question: &Question,
+        request: &ClientRequest,
         api_key: ApiKey,
         answer: Answer,
     ) -> Reply {
@@ -213,10 +213,10 @@ impl<'a> Exchange<'a> {
             client: self.number,
             // A node that joins has no id yet when the request is sent.
             node: self.clients.nodes.of(sent.node),
-            key: question.lock_name(&question.key),
-            uuid: question.uuid.clone(),
-            idempotency: question.idempotency.clone(),
-            op: question.op.clone(),
+            key: request.lock_name(&request.key),
+            uuid: request.uuid.clone(),
+            idempotency: request.idempotency.clone(),
+            op: request.op.clone(),
             invoked: sent.invoked,
             returned: self.clients.now(),
             reply: answer.reply.clone(),
@@ -225,14 +225,14 @@ impl<'a> Exchange<'a> {
                 no_reply: answer.no_reply,
                 connected: sent.connected,
                 is_batched: sent.is_batched,
-                server_uuid: question.server_uuid,
+                server_uuid: request.server_uuid,
                 malformed: answer.malformed,
-                options: question.recorded_options(),
+                options: request.recorded_options(),
                 api_key: Some(api_key.id),
                 has_token: api_key.rule.is_some(),
                 prefix: api_key.prefix,
-                settles: question.settles.clone(),
-                fence_from: question.fence_from,
+                settles: request.settles.clone(),
+                fence_from: request.fence_from,
                 holder: answer.holder,
                 freeze: answer.freeze,
                 acceptance: sent.acceptance,
@@ -263,7 +263,7 @@ impl<'a> Exchange<'a> {
         {
             self.clients.numbering.know(client);
         }
-        if question.server_uuid && matches!(record.reply, Reply::Granted { .. }) {
+        if request.server_uuid && matches!(record.reply, Reply::Granted { .. }) {
             self.name_earlier(&record);
         }
         if api_key.rule.is_some() {

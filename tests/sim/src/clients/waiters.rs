@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::Clients;
 use super::exchange::Exchange;
-use super::question::Question;
+use super::request::ClientRequest;
 use super::workload::{LONG_TIMEOUT, acquire};
 
 /// The number under which these requests are recorded. The other clients count from 1.
@@ -22,16 +22,16 @@ pub(super) async fn wait_everywhere(clients: &Clients) {
     let mut waits = JoinSet::new();
     for (key, lease_ms, retry_delay_ms) in LOCKS {
         let uuid = format!("{key}-held");
-        let mut held = Question::new(key.to_owned(), uuid, acquire(lease_ms, 0, 0));
+        let mut held = ClientRequest::new(key.to_owned(), uuid, acquire(lease_ms, 0, 0));
         let mut holder = Exchange::new(clients, NUMBER);
         for node in clients.net.nodes() {
-            let reply = holder.ask(node, &mut held, Duration::from_secs(1)).await;
+            let reply = holder.invoke(node, &mut held, Duration::from_secs(1)).await;
             if let Reply::Granted { .. } = reply {
                 break;
             }
         }
         for node in clients.net.nodes() {
-            let mut waits_there = Question {
+            let mut waits_there = ClientRequest {
                 uuid: format!("{key}-{node}"),
                 op: acquire(300, 10, retry_delay_ms),
                 ..held.clone()
@@ -39,7 +39,7 @@ pub(super) async fn wait_everywhere(clients: &Clients) {
             let clients = clients.clone();
             waits.spawn(async move {
                 let mut exchange = Exchange::new(&clients, NUMBER);
-                exchange.ask(node, &mut waits_there, LONG_TIMEOUT).await;
+                exchange.invoke(node, &mut waits_there, LONG_TIMEOUT).await;
             });
         }
     }

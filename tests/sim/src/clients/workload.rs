@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::Clients;
 use super::exchange::Exchange;
 use super::operator::Operator;
-use super::question::Question;
+use super::request::ClientRequest;
 use crate::net::HostId;
 use crate::rng::Rng;
 
@@ -44,11 +44,11 @@ struct Client<'a> {
     node: HostId,
     made: u64,
     /// A lock that it holds for the whole run, and extends from time to time.
-    kept: Option<Question>,
+    kept: Option<ClientRequest>,
     /// An acquire from long ago, to be sent once more, as a slow network would.
-    old: Option<Question>,
+    old: Option<ClientRequest>,
     /// An acquire whose lock was released: its uuid may be used again.
-    released: Option<Question>,
+    released: Option<ClientRequest>,
     /// The id under which it numbers its operations; `None` until the next one.
     numbered_as: Option<String>,
     /// True if it uses an API key that the operator issued and may revoke.
@@ -88,9 +88,9 @@ pub(super) async fn read(clients: &Clients, number: u64, rng: Rng) {
             let key = format!("shared-{}", rng.between(1, SHARED_KEYS));
             (key, Op::Read)
         };
-        let mut question = Question::new(key, format!("reader-{number}"), op);
+        let mut request = ClientRequest::new(key, format!("reader-{number}"), op);
         let within = Duration::from_secs(2);
-        let reply = exchange.ask(node, &mut question, within).await;
+        let reply = exchange.invoke(node, &mut request, within).await;
         if reply == Reply::Unknown || rng.chance(50) {
             node = clients.any_node(&rng);
         }
@@ -136,11 +136,11 @@ impl<'a> Client<'a> {
     }
 
     /// Repeats a request on one node after the other, until it is answered.
-    async fn ask(&mut self, question: &mut Question, within: Duration) -> Reply {
+    async fn invoke(&mut self, request: &mut ClientRequest, within: Duration) -> Reply {
         let mut reply = Reply::Unknown;
         for _ in 0..TRIES_MAX {
-            let asking = self.exchange.ask_either_way(self.node, question, within);
-            let Some(received) = asking.await else {
+            let invocation = self.exchange.invoke_either_way(self.node, request, within);
+            let Some(received) = invocation.await else {
                 reply = Reply::Unknown;
                 break;
             };
@@ -156,13 +156,13 @@ impl<'a> Client<'a> {
             self.node = self.clients.any_node(&self.rng);
             sleep(Duration::from_millis(self.rng.between(1, 300))).await;
         }
-        self.finish(question, &reply);
+        self.finish(request, &reply);
         reply
     }
 
     /// Updates the numbering after the last request of an operation.
-    fn finish(&mut self, question: &Question, reply: &Reply) {
-        if let Some((client, sequence)) = question.idempotency.as_deref().and_then(numbered) {
+    fn finish(&mut self, request: &ClientRequest, reply: &Reply) {
+        if let Some((client, sequence)) = request.idempotency.as_deref().and_then(numbered) {
             // The other operations are retried late, or never settled.
             if self.rng.chance(800) {
                 self.clients.numbering.settle(client, sequence);
@@ -173,7 +173,7 @@ impl<'a> Client<'a> {
         }
     }
 
-    fn question(&mut self, op: Op) -> Question {
+    fn request(&mut self, op: Op) -> ClientRequest {
         self.made += 1;
         let key = if self.rng.chance(650) {
             format!("shared-{}", self.rng.between(1, SHARED_KEYS))
@@ -181,11 +181,11 @@ impl<'a> Client<'a> {
             self.own("own")
         };
         let uuid = format!("{}-{}", self.number, self.made);
-        Question {
+        ClientRequest {
             idempotency: self.idempotency(),
             tenant: self.tenant,
             soft_fail: self.rng.chance(150),
-            ..Question::new(key, uuid, op)
+            ..ClientRequest::new(key, uuid, op)
         }
     }
 
@@ -217,34 +217,34 @@ impl<'a> Client<'a> {
     }
 
     /// Makes a numbered operation the last of its client. The next one has a new id.
-    fn close(&mut self, question: &Question) {
-        if let Some((client, sequence)) = question.idempotency.as_deref().and_then(numbered) {
+    fn close(&mut self, request: &ClientRequest) {
+        if let Some((client, sequence)) = request.idempotency.as_deref().and_then(numbered) {
             self.clients.numbering.close(client, sequence);
             self.numbered_as = None;
         }
     }
 
-    async fn release(&mut self, acquire: &Question) {
+    async fn release(&mut self, acquire: &ClientRequest) {
         let mut release = self.same(acquire, Op::Release);
-        self.ask(&mut release, SHORT_TIMEOUT).await;
+        self.invoke(&mut release, SHORT_TIMEOUT).await;
     }
 
     /// Another operation of the same uuid.
-    fn same(&mut self, question: &Question, op: Op) -> Question {
-        let mut options = question.options.clone();
+    fn same(&mut self, request: &ClientRequest, op: Op) -> ClientRequest {
+        let mut options = request.options.clone();
         let has_outcome = op == Op::Release && self.made.is_multiple_of(3);
         options.is_success = has_outcome.then_some(!self.made.is_multiple_of(9));
-        Question {
+        ClientRequest {
             options,
             idempotency: self.idempotency(),
             server_uuid: false,
             prefers_async: op == Op::Release && self.made.is_multiple_of(2),
             op,
-            ..question.clone()
+            ..request.clone()
         }
     }
 
-    fn acquire(&mut self) -> Question {
+    fn acquire(&mut self) -> ClientRequest {
         let waits = self.rng.chance(700);
         let op = Op::Acquire {
             lease_ms: self.rng.pick(&[300, 800, 2_000, 5_000, 800, 2_000, 12_000]),
@@ -257,12 +257,12 @@ impl<'a> Client<'a> {
             retry_jitter_ms: self.rng.pick(&[0, 0, 0, 130]),
             fifo: self.rng.chance(600),
         };
-        let mut question = self.question(op);
+        let mut request = self.request(op);
         if self.rng.chance(150) {
-            question.server_uuid = true;
-            question.uuid.clear();
+            request.server_uuid = true;
+            request.uuid.clear();
         }
-        question
+        request
     }
 
     /// Returns `false` if the client has no API key yet, or has used the round for an old request.
@@ -276,7 +276,7 @@ impl<'a> Client<'a> {
         if let Some(mut old) = self.old.take_if(|_| self.rng.chance(300)) {
             // No client uses this grant: its lease runs out.
             let within = Duration::from_secs(5);
-            self.exchange.ask(self.node, &mut old, within).await;
+            self.exchange.invoke(self.node, &mut old, within).await;
             return false;
         }
         true
@@ -292,13 +292,13 @@ impl<'a> Client<'a> {
             210..215 => self.crowd_one_uuid().await,
             215..222 => self.read_elsewhere_meanwhile().await,
             222..290 => {
-                let mut read = self.question(Op::Read);
-                self.ask(&mut read, Duration::from_secs(7)).await;
+                let mut read = self.request(Op::Read);
+                self.invoke(&mut read, Duration::from_secs(7)).await;
             }
             290..310 => {
-                let mut list = self.question(Op::List);
+                let mut list = self.request(Op::List);
                 "shared-".clone_into(&mut list.key);
-                self.ask(&mut list, Duration::from_secs(7)).await;
+                self.invoke(&mut list, Duration::from_secs(7)).await;
             }
             310..390 => self.burst().await,
             _ => self.acquire_and_hold().await,
@@ -317,12 +317,12 @@ impl<'a> Client<'a> {
         } else {
             LONG_TIMEOUT
         };
-        match self.ask(&mut acquire, reply_timeout).await {
+        match self.invoke(&mut acquire, reply_timeout).await {
             Reply::Granted { token, .. } => self.hold(&acquire, token).await,
             // The client may hold the lock. Only some clients release it to be safe.
             Reply::Unknown if !acquire.uuid.is_empty() && self.rng.chance(500) => {
                 let mut release = self.same(&acquire, Op::Release);
-                self.ask(&mut release, Duration::from_secs(5)).await;
+                self.invoke(&mut release, Duration::from_secs(5)).await;
             }
             _ => {}
         }
@@ -331,10 +331,10 @@ impl<'a> Client<'a> {
     /// Acquires a lock for longer than the run, or extends it.
     async fn keep(&mut self) {
         let Some(kept) = self.kept.clone() else {
-            let mut question = self.question(acquire(120_000, 0, 0));
-            question.key = self.own("kept");
-            if let Reply::Granted { .. } = self.ask(&mut question, SHORT_TIMEOUT).await {
-                self.kept = Some(question);
+            let mut request = self.request(acquire(120_000, 0, 0));
+            request.key = self.own("kept");
+            if let Reply::Granted { .. } = self.invoke(&mut request, SHORT_TIMEOUT).await {
+                self.kept = Some(request);
             }
             return;
         };
@@ -345,31 +345,31 @@ impl<'a> Client<'a> {
             self.rng.between(1, 10_000)
         };
         let mut extend = self.same(&kept, Op::Extend { extend_by_ms });
-        self.ask(&mut extend, SHORT_TIMEOUT).await;
+        self.invoke(&mut extend, SHORT_TIMEOUT).await;
     }
 
-    async fn hold(&mut self, acquire: &Question, token: u64) {
+    async fn hold(&mut self, acquire: &ClientRequest, token: u64) {
         for _ in 0..self.rng.between(0, 3) {
             match self.rng.between(0, 9) {
                 0..=2 => self.write(acquire, token),
                 3..=4 => {
                     let mut read = self.same(acquire, Op::Read);
-                    self.ask(&mut read, Duration::from_secs(7)).await;
+                    self.invoke(&mut read, Duration::from_secs(7)).await;
                 }
                 5..=6 => {
                     let extend_by_ms = self.rng.pick(&[200, 1_000, 3_000]);
                     let mut extend = self.same(acquire, Op::Extend { extend_by_ms });
-                    self.ask(&mut extend, SHORT_TIMEOUT).await;
+                    self.invoke(&mut extend, SHORT_TIMEOUT).await;
                     if self.rng.chance(250) {
                         // A retry although the first reply had arrived.
-                        self.ask(&mut extend, SHORT_TIMEOUT).await;
+                        self.invoke(&mut extend, SHORT_TIMEOUT).await;
                     }
                 }
                 // With a uuid made by the server, the log could not distinguish it from the first
                 // one.
                 7 if !acquire.server_uuid => {
                     let mut again = self.same(acquire, acquire.op.clone());
-                    self.ask(&mut again, SHORT_TIMEOUT).await;
+                    self.invoke(&mut again, SHORT_TIMEOUT).await;
                 }
                 8 => self.think().await,
                 _ => sleep(Duration::from_millis(self.rng.between(0, 1_500))).await,
@@ -384,17 +384,17 @@ impl<'a> Client<'a> {
             // A release by another uuid must not end the lease.
             let mut other = self.same(acquire, Op::Release);
             other.uuid = format!("other-{}-{}", self.number, self.made);
-            self.ask(&mut other, SHORT_TIMEOUT).await;
+            self.invoke(&mut other, SHORT_TIMEOUT).await;
             let mut read = self.same(acquire, Op::Read);
-            self.ask(&mut read, Duration::from_secs(7)).await;
+            self.invoke(&mut read, Duration::from_secs(7)).await;
         }
         let mut release = self.same(acquire, Op::Release);
         if self.rng.chance(50) {
             self.close(&release);
         }
-        self.ask(&mut release, SHORT_TIMEOUT).await;
+        self.invoke(&mut release, SHORT_TIMEOUT).await;
         if self.rng.chance(100) {
-            self.ask(&mut release, SHORT_TIMEOUT).await;
+            self.invoke(&mut release, SHORT_TIMEOUT).await;
         }
         if self.rng.chance(200) && acquire.idempotency.is_some() {
             self.old = Some(acquire.clone());
@@ -404,7 +404,7 @@ impl<'a> Client<'a> {
     }
 
     /// Writes to the store of each lock of a grant.
-    fn write(&self, acquire: &Question, token: u64) {
+    fn write(&self, acquire: &ClientRequest, token: u64) {
         let fence_from = match acquire.options.mode {
             LockMode::Exclusive => None,
             LockMode::Shared => acquire.fence_from,

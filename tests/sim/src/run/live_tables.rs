@@ -79,13 +79,13 @@ impl LiveTables {
     /// If a node does not answer.
     pub fn at_rest(&mut self, world: &mut World) -> Result<(), String> {
         const ANSWERS_US_MAX: u64 = 5_000_000;
-        let asked: Vec<(HostId, Charged)> = world
+        let queried: Vec<(HostId, Charged)> = world
             .places
             .iter()
             .map(|(id, place)| {
                 let charged = Charged::default();
                 if let Some(node) = place.process.seen().node.clone() {
-                    place.host.spawn(ask(node, Arc::clone(&charged)));
+                    place.host.spawn(query(node, Arc::clone(&charged)));
                 }
                 (*id, charged)
             })
@@ -100,14 +100,14 @@ impl LiveTables {
             let node = running(world, *id);
             from.insert(*id, node.map_or(0, |node| node.applied_index()));
         }
-        while asked.iter().any(|(_, charged)| answer(charged).is_none()) {
+        while queried.iter().any(|(_, charged)| answer(charged).is_none()) {
             if world.now_us() > began_us + ANSWERS_US_MAX {
                 return Err("live tables: a node does not return its licences".to_owned());
             }
             world.tick();
             self.tick(world);
         }
-        for (id, charged) in asked {
+        for (id, charged) in queried {
             let shown = running(world, id).and_then(|node| view(id, &node));
             let Some(mut view) = shown else {
                 return Err(format!("live tables: node {id} does not return its table"));
@@ -122,7 +122,7 @@ impl LiveTables {
     }
 }
 
-async fn ask(node: Node, charged: Charged) {
+async fn query(node: Node, charged: Charged) {
     if node.wait_for(Consistency::Linearizable).await.is_ok() {
         let wall_ms = node.wall_ms();
         let licences = node.read_local(|table| table.licences(None, PAGE, wall_ms));

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::clients::exchange::{Answer, Exchange, Parts, Sent, json_request};
-use crate::clients::question::Question;
+use crate::clients::request::ClientRequest;
 use crate::net::{CLIENTS, HostId};
 use crate::node::HTTP_PORT;
 
@@ -65,10 +65,10 @@ pub(super) struct MemberResult {
 }
 
 impl MemberResult {
-    pub(super) fn read(&self, question: &mut Question) -> Answer {
+    pub(super) fn read(&self, request: &mut ClientRequest) -> Answer {
         let mut answer = match &self.part {
             Part::Element(element) if element["status"] == 202 => {
-                let is_valid = matches!(question.op, Op::Acquire { .. })
+                let is_valid = matches!(request.op, Op::Acquire { .. })
                     && element["body"] == json!({"queued": true});
                 Answer {
                     log_index: element["logIndex"].as_u64(),
@@ -84,11 +84,11 @@ impl MemberResult {
                     is_accepted: false,
                     log_index: element["logIndex"].as_u64(),
                 };
-                Answer::read(question, parts, &element["body"])
+                Answer::read(request, parts, &element["body"])
             }
             // The problem has none of the fields that describe an operation.
             Part::Failed(parts, body) => {
-                match Reply::of(&question.op, parts.status, parts.retry_after_s, body) {
+                match Reply::of(&request.op, parts.status, parts.retry_after_s, body) {
                     Reply::Unknown => Answer::none(NoReply::OutcomeUnknown),
                     reply => Answer {
                         reply,

@@ -5,7 +5,7 @@ use tokio::task::JoinSet;
 use super::{BOOTSTRAPPED_MS, sleep_ms};
 use crate::clients::Clients;
 use crate::clients::exchange::Exchange;
-use crate::clients::question::Question;
+use crate::clients::request::ClientRequest;
 use crate::clients::workload::{LONG_TIMEOUT, acquire};
 
 /// The number under which these requests are recorded.
@@ -30,8 +30,8 @@ pub async fn hand_off(clients: Clients) {
             (FIRST, acquire(lease_ms, 0, 0)),
             ("next-at-", acquire(50, 1, 900)),
         ] {
-            let mut question = Question::new(key.clone(), format!("{uuid}{key}"), op);
-            exchange.ask(node, &mut question, LONG_TIMEOUT).await;
+            let mut request = ClientRequest::new(key.clone(), format!("{uuid}{key}"), op);
+            exchange.invoke(node, &mut request, LONG_TIMEOUT).await;
         }
         sleep_ms(rng.between(1, 100)).await;
     }
@@ -41,13 +41,13 @@ pub async fn hand_off(clients: Clients) {
 /// off meanwhile must resume its wait when it returns.
 pub async fn wait_long(clients: Clients) {
     let held = acquire(LONG_MS, 0, 0);
-    let mut held = Question::new("free-last".to_owned(), "free-last-held".to_owned(), held);
+    let mut held = ClientRequest::new("free-last".to_owned(), "free-last-held".to_owned(), held);
     let nodes = clients.net.nodes();
     let mut holder = Exchange::new(&clients, NUMBER);
-    holder.ask(nodes[0], &mut held, LONG_TIMEOUT).await;
+    holder.invoke(nodes[0], &mut held, LONG_TIMEOUT).await;
     let mut waits = JoinSet::new();
     for node in nodes {
-        let mut wait = Question {
+        let mut wait = ClientRequest {
             uuid: format!("free-last-{node}"),
             // Without it, a wait that ended within a snapshot cannot be resumed.
             idempotency: Some(format!("free-last-{node}")),
@@ -57,7 +57,7 @@ pub async fn wait_long(clients: Clients) {
         let clients = clients.clone();
         waits.spawn(async move {
             let mut exchange = Exchange::new(&clients, NUMBER);
-            exchange.ask(node, &mut wait, LONG_TIMEOUT).await;
+            exchange.invoke(node, &mut wait, LONG_TIMEOUT).await;
         });
     }
     waits.join_all().await;

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::sleep_ms;
 use crate::clients::Clients;
 use crate::clients::exchange::Exchange;
-use crate::clients::question::Question;
+use crate::clients::request::ClientRequest;
 use crate::clients::workload::{LONG_TIMEOUT, acquire};
 
 /// The number under which these requests are recorded.
@@ -24,12 +24,13 @@ pub async fn work(clients: Clients, grants: Weak<AtomicU64>) {
         for node in clients.net.nodes() {
             let name = format!("probe-{round}-{node}");
             let key = format!("{name:x<KEY_BYTES_MAX$}");
-            let mut question = Question::new(key, format!("{name:x<100}"), acquire(12_000, 0, 0));
+            let mut request =
+                ClientRequest::new(key, format!("{name:x<100}"), acquire(12_000, 0, 0));
             let clients = clients.clone();
             let grants = grants.clone();
             requests.spawn(async move {
                 let reply = Exchange::new(&clients, NUMBER)
-                    .ask(node, &mut question, LONG_TIMEOUT)
+                    .invoke(node, &mut request, LONG_TIMEOUT)
                     .await;
                 if let (Reply::Granted { .. }, Some(grants)) = (reply, grants.upgrade()) {
                     grants.fetch_add(1, Ordering::Relaxed);

@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::{BOOTSTRAPPED_MS, Caller, sleep_ms};
 use crate::clients::Clients;
 use crate::clients::exchange::Exchange;
-use crate::clients::question::Question;
+use crate::clients::request::ClientRequest;
 use crate::clients::workload::acquire;
 use crate::node::ADMIN_TOKEN;
 use crate::rng::Rng;
@@ -83,47 +83,47 @@ impl Survivor<'_> {
         self.clients.now().0 / 1_000_000
     }
 
-    async fn ask(&mut self, question: &mut Question) -> Reply {
+    async fn invoke(&mut self, request: &mut ClientRequest) -> Reply {
         let node = self.clients.any_node(&self.rng);
-        self.exchange.ask(node, question, REQUEST_TIMEOUT).await
+        self.exchange.invoke(node, request, REQUEST_TIMEOUT).await
     }
 
     async fn cycle(&mut self) {
         let Plan { number, lock, .. } = self.plan;
         let (key, uuid) = (format!("key-{lock}"), format!("survivor-{number}"));
-        let mut question = Question::new(key, uuid, acquire(self.plan.lease_ms, 1, 500));
+        let mut request = ClientRequest::new(key, uuid, acquire(self.plan.lease_ms, 1, 500));
         if self.plan.is_pool {
-            question.options.any_of = vec![format!("key-{}", lock - 1), question.key.clone()];
+            request.options.any_of = vec![format!("key-{}", lock - 1), request.key.clone()];
         }
         if self.plan.has_session {
             let ttl_ms = self.plan.lease_ms;
             let mut open = for_session("", SessionOp::Open { ttl_ms });
-            let Reply::SessionOpen(_) = self.ask(&mut open).await else {
+            let Reply::SessionOpen(_) = self.invoke(&mut open).await else {
                 return;
             };
-            (question.op, question.options.session) = (acquire(0, 1, 500), Some(open.uuid));
+            (request.op, request.options.session) = (acquire(0, 1, 500), Some(open.uuid));
         }
         let sent_ms = self.now_ms();
-        match self.ask(&mut question).await {
+        match self.invoke(&mut request).await {
             Reply::Granted {
                 token,
                 expires_in_ms,
                 ..
-            } => self.hold(&question, token, sent_ms + expires_in_ms).await,
+            } => self.hold(&request, token, sent_ms + expires_in_ms).await,
             Reply::Unknown => {}
             _ => return,
         }
-        question.op = Op::Release;
+        request.op = Op::Release;
         let is_done = |reply: &Reply| {
             is_answered(reply) && !matches!(reply, Reply::Refused { status: 421, .. })
         };
-        while !is_done(&self.ask(&mut question).await) {
+        while !is_done(&self.invoke(&mut request).await) {
             self.pause().await;
         }
     }
 
     /// Uses and renews a grant until the work is done or the deadline has passed.
-    async fn hold(&mut self, acquire: &Question, token: u64, mut deadline_ms: u64) {
+    async fn hold(&mut self, acquire: &ClientRequest, token: u64, mut deadline_ms: u64) {
         let work_ms = self.plan.work_ms_max.map(|most| self.rng.between(0, most));
         let done_ms = work_ms.map_or(u64::MAX, |ms| self.now_ms() + ms);
         while self.now_ms() < deadline_ms.min(done_ms) && !self.clients.is_over() {
@@ -138,12 +138,12 @@ impl Survivor<'_> {
             if extend_by_ms >= RENEW_AFTER_MS {
                 let mut renewal = match &acquire.options.session {
                     Some(id) => for_session(id, SessionOp::KeepAlive),
-                    None => Question {
+                    None => ClientRequest {
                         op: Op::Extend { extend_by_ms },
                         ..acquire.clone()
                     },
                 };
-                match self.ask(&mut renewal).await {
+                match self.invoke(&mut renewal).await {
                     Reply::SessionOpen(open) => deadline_ms = sent_ms + open.expires_in_ms,
                     // After a restore, the uuid may hold an earlier grant that is in the backup.
                     Reply::Extended {
@@ -158,6 +158,6 @@ impl Survivor<'_> {
     }
 }
 
-fn for_session(id: &str, op: SessionOp) -> Question {
-    Question::new(String::new(), id.to_owned(), Op::Session(op))
+fn for_session(id: &str, op: SessionOp) -> ClientRequest {
+    ClientRequest::new(String::new(), id.to_owned(), Op::Session(op))
 }

@@ -7,7 +7,7 @@ use evermind_checker::history::{Op, Reply};
 use evermind_lock::claim::LockMode;
 
 use super::{Client, LONG_TIMEOUT, SHORT_TIMEOUT, acquire};
-use crate::clients::question::Question;
+use crate::clients::request::ClientRequest;
 
 // Keys that start with `shared-1` are within the prefix of a restricted API key.
 const LEFT: &str = "shared-1-left";
@@ -46,9 +46,9 @@ impl Client<'_> {
                 self.operator.intervene(self.tenant, key).await;
             }
             38..46 => {
-                let mut read = self.question(Op::Read);
+                let mut read = self.request(Op::Read);
                 self.rng.pick(&KEYS).clone_into(&mut read.key);
-                self.ask(&mut read, Duration::from_secs(7)).await;
+                self.invoke(&mut read, Duration::from_secs(7)).await;
             }
             100..108 => self.crowd_pools().await,
             108..112 => self.hold_long().await,
@@ -95,7 +95,7 @@ impl Client<'_> {
 
     pub(super) async fn acquire_with_options(&mut self, session: Option<&str>) {
         let lease_ms = session.map_or_else(|| self.rng.between(100, 1_500), |_| 0);
-        let mut acquire = self.question(Op::Acquire {
+        let mut acquire = self.request(Op::Acquire {
             lease_ms,
             retry_attempts: self.rng.pick(&[0, 3, 6, 10]),
             retry_delay_ms: 150,
@@ -109,7 +109,7 @@ impl Client<'_> {
         } else {
             LONG_TIMEOUT
         };
-        if let Reply::Granted { token, .. } = self.ask(&mut acquire, reply_timeout).await {
+        if let Reply::Granted { token, .. } = self.invoke(&mut acquire, reply_timeout).await {
             self.hold_with_options(&acquire, token).await;
             self.end_hold(acquire).await;
         }
@@ -117,25 +117,25 @@ impl Client<'_> {
 
     /// Another operation of the same uuid, which may name any of its keys. Only a release may name
     /// another member of a pool.
-    pub(super) fn on_any_key(&mut self, acquire: &Question, op: Op) -> Question {
-        let mut question = self.same(acquire, op);
+    pub(super) fn on_any_key(&mut self, acquire: &ClientRequest, op: Op) -> ClientRequest {
+        let mut request = self.same(acquire, op);
         let mut keys: Vec<&String> = acquire.options.keys.iter().collect();
-        if question.op == Op::Release {
+        if request.op == Op::Release {
             keys.extend(&acquire.options.any_of);
         }
         if !keys.is_empty() {
-            question.key.clone_from(self.rng.pick(&keys));
+            request.key.clone_from(self.rng.pick(&keys));
         }
-        question
+        request
     }
 
-    pub(super) async fn read_own(&mut self, acquire: &Question) {
+    pub(super) async fn read_own(&mut self, acquire: &ClientRequest) {
         let mut read = self.on_any_key(acquire, Op::Read);
         read.options = Options::default();
-        self.ask(&mut read, Duration::from_secs(7)).await;
+        self.invoke(&mut read, Duration::from_secs(7)).await;
     }
 
-    async fn hold_with_options(&mut self, acquire: &Question, token: u64) {
+    async fn hold_with_options(&mut self, acquire: &ClientRequest, token: u64) {
         let session = acquire.options.session.as_deref();
         let is_single =
             acquire.options.keys.is_empty() && acquire.options.mode == LockMode::Exclusive;
@@ -146,7 +146,7 @@ impl Client<'_> {
                 (3..9, _) => {
                     let extend_by_ms = self.rng.pick(&[200, 500, 1_000]);
                     let mut extend = self.on_any_key(acquire, Op::Extend { extend_by_ms });
-                    self.ask(&mut extend, SHORT_TIMEOUT).await;
+                    self.invoke(&mut extend, SHORT_TIMEOUT).await;
                 }
                 (9, _) | (10..12, Some(_)) => {
                     let (operator, key) = (&mut self.operator, &acquire.key);
@@ -156,7 +156,7 @@ impl Client<'_> {
                 (16, _) => {
                     let lease_ms = self.rng.between(1, 1_500);
                     let mut set = self.on_any_key(acquire, Op::SetLease { lease_ms });
-                    self.ask(&mut set, SHORT_TIMEOUT).await;
+                    self.invoke(&mut set, SHORT_TIMEOUT).await;
                 }
                 _ => self.pause(400).await,
             }
@@ -165,21 +165,21 @@ impl Client<'_> {
     }
 
     /// Requests one key of a grant in the same mode, under another uuid and without waiting.
-    async fn compete(&mut self, held: &Question) {
+    async fn compete(&mut self, held: &ClientRequest) {
         let mut rival = self.on_any_key(held, acquire(500, 0, 0));
         rival.uuid = format!("{}-{}-rival", self.number, self.made);
         rival.options = Options {
             mode: held.options.mode,
             ..Options::default()
         };
-        if let Reply::Granted { token, .. } = self.ask(&mut rival, SHORT_TIMEOUT).await {
+        if let Reply::Granted { token, .. } = self.invoke(&mut rival, SHORT_TIMEOUT).await {
             self.write(&rival, token);
             self.pause(100).await;
             self.release(&rival).await;
         }
     }
 
-    async fn end_hold(&mut self, mut acquire: Question) {
+    async fn end_hold(&mut self, mut acquire: ClientRequest) {
         let options = &acquire.options;
         let is_left_alone = options.session.is_some() || options.lock_delay_ms > 0;
         if self.rng.chance(if is_left_alone { 500 } else { 100 }) {
@@ -194,7 +194,7 @@ impl Client<'_> {
                 LockMode::Shared => LockMode::Exclusive,
                 _ => LockMode::Shared,
             };
-            if let Reply::Granted { token, .. } = self.ask(&mut again, LONG_TIMEOUT).await {
+            if let Reply::Granted { token, .. } = self.invoke(&mut again, LONG_TIMEOUT).await {
                 self.pause(300).await;
                 self.write(&again, token);
                 acquire = again;
@@ -205,13 +205,13 @@ impl Client<'_> {
         if is_deferred {
             release.options.after_ms = self.rng.between(100, 1_000);
         }
-        self.ask(&mut release, SHORT_TIMEOUT).await;
+        self.invoke(&mut release, SHORT_TIMEOUT).await;
         if is_deferred {
             match self.rng.between(0, 3) {
                 0 => self.read_own(&acquire).await,
                 1 => {
                     let mut extend = self.on_any_key(&acquire, Op::Extend { extend_by_ms: 500 });
-                    self.ask(&mut extend, SHORT_TIMEOUT).await;
+                    self.invoke(&mut extend, SHORT_TIMEOUT).await;
                 }
                 _ => {}
             }

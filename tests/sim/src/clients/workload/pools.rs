@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 
 use super::{Client, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::clients::exchange::Exchange;
-use crate::clients::question::Question;
+use crate::clients::request::ClientRequest;
 
 const SETS: [&[&str]; 4] = [&["a", "b"], &["a", "c"], &["b", "c"], &["a", "b", "c"]];
 
@@ -33,8 +33,8 @@ impl Client<'_> {
         callers.join_all().await;
     }
 
-    fn acquire_members(&mut self) -> Question {
-        let mut acquire = self.question(Op::Acquire {
+    fn acquire_members(&mut self) -> ClientRequest {
+        let mut acquire = self.request(Op::Acquire {
             lease_ms: self.rng.between(150, 500),
             retry_attempts: self.rng.pick(&[0, 1, 6, 6, 6]),
             retry_delay_ms: 150,
@@ -61,7 +61,7 @@ impl Client<'_> {
         if self.rng.chance(150) {
             return self.cancel(acquire).await;
         }
-        let Reply::Granted { token, .. } = self.ask(&mut acquire, LONG_TIMEOUT).await else {
+        let Reply::Granted { token, .. } = self.invoke(&mut acquire, LONG_TIMEOUT).await else {
             return;
         };
         self.pause(200).await;
@@ -70,22 +70,22 @@ impl Client<'_> {
             if self.rng.chance(500) {
                 acquire.idempotency = self.idempotency();
             }
-            self.ask(&mut acquire, LONG_TIMEOUT).await;
+            self.invoke(&mut acquire, LONG_TIMEOUT).await;
         }
         if self.rng.chance(850) {
             let mut release = self.on_any_key(&acquire, Op::Release);
-            self.ask(&mut release, SHORT_TIMEOUT).await;
+            self.invoke(&mut release, SHORT_TIMEOUT).await;
         }
     }
 
     /// Releases any key of an acquire without knowing its outcome.
-    async fn cancel(&mut self, mut acquire: Question) {
+    async fn cancel(&mut self, mut acquire: ClientRequest) {
         let mut release = self.on_any_key(&acquire, Op::Release);
         let mut second = Exchange::new(self.clients, self.number);
-        let waiting = second.ask(self.node, &mut acquire, LONG_TIMEOUT);
+        let waiting = second.invoke(self.node, &mut acquire, LONG_TIMEOUT);
         let releasing = async {
             self.pause(100).await;
-            self.ask(&mut release, SHORT_TIMEOUT).await;
+            self.invoke(&mut release, SHORT_TIMEOUT).await;
         };
         tokio::join!(waiting, releasing);
     }

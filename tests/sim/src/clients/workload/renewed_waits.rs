@@ -30,7 +30,7 @@ impl Client<'_> {
             let mut waits = waits.clone();
             requests.spawn(async move {
                 let mut exchange = Exchange::new(&clients, number);
-                exchange.ask(node, &mut waits, LONG_TIMEOUT).await;
+                exchange.invoke(node, &mut waits, LONG_TIMEOUT).await;
             });
             sleep(Duration::from_millis(self.rng.between(20, 300))).await;
         }
@@ -39,7 +39,7 @@ impl Client<'_> {
             extend.idempotency = Some(self.next_operation());
             self.settle(&names);
             extend.settles = names;
-            self.ask(&mut extend, SHORT_TIMEOUT).await;
+            self.invoke(&mut extend, SHORT_TIMEOUT).await;
         }
         self.release(&held).await;
         while requests.join_next().await.is_some() {}

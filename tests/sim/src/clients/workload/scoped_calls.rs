@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::{Client, SHORT_TIMEOUT, acquire};
 use crate::clients::Clients;
 use crate::clients::exchange::{Exchange, OnAcceptance, get};
-use crate::clients::question::Question;
+use crate::clients::request::ClientRequest;
 use crate::net::HostId;
 use crate::node::API_KEY;
 use crate::rng::Rng;
@@ -61,7 +61,8 @@ impl Scoped<'_> {
         let mut first = None;
         for _ in 0..rng.pick(&[1, 1, 1, 1, 2, 3]) {
             let mut acquire = self.any_acquire(hold_ms).await;
-            let Reply::Granted { token, .. } = self.client.ask(&mut acquire, SHORT_TIMEOUT).await
+            let Reply::Granted { token, .. } =
+                self.client.invoke(&mut acquire, SHORT_TIMEOUT).await
             else {
                 break;
             };
@@ -75,7 +76,7 @@ impl Scoped<'_> {
             0 => {
                 let mut waits = self.rival(&held, acquire(300, 2, 100));
                 let mut exchange = Exchange::new(clients, self.client.number);
-                let waiting = exchange.ask(clients.any_node(&rng), &mut waits, SHORT_TIMEOUT);
+                let waiting = exchange.invoke(clients.any_node(&rng), &mut waits, SHORT_TIMEOUT);
                 tokio::join!(waiting, self.release_within(40, &held, releases));
             }
             1 => {
@@ -90,7 +91,7 @@ impl Scoped<'_> {
                 second.prefers_async = false;
                 second.idempotency.take_if(|_| rng.chance(700));
                 let mut exchange = Exchange::new(clients, self.client.number);
-                let racing = exchange.ask(clients.any_node(&rng), &mut second, SHORT_TIMEOUT);
+                let racing = exchange.invoke(clients.any_node(&rng), &mut second, SHORT_TIMEOUT);
                 tokio::join!(racing, self.release_within(12, &held, releases));
             }
             _ => self.release_within(0, &held, releases).await,
@@ -98,16 +99,16 @@ impl Scoped<'_> {
     }
 
     /// An acquire of any kind, for an unused lock.
-    async fn any_acquire(&mut self, hold_ms: u64) -> Question {
+    async fn any_acquire(&mut self, hold_ms: u64) -> ClientRequest {
         let client = &mut self.client;
         // The short and the long lease end the hold near the bounds for an acceptance.
         let lease_ms = client
             .rng
             .pick(&[1_000, 2_000, 2_000, 2_000, 2_000, 60_000]);
         let lease_ms = hold_ms + lease_ms + client.rng.between(0, 25);
-        let mut question = client.question(acquire(lease_ms, 0, 0));
-        question.key = format!("scoped-{}", question.uuid);
-        let Question { key, options, .. } = &mut question;
+        let mut request = client.request(acquire(lease_ms, 0, 0));
+        request.key = format!("scoped-{}", request.uuid);
+        let ClientRequest { key, options, .. } = &mut request;
         match client.rng.between(0, 9) {
             0 => options.mode = LockMode::Shared,
             1 => {
@@ -123,15 +124,15 @@ impl Scoped<'_> {
         }
         if client.rng.chance(100) {
             let mut open = client.for_session("", SessionOp::Open { ttl_ms: 2_000 });
-            if let Reply::SessionOpen(_) = client.ask(&mut open, SHORT_TIMEOUT).await {
-                question.op = acquire(0, 0, 0);
-                question.options.session = Some(open.uuid);
+            if let Reply::SessionOpen(_) = client.invoke(&mut open, SHORT_TIMEOUT).await {
+                request.op = acquire(0, 0, 0);
+                request.options.session = Some(open.uuid);
             }
         }
-        question
+        request
     }
 
-    fn release_of(&mut self, acquire: &Question) -> Question {
+    fn release_of(&mut self, acquire: &ClientRequest) -> ClientRequest {
         let mut release = self.client.on_any_key(acquire, Op::Release);
         release.prefers_async = true;
         match self.client.rng.between(0, 19) {
@@ -144,24 +145,29 @@ impl Scoped<'_> {
 
     /// A request of another uuid that conflicts with a grant. A multi-key grant is requested by its
     /// last key.
-    fn rival(&mut self, held: &Question, op: Op) -> Question {
+    fn rival(&mut self, held: &ClientRequest, op: Op) -> ClientRequest {
         let mode = match held.options.mode {
             LockMode::Permits { .. } if !op.is_read() => held.options.mode,
             _ => LockMode::Exclusive,
         };
-        Question {
+        ClientRequest {
             key: held.options.keys.last().unwrap_or(&held.key).clone(),
             options: Options {
                 mode,
                 ..Options::default()
             },
-            ..self.client.question(op)
+            ..self.client.request(op)
         }
     }
 
     /// Sends the releases after a random pause, and never repeats them. A try or a read may follow
     /// the acceptance at once.
-    async fn release_within(&mut self, pause_ms: u64, held: &Question, mut all: Vec<Question>) {
+    async fn release_within(
+        &mut self,
+        pause_ms: u64,
+        held: &ClientRequest,
+        mut all: Vec<ClientRequest>,
+    ) {
         self.client.pause(pause_ms).await;
         let next = match self.client.rng.between(0, 2) {
             0 => Some(self.rival(held, acquire(300, 0, 0))),
@@ -180,8 +186,12 @@ impl Scoped<'_> {
         });
         let releasing = async {
             let replies = match &mut all[..] {
-                [only] => vec![releases.ask(*leader, only, SHORT_TIMEOUT).await],
-                several => releases.ask_as_batch(*leader, several, SHORT_TIMEOUT).await,
+                [only] => vec![releases.invoke(*leader, only, SHORT_TIMEOUT).await],
+                several => {
+                    releases
+                        .invoke_as_batch(*leader, several, SHORT_TIMEOUT)
+                        .await
+                }
             };
             releases.on_acceptance = None;
             replies
@@ -190,7 +200,7 @@ impl Scoped<'_> {
             if let (Ok(()), Some(mut next)) = (accepted.await, next) {
                 let reply = client
                     .exchange
-                    .ask(client.node, &mut next, SHORT_TIMEOUT)
+                    .invoke(client.node, &mut next, SHORT_TIMEOUT)
                     .await;
                 client.finish(&next, &reply);
             }

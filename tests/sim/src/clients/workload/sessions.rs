@@ -7,7 +7,7 @@ use evermind_checker::history::{Op, Reply};
 use tokio::time::{Instant, sleep_until};
 
 use super::{Client, SHORT_TIMEOUT};
-use crate::clients::question::Question;
+use crate::clients::request::ClientRequest;
 
 impl Client<'_> {
     pub(super) async fn use_session(&mut self) {
@@ -15,7 +15,7 @@ impl Client<'_> {
         let mut open = self.for_session("", SessionOp::Open { ttl_ms });
         open.idempotency = self.idempotency();
         let mut again = open.clone();
-        let Reply::SessionOpen(opened) = self.ask(&mut open, SHORT_TIMEOUT).await else {
+        let Reply::SessionOpen(opened) = self.invoke(&mut open, SHORT_TIMEOUT).await else {
             return;
         };
         let id = open.uuid;
@@ -25,10 +25,11 @@ impl Client<'_> {
             self.keep_alive(&id).await;
         }
         match self.rng.between(0, 9) {
-            0..3 => self.ask_session(&id, SessionOp::Close).await,
+            0..3 => self.invoke_session(&id, SessionOp::Close).await,
             3..5 if !opened.name.is_empty() => {
                 let name = opened.name;
-                self.ask_session(&id, SessionOp::ForceClose { name }).await;
+                self.invoke_session(&id, SessionOp::ForceClose { name })
+                    .await;
             }
             5..8 => {
                 // The next keep-alive arrives around the moment at which the session expires.
@@ -44,27 +45,27 @@ impl Client<'_> {
         match self.rng.between(0, 5) {
             0 | 1 => self.keep_alive(&id).await,
             2 => self.acquire_with_options(Some(&id)).await,
-            3 => self.ask_session("", SessionOp::List).await,
-            4 if again.idempotency.is_some() => drop(self.ask(&mut again, SHORT_TIMEOUT).await),
+            3 => self.invoke_session("", SessionOp::List).await,
+            4 if again.idempotency.is_some() => drop(self.invoke(&mut again, SHORT_TIMEOUT).await),
             _ => {}
         }
     }
 
     pub(super) async fn keep_alive(&mut self, id: &str) {
-        self.ask_session(id, SessionOp::KeepAlive).await;
+        self.invoke_session(id, SessionOp::KeepAlive).await;
     }
 
-    async fn ask_session(&mut self, id: &str, op: SessionOp) {
-        let mut question = self.for_session(id, op);
-        self.ask(&mut question, SHORT_TIMEOUT).await;
+    async fn invoke_session(&mut self, id: &str, op: SessionOp) {
+        let mut request = self.for_session(id, op);
+        self.invoke(&mut request, SHORT_TIMEOUT).await;
     }
 
-    pub(super) fn for_session(&self, id: &str, op: SessionOp) -> Question {
+    pub(super) fn for_session(&self, id: &str, op: SessionOp) -> ClientRequest {
         let has_body = !matches!(op, SessionOp::ForceClose { .. });
-        Question {
+        ClientRequest {
             tenant: self.tenant,
             soft_fail: has_body && self.rng.chance(150),
-            ..Question::new(String::new(), id.to_owned(), Op::Session(op))
+            ..ClientRequest::new(String::new(), id.to_owned(), Op::Session(op))
         }
     }
 }

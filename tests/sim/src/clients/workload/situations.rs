@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Client, LONG_TIMEOUT, SHORT_TIMEOUT, acquire};
 use crate::clients::exchange::Exchange;
-use crate::clients::question::Question;
+use crate::clients::request::ClientRequest;
 use crate::net::HostId;
 
 /// Exceeds the limit on waiting requests per uuid.
@@ -16,16 +16,19 @@ const REQUESTS_OF_ONE_UUID: u64 = 18;
 
 impl Client<'_> {
     /// Holds a lock of its own, and returns a waiting acquire of another uuid for it.
-    pub(super) async fn hold_and_wait(&mut self, name: &str) -> Option<(Question, Question)> {
-        let mut held = self.question(acquire(5_000, 0, 0));
+    pub(super) async fn hold_and_wait(
+        &mut self,
+        name: &str,
+    ) -> Option<(ClientRequest, ClientRequest)> {
+        let mut held = self.request(acquire(5_000, 0, 0));
         held.key = self.own(name);
-        let waits = Question {
+        let waits = ClientRequest {
             uuid: format!("{}-waits", held.uuid),
             idempotency: self.idempotency(),
             op: acquire(2_000, 10, 400),
             ..held.clone()
         };
-        let reply = self.ask(&mut held, Duration::from_secs(2)).await;
+        let reply = self.invoke(&mut held, Duration::from_secs(2)).await;
         matches!(reply, Reply::Granted { .. }).then_some((held, waits))
     }
 
@@ -38,10 +41,10 @@ impl Client<'_> {
         let leaves = Duration::from_millis(releases_ms + self.rng.between(0, 12));
         let (node, mut second) = (self.node, Exchange::new(self.clients, self.number));
         let mut release = self.same(&held, Op::Release);
-        let waiting = second.ask(node, &mut waits, leaves);
+        let waiting = second.invoke(node, &mut waits, leaves);
         let releasing = async {
             sleep(Duration::from_millis(releases_ms)).await;
-            self.ask(&mut release, SHORT_TIMEOUT).await;
+            self.invoke(&mut release, SHORT_TIMEOUT).await;
         };
         tokio::join!(waiting, releasing);
     }
@@ -53,11 +56,11 @@ impl Client<'_> {
         let (node, mut second) = (self.node, Exchange::new(self.clients, self.number));
         let mut gives_up = self.same(&waits, Op::Release);
         let mut release = self.same(&held, Op::Release);
-        let waiting = second.ask(node, &mut waits, LONG_TIMEOUT);
+        let waiting = second.invoke(node, &mut waits, LONG_TIMEOUT);
         let releasing = async {
             sleep(Duration::from_millis(self.rng.between(10, 60))).await;
-            self.ask(&mut gives_up, SHORT_TIMEOUT).await;
-            self.ask(&mut release, SHORT_TIMEOUT).await;
+            self.invoke(&mut gives_up, SHORT_TIMEOUT).await;
+            self.invoke(&mut release, SHORT_TIMEOUT).await;
         };
         tokio::join!(waiting, releasing);
     }
@@ -74,7 +77,7 @@ impl Client<'_> {
             waits.idempotency = (number < 6).then(|| format!("{}-{number}", waits.uuid));
             requests.spawn(async move {
                 let mut exchange = Exchange::new(&clients, client);
-                exchange.ask(node, &mut waits, LONG_TIMEOUT).await;
+                exchange.invoke(node, &mut waits, LONG_TIMEOUT).await;
             });
         }
         while requests.join_next().await.is_some() {}
@@ -93,12 +96,12 @@ impl Client<'_> {
             .filter(|node| *node != self.node)
             .collect();
         let elsewhere = self.rng.pick(&others);
-        let mut first = self.question(acquire(5_000, 0, 0));
+        let mut first = self.request(acquire(5_000, 0, 0));
         first.key = self.own("watched");
         let mut reads = JoinSet::new();
         for _ in 0..5 {
             let (clients, client) = (self.clients.clone(), self.number);
-            let mut read = Question {
+            let mut read = ClientRequest {
                 idempotency: None,
                 ..self.same(&first, Op::Read)
             };
@@ -108,14 +111,14 @@ impl Client<'_> {
                 let mut exchange = Exchange::new(&clients, client);
                 for _ in 0..20 {
                     sleep(pause).await;
-                    exchange.ask(elsewhere, &mut read, SHORT_TIMEOUT).await;
+                    exchange.invoke(elsewhere, &mut read, SHORT_TIMEOUT).await;
                 }
             });
         }
         for _ in 0..12 {
             let mut acquire = self.same(&first, first.op.clone());
             acquire.uuid = format!("{}-{}", self.number, self.made);
-            self.ask(&mut acquire, SHORT_TIMEOUT).await;
+            self.invoke(&mut acquire, SHORT_TIMEOUT).await;
             self.release(&acquire).await;
         }
         while reads.join_next().await.is_some() {}
@@ -124,11 +127,11 @@ impl Client<'_> {
     pub(super) async fn misuse_idempotency_key(&mut self) {
         let mut first = self.acquire();
         first.idempotency = Some(format!("reused-{}-{}", self.number, self.made));
-        let reply = self.ask(&mut first, LONG_TIMEOUT).await;
+        let reply = self.invoke(&mut first, LONG_TIMEOUT).await;
         let mut second = self.acquire();
         second.idempotency.clone_from(&first.idempotency);
         second.op = acquire(1_234, 0, 0);
-        self.ask(&mut second, LONG_TIMEOUT).await;
+        self.invoke(&mut second, LONG_TIMEOUT).await;
         if let Reply::Granted { .. } = reply {
             self.release(&first).await;
         }
@@ -143,18 +146,18 @@ impl Client<'_> {
         for number in 0..self.rng.between(2, 5) {
             let left = LEASE.saturating_sub(began.elapsed()).as_millis();
             let lease_ms = u64::try_from(left).expect("short").max(1);
-            let mut question = self.question(acquire(lease_ms, 0, 0));
-            question.key = format!("{}-{number}", self.own("crowd"));
-            let reply = self.ask(&mut question, Duration::from_secs(2)).await;
+            let mut request = self.request(acquire(lease_ms, 0, 0));
+            request.key = format!("{}-{number}", self.own("crowd"));
+            let reply = self.invoke(&mut request, Duration::from_secs(2)).await;
             if let Reply::Granted { .. } = reply {
-                held.push(question);
+                held.push(request);
             }
         }
         let late = Duration::from_millis(self.rng.between(0, 30));
         sleep((LEASE + late).saturating_sub(began.elapsed())).await;
-        for question in held.iter().rev() {
-            let mut extend = self.same(question, Op::Extend { extend_by_ms: 300 });
-            self.ask(&mut extend, Duration::from_secs(2)).await;
+        for request in held.iter().rev() {
+            let mut extend = self.same(request, Op::Extend { extend_by_ms: 300 });
+            self.invoke(&mut extend, Duration::from_secs(2)).await;
         }
     }
 }

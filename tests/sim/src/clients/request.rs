@@ -15,7 +15,7 @@ use crate::node::ADMIN_TOKEN;
 
 #[derive(Debug, Clone)]
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
-pub(super) struct Question {
+pub(super) struct ClientRequest {
     /// The key, or the prefix of a list. A multi-key request names all its keys if this is the
     /// first of them, and otherwise only this one. The grant of a pool replaces it with the member.
     pub(super) key: String,
@@ -37,7 +37,7 @@ pub(super) struct Question {
     pub(super) prefers_async: bool,
 }
 
-impl Question {
+impl ClientRequest {
     /// A request with the first API key, without options and without deduplication.
     pub(super) fn new(key: String, uuid: String, op: Op) -> Self {
         Self {
@@ -89,7 +89,7 @@ impl Question {
         (digits.len() < self.uuid.len()).then_some(&self.uuid)
     }
 
-    pub(super) fn request(&self, api_key: &str, numbering: &Numbering) -> Request<Full<Bytes>> {
+    pub(super) fn to_http(&self, api_key: &str, numbering: &Numbering) -> Request<Full<Bytes>> {
         let (method, path, body) = self.parts();
         let is_admin = path.starts_with("/admin/");
         let secret = if is_admin { ADMIN_TOKEN } else { api_key };
