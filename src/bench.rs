@@ -308,7 +308,6 @@ async fn targets(args: &Args) -> Result<Vec<Target>, Failure> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

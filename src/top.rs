@@ -6,7 +6,6 @@ mod keys;
 mod list;
 mod picture;
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;
 
 use std::io::IsTerminal as _;

@@ -133,7 +133,6 @@ async fn next_connection<L: Listen>(listener: &mut L) -> (L::Opening, IpAddr) {
 }
 
 #[cfg(all(test, target_os = "linux"))]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use std::io::Write as _;
     use std::time::Instant;

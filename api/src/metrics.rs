@@ -9,5 +9,4 @@ pub(crate) mod page;
 mod process;
 pub(crate) mod table;
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

@@ -342,5 +342,4 @@ fn connections_max(connections: Option<usize>) -> Result<Option<usize>, Failure>
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

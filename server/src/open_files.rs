@@ -47,7 +47,6 @@ pub fn connections_max(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::shutdown;

@@ -15,7 +15,6 @@ mod loaded;
 mod peers;
 mod source;
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;
 
 pub use self::any_name::local_config;

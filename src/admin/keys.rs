@@ -322,7 +322,6 @@ fn failure(error: Error) -> Failure {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_api::Secret;
 

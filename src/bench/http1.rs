@@ -135,7 +135,6 @@ fn parse(response: &[u8]) -> io::Result<Option<Head>> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

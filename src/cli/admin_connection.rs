@@ -114,7 +114,6 @@ pub(crate) fn single_token(text: &str) -> Result<String, Failure> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -303,7 +303,6 @@ fn of_code(code: Code) -> (u8, &'static str) {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -152,7 +152,6 @@ fn spawn(command: &str, stdin: &PipeReader, stdout: &PipeWriter) -> io::Result<P
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -49,7 +49,6 @@ pub(super) fn read_until(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -106,7 +106,6 @@ fn open_if_live(path: &Path) -> Option<File> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 

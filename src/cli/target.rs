@@ -170,5 +170,4 @@ fn owns(context: &Context, urls: &[String]) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

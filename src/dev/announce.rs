@@ -180,7 +180,6 @@ fn curl(node: &Node, key: &str, directory: &Directory) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::dev::ports::Ports;

@@ -122,7 +122,6 @@ fn reserve(address: SocketAddr) -> io::Result<TcpSocket> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -60,7 +60,6 @@ pub(super) fn check<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

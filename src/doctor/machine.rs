@@ -247,7 +247,6 @@ fn of_expiry(certificate: &Certificate, now: SystemTime) -> Finding {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -156,7 +156,6 @@ fn link(member: &MemberInfo, cluster: &ClusterInfo, views: &[View]) -> Option<Fi
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_client::{Moment, NodeRole, Response};
 

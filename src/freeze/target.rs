@@ -57,7 +57,6 @@ pub(super) fn checked(target: FreezeTarget<'_>) -> Result<FreezeTarget<'_>, Fail
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_client::FreezeTarget::{All, Key, Prefix};
 

@@ -133,7 +133,6 @@ fn confirm() -> Result<(), Failure> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use serde_json::{from_value, json};
 

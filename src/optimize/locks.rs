@@ -139,7 +139,6 @@ pub(super) fn describe(lock: &KeyStatistics, since_ms: u64) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -106,7 +106,6 @@ pub(super) fn text(all: &[Advice], since_ms: u64) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

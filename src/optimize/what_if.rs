@@ -179,7 +179,6 @@ fn text(key: &str, acquires: usize, sides: [(AcquireParams, &Replay); 2]) -> Str
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

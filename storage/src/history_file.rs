@@ -161,7 +161,6 @@ fn read_frame(file: &dyn DiskFile, file_len: u64, offset: &mut u64) -> io::Resul
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::disk::MemoryFile;

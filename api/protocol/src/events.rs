@@ -199,7 +199,6 @@ pub struct EventsPage<S = String, M = Metadata> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -290,7 +290,6 @@ pub struct ReleaseRequest<S = String> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

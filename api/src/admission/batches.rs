@@ -119,7 +119,6 @@ impl BatchPermits {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_protocol::Code;
     use futures_util::FutureExt as _;

@@ -162,7 +162,6 @@ impl TimeBudget {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use std::cell::Cell;
 

@@ -25,7 +25,6 @@ pub(crate) fn format(wall_ms: u64) -> Option<String> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

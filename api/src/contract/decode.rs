@@ -143,7 +143,6 @@ fn deserialize<'a, T: Deserialize<'a>>(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

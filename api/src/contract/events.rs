@@ -279,7 +279,6 @@ fn parse_types(text: Option<&str>) -> Result<Vec<EventType>, String> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

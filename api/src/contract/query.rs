@@ -260,7 +260,6 @@ fn consistency<'de, D: Deserializer<'de>>(input: D) -> Result<Consistency, D::Er
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::contract::ids::cursor;

@@ -163,7 +163,6 @@ pub(crate) fn new_tenant() -> Result<String, getrandom::Error> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

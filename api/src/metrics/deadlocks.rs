@@ -80,7 +80,6 @@ fn read<T>(backend: &impl Backend, find: impl FnOnce(&LockTable) -> Option<T> + 
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -1,7 +1,5 @@
 //! Compares the document with the golden file and with the functions that read requests.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use std::collections::BTreeSet;
 use std::path::Path;
 

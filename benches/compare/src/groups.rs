@@ -65,7 +65,6 @@ pub(crate) fn rotated<T: Clone>(items: &[T], round: u32) -> Vec<T> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use anyhow::bail;

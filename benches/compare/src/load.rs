@@ -175,7 +175,6 @@ async fn one_cycle(client: &mut impl Client, turn: &Turn, board: &Board) -> Resu
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use std::collections::HashSet;

@@ -161,7 +161,6 @@ fn duration(text: &str) -> Result<Duration> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

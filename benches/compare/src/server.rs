@@ -196,7 +196,6 @@ fn open_log(path: &Path) -> Result<File> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

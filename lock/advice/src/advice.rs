@@ -165,7 +165,6 @@ fn round_up(ms: u64) -> u64 {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_lock::lock_event::AcquireParams;
     use evermind_lock::names::{Key, Resource, TenantId};

@@ -115,5 +115,4 @@ impl SharedHistory {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

@@ -246,7 +246,6 @@ impl LockStatistics {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;
 
 #[cfg(test)]

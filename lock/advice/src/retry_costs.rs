@@ -136,11 +136,7 @@ impl Periods {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "a test may panic and read the clock"
-)]
+#[allow(clippy::disallowed_methods, reason = "a test may read the clock")]
 mod tests {
     use super::*;
 

@@ -70,7 +70,6 @@ impl<'de> Deserialize<'de> for Holders {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::claim::{ClaimOptions, KeySelection, LockMode};

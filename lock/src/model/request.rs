@@ -143,7 +143,6 @@ impl ShardKey for ClientKey {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -1,7 +1,5 @@
 //! The cost of a view, counted and not timed.
 
-#![allow(clippy::unwrap_used)]
-
 use crate::collections::SHARDS;
 use crate::command::{Acquire, Action, Claim, Command, KeyHash, KeyId, OpId, Operation};
 use crate::names::{Holder, Key, Resource, TenantId};

@@ -47,7 +47,6 @@ impl KeyedSemaphore {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use futures_util::FutureExt as _;
 

@@ -57,7 +57,6 @@ impl RoundRobin {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use futures_util::FutureExt as _;
 

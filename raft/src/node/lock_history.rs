@@ -206,5 +206,4 @@ impl LockHistory {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

@@ -103,5 +103,4 @@ impl LockEventLog {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

@@ -185,7 +185,6 @@ pub(crate) fn without_reply(error: &TransportError, endpoint: &Endpoint) -> Fail
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::clock::Moment;

@@ -438,5 +438,4 @@ fn encode(text: &str) -> PercentEncode<'_> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

@@ -89,7 +89,6 @@ fn sort(route: &Route, region: &str, mut answers: Vec<(Probe, Arc<Node>)>) {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::endpoint::Endpoint;

@@ -160,7 +160,6 @@ fn to_call(acquire: &AcquireRequest) -> Call {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use serde_json::Value;
 

@@ -164,7 +164,6 @@ fn finish(name: &watch::Sender<Name>, result: io::Result<Vec<SocketAddr>>) {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
     use std::sync::mpsc;

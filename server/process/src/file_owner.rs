@@ -55,7 +55,6 @@ pub fn foreign_link(dir: &Path, uid: u32) -> Option<PathBuf> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

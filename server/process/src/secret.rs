@@ -73,7 +73,6 @@ pub fn read_or_variable(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

@@ -56,7 +56,6 @@ impl Write for &LogWriter {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use std::io::Read as _;
 

@@ -207,5 +207,4 @@ fn listed(addresses: &[PeerAddress]) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

@@ -65,7 +65,6 @@ fn without_values(message: &str) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use clap::Args as _;
 

@@ -58,7 +58,6 @@ fn variables(read: impl Fn(&str) -> Option<OsString>) -> Result<ArgMatches, Fail
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::settings::LogFormat;

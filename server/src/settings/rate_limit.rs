@@ -48,7 +48,6 @@ impl fmt::Display for RateLimit {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

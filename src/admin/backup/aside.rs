@@ -129,7 +129,6 @@ fn failed(dir: &Path, error: &io::Error) -> Failure {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_storage::data_dir::{DataDir, DataDirError};
     use evermind_storage::disk::RealDisk;

@@ -197,7 +197,6 @@ pub(super) fn failed(error: &RestoreError) -> Failure {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_storage::entry::LogIdRecord;
 

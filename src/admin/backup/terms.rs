@@ -185,7 +185,6 @@ fn floor(next_token: u64, made_ms: u64, now_ms: u64, random: u64) -> Result<u64,
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_storage::restore::TOKENS_PER_SECOND;
 

@@ -112,7 +112,6 @@ fn silent(views: &[View], advertised: &BTreeSet<String>) -> usize {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_client::{ClusterInfo, Endpoint, Error, MemberState, Moment, NodeRole, Response};
 

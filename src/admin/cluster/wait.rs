@@ -196,7 +196,6 @@ fn unsettled(member: &MemberInfo) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_client::{NodeRole, Response};
 

@@ -41,7 +41,6 @@ fn warning(id: &str, name: &str, licences: &[LicenceInfo]) -> Option<String> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use serde_json::json;
 

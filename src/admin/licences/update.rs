@@ -67,7 +67,6 @@ impl FromStr for Expiry {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

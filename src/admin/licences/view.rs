@@ -155,7 +155,6 @@ fn time(text: Option<&str>, absent: &str) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use serde_json::json;
 

@@ -1,8 +1,6 @@
 //! Generates the reference pages for commands, settings, errors and the HTTP API, and checks that
 //! the committed pages are current. The introduction of each page is written by hand.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 mod commands;
 mod errors;
 mod help_text;

@@ -136,7 +136,6 @@ fn ps(selection: &[&str], timeout: Duration) -> io::Result<Vec<ProcessStat>> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

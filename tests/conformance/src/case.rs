@@ -90,7 +90,6 @@ pub(crate) fn select(mut cases: Vec<Case>, filters: &[String]) -> Result<Vec<Cas
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use std::collections::BTreeSet;
 

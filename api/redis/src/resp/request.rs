@@ -138,5 +138,4 @@ pub(crate) fn is(word: &[u8], name: &str) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

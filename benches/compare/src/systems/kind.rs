@@ -139,7 +139,6 @@ impl Kind {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use clap::ValueEnum as _;

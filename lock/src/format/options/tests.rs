@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use bincode::config::standard;
 use bincode::serde::{decode_from_slice, encode_to_vec};
 

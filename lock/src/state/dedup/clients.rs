@@ -379,7 +379,6 @@ impl Clients {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::ids::ClientId;

@@ -217,7 +217,6 @@ impl IdempotencyRecords {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::request::{KeyDigest, OperationKind};

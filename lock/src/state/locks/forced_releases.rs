@@ -195,7 +195,6 @@ impl ForcedReleases {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::names::Key;

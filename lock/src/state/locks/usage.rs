@@ -162,7 +162,6 @@ impl Locks {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
     use crate::collections::HashKey;

@@ -1,7 +1,5 @@
 //! Generates the tables of these limits in `docs/reference/limits.md`.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use super::*;
 
 const PAGE: &str = concat!(

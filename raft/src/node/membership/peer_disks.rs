@@ -175,7 +175,6 @@ impl PeerDisks {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_storage::disk::RealDisk;
     use futures_util::FutureExt as _;

@@ -1,7 +1,6 @@
 //! The leader's part of a linearizable read (Raft thesis, section 6.4).
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;
 
 use std::time::Duration;

@@ -216,5 +216,4 @@ impl Drop for ReleaseWatch {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

@@ -115,7 +115,6 @@ async fn decide(writer: Arc<Writer>, batch: Vec<Request>) {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_lock::command::{SessionCommand, SessionStep};
     use futures_util::FutureExt as _;

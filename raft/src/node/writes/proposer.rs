@@ -278,7 +278,6 @@ fn forward_without_reply(peers: &PeerClient, leader: NodeId, command: Command) {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use std::io;
 

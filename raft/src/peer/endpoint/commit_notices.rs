@@ -101,7 +101,6 @@ impl<S: Stream<Item = Request> + Unpin> Coalescer<S> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_storage::entry::LogIdRecord;
     use evermind_storage::types::{Entry, Vote};

@@ -80,7 +80,6 @@ fn is_local(endpoint: &Endpoint) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

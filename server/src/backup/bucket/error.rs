@@ -150,7 +150,6 @@ pub(super) fn check_variables(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

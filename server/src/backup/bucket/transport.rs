@@ -131,7 +131,6 @@ fn broken(error: &(dyn Error + 'static)) -> RequestError {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;

@@ -263,5 +263,4 @@ fn check_dates(licence: &Licence, rule: Option<&Rule>, now: Date) -> Result<(), 
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

@@ -91,7 +91,6 @@ fn die_with(platform: Platform, parent: i32) -> Result<(), Failure> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

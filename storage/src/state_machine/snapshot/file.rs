@@ -243,7 +243,6 @@ impl Iterator for SnapshotRecords<'_> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use std::sync::mpsc;
     use std::thread;

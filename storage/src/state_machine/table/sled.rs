@@ -194,7 +194,6 @@ impl TableStore for SledTable {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
 

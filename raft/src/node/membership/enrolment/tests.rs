@@ -1,7 +1,5 @@
 //! The rules of a bootstrap that need no network.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{Claim, Idempotency, KeyId};
 use evermind_lock::names::{IdempotencyKey, Key, TenantId};

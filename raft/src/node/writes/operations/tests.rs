@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use evermind_lock::command::{Acquire, Claim};
 use evermind_lock::names::{Holder, Key, Resource, TenantId};
 use evermind_lock::outcome::{Decision, Granted, Outcome};

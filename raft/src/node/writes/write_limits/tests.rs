@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use std::iter::from_fn;
 use std::task::{Context, Poll, Waker};
 
