@@ -9,10 +9,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use http::{Request, Response};
-use tokio::sync::watch;
 
 use super::locks::{acquire, extend, release};
-use crate::backend::{Backend, Condition};
+use crate::backend::Backend;
 use crate::contract::problem::LockOperation;
 use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;
@@ -30,21 +29,6 @@ pub(crate) trait LockRoutes: Send + Sync {
         connection: ClientConnection,
         request: Request<Body>,
     ) -> Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
-
-    /// Fails every waiting acquire with 503, for shutdown.
-    fn end_waits(&self);
-
-    fn end_streams(&self);
-
-    fn is_stopping(&self) -> bool;
-
-    /// Returns `true` if this node keeps up with a leader, and so would learn of a grant.
-    fn is_current(&self) -> bool;
-
-    /// Returns `true` if clients should send their requests to this node.
-    fn is_preferred(&self) -> bool;
-
-    fn queued_batches(&self) -> &watch::Sender<()>;
 }
 
 impl<B: Backend> LockRoutes for AppState<B> {
@@ -69,29 +53,5 @@ impl<B: Backend> LockRoutes for AppState<B> {
                 unreachable!("only acquire, extend and release bypass the router")
             }
         }
-    }
-
-    fn is_stopping(&self) -> bool {
-        self.streams_end.is_reached()
-    }
-
-    fn is_current(&self) -> bool {
-        self.backend.is(Condition::Ready) && !self.is_stopping()
-    }
-
-    fn is_preferred(&self) -> bool {
-        self.backend.is(Condition::Preferred) && !self.is_stopping()
-    }
-
-    fn end_waits(&self) {
-        self.waits_end.reach();
-    }
-
-    fn end_streams(&self) {
-        self.streams_end.reach();
-    }
-
-    fn queued_batches(&self) -> &watch::Sender<()> {
-        &self.queued_batches
     }
 }

@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::access_log::AccessLog;
 use super::cors::{Cors, CrossOrigin};
+use super::lifecycle::Lifecycle;
 use super::own_cluster::OwnCluster;
 use super::respond_async;
 use crate::access::{Access, MetricsAccess};
@@ -48,6 +49,7 @@ const REGION: HeaderName = HeaderName::from_static("evermind-region");
 pub struct App {
     /// The handlers for acquire, extend and release, which bypass the router for speed.
     locks: Arc<dyn LockRoutes>,
+    lifecycle: Arc<dyn Lifecycle>,
     router: Router,
     limits: Arc<Limits>,
     slots: Arc<Slots>,
@@ -96,6 +98,7 @@ impl App {
             cluster: Arc::new(OwnCluster::new(Arc::clone(&state))),
             policy: Arc::clone(&state.policy),
             locks: Arc::clone(&state) as _,
+            lifecycle: Arc::clone(&state) as _,
             router,
             limits: Arc::new(limits),
             browsers,
@@ -144,16 +147,16 @@ impl App {
 
     /// Answers every acquire that waits for a lock with 503.
     pub(crate) fn end_waits(&self) {
-        self.locks.end_waits();
+        self.lifecycle.end_waits();
     }
 
     pub(crate) fn end_streams(&self) {
-        self.locks.end_streams();
+        self.lifecycle.end_streams();
     }
 
     /// Resolves when no acquire of an answered batch is kept in its queue any more.
     pub(crate) async fn queued_batches_ended(&self) {
-        self.locks.queued_batches().closed().await;
+        self.lifecycle.queued_batches().closed().await;
     }
 
     pub(crate) fn slots(&self) -> &Arc<Slots> {
@@ -212,7 +215,7 @@ impl App {
         let is_chunked = request.headers().contains_key(TRANSFER_ENCODING);
         let cross_origin = self.cors.as_ref().map(|cors| cors.check(&request));
         let cross_origin = cross_origin.unwrap_or_default();
-        let is_async = respond_async::is_requested(&request) && !self.locks.is_stopping();
+        let is_async = respond_async::is_requested(&request) && !self.lifecycle.is_stopping();
         let mut response = if is_async {
             let acceptance = Acceptance::new();
             request.extensions_mut().insert(acceptance.clone());
@@ -224,7 +227,8 @@ impl App {
                     .await
             };
             let handler = Box::pin(handler);
-            let response = respond_async::respond(handler, acceptance, &self.locks, has_trailers);
+            let response =
+                respond_async::respond(handler, acceptance, &self.lifecycle, has_trailers);
             cross_origin.apply(response.await)
         } else {
             self.handle(request, connection, id.clone(), cross_origin)
@@ -232,7 +236,7 @@ impl App {
         };
         let headers = response.headers_mut();
         // In this order, because counting the free slots takes a mutex.
-        if self.locks.is_preferred() && slot.is_some_and(|slot| slot.is_half_free()) {
+        if self.lifecycle.is_preferred() && slot.is_some_and(|slot| slot.is_half_free()) {
             headers.insert(PREFER_NODE, HeaderValue::from_static(THIS_NODE));
         }
         headers.insert(REQUEST_ID, id);

@@ -23,8 +23,8 @@ use self::deferred_body::{DeferredBody, TRAILERS};
 use self::heartbeat::Heartbeat;
 use crate::contract::encode::{BUFFERING, ok};
 use crate::request::acceptance::{Acceptance, Accepted};
-use crate::routes::bypass::LockRoutes;
 use crate::routes::delivery::WaitedGrant;
+use crate::server::lifecycle::Lifecycle;
 
 /// Returns `true` if the request has the preference. That includes HTTP/1.0, which nginx speaks by
 /// default: its body ends with the connection, but incomplete JSON shows that it was cut off.
@@ -43,7 +43,7 @@ pub(super) fn is_requested(request: &Request<Body>) -> bool {
 pub(super) async fn respond(
     mut handler: BoxFuture<'static, Response<Body>>,
     acceptance: Acceptance,
-    node: &Arc<dyn LockRoutes>,
+    node: &Arc<dyn Lifecycle>,
     has_trailers: bool,
 ) -> Response<Body> {
     // Only the handler completes the acceptance, so no other waker is needed.

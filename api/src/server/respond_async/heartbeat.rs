@@ -8,7 +8,7 @@ use std::time::Duration;
 use evermind_lock::mutant;
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::routes::bypass::LockRoutes;
+use crate::server::lifecycle::Lifecycle;
 
 /// The time between two heartbeats. Clients leave a node after 2.5 s of silence.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -19,14 +19,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The timer for the heartbeats of one waiting acquire.
 pub(super) struct Heartbeat {
-    node: Arc<dyn LockRoutes>,
+    node: Arc<dyn Lifecycle>,
     timer: Pin<Box<Sleep>>,
 }
 
 impl Heartbeat {
     /// The first heartbeat is due at once, because some proxies hold a head back until its body
     /// begins.
-    pub(super) fn new(node: Arc<dyn LockRoutes>) -> Self {
+    pub(super) fn new(node: Arc<dyn Lifecycle>) -> Self {
         let timer = Box::pin(sleep(Duration::ZERO));
         Self { node, timer }
     }
