@@ -7,8 +7,8 @@ use evermind_raft::peer::Secret;
 use futures_util::future::BoxFuture;
 
 use crate::contract::admin_tokens::AdminTokens;
+use crate::contract::origin::Origin;
 use crate::metrics::gauges::Gauges;
-use crate::server::cors::Origin;
 use crate::tokens::SavedKeys;
 
 /// The options of the HTTP API that are fixed at its start. [`crate::App::reload`] sets the others.

@@ -2,9 +2,9 @@
 //!
 //! [`App`] turns one request into one response. [`serve()`] runs it on a listener, and limits the
 //! connections, time and memory that a client can use. The modules are layered, lowest first:
-//! [`Limits`], `contract`, `admission`, `listen`, `console`, `backend`, `request`, `operations`,
-//! `routes`, `gateway`, `server`. A [`Gateway`] gives the Redis listener the same authentication
-//! and limits.
+//! [`Limits`], `contract`, `admission`, `listen`, `console`, `backend`, `tokens`, `metrics`,
+//! `access`, `request`, `operations`, `routes`, `gateway`, `server`. A [`Gateway`] gives the Redis
+//! listener the same authentication and limits.
 //!
 //! If a request has several errors, the first one in this order is reported: its head (400, 431),
 //! `Host` (400), path (404), method (405), API key (401), the body's content type and encoding
@@ -36,6 +36,7 @@ pub use admission::slots::{CLOSING_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX};
 pub use backend::{Backend, Clock, Condition, Events, NodeStatus, PendingAcquire};
 pub use contract::admin_tokens::{AdminTokens, InvalidTokens};
 pub use contract::dates::parse as parse_date;
+pub use contract::origin::{BadOrigin, Origin};
 pub use contract::problem::Problem;
 pub use contract::secrets::{BOOTSTRAP_TENANT, Secret, SecretKind, chosen_key_fault, hash};
 pub use contract::trust_rules::check_trust_rule;
@@ -46,7 +47,6 @@ pub use limits::Limits;
 pub use listen::{Listen, Socket, close_connections};
 pub use metrics::gauges::Gauges;
 pub use server::app::App;
-pub use server::cors::{BadOrigin, Origin};
 pub use server::serve::serve;
 pub use server::starting::serve_starting;
 pub use tokens::SavedKeys;

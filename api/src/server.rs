@@ -3,7 +3,7 @@
 pub(crate) mod access_log;
 pub(crate) mod app;
 pub(crate) mod connection_phase;
-pub(crate) mod cors;
+mod cors;
 mod lifecycle;
 pub(crate) mod observed_stream;
 pub(crate) mod own_cluster;

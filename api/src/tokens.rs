@@ -9,7 +9,6 @@
 pub(crate) mod discovery;
 mod issuer;
 pub(crate) mod jwt;
-pub(crate) mod key_set;
 mod rejection;
 mod saved_keys;
 mod verifier;

@@ -5,10 +5,10 @@ use evermind_lock::names::TrustText;
 use evermind_lock::trust_rule::{KeySource, Pattern, TrustRule};
 use evermind_protocol as protocol;
 
+use super::issuer_url::secure_url;
+use super::key_set::KeySet;
 use super::problem::Problem;
 use crate::outbound_tls::roots;
-use crate::tokens::discovery::secure_url;
-use crate::tokens::key_set::KeySet;
 
 /// Validates a trust rule as a node would, without contacting its issuer.
 ///

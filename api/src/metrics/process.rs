@@ -8,7 +8,7 @@ use super::table::{CPU, MEMORY, OPEN_FILES, OPEN_FILES_MAX};
 /// The unit of the times in `/proc`: `USER_HZ`, 100 a second on every architecture (proc(5)).
 const TICKS_PER_SECOND: f64 = 100.0;
 
-pub(super) fn write(page: &mut Page) {
+pub(crate) fn write(page: &mut Page) {
     if let Some(ticks) = stat().and_then(|stat| ticks(&stat)) {
         page.number(CPU, &[], ticks / TICKS_PER_SECOND);
     }

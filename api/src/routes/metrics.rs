@@ -1,5 +1,8 @@
 //! `GET /metrics`, for Prometheus.
 
+mod jobs;
+mod node;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -11,10 +14,10 @@ use http::header::{CONTENT_TYPE, HOST};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response};
 
+use self::node::page;
 use crate::access::MetricsAccess;
 use crate::backend::Backend;
 use crate::contract::problem::Problem;
-use crate::metrics::node::page;
 use crate::request::auth::bearer;
 use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;

@@ -1,13 +1,12 @@
 //! Fetches the keys of an issuer, by `OpenID` Connect Discovery 1.0.
 
 use std::error::Error;
-use std::net::IpAddr;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{ACCEPT, USER_AGENT};
-use http::{Request, StatusCode, Uri};
+use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
@@ -19,8 +18,12 @@ use serde::Deserialize;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::key_set::KeySet;
+use crate::contract::issuer_url::{is_loopback, secure_url};
+use crate::contract::key_set::KeySet;
 use crate::outbound_tls;
+
+/// The interval between fetches, and so the time for which a withdrawn key may still be accepted.
+pub(super) const FETCH_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The largest discovery document or key set.
 const DOCUMENT_BYTES_MAX: usize = 256 << 10;
@@ -61,19 +64,6 @@ pub(crate) async fn fetch(
     };
     let late = |_| format!("{issuer} did not respond within {} s", limit.as_secs());
     timeout(limit, fetching).await.map_err(late)?
-}
-
-/// Returns `url` if keys may be fetched from it: with TLS, or from this machine.
-pub(crate) fn secure_url(url: &str) -> Option<Uri> {
-    let url: Uri = url.parse().ok()?;
-    let scheme = url.scheme_str()?;
-    (scheme == "https" || scheme == "http" && is_loopback(&url)).then_some(url)
-}
-
-fn is_loopback(url: &Uri) -> bool {
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let is_own = |ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified();
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_own)
 }
 
 /// The trust store is read only once, because it has hundreds of files, and a forged token can

@@ -8,9 +8,9 @@ use evermind_lock::trust_rule::KeySource;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::discovery;
-use super::key_set::{FETCH_INTERVAL, KeySet};
+use super::discovery::{self, FETCH_INTERVAL};
 use super::saved_keys::{KeyFile, SavedKeys};
+use crate::contract::key_set::KeySet;
 
 /// The pause after a failed fetch. It is shorter than [`FETCH_INTERVAL`], because the keys may be
 /// missing or out of date.

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::issuer::Issuer;
 use super::jwt::refused;
-use super::key_set::KeySet;
+use crate::contract::key_set::KeySet;
 use crate::contract::problem::Problem;
 
 /// The reason why a token is not accepted.

@@ -19,7 +19,8 @@ use serde_json::json;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::key_set::{FETCH_INTERVAL, KeySet};
+use super::discovery::FETCH_INTERVAL;
+use crate::contract::key_set::KeySet;
 use crate::contract::secrets::hash;
 
 /// The greatest age of keys that are taken from a file. The issuer may have withdrawn them since.

@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 
 use super::issuer::Issuer;
 use super::jwt::{Jwt, Lifetime, refused};
-use super::key_set::{KeySet, Signature};
 use super::rejection::{Rejection, Tried};
 use super::saved_keys::SavedKeys;
 use crate::contract::ids::key_id;
+use crate::contract::key_set::{KeySet, Signature};
 
 /// The most verified tokens that are remembered. Beyond it, the rule with the most loses them.
 const REMEMBERED_MAX: usize = 32_768;

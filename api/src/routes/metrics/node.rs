@@ -3,18 +3,19 @@
 use evermind_raft::api::{ClusterStatus, Role};
 use evermind_raft::node::NodeMetrics;
 
-use super::page::Page;
-use super::table::{
+use super::jobs;
+use crate::backend::{Backend, Condition};
+use crate::metrics::page::Page;
+use crate::metrics::process;
+use crate::metrics::table::{
     ACCEPTED_RELEASES, APPLIED_INDEX, BUILD_INFO, DISK_STALLED, DISK_SYNC, FAILING_RULES,
     FAILURE_TOLERANCE, GRANTS, HAS_LEADER, HEARTBEAT_INTERVAL, IS_LEADER, LAST_CONTACT,
     LEADER_CHANGES, LEASES, LEASES_ENDED, LIMIT_USAGE, REPLICATION_LAG, REPLICATION_LAG_TIME,
     ROUND_TRIP, SCHEDULING_DELAY, TERM, VOTERS, WAITERS, WRITES_STALLED,
 };
-use super::{jobs, process};
-use crate::backend::{Backend, Condition};
 use crate::request::state::AppState;
 
-pub(crate) async fn page<B: Backend>(state: &AppState<B>) -> Page {
+pub(super) async fn page<B: Backend>(state: &AppState<B>) -> Page {
     let mut page = Page::default();
     state
         .deadlocks

@@ -1,16 +1,11 @@
 //! The public keys of an issuer: a JWK Set (RFC 7517).
 
-use std::time::Duration;
-
 use data_encoding::BASE64URL_NOPAD;
 use jsonwebtoken::jwk::{Jwk, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{DecodingKey, Header, Validation, decode};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-/// The interval between fetches, and so the time for which a withdrawn key may still be accepted.
-pub(super) const FETCH_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The most keys that are kept of one set.
 const KEYS_MAX: usize = 128;
@@ -25,7 +20,7 @@ const MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1_024;
 pub(crate) struct KeySet(Vec<Jwk>);
 
 /// The result of checking a token's signature.
-pub(super) enum Signature {
+pub(crate) enum Signature {
     Valid,
     /// The key that the token names did not sign it.
     Invalid,
@@ -59,12 +54,12 @@ impl KeySet {
         Ok(Self(keys))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Checks the signature of the token `text`, whose header is `header`.
-    pub(super) fn verify(&self, text: &[u8], header: &Header) -> Signature {
+    pub(crate) fn verify(&self, text: &[u8], header: &Header) -> Signature {
         let is_named = |jwk: &Jwk| header.kid.is_some() && jwk.common.key_id == header.kid;
         let mut validation = Validation::new(header.alg);
         // `Jwt` checks the claims, by the node's clock.

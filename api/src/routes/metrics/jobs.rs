@@ -5,12 +5,12 @@ use std::time::Duration;
 use evermind_advice::history::{Job, JobPrefix, JobReport};
 use tokio::time::timeout;
 
-use super::page::Page;
-use super::table::{
+use crate::backend::{Backend, Clock, Condition};
+use crate::metrics::page::Page;
+use crate::metrics::table::{
     JOB_FIRST_SEEN, JOB_HELD, JOB_LAST_FAILURE, JOB_LAST_SUCCESS, JOB_WAITERS, JOBS_EXPORTED,
     JOBS_OMITTED, Metric,
 };
-use crate::backend::{Backend, Clock, Condition};
 use crate::request::state::AppState;
 
 /// The time for which a scrape waits for the history. The other metrics must arrive in any case.
