@@ -29,10 +29,10 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use self::held::Holder;
+use crate::call::{Call, token_limit};
 use crate::clock::{Moment, as_ms};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
-use crate::hedged_call::{HedgedCall, token_limit};
 use crate::holder::new_uuid;
 use crate::node_pool::NodePool;
 use crate::prefix::Prefix;
@@ -40,7 +40,7 @@ use crate::queued_acquire::QueuedAcquire;
 use crate::release_options::ReleaseOptions;
 use crate::response::Response;
 use crate::telemetry::TelemetryEvent;
-use crate::transport::{Call, Reply};
+use crate::transport::{CallSpec, Reply};
 
 pub use backup::Backup;
 pub use events::{
@@ -184,7 +184,7 @@ impl Client {
             uuid: uuid.to_owned(),
             ..change
         };
-        self.operation(Call::batchable(BatchOp::Extend), &request)
+        self.operation(CallSpec::batchable(BatchOp::Extend), &request)
             .await
             .map_err(|error| error.about(&[key]))
     }
@@ -236,9 +236,11 @@ impl Client {
         released
     }
 
-    fn release_call(&self, key: &str, uuid: &str, options: &ReleaseOptions) -> Call {
+    fn release_call(&self, key: &str, uuid: &str, options: &ReleaseOptions) -> CallSpec {
         let request = options.request(self.prefix.key(key), uuid);
-        Call::batchable(BatchOp::Release).json(&request).operation()
+        CallSpec::batchable(BatchOp::Release)
+            .json(&request)
+            .operation()
     }
 
     /// Reads a held lock. The read is linearizable unless `stale` is set.
@@ -299,11 +301,11 @@ impl Client {
     }
 
     async fn read<T: DeserializeOwned>(&self, path: String) -> Result<Response<T>, Error> {
-        parse(self.send(Call::get(path)).await?)
+        parse(self.send(CallSpec::get(path)).await?)
     }
 
-    async fn execute(&self, call: Call) -> Result<(), Error> {
-        let reply = self.send(call).await?;
+    async fn execute(&self, spec: CallSpec) -> Result<(), Error> {
+        let reply = self.send(spec).await?;
         match reply.status {
             204 => Ok(()),
             _ => Err(refused(&reply)),
@@ -312,31 +314,31 @@ impl Client {
 
     async fn operation<T: DeserializeOwned>(
         &self,
-        call: Call,
+        spec: CallSpec,
         body: &impl Serialize,
     ) -> Result<Response<T>, Error> {
-        parse(self.send(call.json(body).operation()).await?)
+        parse(self.send(spec.json(body).operation()).await?)
     }
 
     /// Sends a call, with retries and failover, until a node answers it or the client is closed.
-    async fn send(&self, call: Call) -> Result<Reply, Error> {
-        self.send_until(call, None, Moment::now().plus(self.nodes.timeout))
+    async fn send(&self, spec: CallSpec) -> Result<Reply, Error> {
+        self.send_until(spec, None, Moment::now().plus(self.nodes.timeout))
             .await
     }
 
     async fn send_until(
         &self,
-        mut call: Call,
+        mut spec: CallSpec,
         queued: Option<QueuedAcquire>,
         limit: Moment,
     ) -> Result<Reply, Error> {
         if self.role != Role::Cleanup {
             self.nodes.check_timeout()?;
         }
-        call.traceparent = call.traceparent.or_else(|| self.nodes.hook.traceparent());
-        let is_acquire = call.is_acquire();
+        spec.traceparent = spec.traceparent.or_else(|| self.nodes.hook.traceparent());
+        let is_acquire = spec.is_acquire();
         // On the heap, to keep the future of every caller small. So are the readiness probes below.
-        let exchange = Box::pin(self.exchange(call, queued, limit));
+        let exchange = Box::pin(self.exchange(spec, queued, limit));
         let mut reply = tokio::select! {
             biased;
             () = self.until_closed(), if self.role != Role::Cleanup => return Err(Error::Closed),
@@ -351,21 +353,21 @@ impl Client {
 
     async fn exchange(
         &self,
-        call: Call,
+        spec: CallSpec,
         queued: Option<QueuedAcquire>,
         limit: Moment,
     ) -> Result<Reply, Error> {
         self.nodes.set_last_error(None);
         let token_limit = token_limit(queued.as_ref(), limit);
-        self.nodes.await_token(&call, None, token_limit).await?;
+        self.nodes.await_token(&spec, None, token_limit).await?;
         self.seek_region();
-        let is_creation = call.creates.is_some();
+        let is_creation = spec.creates.is_some();
         if is_creation && self.fails_fast {
             Box::pin(majority::until_ready(&self.nodes)).await?;
         }
-        if !call.is_hedged() && self.nodes.route.len() > 1 {
+        if !spec.is_hedged() && self.nodes.route.len() > 1 {
             // Creating a key or licence is never hedged, so first find a node that answers.
-            let check = HedgedCall::new(&self.nodes, Call::get("/livez"), None, limit);
+            let check = Call::new(&self.nodes, CallSpec::get("/livez"), None, limit);
             // A proxy may hide the health check, and still pass the call on.
             if let Err(error) = check.reply().await
                 && !error.is_foreign()
@@ -373,7 +375,7 @@ impl Client {
                 return Err(error);
             }
         }
-        let reply = HedgedCall::new(&self.nodes, call, queued, limit).reply();
+        let reply = Call::new(&self.nodes, spec, queued, limit).reply();
         // Never cancel the creation of a key or licence: its secret would be lost.
         if is_creation || !self.fails_fast {
             return reply.await;

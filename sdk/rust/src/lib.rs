@@ -84,16 +84,15 @@
 //! `tokio::time::resume` first, or spawn the client's calls on a second runtime.
 
 mod acceptance;
-mod attempt;
 mod backoff;
 mod budget;
+mod call;
 mod client;
 mod client_certificate;
 mod clock;
 mod connect_error;
 mod endpoint;
 mod error;
-mod hedged_call;
 mod holder;
 mod jwt;
 mod node;
@@ -114,6 +113,7 @@ mod time_limit;
 mod timer;
 mod tls;
 mod transport;
+mod verdict;
 
 pub use client::{
     Backup, Client, HeldLock, HistoryQuery, Leader, LeaderChange, LeaderObserver, Lease,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use self::batch::Turn;
 use self::lane::Lane;
 use self::pool::{Place, Pool};
-use self::ticket::Flight;
+use self::ticket::Exchange;
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::transport::{Host, LaneKind, Reply, Transport, TransportError};
@@ -69,7 +69,7 @@ impl Node {
 
     /// Sends an attempt as soon as its lane and the retry budget allow.
     pub(crate) async fn send(self: Arc<Self>, ticket: Arc<Ticket>) -> Outcome {
-        let lane = self.lane(ticket.call.lane);
+        let lane = self.lane(ticket.spec.lane);
         let mut place = None;
         if lane.can_batch(&ticket) {
             match lane.enqueue(Arc::clone(&ticket)).await {
@@ -101,12 +101,12 @@ async fn send_alone(
     ticket: &Ticket,
     mut place: Place,
 ) -> Result<Reply, TransportError> {
-    ticket.set_flight(Flight::start());
+    ticket.set_exchange(Exchange::start());
     let (connection, mut timeout) = pool.take(ticket.timeout, &mut place).await?;
     ticket.mark_sent();
     if let Some(wait_timeout) = ticket.wait_timeout {
         ticket.mark_waiting();
         timeout = wait_timeout;
     }
-    pool.send(connection, &ticket.call, timeout).await
+    pool.send(connection, &ticket.spec, timeout).await
 }

@@ -19,7 +19,7 @@ use crate::route::Route;
 use crate::telemetry::Hook;
 use crate::timer::Timer;
 use crate::tls::{Trust, tls_config};
-use crate::transport::{Authorization, Call, Reply, Transport};
+use crate::transport::{Authorization, CallSpec, Reply, Transport};
 
 /// The default time limit of a call. Hedging reaches five nodes within it.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -172,10 +172,10 @@ impl NodePool {
     }
 
     /// Returns the delay before the next hedge of a call that has `open` unanswered requests.
-    pub(crate) fn hedge_after(&self, call: &Call, open: usize) -> Duration {
+    pub(crate) fn hedge_after(&self, spec: &CallSpec, open: usize) -> Duration {
         let usual = HEDGE_AFTER.min(self.timeout / 3);
         let delay = match open {
-            _ if call.is_release() => HEDGE_RELEASE_AFTER,
+            _ if spec.is_release() => HEDGE_RELEASE_AFTER,
             0 | 1 => usual,
             _ => usual / 2,
         };
@@ -196,13 +196,13 @@ impl NodePool {
     /// Works like [`Transport::await_token`], and makes the provider's failure the last error.
     pub(crate) async fn await_token(
         &self,
-        call: &Call,
+        spec: &CallSpec,
         rejection: Option<&Reply>,
         limit: Moment,
     ) -> Result<(), Error> {
         let report = |error: Option<&Error>| self.set_last_error(error);
         let transport = &self.transport;
-        transport.await_token(call, rejection, limit, report).await
+        transport.await_token(spec, rejection, limit, report).await
     }
 
     pub(crate) fn set_last_error(&self, error: Option<&Error>) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use evermind_protocol::{AcquireRequest, BatchOp, Wait};
 
 use crate::clock::Moment;
-use crate::transport::Call;
+use crate::transport::CallSpec;
 
 /// The longest time that a server lets one acquire request wait for a lock.
 const SERVER_WAIT_MAX: Duration = Duration::from_mins(10);
@@ -49,7 +49,7 @@ pub(crate) struct QueuedAcquire {
 
 impl QueuedAcquire {
     /// `timeout` is the time that the call may take after its wait.
-    pub(crate) fn new(acquire: AcquireRequest, now: Moment, timeout: Duration) -> (Self, Call) {
+    pub(crate) fn new(acquire: AcquireRequest, now: Moment, timeout: Duration) -> (Self, CallSpec) {
         let wait = acquire.wait().duration_max();
         let mut queued = Self {
             acquire,
@@ -63,13 +63,13 @@ impl QueuedAcquire {
         // The server generates the jitter for each request, so a wait with jitter cannot be split.
         let in_parts =
             queued.acquire.wait().retry_jitter_ms == 0 && wait > queued.server_wait_max();
-        let call = if in_parts {
+        let spec = if in_parts {
             queued.next_call(now)
         } else {
             // Sent unchanged. The server rejects a wait that is too long.
             to_call(&queued.acquire)
         };
-        (queued, call)
+        (queued, spec)
     }
 
     fn server_wait_max(&self) -> Duration {
@@ -101,7 +101,7 @@ impl QueuedAcquire {
 
     /// Returns a new acquire request if the current request is about to time out on the server, or
     /// its response is overdue. The new request keeps the waiter's position in the queue.
-    pub(crate) fn renew(&mut self, now: Moment) -> Option<Call> {
+    pub(crate) fn renew(&mut self, now: Moment) -> Option<CallSpec> {
         let is_due = self.until > self.server_until
             && now.plus(RENEW_BEFORE) >= self.server_until
             && now < self.until;
@@ -126,7 +126,7 @@ impl QueuedAcquire {
 
     /// Returns a new acquire request after the last one timed out on the server, if the caller
     /// wants to wait longer for the lock.
-    pub(crate) fn continue_after_refusal(&mut self, now: Moment) -> Option<Call> {
+    pub(crate) fn continue_after_refusal(&mut self, now: Moment) -> Option<CallSpec> {
         let is_early = self.until > self.server_until && now.plus(QUEUED_MIN) < self.until;
         if !is_early || now.plus(TIMEOUT_MARGIN) < self.server_until {
             return None;
@@ -135,13 +135,13 @@ impl QueuedAcquire {
     }
 
     /// Returns a new acquire request after a grant has expired unseen, if the wait has time left.
-    pub(crate) fn continue_after_unseen_grant(&mut self, now: Moment) -> Option<Call> {
+    pub(crate) fn continue_after_unseen_grant(&mut self, now: Moment) -> Option<CallSpec> {
         (now < self.until).then(|| self.next_call(now))
     }
 
     /// Builds the next acquire request. It waits for the lock until the caller's deadline, or for
     /// the longest time that the server allows if that is shorter.
-    pub(crate) fn next_call(&mut self, now: Moment) -> Call {
+    pub(crate) fn next_call(&mut self, now: Moment) -> CallSpec {
         let wait = self.until.since(now).min(self.server_wait_max());
         self.server_until = now.plus(wait);
         self.may_wait = wait.as_millis() > 0;
@@ -155,8 +155,10 @@ impl QueuedAcquire {
     }
 }
 
-fn to_call(acquire: &AcquireRequest) -> Call {
-    Call::batchable(BatchOp::Acquire).json(acquire).operation()
+fn to_call(acquire: &AcquireRequest) -> CallSpec {
+    CallSpec::batchable(BatchOp::Acquire)
+        .json(acquire)
+        .operation()
 }
 
 #[cfg(test)]
@@ -169,7 +171,7 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn queued(wait: Duration, now: Moment) -> (QueuedAcquire, Call) {
+    fn queued(wait: Duration, now: Moment) -> (QueuedAcquire, CallSpec) {
         let acquire = AcquireRequest {
             uuid: Some("u".into()),
             fifo: true,
@@ -178,8 +180,8 @@ mod tests {
         QueuedAcquire::new(acquire, now, s(3))
     }
 
-    fn wait_ms(call: &Call) -> u64 {
-        let body: Value = serde_json::from_slice(call.body.as_ref().unwrap()).unwrap();
+    fn wait_ms(spec: &CallSpec) -> u64 {
+        let body: Value = serde_json::from_slice(spec.body.as_ref().unwrap()).unwrap();
         assert_eq!(body["uuid"], "u");
         body["retryAttempts"].as_u64().unwrap() * body["retryDelay"].as_u64().unwrap()
     }
@@ -187,8 +189,8 @@ mod tests {
     #[test]
     fn a_wait_of_up_to_ten_minutes_is_one_call() {
         let start = Moment::now();
-        let (mut wait, call) = queued(s(600), start);
-        assert_eq!(wait_ms(&call), 600_000);
+        let (mut wait, spec) = queued(s(600), start);
+        assert_eq!(wait_ms(&spec), 600_000);
         assert!(wait.renew(start.plus(s(599))).is_none());
         assert!(wait.continue_after_refusal(start.plus(s(600))).is_none());
         assert!(!queued(s(0), start).0.may_wait());
@@ -228,8 +230,8 @@ mod tests {
                     assert!(now.plus(TIMEOUT_MARGIN) < timeout_at && now < wait.overdue_at());
                     // A refusal now is a cancellation, which ends the wait.
                     assert!(wait.continue_after_refusal(now).is_none());
-                    if let Some(call) = wait.renew(now) {
-                        assert_eq!(Duration::from_millis(wait_ms(&call)), window);
+                    if let Some(spec) = wait.renew(now) {
+                        assert_eq!(Duration::from_millis(wait_ms(&spec)), window);
                         (timeout_at, renewals) = (now.plus(window), renewals + 1);
                     }
                 }

@@ -2,7 +2,7 @@
 
 mod accepted;
 mod authorization;
-mod call;
+mod call_spec;
 mod connecting;
 mod connection;
 mod direct;
@@ -46,7 +46,7 @@ use crate::resolver::Resolver;
 use crate::time_limit;
 
 pub(crate) use authorization::{Authorization, REFRESH_PAUSE};
-pub(crate) use call::{Call, LaneKind};
+pub(crate) use call_spec::{CallSpec, LaneKind};
 pub(crate) use connection::Connection;
 pub(crate) use direct::{Download, Probe};
 pub(crate) use heartbeats::Heartbeats;
@@ -93,12 +93,12 @@ impl Transport {
     pub(crate) async fn send(
         &self,
         connection: &mut Connection,
-        call: &Call,
+        spec: &CallSpec,
         timeout: Duration,
     ) -> Result<Reply, TransportError> {
         let exchange = async {
-            let head = self.exchange(connection, call).await?;
-            self.read(head, &connection.endpoint, call).await
+            let head = self.exchange(connection, spec).await?;
+            self.read(head, &connection.endpoint, spec).await
         };
         within(timeout, exchange).await
     }
@@ -106,13 +106,13 @@ impl Transport {
     /// Waits until `limit` for a provider's first token, or for its response to the 401 `rejection`.
     pub(crate) async fn await_token(
         &self,
-        call: &Call,
+        spec: &CallSpec,
         rejection: Option<&Reply>,
         limit: Moment,
         report: impl Fn(Option<&Error>),
     ) -> Result<(), Error> {
         match self.authorization.as_deref() {
-            Some(Authorization::Provided(provider)) if call.authorization.is_none() => {
+            Some(Authorization::Provided(provider)) if spec.authorization.is_none() => {
                 let rejected = rejection.and_then(|reply| reply.secrets.authorization.as_ref());
                 // On the heap, to keep the future of every call small.
                 Box::pin(provider.replace(rejected, limit, report)).await
@@ -133,12 +133,12 @@ impl Transport {
     fn request(
         &self,
         endpoint: &Endpoint,
-        call: &Call,
+        spec: &CallSpec,
         secrets: &Secrets,
     ) -> Result<Request<Full<Bytes>>, TransportError> {
         let mut request = Request::builder()
-            .method(call.method.clone())
-            .uri([endpoint.path(), &call.path].concat())
+            .method(spec.method.clone())
+            .uri([endpoint.path(), &spec.path].concat())
             .header(HOST, endpoint.host_header())
             // Without it, a proxy may compress the response in any format.
             .header(ACCEPT_ENCODING, HeaderValue::from_static("identity"))
@@ -146,51 +146,51 @@ impl Transport {
         if let Some(authorization) = &secrets.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        if let Some(traceparent) = &call.traceparent {
+        if let Some(traceparent) = &spec.traceparent {
             request = request.header("traceparent", traceparent);
         }
-        if let Some(id) = self.cluster.header().filter(|_| !call.is_for_any_cluster) {
+        if let Some(id) = self.cluster.header().filter(|_| !spec.is_for_any_cluster) {
             request = request.header(CLUSTER_HEADER, id);
         }
-        if call.prefers_async() {
+        if spec.prefers_async() {
             request = request.header(PREFER, RESPOND_ASYNC);
         }
-        if call.body.is_some() {
-            request = request.header(CONTENT_TYPE, call.media_type);
+        if spec.body.is_some() {
+            request = request.header(CONTENT_TYPE, spec.media_type);
         }
-        if let Some(operation) = &call.operation {
+        if let Some(operation) = &spec.operation {
             request = request
                 .header("evermind-client", operation.client())
                 .header("evermind-operation", operation.header());
         }
         request
-            .body(Full::new(call.body.clone().unwrap_or_default()))
+            .body(Full::new(spec.body.clone().unwrap_or_default()))
             .map_err(|error| TransportError::Invalid(error.to_string()))
     }
 
     async fn exchange(
         &self,
         connection: &mut Connection,
-        call: &Call,
+        spec: &CallSpec,
     ) -> Result<Head, TransportError> {
-        let authorization = call.authorization.clone().or_else(|| self.authorization());
+        let authorization = spec.authorization.clone().or_else(|| self.authorization());
         let secrets = Secrets {
-            authorization: authorization.filter(|_| !call.is_anonymous),
-            body: call.body.clone().filter(|_| call.path == "/api-key"),
+            authorization: authorization.filter(|_| !spec.is_anonymous),
+            body: spec.body.clone().filter(|_| spec.path == "/api-key"),
         };
-        let request = self.request(&connection.endpoint, call, &secrets)?;
+        let request = self.request(&connection.endpoint, spec, &secrets)?;
         let sent = Moment::now();
         let response = connection.send(request).await?;
         if response.status() == StatusCode::UNAUTHORIZED {
             if let Some(authorization) = &self.authorization {
                 authorization.reload(secrets.authorization.as_ref());
             }
-        } else if !call.is_health_check() {
+        } else if !spec.is_health_check() {
             // Any cluster answers a health check, even one that would reject the credentials.
             self.cluster.observe(response.headers());
         }
         // A wait in the queue gains nothing at the leader.
-        if call.is_acquire() && response.status() != StatusCode::ACCEPTED {
+        if spec.is_acquire() && response.status() != StatusCode::ACCEPTED {
             let is_from_leader = is_from_leader(response.headers());
             self.leader_search
                 .lock()

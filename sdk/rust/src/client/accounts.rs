@@ -7,7 +7,7 @@ use evermind_protocol::{
 };
 use http::Method;
 
-use super::{Call, Client, encode, parse};
+use super::{CallSpec, Client, encode, parse};
 use crate::error::Error;
 use crate::response::Response;
 use crate::transport::secrets::bearer;
@@ -22,11 +22,11 @@ impl Client {
         &self,
         request: &ApiKeyRequest,
     ) -> Result<Response<NewApiKey>, Error> {
-        let call = Call {
+        let spec = CallSpec {
             creates: Some("an API key"),
-            ..Call::new(Method::POST, "/api-key").json(request)
+            ..CallSpec::new(Method::POST, "/api-key").json(request)
         };
-        parse(self.send(call).await?)
+        parse(self.send(spec).await?)
     }
 
     /// Creates an API key for the licence `id`, such as `lic_1`, with an
@@ -41,11 +41,11 @@ impl Client {
         request: &IssueApiKeyRequest,
     ) -> Result<Response<NewApiKey>, Error> {
         let path = format!("/admin/licences/{}/keys", encode(id));
-        let call = Call {
+        let spec = CallSpec {
             creates: Some("an API key"),
-            ..Call::new(Method::POST, path).json(request)
+            ..CallSpec::new(Method::POST, path).json(request)
         };
-        parse(self.send(call).await?)
+        parse(self.send(spec).await?)
     }
 
     /// Creates an API key with a trust rule under the licence `id`, or replaces one. Needs the
@@ -62,11 +62,11 @@ impl Client {
         request: &TrustRuleRequest,
     ) -> Result<Response<NewTrustRule>, Error> {
         let path = format!("/admin/licences/{}/trust-rules", encode(id));
-        let call = Call {
+        let spec = CallSpec {
             creates: Some("a trust rule"),
-            ..Call::new(Method::POST, path).json(request)
+            ..CallSpec::new(Method::POST, path).json(request)
         };
-        parse(self.send(call).await?)
+        parse(self.send(spec).await?)
     }
 
     /// Returns the licence that a licence key belongs to, with its usage and its API keys.
@@ -77,11 +77,11 @@ impl Client {
     /// the licence has expired or was revoked.
     pub async fn own_licence(&self, licence_key: &str) -> Result<Response<LicenceInfo>, Error> {
         let authorization = Some(bearer(licence_key).ok_or(Error::ApiKey)?);
-        let call = Call {
+        let spec = CallSpec {
             authorization,
-            ..Call::get("/api-key")
+            ..CallSpec::get("/api-key")
         };
-        parse(self.send(call).await?)
+        parse(self.send(spec).await?)
     }
 
     /// Deletes an API key of the licence, and returns its locks with a lease above 24 h, which stay
@@ -100,12 +100,12 @@ impl Client {
             api_key: api_key.to_owned(),
             soft_fail: false,
         };
-        let call = Call::new(Method::DELETE, "/api-key").json(&request);
-        self.delete_key(call).await
+        let spec = CallSpec::new(Method::DELETE, "/api-key").json(&request);
+        self.delete_key(spec).await
     }
 
-    async fn delete_key(&self, call: Call) -> Result<DeletedApiKey, Error> {
-        let reply = self.send(call).await?;
+    async fn delete_key(&self, spec: CallSpec) -> Result<DeletedApiKey, Error> {
+        let reply = self.send(spec).await?;
         if reply.status == 204 {
             return Ok(DeletedApiKey {
                 long_locks: Vec::new(),
@@ -124,11 +124,11 @@ impl Client {
         &self,
         licence: &CreateLicenceRequest,
     ) -> Result<Response<NewLicenceKey>, Error> {
-        let call = Call {
+        let spec = CallSpec {
             creates: Some("a licence"),
-            ..Call::new(Method::POST, "/admin/licences").json(licence)
+            ..CallSpec::new(Method::POST, "/admin/licences").json(licence)
         };
-        parse(self.send(call).await?)
+        parse(self.send(spec).await?)
     }
 
     /// Returns a page of up to 1000 licences, ordered by id. `cursor` comes from the previous page.
@@ -159,7 +159,7 @@ impl Client {
         key: &str,
     ) -> Result<DeletedApiKey, Error> {
         let path = format!("/admin/licences/{}/keys/{}", encode(licence), encode(key));
-        self.delete_key(Call::new(Method::DELETE, path)).await
+        self.delete_key(CallSpec::new(Method::DELETE, path)).await
     }
 
     /// Updates the name, quota or expiry of a licence. Its keys stay valid, and a later expiry
@@ -174,14 +174,14 @@ impl Client {
         update: &UpdateLicenceRequest,
     ) -> Result<(), Error> {
         let path = format!("/admin/licences/{}", encode(id));
-        let call = Call::new(Method::PATCH, path).json(update);
-        self.execute(call).await
+        let spec = CallSpec::new(Method::PATCH, path).json(update);
+        self.execute(spec).await
     }
 
     /// Revokes a licence permanently, and returns its locks with a lease above 24 h, which stay
     /// held. Idempotent. Fails if `id` is unknown.
     pub async fn revoke_licence(&self, id: &str) -> Result<DeletedApiKey, Error> {
         let path = format!("/admin/licences/{}", encode(id));
-        self.delete_key(Call::new(Method::DELETE, path)).await
+        self.delete_key(CallSpec::new(Method::DELETE, path)).await
     }
 }

@@ -127,12 +127,12 @@ impl Client {
     ) -> Result<Response<Grant>, Error> {
         let timeout = self.nodes.timeout;
         let pool = request.any_of.clone();
-        let (mut queued, call) = QueuedAcquire::new(request, Moment::now(), timeout);
+        let (mut queued, spec) = QueuedAcquire::new(request, Moment::now(), timeout);
         if self.role == Role::Candidate {
             queued.set_candidate();
         }
         let reply = self
-            .send_until(call, Some(queued), until.plus(timeout))
+            .send_until(spec, Some(queued), until.plus(timeout))
             .await?;
         let Some(pool) = pool else {
             return parse(reply);

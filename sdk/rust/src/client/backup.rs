@@ -7,9 +7,9 @@ use http::Method;
 use http_body_util::BodyExt as _;
 
 use super::Client;
-use crate::attempt::{Attempt, classify};
 use crate::error::Error;
-use crate::transport::{Call, Download, TransportError};
+use crate::transport::{CallSpec, Download, TransportError};
+use crate::verdict::{Verdict, classify};
 
 /// A backup download in progress. Read it with [`Backup::next`].
 pub struct Backup {
@@ -25,25 +25,25 @@ impl Client {
     /// [`Error::Refused`] if the admin token is rejected. If all endpoints fail, the last error.
     pub async fn backup(&self) -> Result<Backup, Error> {
         let timeout = self.nodes.response_timeout;
-        let call = Call::get("/admin/backup");
+        let spec = CallSpec::get("/admin/backup");
         let mut last = Error::NoEndpoint;
         for endpoint in self.endpoints() {
             let host = self.nodes.transport.host(endpoint);
-            let begun = self.nodes.transport.download(&host, 0, &call, timeout);
+            let begun = self.nodes.transport.download(&host, 0, &spec, timeout);
             let reply = match begun.await {
                 Ok(Ok(download)) => return Ok(Backup { download, timeout }),
                 Ok(Err(reply)) => Ok(reply),
                 Err(error) => Err(error),
             };
             last = match classify(reply, endpoint) {
-                Attempt::Answered(reply) => match super::refused(&reply) {
+                Verdict::Answered(reply) => match super::refused(&reply) {
                     error if error.is_foreign() => error,
                     error => return Err(error),
                 },
-                Attempt::Forgotten(problem) => Error::Refused(problem),
-                Attempt::Fatal(error) if error.is_foreign() => error,
-                Attempt::Fatal(error) => return Err(error),
-                Attempt::Failed(failure) => failure.error,
+                Verdict::Forgotten(problem) => Error::Refused(problem),
+                Verdict::Fatal(error) if error.is_foreign() => error,
+                Verdict::Fatal(error) => return Err(error),
+                Verdict::Failed(failure) => failure.error,
             };
         }
         Err(last)
@@ -56,8 +56,8 @@ impl Client {
     ///
     /// [`Error::Refused`] if the admin token is rejected.
     pub async fn end_hold_off(&self) -> Result<(), Error> {
-        let call = Call::new(Method::DELETE, "/admin/cluster/hold-off");
-        self.execute(call).await
+        let spec = CallSpec::new(Method::DELETE, "/admin/cluster/hold-off");
+        self.execute(spec).await
     }
 }
 

@@ -4,7 +4,7 @@ use evermind_protocol::ConsoleTicket;
 use http::Method;
 use serde::Deserialize;
 
-use super::{Call, Client, encode, parse};
+use super::{CallSpec, Client, encode, parse};
 use crate::error::Error;
 
 impl Client {
@@ -16,7 +16,7 @@ impl Client {
     /// Fails if the credentials are rejected.
     pub async fn console_login_url(&self) -> Result<String, Error> {
         let reply = self
-            .send(Call::new(Method::POST, "/console/ticket"))
+            .send(CallSpec::new(Method::POST, "/console/ticket"))
             .await?;
         let endpoint = reply.endpoint.clone();
         let ticket = parse::<ConsoleTicket>(reply)?.value.ticket;
@@ -33,7 +33,7 @@ impl Client {
         struct Visitor {
             identity: Option<String>,
         }
-        let reply = self.send(Call::get("/console/session")).await?;
+        let reply = self.send(CallSpec::get("/console/session")).await?;
         Ok(parse::<Visitor>(reply)?.value.identity)
     }
 }

@@ -7,7 +7,7 @@
 use evermind_protocol::{Freeze, FreezeList, FreezeRemoved, FreezeRequest, FreezeTarget};
 use http::Method;
 
-use super::{Call, Client, encode, parse};
+use super::{CallSpec, Client, encode, parse};
 use crate::error::Error;
 use crate::prefix::Prefix;
 use crate::response::Response;
@@ -38,11 +38,11 @@ impl Client {
         if body.all && body.prefix.is_none() && !self.prefix.is_empty() {
             (body.all, body.prefix) = (false, Some(self.prefix.join("")));
         }
-        let call = Call {
+        let spec = CallSpec {
             creates: Some("a freeze"),
-            ..Call::new(Method::POST, path(identity)).json(&body)
+            ..CallSpec::new(Method::POST, path(identity)).json(&body)
         };
-        parse(self.send(call).await?)
+        parse(self.send(spec).await?)
     }
 
     /// Returns the freezes that cover any key of `target`. `identity` names a tenant, which needs
@@ -79,11 +79,11 @@ impl Client {
                 .unwrap_or("?all=true"),
         );
         // The removal is sent like a creation, which is never repeated.
-        let call = Call {
+        let spec = CallSpec {
             creates: Some("a removal"),
-            ..Call::new(Method::DELETE, path)
+            ..CallSpec::new(Method::DELETE, path)
         };
-        match self.send(call).await {
+        match self.send(spec).await {
             Err(Error::MaybeCreated { endpoint, why, .. }) => {
                 Err(Error::MaybeRemoved { endpoint, why })
             }

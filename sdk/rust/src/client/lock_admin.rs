@@ -5,7 +5,7 @@ use evermind_protocol::{
 };
 use http::Method;
 
-use super::{Call, Client, encode, parse};
+use super::{CallSpec, Client, encode, parse};
 use crate::error::Error;
 use crate::prefix::Prefix;
 use crate::response::Response;
@@ -111,7 +111,7 @@ impl Client {
         let path = lock.target(&self.prefix, "locks", "");
         let reason = encode(reason);
         let path = format!("{path}&fencingToken={fencing_token}&reason={reason}");
-        parse(self.send(Call::new(Method::DELETE, path)).await?)
+        parse(self.send(CallSpec::new(Method::DELETE, path)).await?)
             .map_err(|error| error.about(&[lock.key]))
     }
 
@@ -136,9 +136,9 @@ impl Client {
             limit,
             soft_fail: false,
         };
-        let call =
-            Call::new(Method::PATCH, semaphore.target(&self.prefix, "locks", "")).json(&request);
-        parse(self.send(call).await?).map_err(|error| error.about(&[semaphore.key]))
+        let spec = CallSpec::new(Method::PATCH, semaphore.target(&self.prefix, "locks", ""))
+            .json(&request);
+        parse(self.send(spec).await?).map_err(|error| error.about(&[semaphore.key]))
     }
 
     /// Removes a waiter from the lock's queue, given its `ticket` from [`Client::waiters`]. The
@@ -150,7 +150,7 @@ impl Client {
     /// including when an earlier attempt of this call evicted it.
     pub async fn evict_waiter(&self, lock: LockOf<'_>, ticket: u64) -> Result<(), Error> {
         let path = lock.target(&self.prefix, "waiters", &format!("/{ticket}"));
-        self.execute(Call::new(Method::DELETE, path))
+        self.execute(CallSpec::new(Method::DELETE, path))
             .await
             .map_err(|error| error.about(&[lock.key]))
     }

@@ -7,12 +7,12 @@ use std::time::Duration;
 use evermind_protocol::Code;
 use tokio::task::JoinSet;
 
-use crate::attempt::{Attempt, classify};
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::node_pool::NodePool;
-use crate::transport::{Call, Transport};
+use crate::transport::{CallSpec, Transport};
+use crate::verdict::{Verdict, classify};
 
 /// The delay before a call's first readiness probe. Most calls finish sooner, even in a failover.
 const CHECK_AFTER: Duration = Duration::from_millis(800);
@@ -117,9 +117,9 @@ async fn last_health(transport: &Transport, endpoint: &Endpoint, end: Moment) ->
 }
 
 async fn health(transport: &Transport, endpoint: &Endpoint, timeout: Duration) -> Health {
-    let call = Call::get("/readyz");
-    let outcome = transport.send_direct(endpoint, &call, timeout).await;
-    let Attempt::Failed(failure) = classify(outcome, endpoint) else {
+    let spec = CallSpec::get("/readyz");
+    let outcome = transport.send_direct(endpoint, &spec, timeout).await;
+    let Verdict::Failed(failure) = classify(outcome, endpoint) else {
         return Health::Usable;
     };
     match failure.error {

@@ -7,7 +7,7 @@ use evermind_protocol::{
 };
 use http::Method;
 
-use super::{Call, Client, encode, parse};
+use super::{CallSpec, Client, encode, parse};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::response::Response;
@@ -70,12 +70,12 @@ impl Client {
                 path.extend([name, &ids.join(",")]);
             }
         }
-        let call = Call {
+        let spec = CallSpec {
             body: backup,
             media_type: "application/octet-stream",
-            ..Call::new(Method::POST, path)
+            ..CallSpec::new(Method::POST, path)
         };
-        parse(self.send_once(endpoint, call).await?)
+        parse(self.send_once(endpoint, spec).await?)
     }
 
     /// Adds an API key that the caller has generated to the cluster's built-in licence. Changes
@@ -86,8 +86,8 @@ impl Client {
             api_key: api_key.to_owned(),
             soft_fail: false,
         };
-        let call = Call::new(Method::POST, "/admin/cluster/first-key");
-        self.execute(call.json(&request)).await
+        let spec = CallSpec::new(Method::POST, "/admin/cluster/first-key");
+        self.execute(spec.json(&request)).await
     }
 
     /// Admits a node's name, so that the node joins by itself, or removes the name and its members.
@@ -99,7 +99,7 @@ impl Client {
     /// quorum and `force` is not set.
     pub async fn change_name(&self, name: &str, request: &NameRequest) -> Result<(), Error> {
         let path = format!("/admin/cluster/names/{}", encode(name));
-        self.execute(Call::new(Method::PUT, path).json(request))
+        self.execute(CallSpec::new(Method::PUT, path).json(request))
             .await
     }
 
@@ -127,8 +127,8 @@ impl Client {
     /// [`Code::ClusterConflict`](crate::Code::ClusterConflict) if the other voters would have no
     /// quorum and `force` is not set.
     pub async fn change_member(&self, node: u64, request: &MemberRequest) -> Result<(), Error> {
-        let call = Call::new(Method::PUT, format!("/admin/cluster/members/{node}"));
-        self.execute(call.json(request)).await
+        let spec = CallSpec::new(Method::PUT, format!("/admin/cluster/members/{node}"));
+        self.execute(spec.json(request)).await
     }
 
     /// Transfers leadership to `node`, or by default to the voter with the longest log, and waits
@@ -139,21 +139,21 @@ impl Client {
             soft_fail: false,
         };
         // A late copy would depose the next leader.
-        let call = Call {
+        let spec = CallSpec {
             may_hedge: false,
-            ..Call::new(Method::POST, "/admin/cluster/leader").json(&request)
+            ..CallSpec::new(Method::POST, "/admin/cluster/leader").json(&request)
         };
-        self.execute(call).await
+        self.execute(spec).await
     }
 
     /// Raises the cluster version to the highest version that all nodes support. Older binaries
     /// that do not support it can no longer start. Fails if the cluster refuses or is unreachable.
     /// Without `force`, the cluster refuses while a member is down.
     pub async fn raise_cluster_version(&self, force: bool) -> Result<(), Error> {
-        let call = Call::new(
+        let spec = CallSpec::new(
             Method::POST,
             format!("/admin/cluster/version?force={force}"),
         );
-        self.execute(call).await
+        self.execute(spec).await
     }
 }

@@ -5,12 +5,12 @@ use std::time::SystemTime;
 use evermind_protocol::{Arrivals, ClusterInfo, LockStatistics, RetryCosts};
 
 use super::{Client, encode, parse};
-use crate::attempt::{Attempt, classify};
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::response::Response;
-use crate::transport::{Call, Reply};
+use crate::transport::{CallSpec, Reply};
+use crate::verdict::{Verdict, classify};
 
 impl Client {
     /// Returns the cluster's members and leader as one node sees them. Fails without retrying if
@@ -76,27 +76,28 @@ impl Client {
     }
 
     pub(super) async fn get_once(&self, endpoint: &Endpoint, path: &str) -> Result<Reply, Error> {
-        self.send_once(endpoint, Call::get(path.to_owned())).await
+        self.send_once(endpoint, CallSpec::get(path.to_owned()))
+            .await
     }
 
     pub(super) async fn send_once(
         &self,
         endpoint: &Endpoint,
-        mut call: Call,
+        mut spec: CallSpec,
     ) -> Result<Reply, Error> {
-        call.is_for_any_cluster = true;
+        spec.is_for_any_cluster = true;
         let timeout = self.nodes.response_timeout;
         let limit = Moment::now().plus(timeout);
-        self.nodes.await_token(&call, None, limit).await?;
-        let outcome = self.nodes.transport.send_direct(endpoint, &call, timeout);
+        self.nodes.await_token(&spec, None, limit).await?;
+        let outcome = self.nodes.transport.send_direct(endpoint, &spec, timeout);
         match classify(outcome.await, endpoint) {
-            Attempt::Answered(reply) => Ok(Reply {
+            Verdict::Answered(reply) => Ok(Reply {
                 body: self.prefix.strip(reply.body),
                 ..reply
             }),
-            Attempt::Forgotten(problem) => Err(Error::Refused(problem)),
-            Attempt::Fatal(error) => Err(error),
-            Attempt::Failed(failure) => Err(failure.error),
+            Verdict::Forgotten(problem) => Err(Error::Refused(problem)),
+            Verdict::Fatal(error) => Err(error),
+            Verdict::Failed(failure) => Err(failure.error),
         }
     }
 }

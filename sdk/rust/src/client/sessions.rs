@@ -5,7 +5,7 @@ use std::time::Duration;
 use evermind_protocol::{BatchOp, Code, Session, SessionIdRequest, SessionRequest, SessionsPage};
 use http::Method;
 
-use super::{Call, Client, encode, parse};
+use super::{CallSpec, Client, encode, parse};
 use crate::error::Error;
 use crate::response::Response;
 use crate::transport::LaneKind;
@@ -55,11 +55,11 @@ impl Client {
             owner: owner.map(str::to_owned),
             ..SessionRequest::default()
         };
-        let call = Call {
+        let spec = CallSpec {
             needs_new_id: true,
-            ..Call::new(Method::POST, "/v1/sessions")
+            ..CallSpec::new(Method::POST, "/v1/sessions")
         };
-        let open = || self.operation(call.clone(), &request);
+        let open = || self.operation(spec.clone(), &request);
         match open().await {
             // An earlier response was lost, and the session that it opened is gone. Nobody received
             // that session's id, so it is safe to open a new session.
@@ -83,8 +83,8 @@ impl Client {
     /// [`Code::SessionNotFound`] if the session has expired or was closed. Its locks are then
     /// released.
     pub async fn keep_session(&self, id: &str) -> Result<Response<Session>, Error> {
-        let call = session_call(Call::batchable(BatchOp::KeepAlive), id);
-        let kept: Response<Session> = parse(self.send(call).await?)?;
+        let spec = session_call(CallSpec::batchable(BatchOp::KeepAlive), id);
+        let kept: Response<Session> = parse(self.send(spec).await?)?;
         if kept.value.prefer_other_node {
             self.nodes.move_on();
         }
@@ -94,11 +94,11 @@ impl Client {
     /// Closes a session and releases its locks. Returns `false` if the session is expired, closed
     /// or unknown. Fails if the API key is rejected, or no node answers in time.
     pub async fn close_session(&self, id: &str) -> Result<bool, Error> {
-        let call = Call {
+        let spec = CallSpec {
             lane: LaneKind::Releases,
-            ..Call::new(Method::POST, "/v1/sessions/close")
+            ..CallSpec::new(Method::POST, "/v1/sessions/close")
         };
-        self.send_close(session_call(call, id)).await
+        self.send_close(session_call(spec, id)).await
     }
 
     /// Returns a page of up to 1000 open sessions. `cursor` comes from the previous page.
@@ -136,11 +136,11 @@ impl Client {
             Some(identity) => format!("/admin/sessions/{}/{}", encode(identity), encode(name)),
             None => format!("/v1/sessions/{}", encode(name)),
         };
-        self.send_close(Call::new(Method::DELETE, path)).await
+        self.send_close(CallSpec::new(Method::DELETE, path)).await
     }
 
-    async fn send_close(&self, call: Call) -> Result<bool, Error> {
-        match self.execute(call).await {
+    async fn send_close(&self, spec: CallSpec) -> Result<bool, Error> {
+        match self.execute(spec).await {
             Err(error) if error.code() == Some(&Code::SessionNotFound) => Ok(false),
             outcome => outcome.map(|()| true),
         }
@@ -148,8 +148,8 @@ impl Client {
 }
 
 /// Puts the secret session id in the body of a call. A proxy would log an id in the path.
-fn session_call(call: Call, id: &str) -> Call {
-    call.json(&SessionIdRequest {
+fn session_call(spec: CallSpec, id: &str) -> CallSpec {
+    spec.json(&SessionIdRequest {
         session: id.to_owned(),
         soft_fail: false,
     })

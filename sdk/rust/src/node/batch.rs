@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::codec;
 use super::pool::Pool;
-use super::ticket::{Flight, Outcome, Ticket};
+use super::ticket::{Exchange, Outcome, Ticket};
 use crate::error::Problem;
 use crate::operations::InBatch;
 use crate::transport::{Reply, TransportError};
@@ -46,7 +46,7 @@ impl Batch {
             if entry.caller.is_closed() {
                 continue;
             }
-            let json = codec::encode(&entry.ticket.call);
+            let json = codec::encode(&entry.ticket.spec);
             bytes += json.len() + 1;
             if batch.entries.len() == count_max || bytes > BODY_BYTES_MAX {
                 queue.push_front(entry);
@@ -90,9 +90,9 @@ impl Batch {
     }
 
     async fn exchange(&mut self, pool: &Arc<Pool>) -> Result<Reply, TransportError> {
-        let flight = Flight::start();
+        let exchange = Exchange::start();
         for ticket in self.tickets() {
-            ticket.set_flight(Arc::clone(&flight));
+            ticket.set_exchange(Arc::clone(&exchange));
         }
         let timeout = self.tickets().map(|ticket| ticket.timeout).max();
         let (connection, timeout) = pool.take(timeout.unwrap_or_default(), &mut None).await?;
@@ -102,12 +102,12 @@ impl Batch {
         self.acquires = acquires.map(InBatch::new).collect();
         self.entries.retain(|(entry, _)| !entry.caller.is_closed());
         let first = self.tickets().next().ok_or(TransportError::TimedOut)?;
-        let mut call = codec::join(self.entries.iter().map(|(_, json)| json.as_slice()));
-        call.batch_op = first.call.batch_op;
-        call.traceparent.clone_from(&first.call.traceparent);
-        let acceptances = self.tickets().flat_map(|ticket| &ticket.call.acceptances);
-        call.acceptances = acceptances.cloned().collect();
-        pool.send(connection, &call, timeout).await
+        let mut spec = codec::join(self.entries.iter().map(|(_, json)| json.as_slice()));
+        spec.batch_op = first.spec.batch_op;
+        spec.traceparent.clone_from(&first.spec.traceparent);
+        let acceptances = self.tickets().flat_map(|ticket| &ticket.spec.acceptances);
+        spec.acceptances = acceptances.cloned().collect();
+        pool.send(connection, &spec, timeout).await
     }
 
     fn tickets(&self) -> impl Iterator<Item = &Ticket> {

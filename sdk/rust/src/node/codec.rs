@@ -6,19 +6,19 @@ use evermind_protocol::{BatchOp, BatchResult};
 use http::Method;
 use serde_json::value::RawValue;
 
-use crate::transport::{Call, Reply};
+use crate::transport::{CallSpec, Reply};
 
 /// Returns the JSON of a [`BatchOperation`](evermind_protocol::BatchOperation). It is written by
 /// hand, because the body is JSON already, and the other fields need no escaping.
-pub(super) fn encode(call: &Call) -> Vec<u8> {
-    let start: &[u8] = match call.batch_op.expect("only batchable calls are queued") {
+pub(super) fn encode(spec: &CallSpec) -> Vec<u8> {
+    let start: &[u8] = match spec.batch_op.expect("only batchable calls are queued") {
         BatchOp::Acquire => br#"{"op":"acquire","body":"#,
         BatchOp::Extend => br#"{"op":"extend","body":"#,
         BatchOp::Release => br#"{"op":"release","body":"#,
         BatchOp::KeepAlive => br#"{"op":"keepAlive","body":"#,
     };
-    let body = call.body.as_deref().unwrap_or(b"{}");
-    let Some(operation) = &call.operation else {
+    let body = spec.body.as_deref().unwrap_or(b"{}");
+    let Some(operation) = &spec.operation else {
         return [start, body, b"}"].concat();
     };
     [
@@ -34,11 +34,11 @@ pub(super) fn encode(call: &Call) -> Vec<u8> {
 }
 
 /// Returns the request for these results of [`encode`].
-pub(super) fn join<'a>(operations: impl Iterator<Item = &'a [u8]>) -> Call {
+pub(super) fn join<'a>(operations: impl Iterator<Item = &'a [u8]>) -> CallSpec {
     let operations = operations.collect::<Vec<_>>().join(&b',');
-    Call {
+    CallSpec {
         body: Some([b"[", operations.as_slice(), b"]"].concat().into()),
-        ..Call::new(Method::POST, "/v1/batch")
+        ..CallSpec::new(Method::POST, "/v1/batch")
     }
 }
 

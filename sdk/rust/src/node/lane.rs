@@ -48,7 +48,7 @@ impl Lane {
     }
 
     pub(super) fn can_batch(&self, ticket: &Ticket) -> bool {
-        let body = ticket.call.body.as_deref().unwrap_or_default();
+        let body = ticket.spec.body.as_deref().unwrap_or_default();
         ticket.may_batch && body.len() <= CALL_BYTES_MAX && !self.is_paused()
     }
 

@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::{OTHERS_MAX, RELEASES_MAX, RENEWALS_MAX};
 use crate::clock::Moment;
-use crate::transport::{Call, Connection, Host, Reply, Transport, TransportError};
+use crate::transport::{CallSpec, Connection, Host, Reply, Transport, TransportError};
 
 /// Enough for all lanes.
 const IDLE_MAX: usize = RENEWALS_MAX + RELEASES_MAX + OTHERS_MAX;
@@ -101,10 +101,10 @@ impl Pool {
     pub(super) async fn send(
         &self,
         mut connection: Connection,
-        call: &Call,
+        spec: &CallSpec,
         timeout: Duration,
     ) -> Result<Reply, TransportError> {
-        let reply = self.transport.send(&mut connection, call, timeout).await;
+        let reply = self.transport.send(&mut connection, spec, timeout).await;
         match reply {
             // The next request connects again, and so finds a new address of the name.
             Err(_) | Ok(Reply { status: 421, .. }) => self.idle.lock().clear(),

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use crate::clock::Moment;
 use crate::operations::Pinned;
-use crate::transport::{Call, Reply, TransportError};
+use crate::transport::{CallSpec, Reply, TransportError};
 
 pub(crate) struct Ticket {
-    pub(crate) call: Call,
+    pub(crate) spec: CallSpec,
     pub(crate) may_batch: bool,
     /// True if the request needs a token of the retry budget.
     pub(crate) is_charged: bool,
@@ -24,12 +24,12 @@ pub(crate) struct Ticket {
 
 #[derive(Default)]
 pub(crate) struct Progress {
-    flight: OnceLock<Arc<Flight>>,
+    exchange: OnceLock<Arc<Exchange>>,
     is_waiting: AtomicBool,
 }
 
 /// The times that the operations of one request share, so that they are hedged and retried together.
-pub(crate) struct Flight {
+pub(crate) struct Exchange {
     pub(crate) started: Moment,
     pub(crate) retry_at: OnceLock<Moment>,
 }
@@ -48,7 +48,7 @@ pub(crate) enum Outcome {
     },
 }
 
-impl Flight {
+impl Exchange {
     pub(super) fn start() -> Arc<Self> {
         Arc::new(Self {
             started: Moment::now(),
@@ -59,8 +59,8 @@ impl Flight {
 
 impl Ticket {
     /// Returns the attempt's request, or `None` while the attempt is queued in the client.
-    pub(crate) fn flight(&self) -> Option<&Flight> {
-        self.progress.flight.get().map(Arc::as_ref)
+    pub(crate) fn exchange(&self) -> Option<&Exchange> {
+        self.progress.exchange.get().map(Arc::as_ref)
     }
 
     /// Returns `true` if the request may be waiting for a lock, so that no response is due.
@@ -68,8 +68,8 @@ impl Ticket {
         self.progress.is_waiting.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_flight(&self, flight: Arc<Flight>) {
-        let _ = self.progress.flight.set(flight);
+    pub(super) fn set_exchange(&self, exchange: Arc<Exchange>) {
+        let _ = self.progress.exchange.set(exchange);
     }
 
     pub(super) fn mark_waiting(&self) {

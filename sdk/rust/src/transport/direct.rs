@@ -8,7 +8,7 @@ use http::StatusCode;
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::BoxBody;
 
-use super::call::Call;
+use super::call_spec::CallSpec;
 use super::connection::Connection;
 use super::host::Host;
 use super::known_cluster::cluster_of;
@@ -37,13 +37,13 @@ impl Transport {
     pub(crate) async fn send_direct(
         &self,
         endpoint: &Endpoint,
-        call: &Call,
+        spec: &CallSpec,
         timeout: Duration,
     ) -> Result<Reply, TransportError> {
         let _place = self.direct_places.acquire().await;
         let host = self.host(endpoint);
         let (mut connection, timeout) = self.connect(&host, 0, timeout).await?;
-        self.send(&mut connection, call, timeout).await
+        self.send(&mut connection, spec, timeout).await
     }
 
     /// Sends a call once. With status 200 the body is streamed; otherwise it is read completely.
@@ -51,14 +51,14 @@ impl Transport {
         &self,
         host: &Host,
         address_index: usize,
-        call: &Call,
+        spec: &CallSpec,
         timeout: Duration,
     ) -> Result<Result<Download, Reply>, TransportError> {
         let (mut connection, timeout) = self.connect(host, address_index, timeout).await?;
         let begin = async {
-            let head = self.exchange(&mut connection, call).await?;
+            let head = self.exchange(&mut connection, spec).await?;
             if head.response.status() != StatusCode::OK {
-                return self.read(head, &host.endpoint, call).await.map(Err);
+                return self.read(head, &host.endpoint, spec).await.map(Err);
             }
             let cluster = cluster_of(head.response.headers());
             let body = head.response.into_body();
@@ -81,12 +81,12 @@ impl Transport {
         timeout: Duration,
     ) -> Option<Probe> {
         let (mut connection, timeout) = self.connect(host, address_index, timeout).await.ok()?;
-        let call = Call {
+        let spec = CallSpec {
             is_anonymous: true,
             is_for_any_cluster: true,
-            ..Call::get("/readyz")
+            ..CallSpec::get("/readyz")
         };
-        let head = within(timeout, self.exchange(&mut connection, &call))
+        let head = within(timeout, self.exchange(&mut connection, &spec))
             .await
             .ok()?;
         let headers = head.response.headers();

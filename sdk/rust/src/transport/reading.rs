@@ -9,7 +9,7 @@ use hyper::body::{Body as _, Incoming};
 use serde::de::IgnoredAny;
 
 use super::secrets::Secrets;
-use super::{Call, Heartbeats, Reply, Transport, TransportError, accepted, reserved_names};
+use super::{CallSpec, Heartbeats, Reply, Transport, TransportError, accepted, reserved_names};
 use crate::acceptance::Acceptance;
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
@@ -29,7 +29,7 @@ impl Transport {
         &self,
         head: Head,
         endpoint: &Endpoint,
-        call: &Call,
+        spec: &CallSpec,
     ) -> Result<Reply, TransportError> {
         let Head {
             response,
@@ -41,8 +41,8 @@ impl Transport {
         let has_length = body.size_hint().exact().is_some();
         let report_acceptance = || {
             if is_acceptance && !self.cluster.is_foreign(&head.headers) {
-                call.acceptances.iter().for_each(Acceptance::mark_accepted);
-                call.heartbeats.iter().for_each(Heartbeats::record);
+                spec.acceptances.iter().for_each(Acceptance::mark_accepted);
+                spec.heartbeats.iter().for_each(Heartbeats::record);
             }
         };
         report_acceptance();
@@ -58,7 +58,7 @@ impl Transport {
         let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
         let body = body.map_err(|error| TransportError::broken(error.as_ref()))?;
         let mut body = body.to_bytes();
-        if call.heartbeats.is_some() {
+        if spec.heartbeats.is_some() {
             body = body.slice_ref(body.trim_ascii_start());
         }
         if !has_length && head.status.is_success() && is_cut_off(&body) {
@@ -69,13 +69,13 @@ impl Transport {
         // The request was sent before the client moved on. A grant would have a lower token.
         if self.cluster.is_foreign(&head.headers)
             && head.status != StatusCode::MISDIRECTED_REQUEST
-            && !call.is_for_any_cluster
+            && !spec.is_for_any_cluster
         {
             let why = "the response is from another cluster";
             return Err(TransportError::Broken(why.to_owned()));
         }
         let status = match head.status {
-            StatusCode::ACCEPTED if call.prefers_async() => accepted::final_status(&body)?,
+            StatusCode::ACCEPTED if spec.prefers_async() => accepted::final_status(&body)?,
             status => status.as_u16(),
         };
         Ok(Reply {
@@ -83,7 +83,7 @@ impl Transport {
             retry_after: retry_after(&head.headers),
             date: date(&head.headers),
             location: location(&head.headers).map(|target| secrets.redact(&target)),
-            is_admin_route: call.path.starts_with("/admin/"),
+            is_admin_route: spec.path.starts_with("/admin/"),
             body: secrets.redact_body(status, body),
             secrets,
             endpoint: endpoint.to_string(),

@@ -7,14 +7,14 @@ use evermind_protocol::Code;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::attempt::{Attempt, classify};
 use crate::backoff::Backoff;
 use crate::client::refused;
 use crate::clock::Moment;
 use crate::error::Error;
 use crate::node::Node;
 use crate::node_pool::NodePool;
-use crate::transport::{Call, Download, REFRESH_PAUSE, Reply};
+use crate::transport::{CallSpec, Download, REFRESH_PAUSE, Reply};
+use crate::verdict::{Verdict, classify};
 
 /// The longest `Retry-After` that is obeyed, so that a proxy's header cannot suspend a watcher.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
@@ -23,10 +23,10 @@ const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
 ///
 /// After 1 s without a response, the request is also sent to the next endpoint. With a single
 /// endpoint it is sent there again, because a proxy may pass it to another node.
-pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Download>, Error> {
+pub(super) async fn connect(nodes: &NodePool, spec: &CallSpec) -> Result<Option<Download>, Error> {
     nodes.check_timeout()?;
     let never = Moment::now().plus(Duration::MAX);
-    nodes.await_token(call, None, never).await?;
+    nodes.await_token(spec, None, never).await?;
     let mut refresh_from = Moment::now();
     let mut requests = JoinSet::new();
     let mut backoff = Backoff::default();
@@ -53,13 +53,13 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
                     asked.push(Arc::clone(&node));
                 }
                 awaited = Some(Arc::clone(&node));
-                next_at = Instant::now() + nodes.hedge_after(call, 1);
+                next_at = Instant::now() + nodes.hedge_after(spec, 1);
                 let transport = Arc::clone(&nodes.transport);
-                let call = call.clone();
+                let spec = spec.clone();
                 let timeout = nodes.response_timeout;
                 requests.spawn(async move {
                     let sent = Moment::now();
-                    let begun = transport.download(&node.host, node.address_index, &call, timeout);
+                    let begun = transport.download(&node.host, node.address_index, &spec, timeout);
                     (begun.await, node, sent)
                 });
                 continue;
@@ -69,7 +69,7 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
         if let Ok(Err(reply @ Reply { status: 401, .. })) = &outcome
             && reply.received >= refresh_from
         {
-            nodes.await_token(call, Some(reply), never).await?;
+            nodes.await_token(spec, Some(reply), never).await?;
             refresh_from = Moment::now().plus(REFRESH_PAUSE);
         }
         let reply = match outcome {
@@ -86,10 +86,10 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
             Err(error) => Err(error),
         };
         let (error, retry_after) = match classify(reply, node.endpoint()) {
-            Attempt::Answered(reply) => (refused(&reply), Duration::ZERO),
-            Attempt::Failed(failure) => (failure.error, failure.retry_after),
-            Attempt::Forgotten(problem) => return Err(Error::Refused(problem)),
-            Attempt::Fatal(error) => (error, Duration::ZERO),
+            Verdict::Answered(reply) => (refused(&reply), Duration::ZERO),
+            Verdict::Failed(failure) => (failure.error, failure.retry_after),
+            Verdict::Forgotten(problem) => return Err(Error::Refused(problem)),
+            Verdict::Fatal(error) => (error, Duration::ZERO),
         };
         foreign.retain(|other| !Arc::ptr_eq(other, &node));
         foreign.extend(error.is_foreign().then(|| Arc::clone(&node)));

@@ -15,7 +15,7 @@ use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::Error;
 use crate::prefix::Prefix;
-use crate::transport::{Call, Download, reserved_names};
+use crate::transport::{CallSpec, Download, reserved_names};
 
 /// A stream is reopened after this long without data. An idle node sends `progress` only every
 /// 15 s, too rarely to detect a frozen node within the default lease of 10 s.
@@ -77,9 +77,9 @@ impl Feed {
     async fn follow(&mut self) -> Result<Infallible, Error> {
         let mut backoff = Backoff::default();
         loop {
-            let call = Call::get(self.watch.path());
+            let spec = CallSpec::get(self.watch.path());
             let began = Instant::now();
-            if let Some(download) = connect(&self.client.nodes, &call).await? {
+            if let Some(download) = connect(&self.client.nodes, &spec).await? {
                 self.read(download).await?;
                 if self.phase == Phase::Listing {
                     // A lock that was reported as held may have been released since.

@@ -24,7 +24,7 @@ use crate::time_limit::within;
 /// The time for which even the release of a very short lease is tried.
 const TRY_MIN: Duration = Duration::from_secs(2);
 
-type Attempt = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
+type Releasing = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 
 pub(super) enum Target {
     /// One key is enough to release a multi-key lock, or any member of a pool.
@@ -103,7 +103,7 @@ impl Release {
             Persistence::Session { .. } => Duration::MAX,
         });
         let acceptance = self.plan.acceptance();
-        let mut attempt: Attempt = Box::pin(Arc::clone(&self).attempt(until, acceptance));
+        let mut attempt: Releasing = Box::pin(Arc::clone(&self).attempt(until, acceptance));
         let (outcome, running) = match within(timeout, &mut attempt).await {
             Some(outcome) => (outcome, None),
             None => (Err(self.unconfirmed()), Some(attempt)),
@@ -125,10 +125,10 @@ impl Release {
         let client = &self.client;
         match &self.target {
             Target::Lock { key, uuid } => {
-                let mut call = client.release_call(key, uuid, &self.plan.options);
-                call.acceptances.extend(acceptance);
-                call.traceparent.clone_from(&self.traceparent);
-                let released = parse::<Released>(client.send_until(call, None, until).await?);
+                let mut spec = client.release_call(key, uuid, &self.plan.options);
+                spec.acceptances.extend(acceptance);
+                spec.traceparent.clone_from(&self.traceparent);
+                let released = parse::<Released>(client.send_until(spec, None, until).await?);
                 released.map(drop).map_err(|error| error.about(&[key]))
             }
             Target::Session { id } => {
@@ -141,7 +141,7 @@ impl Release {
 
     async fn persist(
         self: &Arc<Self>,
-        running: Option<Attempt>,
+        running: Option<Releasing>,
         until: Moment,
     ) -> Result<(), Error> {
         let Ok(_slot) = self.client.nodes.shared.release_slots.try_acquire() else {

@@ -23,7 +23,7 @@ pub(crate) enum LaneKind {
 /// An API request, which may be sent several times as retries or hedged requests.
 #[derive(Clone)]
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
-pub(crate) struct Call {
+pub(crate) struct CallSpec {
     pub(crate) method: Method,
     pub(crate) path: Cow<'static, str>,
     pub(crate) body: Option<Bytes>,
@@ -56,7 +56,7 @@ pub(crate) struct Call {
     pub(crate) is_for_any_cluster: bool,
 }
 
-impl Call {
+impl CallSpec {
     pub(crate) fn new(method: Method, path: impl Into<Cow<'static, str>>) -> Self {
         Self {
             method,

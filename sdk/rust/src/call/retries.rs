@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use evermind_protocol::Code;
 
-use super::HedgedCall;
-use super::in_flight::InFlight;
-use crate::attempt::FailedAttempt;
+use super::Call;
+use super::attempt::Attempt;
 use crate::backoff::{DELAY_FIRST, DELAY_MAX};
 use crate::clock::Moment;
 use crate::error::Error;
 use crate::queued_acquire::{QUEUED_MIN, QueuedAcquire};
+use crate::verdict::FailedAttempt;
 
 /// A candidate's call fails after this many failures, about 30 s, so that its campaign can report
 /// the outage before it continues.
@@ -18,25 +18,25 @@ const CANDIDATE_FAILURES_MAX: u32 = 35;
 /// The longest retry delay while the cluster keeps the position of an acquire.
 const QUEUED_DELAY_MAX: Duration = Duration::from_millis(250);
 
-impl HedgedCall<'_> {
+impl Call<'_> {
     pub(super) fn on_failure(
         &mut self,
-        request: &InFlight,
+        attempt: &Attempt,
         mut failure: FailedAttempt,
     ) -> Result<(), Error> {
         let now = Moment::now();
-        if let Some(error) = failure.maybe_created(&self.call, request.node.endpoint()) {
+        if let Some(error) = failure.maybe_created(&self.spec, attempt.node.endpoint()) {
             return Err(error);
         }
         // Freezes, API keys and licences stay until somebody removes them.
-        if self.call.creates.is_some() && failure.error.code() == Some(&Code::LimitReached) {
+        if self.spec.creates.is_some() && failure.error.code() == Some(&Code::LimitReached) {
             return Err(failure.error);
         }
         // Otherwise the first extend after a restore would have an unknown outcome.
         if failure.missed_cluster() {
-            self.discount(request);
+            self.discount(attempt);
         }
-        if !request.ticket.is_waiting() || now.since(request.started()) < QUEUED_MIN {
+        if !attempt.ticket.is_waiting() || now.since(attempt.started()) < QUEUED_MIN {
             // Not every node is behind a proxy that buffers, so silence is suspicious again.
             self.silences = 0;
         } else if !matches!(failure.error, Error::Refused(_)) {
@@ -52,19 +52,15 @@ impl HedgedCall<'_> {
             self.backoff.reset();
             failure.retry_after = pause;
         }
-        self.nodes.route.mark_slow(&request.node);
-        self.retry(request, failure)
+        self.nodes.route.mark_slow(&attempt.node);
+        self.retry(attempt, failure)
     }
 
     /// Records a failure, and schedules the next attempt.
-    pub(super) fn retry(
-        &mut self,
-        request: &InFlight,
-        failure: FailedAttempt,
-    ) -> Result<(), Error> {
+    pub(super) fn retry(&mut self, attempt: &Attempt, failure: FailedAttempt) -> Result<(), Error> {
         // A delay that the server requested applies to every node.
         let earliest = Moment::now().plus(failure.retry_after);
-        let error = self.failures.add(&request.node, failure);
+        let error = self.failures.add(&attempt.node, failure);
         // An unreachable node does not delay an acquire that waits for its lock at another node.
         let is_waiting = self.in_flight.iter().any(|other| other.ticket.is_waiting());
         if !is_waiting || matches!(error, Error::Refused(_)) {
@@ -77,8 +73,8 @@ impl HedgedCall<'_> {
             return Err(self.give_up());
         }
         let own = earliest.plus(self.backoff.next_delay());
-        let flight = request.ticket.flight();
-        let shared = flight.map_or(own, |flight| *flight.retry_at.get_or_init(|| own));
+        let exchange = attempt.ticket.exchange();
+        let shared = exchange.map_or(own, |exchange| *exchange.retry_at.get_or_init(|| own));
         // A long delay would waste the rest of the time limit.
         let is_kept = self
             .position_kept_until

@@ -3,8 +3,8 @@
 use std::future::poll_fn;
 use std::time::Duration;
 
-use super::HedgedCall;
-use super::in_flight::{InFlight, take_finished};
+use super::Call;
+use super::attempt::{Attempt, take_finished};
 use crate::clock::Moment;
 use crate::error::{Error, Problem};
 use crate::node::Outcome;
@@ -23,7 +23,7 @@ pub(crate) fn token_limit(queued: Option<&QueuedAcquire>, limit: Moment) -> Mome
     limit
 }
 
-impl HedgedCall<'_> {
+impl Call<'_> {
     /// Waits for a provider's next token after a 401. Returns the reply for the caller if an earlier
     /// request gets it meanwhile: a wait outlives its token.
     pub(super) async fn refresh_token(
@@ -35,9 +35,9 @@ impl HedgedCall<'_> {
             return Ok(None);
         };
         let nodes = self.nodes;
-        let call = self.call.clone();
+        let spec = self.spec.clone();
         let limit = token_limit(self.queued.as_ref(), self.limit);
-        let mut refreshed = Box::pin(nodes.await_token(&call, Some(rejected), limit));
+        let mut refreshed = Box::pin(nodes.await_token(&spec, Some(rejected), limit));
         loop {
             let finished = tokio::select! {
                 biased;
@@ -47,28 +47,28 @@ impl HedgedCall<'_> {
                 }
                 finished = poll_fn(|cx| take_finished(&mut self.in_flight, cx)) => finished,
             };
-            let Some((request, outcome)) = finished else {
+            let Some((attempt, outcome)) = finished else {
                 self.on_heartbeat()?;
                 continue;
             };
             if let Some(reply) = rejection(&outcome) {
                 // The repetition of the first request replaces this one too.
-                self.discount_rejected(&request, reply);
-            } else if let Some(reply) = self.on_outcome(&request, outcome)? {
+                self.discount_rejected(&attempt, reply);
+            } else if let Some(reply) = self.on_outcome(&attempt, outcome)? {
                 return Ok(Some(reply));
             }
         }
     }
 
-    /// Notes that `request` got the 401 `reply`.
-    pub(super) fn discount_rejected(&mut self, request: &InFlight, reply: &Reply) {
+    /// Notes that `attempt` got the 401 `reply`.
+    pub(super) fn discount_rejected(&mut self, attempt: &Attempt, reply: &Reply) {
         // If the repetition is rejected too, the acquire needs no clean-up.
-        if let Some(pinned) = &request.ticket.pinned
+        if let Some(pinned) = &attempt.ticket.pinned
             && Problem::parse(reply.status, None, &reply.body).is_from_node()
         {
             pinned.mark_rejected();
         }
-        self.discount(request);
+        self.discount(attempt);
     }
 }
 

@@ -10,7 +10,7 @@ use crate::operations::Operation;
 use crate::transport::Heartbeats;
 
 /// Dropping it withdraws the attempt from its queue, or closes its single request.
-pub(super) struct InFlight {
+pub(super) struct Attempt {
     pub(super) node: Arc<Node>,
     pub(super) ticket: Arc<Ticket>,
     /// True once a hedge or a successor was due for this attempt.
@@ -21,7 +21,7 @@ pub(super) struct InFlight {
     outcome: Pin<Box<dyn Future<Output = Outcome> + Send>>,
 }
 
-impl InFlight {
+impl Attempt {
     pub(super) fn new(node: Arc<Node>, ticket: Ticket) -> Self {
         let ticket = Arc::new(ticket);
         Self {
@@ -36,22 +36,22 @@ impl InFlight {
 
     /// Returns `true` while the attempt is queued in the client.
     pub(super) fn is_unsent(&self) -> bool {
-        self.ticket.flight().is_none()
+        self.ticket.exchange().is_none()
     }
 
     /// Returns the start of the request, or else of the time in the client's queue.
     pub(super) fn started(&self) -> Moment {
         self.ticket
-            .flight()
-            .map_or(self.created, |flight| flight.started)
+            .exchange()
+            .map_or(self.created, |exchange| exchange.started)
     }
 
     pub(super) fn operation(&self) -> Option<&Arc<Operation>> {
-        self.ticket.call.operation.as_ref()
+        self.ticket.spec.operation.as_ref()
     }
 
     pub(super) fn heartbeats(&self) -> Option<&Heartbeats> {
-        self.ticket.call.heartbeats.as_ref()
+        self.ticket.spec.heartbeats.as_ref()
     }
 
     /// Notes that the cluster replied, and so has registered this operation's client id.
@@ -62,18 +62,18 @@ impl InFlight {
     }
 }
 
-/// Removes a request that has finished, and returns it with its outcome. Returns `None` if a
-/// request has a new heartbeat instead. That needs no waker, because this poll reads the response.
+/// Removes an attempt that has finished, and returns it with its outcome. Returns `None` if an
+/// attempt has a new heartbeat instead. That needs no waker, because this poll reads the response.
 pub(super) fn take_finished(
-    requests: &mut Vec<InFlight>,
+    attempts: &mut Vec<Attempt>,
     cx: &mut Context<'_>,
-) -> Poll<Option<(InFlight, Outcome)>> {
-    for at in 0..requests.len() {
-        if let Poll::Ready(outcome) = requests[at].outcome.as_mut().poll(cx) {
-            return Poll::Ready(Some((requests.remove(at), outcome)));
+) -> Poll<Option<(Attempt, Outcome)>> {
+    for at in 0..attempts.len() {
+        if let Poll::Ready(outcome) = attempts[at].outcome.as_mut().poll(cx) {
+            return Poll::Ready(Some((attempts.remove(at), outcome)));
         }
     }
-    let mut heartbeats = requests.iter().filter_map(InFlight::heartbeats);
+    let mut heartbeats = attempts.iter().filter_map(Attempt::heartbeats);
     if heartbeats.any(Heartbeats::has_new) {
         return Poll::Ready(None);
     }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use evermind_protocol::Code;
 
-use crate::attempt::FailedAttempt;
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::node::Node;
+use crate::verdict::FailedAttempt;
 
 /// For this long, a call reports a specific error ("no leader") instead of a newer but vaguer error
 /// ("connection refused").

@@ -5,70 +5,70 @@ use std::sync::Arc;
 use bytes::Bytes;
 use evermind_protocol::Code;
 
-use super::in_flight::InFlight;
+use super::attempt::Attempt;
 use super::waiting::is_stale_grant;
-use super::{HedgedCall, Reason};
-use crate::attempt::{Attempt, FailedAttempt, classify, foreign_error, without_reply};
+use super::{Call, Reason};
 use crate::clock::Moment;
 use crate::error::{Error, Problem};
 use crate::node::Outcome;
 use crate::transport::{Reply, TransportError};
+use crate::verdict::{FailedAttempt, Verdict, classify, foreign_error, without_reply};
 
-impl HedgedCall<'_> {
+impl Call<'_> {
     /// Returns the reply for the caller, or `None` if the call continues.
     pub(super) fn on_outcome(
         &mut self,
-        request: &InFlight,
+        attempt: &Attempt,
         outcome: Outcome,
     ) -> Result<Option<Reply>, Error> {
         match outcome {
-            Outcome::Sent(sent) => match classify(sent, request.node.endpoint()) {
-                Attempt::Fatal(error) if error.is_foreign() => self.on_foreign(request, error)?,
-                Attempt::Fatal(error) => return Err(error),
-                Attempt::Answered(reply) => return self.on_answer(request, reply),
-                Attempt::Forgotten(problem) => self.on_forgotten(request, problem)?,
-                Attempt::Failed(failure) => self.on_failure(request, failure)?,
+            Outcome::Sent(sent) => match classify(sent, attempt.node.endpoint()) {
+                Verdict::Fatal(error) if error.is_foreign() => self.on_foreign(attempt, error)?,
+                Verdict::Fatal(error) => return Err(error),
+                Verdict::Answered(reply) => return self.on_answer(attempt, reply),
+                Verdict::Forgotten(problem) => self.on_forgotten(attempt, problem)?,
+                Verdict::Failed(failure) => self.on_failure(attempt, failure)?,
             },
-            _ if self.is_superseded(request) => {}
+            _ if self.is_superseded(attempt) => {}
             Outcome::Queued => {
-                request.answered();
+                attempt.answered();
                 self.note_position();
                 self.silences = 0;
-                self.nodes.prefer(&request.node, self.began);
-                self.send(Arc::clone(&request.node), Reason::Unbatched);
+                self.nodes.prefer(&attempt.node, self.began);
+                self.send(Arc::clone(&attempt.node), Reason::Unbatched);
             }
             Outcome::Unbatched { may_be_applied } => {
                 if !may_be_applied {
-                    self.discount(request);
+                    self.discount(attempt);
                 }
-                self.send(Arc::clone(&request.node), Reason::Unbatched);
+                self.send(Arc::clone(&attempt.node), Reason::Unbatched);
             }
         }
         Ok(None)
     }
 
-    fn on_answer(&mut self, request: &InFlight, mut reply: Reply) -> Result<Option<Reply>, Error> {
+    fn on_answer(&mut self, attempt: &Attempt, mut reply: Reply) -> Result<Option<Reply>, Error> {
         let transport = &self.nodes.transport;
-        if self.call.authorization.is_none() && transport.has_newer_key(&reply) {
-            self.discount_rejected(request, &reply);
-            self.send(Arc::clone(&request.node), Reason::Repeat);
+        if self.spec.authorization.is_none() && transport.has_newer_key(&reply) {
+            self.discount_rejected(attempt, &reply);
+            self.send(Arc::clone(&attempt.node), Reason::Repeat);
             return Ok(None);
         }
-        if let Some(error) = foreign_error(&reply, &self.call) {
-            return self.on_foreign(request, error).map(|()| None);
+        if let Some(error) = foreign_error(&reply, &self.spec) {
+            return self.on_foreign(attempt, error).map(|()| None);
         }
-        self.nodes.prefer(&request.node, self.began);
+        self.nodes.prefer(&attempt.node, self.began);
         // A success is not read here: it may be a page of a thousand locks.
         if matches!(reply.status, 200..=299) {
-            request.answered();
-            let took_long = request.is_late || request.heard_until.is_some();
+            attempt.answered();
+            let took_long = attempt.is_late || attempt.heard_until.is_some();
             let has_cleanup = self.nodes.pinned.is_some();
-            if took_long && request.ticket.is_waiting() && is_stale_grant(&reply, has_cleanup) {
-                self.send(Arc::clone(&request.node), Reason::First);
+            if took_long && attempt.ticket.is_waiting() && is_stale_grant(&reply, has_cleanup) {
+                self.send(Arc::clone(&attempt.node), Reason::First);
                 return Ok(None);
             }
             transport.budget.record_success();
-            for acceptance in &request.ticket.call.acceptances {
+            for acceptance in &attempt.ticket.spec.acceptances {
                 acceptance.mark_in_order();
             }
             return Ok(Some(reply));
@@ -76,12 +76,12 @@ impl HedgedCall<'_> {
         let problem = Problem::parse(reply.status, None, &reply.body);
         // Other errors are returned before the cluster registers the client id.
         if matches!(reply.status, 404 | 409 | 423) {
-            request.answered();
+            attempt.answered();
         }
         match problem.code {
             // The newer operation has its own outcome.
             Code::LockHeld | Code::GrantEnded | Code::IdempotencyMismatch
-                if self.is_superseded(request) =>
+                if self.is_superseded(attempt) =>
             {
                 return Ok(None);
             }
@@ -94,7 +94,7 @@ impl HedgedCall<'_> {
                 });
                 if let Some(next) = next {
                     self.continue_as(next)?;
-                    self.send(Arc::clone(&request.node), Reason::First);
+                    self.send(Arc::clone(&attempt.node), Reason::First);
                     return Ok(None);
                 }
             }
@@ -102,13 +102,13 @@ impl HedgedCall<'_> {
                 return Err(self.qualified(Error::Refused(Box::new(problem))));
             }
             // A clone of this process has used the number.
-            Code::IdempotencyMismatch if self.call.is_operation && !self.had_mismatch => {
+            Code::IdempotencyMismatch if self.spec.is_operation && !self.had_mismatch => {
                 self.had_mismatch = true;
-                return self.on_forgotten(request, Box::new(problem)).map(|()| None);
+                return self.on_forgotten(attempt, Box::new(problem)).map(|()| None);
             }
             // An earlier attempt has released the lock.
             Code::LockNotFound | Code::NotOwner
-                if self.may_be_applied && self.call.is_release() =>
+                if self.may_be_applied && self.spec.is_release() =>
             {
                 reply.status = 200;
                 reply.body = Bytes::from_static(br#"{"released":true,"message":null}"#);
@@ -119,18 +119,18 @@ impl HedgedCall<'_> {
     }
 
     /// Moves the call to another endpoint, unless that could create a second key or licence.
-    fn on_foreign(&mut self, request: &InFlight, error: Error) -> Result<(), Error> {
-        if self.call.creates.is_some() {
+    fn on_foreign(&mut self, attempt: &Attempt, error: Error) -> Result<(), Error> {
+        if self.spec.creates.is_some() {
             return Err(error);
         }
-        self.on_failure(request, FailedAttempt::foreign(error))
+        self.on_failure(attempt, FailedAttempt::foreign(error))
     }
 
     /// Handles a reply saying that the cluster cannot deduplicate the operation. Retries under a new
     /// client id if the operation is safe to apply twice, and fails otherwise.
-    fn on_forgotten(&mut self, request: &InFlight, mut problem: Box<Problem>) -> Result<(), Error> {
-        let is_superseded = self.is_superseded(request);
-        if let Some(operation) = request.operation()
+    fn on_forgotten(&mut self, attempt: &Attempt, mut problem: Box<Problem>) -> Result<(), Error> {
+        let is_superseded = self.is_superseded(attempt);
+        if let Some(operation) = attempt.operation()
             && (problem.code == Code::ClientExpired || !is_superseded)
         {
             self.nodes.shared.counters.expire(operation);
@@ -146,7 +146,7 @@ impl HedgedCall<'_> {
             .map(|queued| queued.next_call(Moment::now()))
         {
             Some(next) => self.continue_as(next)?,
-            None if self.may_be_applied && !self.call.is_release() => {
+            None if self.may_be_applied && !self.spec.is_release() => {
                 problem.set_outcome_unknown();
                 return Err(Error::Refused(problem));
             }
@@ -154,6 +154,6 @@ impl HedgedCall<'_> {
         }
         // If the call ends here, its error must not look like a decision of the cluster.
         let error = TransportError::Broken(problem.message);
-        self.retry(request, without_reply(&error, request.node.endpoint()))
+        self.retry(attempt, without_reply(&error, attempt.node.endpoint()))
     }
 }

@@ -1,7 +1,7 @@
 //! Sends a call with retries, failover and hedging, until a node answers or its time limit passes.
 
+mod attempt;
 mod failures;
-mod in_flight;
 mod outcomes;
 mod retries;
 mod schedule;
@@ -13,10 +13,9 @@ use std::sync::Arc;
 
 use http::Method;
 
+use self::attempt::{Attempt, take_finished};
 use self::failures::Failures;
-use self::in_flight::{InFlight, take_finished};
 pub(crate) use self::token::token_limit;
-use crate::attempt::without_reply;
 use crate::backoff::Backoff;
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
@@ -26,7 +25,8 @@ use crate::node_pool::NodePool;
 use crate::operations::Operation;
 use crate::queued_acquire::QueuedAcquire;
 use crate::time_limit;
-use crate::transport::{Call, Heartbeats, LaneKind, Reply, TransportError};
+use crate::transport::{CallSpec, Heartbeats, LaneKind, Reply, TransportError};
+use crate::verdict::without_reply;
 
 /// A call in progress. Dropping it cancels every request in flight.
 ///
@@ -34,14 +34,14 @@ use crate::transport::{Call, Heartbeats, LaneKind, Reply, TransportError};
 /// usable reply wins. This is safe because all copies of a write have one sequence number: the
 /// cluster applies the write once and gives each copy the same response. A call that creates an API
 /// key or a licence has no sequence number, and is never hedged.
-pub(crate) struct HedgedCall<'a> {
+pub(crate) struct Call<'a> {
     nodes: &'a NodePool,
-    call: Call,
+    spec: CallSpec,
     /// The deadlines for waiting in the lock's queue, if the call is an acquire.
     queued: Option<QueuedAcquire>,
     began: Moment,
     limit: Moment,
-    in_flight: Vec<InFlight>,
+    in_flight: Vec<Attempt>,
     backoff: Backoff,
     retry_at: Option<Moment>,
     /// The earliest time of the next retry or hedge.
@@ -72,17 +72,17 @@ enum Reason {
     Unbatched,
 }
 
-impl<'a> HedgedCall<'a> {
+impl<'a> Call<'a> {
     pub(crate) fn new(
         nodes: &'a NodePool,
-        call: Call,
+        spec: CallSpec,
         queued: Option<QueuedAcquire>,
         limit: Moment,
     ) -> Self {
         let began = Moment::now();
         Self {
             nodes,
-            call,
+            spec,
             queued,
             began,
             limit,
@@ -107,18 +107,18 @@ impl<'a> HedgedCall<'a> {
         self.send(route.first(), Reason::First);
         loop {
             let wake_at = self.next_at().min(self.limit);
-            let is_unsent = self.in_flight.last().is_some_and(InFlight::is_unsent);
+            let is_unsent = self.in_flight.last().is_some_and(Attempt::is_unsent);
             tokio::select! {
                 biased;
                 finished = poll_fn(|cx| take_finished(&mut self.in_flight, cx)) => {
-                    let Some((request, outcome)) = finished else {
+                    let Some((attempt, outcome)) = finished else {
                         self.on_heartbeat()?;
                         continue;
                     };
                     if let Some(reply) = self.refresh_token(&outcome).await? {
                         return Ok(reply);
                     }
-                    if let Some(reply) = self.on_outcome(&request, outcome)? {
+                    if let Some(reply) = self.on_outcome(&attempt, outcome)? {
                         return Ok(reply);
                     }
                 }
@@ -131,28 +131,28 @@ impl<'a> HedgedCall<'a> {
     /// Gives a write a new sequence number.
     fn number(&mut self) -> Result<(), Error> {
         self.tries = 0;
-        if !self.call.is_operation {
+        if !self.spec.is_operation {
             return Ok(());
         }
         // The previous operation stays unfinished while it has a request in flight. If it is a
         // wait, that request holds the queue position until the new operation has arrived.
         let operation = match self
-            .call
+            .spec
             .operation
             .as_deref()
             .and_then(Operation::successor)
         {
             Some(successor) => successor,
-            None if self.call.needs_new_id => Operation::with_new_id()?,
+            None if self.spec.needs_new_id => Operation::with_new_id()?,
             None => self.nodes.begin_operation()?,
         };
-        self.call.operation = Some(Arc::new(operation));
+        self.spec.operation = Some(Arc::new(operation));
         Ok(())
     }
 
     /// Continues an acquire as a new operation, with the body of `next`.
-    fn continue_as(&mut self, next: Call) -> Result<(), Error> {
-        self.call.body = next.body;
+    fn continue_as(&mut self, next: CallSpec) -> Result<(), Error> {
+        self.spec.body = next.body;
         self.number()
     }
 
@@ -163,22 +163,22 @@ impl<'a> HedgedCall<'a> {
 
     fn send(&mut self, node: Arc<Node>, reason: Reason) {
         let nodes = self.nodes;
-        let is_acquire = self.call.is_acquire();
+        let is_acquire = self.spec.is_acquire();
         let pinned = nodes.pinned.clone().filter(|_| is_acquire);
         // An acquire that is not cleaned up needs its own connection: closing it makes the node
         // revoke exactly the grant that the call created, which a release cannot do.
-        let is_single = self.call.batch_op.is_none()
+        let is_single = self.spec.batch_op.is_none()
             || (is_acquire && pinned.is_none())
             || (self.has_position && self.wait().is_some())
             || reason == Reason::Unbatched;
-        let is_exempt = self.call.lane != LaneKind::Others || self.has_position;
+        let is_exempt = self.spec.lane != LaneKind::Others || self.has_position;
         if reason != Reason::First {
-            self.call.acceptances.clear();
+            self.spec.acceptances.clear();
         }
         let ticket = Ticket {
-            call: Call {
+            spec: CallSpec {
                 heartbeats: self.wait().map(|_| Heartbeats::default()),
-                ..self.call.clone()
+                ..self.spec.clone()
             },
             may_batch: nodes.may_batch && !is_single,
             is_charged: reason == Reason::Repeat && !is_exempt,
@@ -190,41 +190,41 @@ impl<'a> HedgedCall<'a> {
             progress: Progress::default(),
         };
         self.tries += 1;
-        self.in_flight.push(InFlight::new(node, ticket));
+        self.in_flight.push(Attempt::new(node, ticket));
     }
 
-    /// Returns `true` if the call has been given a new sequence number since `request` was sent.
-    fn is_superseded(&self, request: &InFlight) -> bool {
-        request.operation().map(Arc::as_ptr) != self.call.operation.as_ref().map(Arc::as_ptr)
+    /// Returns `true` if the call has been given a new sequence number since `attempt` was sent.
+    fn is_superseded(&self, attempt: &Attempt) -> bool {
+        attempt.operation().map(Arc::as_ptr) != self.spec.operation.as_ref().map(Arc::as_ptr)
     }
 
-    /// Notes that `request` was certainly not applied.
-    fn discount(&mut self, request: &InFlight) {
-        if !self.is_superseded(request) {
+    /// Notes that `attempt` was certainly not applied.
+    fn discount(&mut self, attempt: &Attempt) {
+        if !self.is_superseded(attempt) {
             self.tries = self.tries.saturating_sub(1);
         }
     }
 
     fn give_up(&mut self) -> Error {
-        for request in &self.in_flight {
-            let endpoint = request.node.endpoint();
-            let error = if request.is_unsent() {
+        for attempt in &self.in_flight {
+            let endpoint = attempt.node.endpoint();
+            let error = if attempt.is_unsent() {
                 let why = "the request was still queued in the client";
                 TransportError::NotConnected(why.to_owned(), None)
-            } else if request.node.host.address_count() == 0 {
+            } else if attempt.node.host.address_count() == 0 {
                 let why = "no answer to the DNS look-up in time";
                 TransportError::NotConnected(why.to_owned(), Some(ConnectError::Dns))
             } else {
                 TransportError::TimedOut
             };
             let failure = without_reply(&error, endpoint);
-            if let Some(error) = failure.maybe_created(&self.call, endpoint) {
+            if let Some(error) = failure.maybe_created(&self.spec, endpoint) {
                 return error;
             }
             // The last retry may have had almost no time, so an earlier failure explains more.
             if !self.failures.has_recent(endpoint) {
-                self.failures.add(&request.node, failure);
-            } else if request.is_late || request.heard_until.is_some() {
+                self.failures.add(&attempt.node, failure);
+            } else if attempt.is_late || attempt.heard_until.is_some() {
                 self.failures.is_uncertain |= failure.is_uncertain;
             }
         }
@@ -235,25 +235,25 @@ impl<'a> HedgedCall<'a> {
 
     /// Makes the error of a write say so if an attempt may have taken effect.
     fn qualified(&self, error: Error) -> Error {
-        if self.failures.is_uncertain && self.call.method != Method::GET {
+        if self.failures.is_uncertain && self.spec.method != Method::GET {
             return error.after_uncertain_attempt();
         }
         error
     }
 }
 
-impl Drop for HedgedCall<'_> {
+impl Drop for Call<'_> {
     /// Settles the operations now, because a lane may still refer to them.
     fn drop(&mut self) {
         // Each attempt is withdrawn first, so that no batch takes a settled operation.
         let earlier = self
             .in_flight
             .drain(..)
-            .filter_map(|request| request.operation().cloned());
+            .filter_map(|attempt| attempt.operation().cloned());
         for operation in earlier
             .collect::<Vec<_>>()
             .iter()
-            .chain(&self.call.operation)
+            .chain(&self.spec.operation)
         {
             operation.settle();
         }

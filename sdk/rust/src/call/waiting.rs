@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use super::attempt::Attempt;
 use super::failures::Failures;
-use super::in_flight::InFlight;
-use super::{HedgedCall, Reason};
+use super::{Call, Reason};
 use crate::backoff::jitter;
 use crate::clock::{Moment, TRUST_MAX, deadline};
 use crate::error::Error;
@@ -26,35 +26,35 @@ const BUFFERED_MAX: Duration = Duration::from_secs(16);
 /// The time for which the cluster keeps a queue position without a request.
 const POSITION_KEPT: Duration = Duration::from_secs(3);
 
-impl HedgedCall<'_> {
+impl Call<'_> {
     /// Handles the news that a node has the acquire in the lock's queue.
     pub(super) fn on_heartbeat(&mut self) -> Result<(), Error> {
-        let has_news = |request: &InFlight| request.heartbeats().is_some_and(Heartbeats::take_new);
+        let has_news = |attempt: &Attempt| attempt.heartbeats().is_some_and(Heartbeats::take_new);
         let Some(at) = self.in_flight.iter().position(has_news) else {
             return Ok(());
         };
         let now = Moment::now();
         self.note_position();
-        let request = &mut self.in_flight[at];
+        let attempt = &mut self.in_flight[at];
         let late_at = now.plus(SILENCE + jitter(SILENCE_JITTER));
-        let is_first = request.heard_until.replace(late_at).is_none();
-        request.is_late = false;
+        let is_first = attempt.heard_until.replace(late_at).is_none();
+        attempt.is_late = false;
         // The request for the next window must still be queued.
         if self.is_superseded(&self.in_flight[at]) {
             return Ok(());
         }
-        let request = self.in_flight.swap_remove(at);
-        let node = Arc::clone(&request.node);
-        request.answered();
+        let attempt = self.in_flight.swap_remove(at);
+        let node = Arc::clone(&attempt.node);
+        attempt.answered();
         // A proxy may end each response right after its head.
-        if now.since(request.started()) >= QUEUED_MIN {
+        if now.since(attempt.started()) >= QUEUED_MIN {
             self.backoff.reset();
         }
         if is_first || !self.in_flight.is_empty() {
             self.nodes.prefer(&node, self.began);
         }
         self.in_flight.clear();
-        self.in_flight.push(request);
+        self.in_flight.push(attempt);
         (self.silences, self.retry_at, self.not_before) = (0, None, now);
         self.failures = Failures::default();
         if let Some(next) = self.queued.as_mut().and_then(|queued| queued.renew(now)) {
@@ -71,7 +71,7 @@ impl HedgedCall<'_> {
     }
 
     /// Returns the time at which `latest` needs a successor. `usual` is the call's hedge delay.
-    pub(super) fn silent_at(&self, latest: &InFlight, usual: Duration) -> Moment {
+    pub(super) fn silent_at(&self, latest: &Attempt, usual: Duration) -> Moment {
         // Until every node has had a request, the lock may be free, and the node may hang.
         let others = (self.nodes.route.len() - 1).max(1);
         let limit = match self.silences.checked_sub(others) {
@@ -88,10 +88,10 @@ impl HedgedCall<'_> {
         let (route, now) = (&self.nodes.route, Moment::now());
         // An older request may have lost its connection, and its node may be the only one left.
         let has_recent_request = |node: &Arc<Node>| {
-            self.in_flight.iter().any(|request| {
-                Arc::ptr_eq(&request.node, node)
-                    && !self.is_superseded(request)
-                    && now.since(request.started()) < BUFFERED_MAX
+            self.in_flight.iter().any(|attempt| {
+                Arc::ptr_eq(&attempt.node, node)
+                    && !self.is_superseded(attempt)
+                    && now.since(attempt.started()) < BUFFERED_MAX
             })
         };
         let latest = self.in_flight.last().map(|latest| &latest.node);

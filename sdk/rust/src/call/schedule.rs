@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::in_flight::InFlight;
-use super::{HedgedCall, Reason};
+use super::attempt::Attempt;
+use super::{Call, Reason};
 use crate::clock::Moment;
 use crate::error::Error;
 use crate::node::Node;
@@ -12,7 +12,7 @@ use crate::telemetry::TelemetryEvent;
 /// The maximum number of open requests of a waiting acquire, and of any call to a sole node.
 const OPEN_MAX: usize = 3;
 
-impl HedgedCall<'_> {
+impl Call<'_> {
     /// Returns the time of the next attempt. It moves later when a queued attempt is sent.
     pub(super) fn next_at(&self) -> Moment {
         let hedge_at = || self.in_flight.last().map(|latest| self.hedge_at(latest));
@@ -20,17 +20,17 @@ impl HedgedCall<'_> {
         due.map_or(self.not_before, |due| due.max(self.not_before))
     }
 
-    fn hedge_at(&self, latest: &InFlight) -> Moment {
-        if !self.call.is_hedged() {
+    fn hedge_at(&self, latest: &Attempt) -> Moment {
+        if !self.spec.is_hedged() {
             return self.limit;
         }
         let started = latest.started();
         let usual = if let Some(delay) = self.nodes.renewal_hedge_after(started) {
             delay
         } else if self.nodes.route.len() == 1 {
-            self.nodes.hedge_after(&self.call, 1) * 2
+            self.nodes.hedge_after(&self.spec, 1) * 2
         } else {
-            self.nodes.hedge_after(&self.call, self.in_flight.len())
+            self.nodes.hedge_after(&self.spec, self.in_flight.len())
         };
         match self.wait() {
             Some(wait) => self.silent_at(latest, usual).min(wait.overdue_at()),
@@ -51,7 +51,7 @@ impl HedgedCall<'_> {
         let mut is_successor = false;
         if let Some(latest) = self.in_flight.last_mut().filter(|_| !is_retry) {
             // An attempt that only waits for the retry budget reveals nothing about its node.
-            let is_late = !latest.is_unsent() || latest.node.is_full(self.call.lane);
+            let is_late = !latest.is_unsent() || latest.node.is_full(self.spec.lane);
             is_successor = latest.ticket.is_waiting();
             self.has_position |= is_successor;
             if is_late && !std::mem::replace(&mut latest.is_late, true) {
@@ -96,7 +96,7 @@ impl HedgedCall<'_> {
     /// Moves an attempt that is queued for a slow node, if another node is not slow.
     pub(super) fn leave_slow_node(&mut self) {
         let route = &self.nodes.route;
-        let is_stuck = |latest: &InFlight| latest.is_unsent() && route.is_slow(&latest.node);
+        let is_stuck = |latest: &Attempt| latest.is_unsent() && route.is_slow(&latest.node);
         if self.in_flight.last().is_some_and(is_stuck)
             && let Some(node) = self.unused_node().filter(|node| !route.is_slow(node))
         {
@@ -122,12 +122,12 @@ impl HedgedCall<'_> {
     }
 
     fn postpone(&mut self, now: Moment) {
-        self.not_before = now.plus(self.nodes.hedge_after(&self.call, 1) / 4);
+        self.not_before = now.plus(self.nodes.hedge_after(&self.spec, 1) / 4);
     }
 
     fn unused_node(&self) -> Option<Arc<Node>> {
         self.nodes.route.next(|node| {
-            let is_there = |request: &InFlight| Arc::ptr_eq(&request.node, node);
+            let is_there = |attempt: &Attempt| Arc::ptr_eq(&attempt.node, node);
             !self.in_flight.iter().any(is_there)
         })
     }

@@ -7,9 +7,9 @@ use evermind_protocol::{Code, Released};
 use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
-use crate::transport::{Call, LaneKind, Reply, TransportError};
+use crate::transport::{CallSpec, LaneKind, Reply, TransportError};
 
-pub(crate) enum Attempt {
+pub(crate) enum Verdict {
     /// A node gave a final reply (success or error), which is not retried.
     Answered(Reply),
     /// The request was not applied, because the cluster can no longer deduplicate it. Either the
@@ -69,9 +69,9 @@ impl FailedAttempt {
     }
 
     /// Returns the error that ends `call` if a retry could apply it a second time.
-    pub(crate) fn maybe_created(&self, call: &Call, endpoint: &Endpoint) -> Option<Error> {
+    pub(crate) fn maybe_created(&self, spec: &CallSpec, endpoint: &Endpoint) -> Option<Error> {
         Some(Error::MaybeCreated {
-            what: call.creates.filter(|_| self.is_uncertain)?,
+            what: spec.creates.filter(|_| self.is_uncertain)?,
             endpoint: endpoint.to_string(),
             why: self.error.cause(),
         })
@@ -87,14 +87,14 @@ impl FailedAttempt {
     }
 }
 
-pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoint) -> Attempt {
+pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoint) -> Verdict {
     let reply = match outcome {
         Ok(reply) => reply,
-        Err(TransportError::Invalid(why)) => return Attempt::Fatal(Error::Request(why)),
-        Err(error) => return Attempt::Failed(without_reply(&error, endpoint)),
+        Err(TransportError::Invalid(why)) => return Verdict::Fatal(Error::Request(why)),
+        Err(error) => return Verdict::Failed(without_reply(&error, endpoint)),
     };
     if let 301 | 302 | 303 | 307 | 308 = reply.status {
-        return Attempt::Fatal(Error::Redirected {
+        return Verdict::Fatal(Error::Redirected {
             endpoint: reply.endpoint,
             status: reply.status,
             location: reply.location.unwrap_or_default(),
@@ -103,24 +103,24 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
     if reply.status == 409 {
         let problem = Problem::parse(reply.status, None, &reply.body);
         if let Code::ClientExpired | Code::OperationStale = problem.code {
-            return Attempt::Forgotten(Box::new(problem));
+            return Verdict::Forgotten(Box::new(problem));
         }
     }
     if reply.status == 421 {
         let problem = Problem::parse(reply.status, None, &reply.body);
         // Another endpoint may lead to the client's cluster.
         if problem.code == Code::WrongCluster {
-            return Attempt::Failed(FailedAttempt::refused(problem));
+            return Verdict::Failed(FailedAttempt::refused(problem));
         }
     }
     if !matches!(reply.status, 408 | 429 | 500..=599) {
-        return Attempt::Answered(reply);
+        return Verdict::Answered(reply);
     }
     let problem = Problem::parse(reply.status, reply.retry_after, &reply.body);
     let is_from_node = problem.is_from_node();
     let is_restoring = problem.code == Code::Restoring;
     let failure = FailedAttempt::refused(problem);
-    Attempt::Failed(match (reply.status, is_from_node) {
+    Verdict::Failed(match (reply.status, is_from_node) {
         // Rate limits, and the hold-off after a restore, apply on every node.
         (status, _) if status == 429 || is_restoring => FailedAttempt {
             retry_after: reply.retry_after.unwrap_or_default(),
@@ -134,7 +134,7 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
             ..failure
         },
         // An internal error of the node. A retry would fail in the same way.
-        (_, true) => return Attempt::Answered(reply),
+        (_, true) => return Verdict::Answered(reply),
         // From a proxy that cannot reach its node, or that did not wait long enough.
         (status, false) => FailedAttempt {
             error: Error::Unavailable {
@@ -149,19 +149,19 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
 }
 
 /// Returns the error for a final reply to `call` that no node can have sent.
-pub(crate) fn foreign_error(reply: &Reply, call: &Call) -> Option<Error> {
+pub(crate) fn foreign_error(reply: &Reply, spec: &CallSpec) -> Option<Error> {
     if reply.status >= 300 {
         let problem = Problem::parse(reply.status, None, &reply.body);
         return (!problem.is_from_node()).then(|| Error::Refused(Box::new(problem)));
     }
     let is_json = matches!(reply.body.trim_ascii_start().first(), Some(b'{' | b'['));
-    let is_foreign = if call.is_release() {
+    let is_foreign = if spec.is_release() {
         !serde_json::from_slice(&reply.body).is_ok_and(|body: Released| body.released)
-    } else if call.lane == LaneKind::Releases {
+    } else if spec.lane == LaneKind::Releases {
         // This is the close of a session, whose confirmation has no body.
         reply.status != 204
     } else {
-        reply.status == 200 && !is_json && !call.is_health_check()
+        reply.status == 200 && !is_json && !spec.is_health_check()
     };
     is_foreign.then(|| Error::UnexpectedResponse {
         endpoint: reply.endpoint.clone(),
@@ -190,7 +190,7 @@ mod tests {
     use crate::clock::Moment;
     use crate::transport::secrets::Secrets;
 
-    fn attempt(status: u16, body: &'static str) -> Attempt {
+    fn verdict(status: u16, body: &'static str) -> Verdict {
         let endpoint = "http://a:1".parse().unwrap();
         let reply = Reply {
             status,
@@ -211,7 +211,7 @@ mod tests {
     fn an_error_of_a_proxy_is_retried_elsewhere() {
         for status in [408, 500, 502, 503, 504, 520, 527, 529] {
             for body in ["<html>", "", "{}", r#"{"message":"no upstream"}"#] {
-                let Attempt::Failed(failure) = attempt(status, body) else {
+                let Verdict::Failed(failure) = verdict(status, body) else {
                     panic!("{status} {body}");
                 };
                 assert!(
@@ -227,28 +227,28 @@ mod tests {
     #[test]
     fn an_error_of_a_node_is_retried_if_the_next_node_may_succeed() {
         let no_leader = r#"{"code":"no_leader","message":"none"}"#;
-        let Attempt::Failed(failure) = attempt(503, no_leader) else {
+        let Verdict::Failed(failure) = verdict(503, no_leader) else {
             panic!("the next node may have a leader");
         };
         assert!(!failure.is_uncertain);
         assert_eq!(failure.error.code(), Some(&Code::NoLeader));
         for reply in [r#"{"code":"not_ready"}"#, r#"{"code":"stopping"}"#] {
-            let Attempt::Failed(failure) = attempt(503, reply) else {
+            let Verdict::Failed(failure) = verdict(503, reply) else {
                 panic!("another node may serve the request");
             };
             assert!(!failure.is_uncertain, "{reply}");
         }
         let internal = r#"{"code":"internal","message":"a fault"}"#;
-        assert!(matches!(attempt(500, internal), Attempt::Answered(_)));
+        assert!(matches!(verdict(500, internal), Verdict::Answered(_)));
         assert!(matches!(
-            attempt(409, r#"{"code":"not_owner"}"#),
-            Attempt::Answered(_)
+            verdict(409, r#"{"code":"not_owner"}"#),
+            Verdict::Answered(_)
         ));
     }
 
     #[test]
     fn a_restored_cluster_says_when_to_come_back() {
-        let Attempt::Failed(failure) = attempt(503, r#"{"code":"restoring"}"#) else {
+        let Verdict::Failed(failure) = verdict(503, r#"{"code":"restoring"}"#) else {
             panic!("it grants locks later");
         };
         assert_eq!(failure.retry_after, Duration::from_secs(7));
@@ -258,8 +258,8 @@ mod tests {
     fn a_redirect_is_not_followed() {
         for status in [301, 302, 307, 308] {
             assert!(matches!(
-                attempt(status, ""),
-                Attempt::Fatal(Error::Redirected { .. })
+                verdict(status, ""),
+                Verdict::Fatal(Error::Redirected { .. })
             ));
         }
     }
