@@ -75,16 +75,16 @@ func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.D
 	}
 	// Only the server can tell if the caller's uuid held the lock before. It revokes a new grant if
 	// the connection closes, which a batch prevents.
-	call := transport.Call{
+	spec := transport.CallSpec{
 		Path: transport.Acquire, Body: encode(t), Alone: t.ownUUID,
 		Window: wait, WindowMax: 10 * time.Minute, Timeout: timeout, IsStale: t.isStale,
 	}
 	if t.Keys != nil {
-		call.WindowMax = time.Minute
+		spec.WindowMax = time.Minute
 	}
-	operation, started := c.transport.Begin(call), clock.Now()
-	call.Operation = operation
-	reply := c.transport.Do(ctx, call)
+	operation, started := c.transport.Begin(spec), clock.Now()
+	spec.Operation = operation
+	reply := c.transport.Do(ctx, spec)
 	var body grantBody
 	err := decode(ctx, &reply, &body)
 	if err == nil && !(body.Acquired && body.FencingToken > 0 && body.ExpiresIn != nil && body.Waited != nil) {
@@ -132,10 +132,10 @@ func (t *terms) isStale(reply *transport.Reply) bool {
 // supersedes the operation of the acquire, so that a delayed acquire is not granted afterwards.
 func (c *Client) cleanUp(ctx context.Context, t *terms, operation *transport.Operation, err error) {
 	operation.Supersede()
-	call := releaseCall(t.keys[0], t.UUID, 0, nil)
-	call.Operation = operation
+	spec := releaseCall(t.keys[0], t.UUID, 0, nil)
+	spec.Operation = operation
 	expiry := clock.Mono() + max(t.lease(), releaseMin)
-	r := &release{client: c, call: call, session: t.session, expiry: expiry, isQuiet: true}
+	r := &release{client: c, spec: spec, session: t.session, expiry: expiry, isQuiet: true}
 	r.background(ctx, err)
 }
 

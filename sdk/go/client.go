@@ -151,7 +151,7 @@ func CreateAPIKey(ctx context.Context, config Config, licenceKey string) (string
 	}
 	defer c.Close()
 	body := encode(map[string]string{"licenceKey": licenceKey})
-	reply := c.transport.Do(ctx, transport.Call{Path: "/api-key", Body: body, Once: true})
+	reply := c.transport.Do(ctx, transport.CallSpec{Path: "/api-key", Body: body, Once: true})
 	var created struct{ APIKey string }
 	if err = decode(ctx, &reply, &created); err == nil && created.APIKey == "" {
 		err = notUnderstood()

@@ -112,11 +112,11 @@ func (c *Client) SetLease(ctx context.Context, key, uuid string, remaining time.
 // extend also returns the extension in ms that is still possible, after the refusal "max_hold". Only a
 // renewal is due at a monotonic time.
 func (c *Client) extend(ctx context.Context, request holderBody, due time.Duration) (Grant, int64, error) {
-	call := transport.Call{Path: transport.Extend, Body: encode(request), Deadline: due}
+	spec := transport.CallSpec{Path: transport.Extend, Body: encode(request), Deadline: due}
 	if due > 0 {
-		call.Timeout = backgroundTimeout
+		spec.Timeout = backgroundTimeout
 	}
-	reply := c.transport.Do(ctx, call)
+	reply := c.transport.Do(ctx, spec)
 	var body grantBody
 	if err := decode(ctx, &reply, &body); err != nil {
 		var refusal struct{ MaxHoldLeft int64 }

@@ -149,10 +149,10 @@ func (h *hold) release(ctx context.Context, after time.Duration, isAsync bool) (
 	if s != nil && s.ctx.Err() != nil {
 		return h.lose(context.Cause(s.ctx))
 	}
-	call := releaseCall(h.terms.keys[0], h.grant.UUID, min(after, h.leaseLimit()), h.outcome.Load())
-	call.Operation = c.transport.Begin(call)
+	spec := releaseCall(h.terms.keys[0], h.grant.UUID, min(after, h.leaseLimit()), h.outcome.Load())
+	spec.Operation = c.transport.Begin(spec)
 	r := &release{
-		client: c, call: call, session: s, subject: h.grant.Key,
+		client: c, spec: spec, session: s, subject: h.grant.Key,
 		// A renewal may have been applied without a response.
 		expiry: max(time.Duration(h.expiry.Load()), time.Duration(h.renewed.Load())+h.terms.lease()),
 		ended: func(err error) {

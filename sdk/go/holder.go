@@ -60,7 +60,7 @@ func (c *Client) Get(ctx context.Context, key string) (*Holder, error) {
 		return nil, err
 	}
 	// Not in the path, which proxies rewrite for keys such as "..".
-	reply := c.transport.Do(ctx, transport.Call{Path: "/v1/locks?key=" + url.QueryEscape(key)})
+	reply := c.transport.Do(ctx, transport.CallSpec{Path: "/v1/locks?key=" + url.QueryEscape(key)})
 	var view lockView
 	if err := decode(ctx, &reply, &view); err != nil {
 		return nil, err

@@ -23,7 +23,7 @@ const (
 // it, or its subject has expired.
 type release struct {
 	client *Client
-	call   transport.Call
+	spec   transport.CallSpec
 	// The subject expires with session, or else at the monotonic time expiry.
 	session *session
 	expiry  time.Duration
@@ -39,7 +39,7 @@ func (r *release) runUntilAccepted(ctx context.Context, keys []string) (bool, er
 	if r.async = r.client.asyncReleases.begin(keys); r.async == nil {
 		return r.run(ctx)
 	}
-	r.call.Accepted = r.async.accepted
+	r.spec.Accepted = r.async.accepted
 	var isGone bool
 	var err error
 	returned := make(chan struct{})
@@ -128,9 +128,9 @@ func (r *release) left() time.Duration {
 }
 
 func (r *release) send(ctx context.Context, timeout time.Duration) (transport.Reply, error) {
-	r.call.Timeout = timeout
-	reply, err := r.client.sendRelease(ctx, r.call)
-	r.call.Accepted = nil // A repetition waits for the commit.
+	r.spec.Timeout = timeout
+	reply, err := r.client.sendRelease(ctx, r.spec)
+	r.spec.Accepted = nil // A repetition waits for the commit.
 	if reply.Async && !isUndecided(&reply) {
 		r.async.keptOrder = true
 	}
@@ -148,8 +148,8 @@ func (r *release) warn(err error) {
 }
 
 func (r *release) end(err error) {
-	if r.call.Operation != nil {
-		r.call.Operation.End()
+	if r.spec.Operation != nil {
+		r.spec.Operation.End()
 	}
 	if r.async != nil {
 		r.client.asyncReleases.end(r.async)
@@ -171,20 +171,20 @@ func isUndecided(reply *transport.Reply) bool {
 }
 
 // releaseCall returns the request of a release. outcome may be nil.
-func releaseCall(key, uuid string, after time.Duration, outcome *Outcome) transport.Call {
+func releaseCall(key, uuid string, after time.Duration, outcome *Outcome) transport.CallSpec {
 	// A value that the server refuses would leave the lock held.
 	afterMs, _ := toMs("", min(max(after, 0), leaseMax), 0, leaseMax)
 	body := holderBody{Key: key, UUID: uuid, After: afterMs}
 	if outcome != nil {
 		outcome.addTo(&body)
 	}
-	return transport.Call{Path: transport.Release, Body: encode(body)}
+	return transport.CallSpec{Path: transport.Release, Body: encode(body)}
 }
 
 // sendRelease releases a lock or closes a session.
-func (c *Client) sendRelease(ctx context.Context, call transport.Call) (transport.Reply, error) {
-	reply := c.transport.Do(ctx, call)
-	if reply.Code != "" || call.Path == transport.CloseSession {
+func (c *Client) sendRelease(ctx context.Context, spec transport.CallSpec) (transport.Reply, error) {
+	reply := c.transport.Do(ctx, spec)
+	if reply.Code != "" || spec.Path == transport.CloseSession {
 		return reply, decode(ctx, &reply, nil)
 	}
 	var body struct {

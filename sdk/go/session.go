@@ -24,16 +24,16 @@ func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (*Session, e
 	if err != nil {
 		return nil, err
 	}
-	call := transport.Call{Path: transport.Sessions, Body: encode(struct {
+	spec := transport.CallSpec{Path: transport.Sessions, Body: encode(struct {
 		TTL   int64  `json:"ttl"`
 		Owner string `json:"owner,omitempty"`
 	}{ttlMs, c.owner})}
 	deadline := time.Now().Add(c.timeout)
-	reply := c.transport.Do(ctx, call)
+	reply := c.transport.Do(ctx, spec)
 	if reply.Status == http.StatusNotFound {
 		// A response was lost, and the session that it opened has expired since.
-		call.Timeout = max(time.Nanosecond, time.Until(deadline))
-		reply = c.transport.Do(ctx, call)
+		spec.Timeout = max(time.Nanosecond, time.Until(deadline))
+		reply = c.transport.Do(ctx, spec)
 	}
 	var body sessionBody
 	if err := decode(ctx, &reply, &body); err != nil {

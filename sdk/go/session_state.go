@@ -56,8 +56,8 @@ func (s *session) close(ctx context.Context) error {
 		if context.Cause(ctx) == context.Cause(s.ctx) {
 			ctx = context.WithoutCancel(ctx)
 		}
-		call := transport.Call{Path: transport.CloseSession, Body: s.body()}
-		r := &release{client: s.client, call: call, subject: s.name, expiry: clock.Mono() + s.keeper.Period}
+		spec := transport.CallSpec{Path: transport.CloseSession, Body: s.body()}
+		r := &release{client: s.client, spec: spec, subject: s.name, expiry: clock.Mono() + s.keeper.Period}
 		if _, err := r.run(ctx); !hasEnded(err) {
 			s.closeErr = err
 		}
@@ -127,8 +127,8 @@ func (s *session) endOf(h *hold, unlisted int) error {
 
 func (s *session) keepAlive(ctx context.Context, due time.Duration) (clock.Moment, error) {
 	c := s.client
-	call := transport.Call{Path: transport.KeepAlive, Body: s.body(), Deadline: due, Timeout: backgroundTimeout}
-	reply := c.transport.Do(ctx, call)
+	spec := transport.CallSpec{Path: transport.KeepAlive, Body: s.body(), Deadline: due, Timeout: backgroundTimeout}
+	reply := c.transport.Do(ctx, spec)
 	var body sessionBody
 	if err := decode(ctx, &reply, &body); err != nil {
 		if reply.Code == "session_not_found" {

@@ -144,21 +144,21 @@ func (w *watcher) next(ctx context.Context) ([]Event, error) {
 
 // poll advances the cursor. Without a cursor it only gets the current one.
 func (w *watcher) poll(ctx context.Context, window time.Duration) ([]Event, error) {
-	query, call := maps.Clone(w.locks), transport.Call{Window: window}
+	query, spec := maps.Clone(w.locks), transport.CallSpec{Window: window}
 	if w.cursor != "" {
 		query.Set("after", w.cursor)
 	}
-	query.Set("wait", strconv.FormatInt(call.Window.Milliseconds(), 10))
+	query.Set("wait", strconv.FormatInt(spec.Window.Milliseconds(), 10))
 	for _, kind := range w.options.Types {
 		query.Set("types", strings.TrimPrefix(query.Get("types")+","+string(kind), ","))
 	}
-	call.Path = "/v1/events?" + query.Encode()
+	spec.Path = "/v1/events?" + query.Encode()
 	var page struct {
 		Events []Event
 		Cursor string
 	}
 	began := time.Now()
-	if err := w.read(ctx, call, &page); err != nil {
+	if err := w.read(ctx, spec, &page); err != nil {
 		return nil, err
 	}
 	if page.Cursor == "" {
@@ -184,7 +184,7 @@ func (w *watcher) snapshot(ctx context.Context) (held []Event, err error) {
 			Locks  []lockView
 			Cursor string
 		}
-		err := w.read(ctx, transport.Call{Path: "/v1/locks?" + query.Encode()}, &page)
+		err := w.read(ctx, transport.CallSpec{Path: "/v1/locks?" + query.Encode()}, &page)
 		if errors.Is(err, ErrNotFound) {
 			return nil, nil
 		} else if err != nil {
@@ -222,10 +222,10 @@ func (w *watcher) isInSnapshot(event Event) bool {
 	return event.Type == EventGranted || !slices.Contains(listed, event.Token)
 }
 
-func (w *watcher) read(ctx context.Context, call transport.Call, result any) error {
-	call.Timeout = backgroundTimeout
+func (w *watcher) read(ctx context.Context, spec transport.CallSpec, result any) error {
+	spec.Timeout = backgroundTimeout
 	return w.client.persist(ctx, func() error {
-		reply := w.client.transport.Do(ctx, call)
+		reply := w.client.transport.Do(ctx, spec)
 		return decode(ctx, &reply, result)
 	})
 }

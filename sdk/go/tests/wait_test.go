@@ -32,7 +32,7 @@ func TestWaitOutlastsAPartThatTimesOut(t *testing.T) {
 			result = background(func() error {
 				defer client.Close() // Ends the loop if the wait ends early.
 				// As if the process were paused whenever the next part is due.
-				reply := direct.Do(ctx, transport.Call{
+				reply := direct.Do(ctx, transport.CallSpec{
 					Path: transport.Acquire, Body: fmt.Appendf(nil, `{"key":"%sk","uuid":"waiter"}`, prefix),
 					Window: evermind.Forever, WindowMax: 100 * time.Millisecond,
 				})

@@ -10,22 +10,22 @@ import (
 // The preference of RFC 7240. See "Accepted releases" in docs/reference/clients.md.
 const respondAsync = "respond-async"
 
-func (f *flight) prefersAsync() bool {
-	return f.isWait() || slices.ContainsFunc(f.attempts, func(a *attempt) bool { return a.prefersAsync })
+func (e *exchange) prefersAsync() bool {
+	return e.isWait() || slices.ContainsFunc(e.attempts, func(a *attempt) bool { return a.prefersAsync })
 }
 
 // reportAcceptance notifies the calls that asked for it, and returns true, if the head of a response is
 // an acceptance. The calls continue until they have an outcome. The caller does not hold the mutex.
-func (f *flight) reportAcceptance(response *http.Response) bool {
-	t := f.lane.t
+func (e *exchange) reportAcceptance(response *http.Response) bool {
+	t := e.lane.t
 	if response.StatusCode != http.StatusAccepted || response.Header.Get("Preference-Applied") != respondAsync ||
 		!t.cluster.admit(response) {
 		return false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	f.isAccepted = true
-	for _, a := range f.attempts {
+	e.isAccepted = true
+	for _, a := range e.attempts {
 		if a.prefersAsync && !a.call.ended {
 			close(a.call.Accepted)
 		}

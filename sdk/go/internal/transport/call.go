@@ -9,8 +9,8 @@ import (
 	"evermind.sh/evermind/internal/clock"
 )
 
-// Call is an API request with its time limits.
-type Call struct {
+// CallSpec describes an API request with its time limits.
+type CallSpec struct {
 	// Path includes the query.
 	Path string
 	// Body is a JSON object. A call without a body is a GET.
@@ -38,9 +38,9 @@ type Call struct {
 	Accepted chan struct{}
 }
 
-// call is a [Call] in progress. Times are on the monotonic clock.
+// call is a [CallSpec] in progress. Times are on the monotonic clock.
 type call struct {
-	Call
+	CallSpec
 	route
 	t                          *Transport
 	ctx                        context.Context
@@ -50,7 +50,7 @@ type call struct {
 	done       chan struct{}
 	ended      bool
 	reply      Reply
-	answeredBy *flight
+	answeredBy *exchange
 
 	newest      *attempt      // The only attempt that may be sent, hedged or retried.
 	open        []*attempt    // The attempts in flight, oldest first.
@@ -60,7 +60,7 @@ type call struct {
 	hedges      int           // Since the call was last known to be queued.
 	sent        int           // The requests that may have left the machine.
 	queuedUntil time.Duration // The cluster may keep a queue position until then, without a request.
-	history
+	failures
 }
 
 // attempt is one try of a call. It is sent at most once.
@@ -70,14 +70,14 @@ type attempt struct {
 	alone  bool
 
 	// These fields are set when the attempt is sent.
-	flight            *flight
+	exchange          *exchange
 	part              *part
 	client, operation string
 	prefersAsync      bool
 }
 
-func (t *Transport) newCall(ctx context.Context, params Call) *call {
-	c := &call{Call: params, route: routes[params.Path], t: t, ctx: ctx, done: make(chan struct{})}
+func (t *Transport) newCall(ctx context.Context, spec CallSpec) *call {
+	c := &call{CallSpec: spec, route: routes[spec.Path], t: t, ctx: ctx, done: make(chan struct{})}
 	c.began = clock.Mono()
 	c.waitsUntil = c.began + min(c.Window, clock.Never)
 	c.expires = c.waitsUntil + min(cmp.Or(c.Timeout, t.config.Timeout), clock.Never)
@@ -99,7 +99,7 @@ func (c *call) mayWait() bool { return c.Window > 0 && (c.part == nil || c.part.
 func (c *call) isLongPoll() bool { return c.Window > 0 && c.Body == nil }
 
 func (c *call) hasWaitingRequest() bool {
-	return slices.ContainsFunc(c.open, func(a *attempt) bool { return a.flight.lane.kind == waits })
+	return slices.ContainsFunc(c.open, func(a *attempt) bool { return a.exchange.lane.kind == waits })
 }
 
 // mayBeQueued returns true if the call may have a position in the queue of its lock.
@@ -145,9 +145,9 @@ func (a *attempt) detach() bool {
 // abandon ignores the attempt's reply, and closes the request if no other call needs it.
 func (a *attempt) abandon() {
 	if a.detach() {
-		a.flight.abandoned++
-		if a.flight.abandoned == len(a.flight.attempts) {
-			a.flight.cancel()
+		a.exchange.abandoned++
+		if a.exchange.abandoned == len(a.exchange.attempts) {
+			a.exchange.cancel()
 		}
 	}
 }

@@ -72,7 +72,7 @@ func clientOf(t *testing.T, server *httptest.Server, endpoint string, trusts boo
 func expectResumption(t *testing.T, transport *Transport) {
 	t.Helper()
 	for _, state := range []string{"new", "resumed"} {
-		reply := transport.Do(context.Background(), Call{Path: "/v1/locks"})
+		reply := transport.Do(context.Background(), CallSpec{Path: "/v1/locks"})
 		if want := `{"/base/v1/locks":"` + state + `"}`; string(reply.Body) != want {
 			t.Errorf("got %s (%v), want %s", reply.Body, reply.Cause, want)
 		}
@@ -89,7 +89,7 @@ func TestTunnelVerifiesTheNode(t *testing.T) {
 	useProxy(t, server.Listener.Addr())
 	expectResumption(t, clientOf(t, server, "https://example.com/base", true))
 	for endpoint, trusts := range map[string]bool{"https://example.com": false, "https://other.test": true} {
-		reply := clientOf(t, server, endpoint, trusts).Do(context.Background(), Call{Path: "/v1/locks"})
+		reply := clientOf(t, server, endpoint, trusts).Do(context.Background(), CallSpec{Path: "/v1/locks"})
 		if !reply.untrusted() || strings.Contains(reply.Message+reply.Cause.Error(), "secret") {
 			t.Errorf("%s: got %q and %v, want a certificate error", endpoint, reply.Message, reply.Cause)
 		}
@@ -99,7 +99,7 @@ func TestTunnelVerifiesTheNode(t *testing.T) {
 func TestRefusedTunnelFailsAtOnce(t *testing.T) {
 	server := gateway(t)
 	useProxy(t, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}) // The proxy answers 407 if it cannot connect.
-	reply := clientOf(t, server, "https://example.com", true).Do(context.Background(), Call{Path: "/v1/locks"})
+	reply := clientOf(t, server, "https://example.com", true).Do(context.Background(), CallSpec{Path: "/v1/locks"})
 	if !reply.looksPermanent() || !reply.Unsent || !strings.Contains(reply.Cause.Error(), "HTTP 407") {
 		t.Errorf("got %q and %v", reply.Message, reply.Cause)
 	}
@@ -121,7 +121,7 @@ func TestRefusedClientCertificateFailsAtOnce(t *testing.T) {
 			defer transport.Close()
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
-			reply := transport.Do(ctx, Call{Path: Acquire, Body: []byte("{}"), Window: time.Hour})
+			reply := transport.Do(ctx, CallSpec{Path: Acquire, Body: []byte("{}"), Window: time.Hour})
 			if reply.Code != Unreachable || !strings.Contains(reply.Cause.Error(), "client certificate") {
 				t.Fatalf("%s: got %q and %v", tls.VersionName(version), reply.Message, reply.Cause)
 			}

@@ -1,163 +1,203 @@
 package transport
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
-	"net/http"
+	"math/rand/v2"
 	"net/http/httptrace"
-	"slices"
-	"strconv"
+	"sync"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
 )
 
-// The largest response body in bytes. The server's pages and batches have about 1 MiB.
-const responseMax = 16 << 20
+const (
+	// A request of a lane is closed after this time, which frees its place.
+	requestMax = 5 * time.Second
+	// The time for the response to a long poll after its window.
+	pollGrace = 1500 * time.Millisecond
+)
 
-// exchange sends the request, and returns the response or nil, and a reply for each attempt. It
-// reads only fields that do not change, and so needs no mutex.
-func (f *flight) exchange() (*http.Response, []Reply) {
-	config, endpoint := &f.lane.t.config, f.lane.node.endpoint.url
-	retried := slices.IndexFunc(f.attempts, func(a *attempt) bool { return a.reason != nil })
-	if retried >= 0 && config.OnRetry != nil {
-		config.OnRetry(f.attempts[retried].call.ctx, endpoint, f.attempts[retried].reason)
+// exchange is one HTTP request. Times are on the monotonic clock.
+type exchange struct {
+	lane     *lane
+	attempts []*attempt
+	isBatch  bool
+	sent     clock.Moment
+	// The version of the provider's token, or 0. Only the exchange's goroutine uses it.
+	tokenVersion int
+	// The context is cancelled only to abort the request. No parent refers to it.
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	timer            *time.Timer
+	hedge            time.Duration // The shortest hedge delay of the calls.
+	lateAt, closesAt time.Duration
+	abandoned        int // The attempts whose calls need no reply.
+	isConnected      bool
+	isAccepted       bool // The head has arrived before the outcome.
+	isLate, ended    bool
+	callers          sync.WaitGroup // The calls that it has answered, until they return.
+}
+
+// newExchange takes a place in the lane for prepared attempts. The caller must run the exchange.
+func (l *lane) newExchange(attempts []*attempt, isBatch bool) *exchange {
+	e := &exchange{lane: l, attempts: attempts, isBatch: isBatch, sent: clock.Now(), hedge: clock.Never}
+	first, now := attempts[0].call, e.sent.Mono
+	// net/http reads values after the call has returned, when gin has already reused its context.
+	values := context.Background()
+	if l.t.config.RoundTripper != nil {
+		values = context.WithoutCancel(first.ctx)
 	}
-	apiKey := config.APIKey.Get()
-	if provider := f.lane.t.provider; provider != nil {
-		token, err := provider.get()
-		if err != nil {
-			return nil, slices.Repeat([]Reply{{Code: unauthorized, Message: "there is no token", Cause: err}}, len(f.attempts))
+	e.ctx, e.cancel = context.WithCancel(values)
+	l.exchanges++
+	for _, a := range attempts {
+		c := a.call
+		a.exchange = e
+		c.open, c.last = append(c.open, a), l.node
+		c.sent++
+		e.hedge = min(e.hedge, c.hedgeDelay())
+	}
+	switch {
+	case l.kind != waits:
+		e.lateAt, e.closesAt = now+e.hedge, now+requestMax
+	case first.isLongPoll():
+		// There is no hedge, because each request counts against the server's limit on watchers.
+		e.closesAt = now + first.Window + pollGrace
+		e.lateAt = e.closesAt
+	default:
+		first.keepOpen(waitingRequestsMax)
+		e.lateAt, e.closesAt = e.waitLateAt(now), clock.Never
+	}
+	e.timer = time.AfterFunc(min(e.lateAt, e.closesAt)-now, e.overdue)
+	return e
+}
+
+// isWait returns true if the request is an acquire that may wait.
+func (e *exchange) isWait() bool { return e.lane.kind == waits && !e.attempts[0].call.isLongPoll() }
+
+// connected starts the request's time again, before any of it is written. In a process with many
+// busy goroutines, each round trip of a handshake takes seconds. They must count neither against the
+// renewed lease, nor against the time for the response.
+func (e *exchange) connected(httptrace.GotConnInfo) {
+	e.lane.t.mu.Lock()
+	defer e.lane.t.mu.Unlock()
+	if !e.isConnected {
+		e.isConnected, e.sent = true, clock.Now()
+		e.closesAt = e.sent.Mono + requestMax
+	}
+}
+
+// overdue hedges the calls of an unanswered request, and finally closes the request. It recurs
+// while the request is late, so that no attempt stays queued behind requests that hang.
+func (e *exchange) overdue() {
+	t := e.lane.t
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e.ended || e.ctx.Err() != nil {
+		return
+	}
+	now := clock.Mono()
+	if e.isAccepted && !e.isLate && now >= e.lateAt+e.hedge {
+		// The process was frozen. The body, or a heartbeat, has probably arrived meanwhile.
+		e.lateAt, e.closesAt = now+e.hedge, max(e.closesAt, now+requestMax)
+	}
+	if now >= e.lateAt || now >= e.closesAt {
+		if !e.isLate && (e.isConnected || e.lane.kind != renewals) {
+			// A NAT may have dropped the idle connections too, or a load balancer may lead them to the
+			// same node. Closing them would also abort a handshake for which a renewal is waiting.
+			e.lane.node.needsNewConn.Store(true)
 		}
-		apiKey, f.tokenVersion = token.value, token.version
+		if !e.isWait() || e.isAccepted && !e.isLate {
+			t.markSlow(e.lane.node)
+		}
+		e.isLate, e.lateAt = true, now+e.hedge
+		if now >= e.closesAt {
+			e.cancel()
+			return
+		}
+		for _, a := range e.attempts {
+			if a == a.call.newest {
+				a.call.hedge()
+			}
+		}
 	}
-	response, body, err := f.roundTrip(apiKey)
-	replies := f.parse(response, body, err)
-	isUnauthorized := func(r Reply) bool { return r.Status == http.StatusUnauthorized }
-	hasNewKey := f.tokenVersion == 0 && slices.ContainsFunc(replies, isUnauthorized) &&
-		config.APIKey.Reload() != apiKey
+	e.timer.Reset(min(e.lateAt, e.closesAt) - now)
+}
+
+// run sends the request, and passes the replies to the calls. The caller does not hold the mutex.
+func (e *exchange) run() {
+	t := e.lane.t
+	if e.lane.kind == renewals { // The request can outlive its calls.
+		defer context.AfterFunc(t.accepting, e.cancel)()
+	}
+	response, replies := e.send()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e.ended = true
+	e.timer.Stop()
+	e.lane.exchanges--
+	e.judgeNode(replies)
+	if response != nil && !e.isAccepted && e.attempts[0].call.Path == Acquire {
+		t.seekLeader(e.lane.node, response)
+	}
+	e.callers.Add(1) // Until all replies are delivered.
+	defer e.callers.Done()
+	if e.isBatch && e.lane.kind != renewals {
+		t.waking.Store(&e.callers)
+	}
+	retries := map[time.Duration][]*attempt{} // By their least delay.
+	for i, a := range e.attempts {
+		if !a.detach() {
+			continue
+		}
+		reply := &replies[i]
+		reply.Sent = e.sent
+		if least, retry := a.call.receive(a, reply); retry {
+			retries[least] = append(retries[least], a.call.next(reply))
+		}
+	}
+	for least, attempts := range retries {
+		t.retry(attempts, least)
+	}
+	if e.lane.hasQueue() {
+		e.lane.startSender()
+	}
+}
+
+// judgeNode records the outcome of the request for the choice of later nodes.
+func (e *exchange) judgeNode(replies []Reply) {
+	t, n := e.lane.t, e.lane.node
+	failed := true
 	for i := range replies {
-		replies[i].redact(apiKey)
-		replies[i].Async = f.attempts[i].prefersAsync
-		if hasNewKey && isUnauthorized(replies[i]) {
-			replies[i].repeat = keyChanged
-		}
+		failed = failed && replies[i].blamesNode()
 	}
-	return response, replies
+	switch {
+	case n.isRemoved:
+		t.tasks.Go(n.pool.CloseIdleConnections)
+	case replies[0].awaitsToken(): // The node got no request.
+	case replies[0].repeat == batchRefused:
+		e.lane.singlesUntil = clock.Mono() + singlesFor
+	case !failed:
+		if e.isLate {
+			n.needsNewConn.Store(false) // The connection was only slow.
+		}
+		t.markResponsive(n, e.isLate)
+	case e.ctx.Err() == nil:
+		t.markSlow(n)
+	}
 }
 
-func (f *flight) parse(response *http.Response, body []byte, err error) []Reply {
-	isDeferred := err == nil && response.StatusCode == http.StatusAccepted && f.prefersAsync()
-	if err == nil && f.isBatch && (response.StatusCode == http.StatusOK || isDeferred) {
-		if replies := decodeBatch(body, len(f.attempts)); replies != nil {
-			return replies
+// retry sends attempts after one delay with full jitter, so that they share a request again.
+func (t *Transport) retry(attempts []*attempt, least time.Duration) {
+	var sum time.Duration
+	for _, a := range attempts {
+		sum += a.call.backoff()
+	}
+	time.AfterFunc(least+rand.N(sum/time.Duration(len(attempts))), func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		for _, a := range attempts {
+			t.route(a)
 		}
-	}
-	if err == nil && !isDeferred && isCutOff(response, body) {
-		err = errors.New("the response was cut off")
-	}
-	whole, endpoint := unanswered, f.lane.node.endpoint.url
-	if err == nil {
-		seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
-		status := response.StatusCode
-		if isDeferred {
-			status = deferredStatus(body)
-		}
-		whole = parseReply(status, body, seconds)
-		if f.isBatch {
-			whole = batchFailure(endpoint, whole)
-		}
-	} else if f.ctx.Err() == nil {
-		whole = unreachable(endpoint, err)
-	}
-	return slices.Repeat([]Reply{whole}, len(f.attempts))
-}
-
-// isCutOff returns true if a success has only the start of its JSON. A proxy that loses its node may
-// end the body as if it were complete.
-func isCutOff(response *http.Response, body []byte) bool {
-	if response.StatusCode/100 != 2 || response.StatusCode == http.StatusNoContent {
-		return false
-	}
-	if body = bytes.TrimSpace(body); len(body) == 0 {
-		return response.ContentLength < 0
-	}
-	return (body[0] == '{' || body[0] == '[') && !json.Valid(body)
-}
-
-func (f *flight) newRequest(apiKey string) (*http.Request, error) {
-	t, first := f.lane.t, f.attempts[0]
-	header := http.Header{}
-	set := func(name, value string) {
-		if value != "" {
-			header[name] = []string{value}
-		}
-	}
-	set("User-Agent", t.config.UserAgent)
-	set("Accept-Encoding", "identity") // Without the header, a proxy may choose any encoding.
-	set("Traceparent", first.call.traceParent)
-	set("Evermind-Cluster", t.cluster.name())
-	if apiKey != "" {
-		set("Authorization", "Bearer "+apiKey)
-	}
-	if f.prefersAsync() {
-		set("Prefer", respondAsync)
-	}
-	method, path, body := http.MethodGet, first.call.Path, first.part.body
-	if f.isBatch {
-		path, body = "/v1/batch", encodeBatch(f.attempts)
-	} else {
-		set("Evermind-Client", first.client)
-		set("Evermind-Operation", first.operation)
-	}
-	if body != nil {
-		method = http.MethodPost
-		set("Content-Type", "application/json")
-	}
-	ctx := context.WithValue(f.ctx, abortKey{}, f.ctx)
-	if f.lane.kind == renewals {
-		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: f.connected})
-	}
-	request, err := http.NewRequestWithContext(ctx, method, f.lane.node.endpoint.url+path, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	request.Header = header
-	return request, nil
-}
-
-// roundTrip bypasses [http.Client], which would follow redirects. [http.Transport] repeats a POST
-// only if none of it was written, provided that it has no Idempotency-Key header.
-func (f *flight) roundTrip(apiKey string) (*http.Response, []byte, error) {
-	request, err := f.newRequest(apiKey)
-	if err != nil {
-		return nil, nil, err
-	}
-	n := f.lane.node
-	if n.needsNewConn.Swap(false) {
-		n.pool.CloseIdleConnections()
-	}
-	response, err := f.lane.t.roundTripper(n).RoundTrip(request)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer response.Body.Close()
-	source := io.LimitReader(response.Body, responseMax+1)
-	if f.reportAcceptance(response) && f.isWait() {
-		f.heard()
-		source = io.TeeReader(source, heartbeats{f})
-	}
-	var body bytes.Buffer
-	body.Grow(int(min(max(response.ContentLength, 0), responseMax)) + bytes.MinRead)
-	if _, err := body.ReadFrom(source); err != nil {
-		return nil, nil, err
-	}
-	if body.Len() > responseMax {
-		return nil, nil, errors.New("the response is larger than 16 MiB")
-	}
-	// The request was sent before the client moved to its cluster. A grant may have a lower token.
-	if !f.lane.t.cluster.admit(response) && response.StatusCode != http.StatusMisdirectedRequest {
-		return nil, nil, errors.New("the response is from another cluster")
-	}
-	return response, body.Bytes(), nil
+	})
 }

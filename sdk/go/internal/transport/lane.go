@@ -29,13 +29,13 @@ type lane struct {
 
 	// The queued attempts, oldest first. The throttled attempts need a token.
 	ready, throttled []*attempt
-	flights          int
+	exchanges        int
 	hasSender        bool // A sender has been started, and has not looked at the queue yet.
 	awaitsToken      bool
 	singlesUntil     time.Duration
 }
 
-func (l *lane) isFull() bool { return l.flights >= widths[l.kind] }
+func (l *lane) isFull() bool { return l.exchanges >= widths[l.kind] }
 
 func (l *lane) hasQueue() bool { return len(l.ready)+len(l.throttled) > 0 }
 
@@ -46,12 +46,12 @@ func (l *lane) push(a *attempt) {
 		l.ready = append(l.ready, a)
 	}
 	l.startSender()
-	if l.kind == renewals && l.flights > 0 {
+	if l.kind == renewals && l.exchanges > 0 {
 		// The requests that fill the lane may have more time left than this renewal.
 		time.AfterFunc(a.call.hedgeDelay(), func() {
 			l.t.mu.Lock()
 			defer l.t.mu.Unlock()
-			if a == a.call.newest && a.flight == nil && slices.Contains(l.ready, a) {
+			if a == a.call.newest && a.exchange == nil && slices.Contains(l.ready, a) {
 				l.t.markSlow(l.node)
 			}
 		})
@@ -72,15 +72,15 @@ func (l *lane) send() {
 	}
 	l.t.mu.Lock()
 	l.hasSender = false
-	f := l.take()
+	e := l.take()
 	// With concurrent callers, the next sender starts even for an empty queue. The callers that run
 	// before it then share its request, instead of starting a sender each.
-	if f != nil && (l.hasQueue() || f.lane.flights > 1) {
+	if e != nil && (l.hasQueue() || e.lane.exchanges > 1) {
 		l.startSender()
 	}
 	l.t.mu.Unlock()
-	if f != nil {
-		f.run()
+	if e != nil {
+		e.run()
 	}
 }
 
@@ -97,7 +97,7 @@ func (t *Transport) awaitCallers() {
 }
 
 // take returns the next request, or nil if none can be sent now.
-func (l *lane) take() *flight {
+func (l *lane) take() *exchange {
 	if l.isFull() {
 		return nil
 	}
@@ -117,13 +117,13 @@ func (l *lane) take() *flight {
 		return nil
 	}
 	if len(b.attempts) > 1 || !b.attempts[0].call.mayWait() {
-		return l.newFlight(b.attempts, len(b.attempts) > 1)
+		return l.newExchange(b.attempts, len(b.attempts) > 1)
 	}
 	if waiting := l.node.lanes[waits]; b.isSingle || !waiting.isFull() {
-		return waiting.newFlight(b.attempts, false)
+		return waiting.newExchange(b.attempts, false)
 	}
 	// A batch never waits, so only an acquire whose lock is held will need a connection of its own.
-	return l.newFlight(b.attempts, true)
+	return l.newExchange(b.attempts, true)
 }
 
 // resume continues when the budget has a token, which another lane may take first.

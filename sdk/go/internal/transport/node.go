@@ -43,7 +43,7 @@ func (n *node) send(a *attempt) {
 	c := a.call
 	if c.mayBeQueued() || c.mayWait() && a.alone && !a.costsToken() {
 		a.prepare(clock.Mono())
-		c.t.tasks.Go(n.lanes[waits].newFlight([]*attempt{a}, false).run)
+		c.t.tasks.Go(n.lanes[waits].newExchange([]*attempt{a}, false).run)
 	} else {
 		n.lanes[c.lane].push(a)
 	}
@@ -99,7 +99,7 @@ func (c *call) penalty(n *node) int {
 
 func (c *call) requestsAt(n *node) (count int) {
 	for _, a := range c.open {
-		if a.flight.lane.node == n {
+		if a.exchange.lane.node == n {
 			count++
 		}
 	}

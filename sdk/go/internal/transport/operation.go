@@ -69,13 +69,13 @@ type Operation struct {
 }
 
 // Begin opens an operation for call. The caller must end it.
-func (t *Transport) Begin(call Call) *Operation {
+func (t *Transport) Begin(spec CallSpec) *Operation {
 	count := 1
-	if call.Window > call.WindowMax {
+	if spec.Window > spec.WindowMax {
 		// The previous part of a wait holds the queue position until the next part has arrived.
 		count = 2
 	}
-	o := &Operation{counters: &t.counters, numbers: make([]int64, count), needsNewID: call.Path == Sessions}
+	o := &Operation{counters: &t.counters, numbers: make([]int64, count), needsNewID: spec.Path == Sessions}
 	o.counters.mu.Lock()
 	defer o.counters.mu.Unlock()
 	o.begin()

@@ -20,9 +20,9 @@ const (
 	positionKept, backoffQueued = 3 * time.Second, 250 * time.Millisecond
 )
 
-// history is the record of a call's failed attempts.
-type history struct {
-	failures int              // The failures in a row.
+// failures is the record of a call's failed attempts.
+type failures struct {
+	streak   int              // The failures in a row.
 	failure  *Reply           // The error for the time limit.
 	gone     *Reply           // A 410 from a node that no longer has the requested events.
 	failedAt map[*node]*Reply // The last failure at each node.
@@ -37,18 +37,18 @@ type history struct {
 
 // receive handles the reply to an attempt. If the call needs a retry, it returns the least delay.
 func (c *call) receive(a *attempt, reply *Reply) (least time.Duration, retry bool) {
-	n := a.flight.lane.node
+	n := a.exchange.lane.node
 	if reply.Status == http.StatusUnauthorized && c.t.provider != nil {
-		c.awaitToken(a.flight.tokenVersion, reply)
+		c.awaitToken(a.exchange.tokenVersion, reply)
 	}
 	// A refusal can end just one part of a wait, if the process was paused when the next was due.
 	lapsed := reply.Code == "lock_held" && (a.part != c.part || a.part.endsWithin(0))
 	// The grant of an earlier request has expired, and the caller has never seen it.
 	isUnseen := reply.Code == "grant_ended" && c.sent > 1 && clock.Mono() < c.waitsUntil
-	isStale := reply.Code == "" && c.IsStale != nil && (a.flight.isAccepted || a.flight.isLate) && c.IsStale(reply)
+	isStale := reply.Code == "" && c.IsStale != nil && (a.exchange.isAccepted || a.exchange.isLate) && c.IsStale(reply)
 	switch {
 	case reply.repeat == queued:
-		c.queuedUntil, c.failures, c.failure = clock.Mono()+positionKept, 0, nil
+		c.queuedUntil, c.streak, c.failure = clock.Mono()+positionKept, 0, nil
 		if a == c.newest || !c.hasWaitingRequest() {
 			n.send(c.next(nil))
 		}
@@ -60,7 +60,7 @@ func (c *call) receive(a *attempt, reply *Reply) (least time.Duration, retry boo
 			n.send(again)
 		}
 	case reply.final() && !isUnseen || reply.Code == mismatch && c.mismatched:
-		c.answeredBy = a.flight
+		c.answeredBy = a.exchange
 		c.answeredBy.callers.Add(1)
 		c.accept(n, reply)
 	default:
@@ -87,7 +87,7 @@ func (c *call) accept(n *node, reply *Reply) {
 	c.end(*reply)
 }
 
-// record adds a failed attempt to the history.
+// record adds a failed attempt to the call's failures.
 func (c *call) record(n *node, reply *Reply) {
 	c.uncertain = c.uncertain || !reply.NotApplied()
 	if c.failedAt == nil {
@@ -112,17 +112,17 @@ func (c *call) record(n *node, reply *Reply) {
 // fail handles the failure of the newest attempt: it ends the call, or returns the least delay.
 func (c *call) fail(a *attempt, reply *Reply) (least time.Duration, retry bool) {
 	now := clock.Mono()
-	if a.flight.isWait() && now < c.waitsUntil && !reply.neverSent() && now-a.flight.sent.Mono >= time.Second {
+	if a.exchange.isWait() && now < c.waitsUntil && !reply.neverSent() && now-a.exchange.sent.Mono >= time.Second {
 		// The request was probably queued, and time in the queue is no failure.
-		c.failures, c.queuedUntil = 0, now+positionKept
+		c.streak, c.queuedUntil = 0, now+positionKept
 	}
-	c.failures++
+	c.streak++
 	// Retry-After counts only if it applies to every node. Other errors concern one node.
 	switch {
 	case reply.Code == "restoring" && now < c.waitsUntil:
 		// Time in the hold-off after a restore counts as waiting. The next part is the time left.
 		least = min(max(reply.RetryAfter, time.Second), holdOffPoll, c.waitsUntil-now)
-		c.failures, c.part = 0, nil
+		c.streak, c.part = 0, nil
 	case reply.Code == "restoring" || reply.Status == http.StatusTooManyRequests:
 		least = reply.RetryAfter
 	case reply.Code == "grant_ended":
@@ -192,7 +192,7 @@ func (c *call) restart(reply *Reply) {
 
 // backoff returns the limit of the next retry delay. It leaves time for the retry itself.
 func (c *call) backoff() time.Duration {
-	limit := min(backoffFirst/2<<min(c.failures, 10), backoffMax)
+	limit := min(backoffFirst/2<<min(c.streak, 10), backoffMax)
 	if c.Deadline != 0 {
 		limit = min(limit, c.hedgeDelay()/2)
 	} else if clock.Mono() < c.queuedUntil {

@@ -1,9 +1,9 @@
 // Package transport sends calls to the nodes of one cluster, with retries, hedging, failover,
 // batching and once-only operations. docs/reference/clients.md describes the protocol.
 //
-// A call makes attempts. An attempt queues in a lane of a node, and leaves it in a flight: one HTTP
-// request, with one attempt or a batch. The flight hedges and retries all its calls in one step, so
-// a batch stays a batch, and the caller's goroutine wakes only for the outcome.
+// A call makes attempts. An attempt queues in a lane of a node, and leaves it in an exchange: one
+// HTTP request, with one attempt or a batch. The exchange hedges and retries all its calls in one
+// step, so a batch stays a batch, and the caller's goroutine wakes only for the outcome.
 //
 // The mutex of [Transport] guards all of these. It is never held during I/O or a callback.
 package transport
@@ -80,12 +80,12 @@ func New(config Config) (*Transport, error) {
 }
 
 // Do sends a call until it has a final reply, which may be a failure, or reaches its time limit.
-func (t *Transport) Do(ctx context.Context, call Call) Reply {
-	if call.Operation == nil && routes[call.Path].numbered {
-		call.Operation = t.Begin(call)
-		defer call.Operation.End()
+func (t *Transport) Do(ctx context.Context, spec CallSpec) Reply {
+	if spec.Operation == nil && routes[spec.Path].numbered {
+		spec.Operation = t.Begin(spec)
+		defer spec.Operation.End()
 	}
-	c := t.newCall(ctx, call)
+	c := t.newCall(ctx, spec)
 	client := t.accepting
 	if c.lane == releases {
 		client = t.open

@@ -66,9 +66,9 @@ func TestEmptyBudgetStopsOnlyTheHedgesOfTheThirdLane(t *testing.T) {
 	transport := threeNodes(t, requests)
 	transport.budget.fullAt = clock.Mono() + time.Hour
 	transport.config.Timeout = 3 * time.Millisecond // The first hedge is due after a third.
-	go transport.Do(context.Background(), Call{Path: "/v1/locks", Timeout: time.Hour})
+	go transport.Do(context.Background(), CallSpec{Path: "/v1/locks", Timeout: time.Hour})
 	<-requests
-	go transport.Do(context.Background(), Call{Path: Extend, Body: []byte("{}"), Timeout: time.Hour, Deadline: 1})
+	go transport.Do(context.Background(), CallSpec{Path: Extend, Body: []byte("{}"), Timeout: time.Hour, Deadline: 1})
 	for range 3 {
 		if path := <-requests; path != Extend {
 			t.Fatalf("%s was hedged without a token", path)
@@ -114,14 +114,14 @@ func TestNameKeepsAtMost16Addresses(t *testing.T) {
 func TestLateRequestRetiresIdleConnections(t *testing.T) {
 	transport := threeNodes(t, make(silent))
 	first := transport.current.lanes[general]
-	c := transport.newCall(context.Background(), Call{Path: "/v1/locks", Once: true})
-	f := first.newFlight([]*attempt{c.next(nil)}, false)
-	defer f.cancel()
-	f.lateAt = 0
-	if f.overdue(); !first.node.needsNewConn.Load() {
+	c := transport.newCall(context.Background(), CallSpec{Path: "/v1/locks", Once: true})
+	e := first.newExchange([]*attempt{c.next(nil)}, false)
+	defer e.cancel()
+	e.lateAt = 0
+	if e.overdue(); !first.node.needsNewConn.Load() {
 		t.Error("the next request would use an idle connection")
 	}
-	if f.judgeNode([]Reply{{Status: http.StatusOK}}); first.node.needsNewConn.Load() {
+	if e.judgeNode([]Reply{{Status: http.StatusOK}}); first.node.needsNewConn.Load() {
 		t.Error("the idle connections are retired although the request was answered")
 	}
 }
@@ -132,7 +132,7 @@ func TestLongPollsDoNotFollowAMove(t *testing.T) {
 	defer transport.mu.Unlock()
 	before := transport.current
 	transport.current = transport.nodes[(slices.Index(transport.nodes, before)+1)%3]
-	c := transport.newCall(context.Background(), Call{Path: "/v1/events", Window: time.Hour})
+	c := transport.newCall(context.Background(), CallSpec{Path: "/v1/events", Window: time.Hour})
 	defer c.end(Reply{})
 	if transport.route(c.next(nil)); c.last != before {
 		t.Error("the poll has left its node")
@@ -148,7 +148,7 @@ func TestSilentWaitTriesEveryNodeAndKeepsThreeRequests(t *testing.T) {
 		for _, name := range slow {
 			transport.nodes[name-'a'].markedAt = time.Second
 		}
-		c := transport.newCall(context.Background(), Call{Path: Acquire, Body: []byte("{}"), Window: time.Hour, Alone: true})
+		c := transport.newCall(context.Background(), CallSpec{Path: Acquire, Body: []byte("{}"), Window: time.Hour, Alone: true})
 		got := ""
 		for range 6 {
 			transport.route(c.next(nil))
@@ -169,13 +169,13 @@ func (oversized) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, ContentLength: body.Size(), Body: io.NopCloser(body)}, nil
 }
 
-// The flight has no timer, which would close it on a busy machine.
+// The exchange has no timer, which would close it on a busy machine.
 func TestOversizedResponseIsRefused(t *testing.T) {
 	transport := threeNodes(t, oversized{})
-	a := transport.newCall(context.Background(), Call{Path: "/v1/locks"}).next(nil)
+	a := transport.newCall(context.Background(), CallSpec{Path: "/v1/locks"}).next(nil)
 	a.prepare(0)
-	f := &flight{lane: transport.current.lanes[general], attempts: []*attempt{a}, ctx: context.Background()}
-	_, replies := f.exchange()
+	e := &exchange{lane: transport.current.lanes[general], attempts: []*attempt{a}, ctx: context.Background()}
+	_, replies := e.send()
 	if reply := replies[0]; reply.final() || !strings.Contains(fmt.Sprint(reply.Cause), "larger than 16 MiB") {
 		t.Errorf("got %s: %v", reply.Code, reply.Cause)
 	}
@@ -196,7 +196,7 @@ func TestSuccessThatIsCutOffIsRetried(t *testing.T) {
 			responses <- body
 		}
 		close(responses)
-		reply := threeNodes(t, responses).Do(context.Background(), Call{Path: Acquire, Body: []byte("{}")})
+		reply := threeNodes(t, responses).Do(context.Background(), CallSpec{Path: Acquire, Body: []byte("{}")})
 		if string(reply.Body) != whole {
 			t.Errorf("after %q: got %q (%s)", start, reply.Body, reply.Code)
 		}

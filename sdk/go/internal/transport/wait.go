@@ -21,52 +21,52 @@ const (
 
 // waitLateAt returns the time at which a waiting request is late, if it stays silent from now on. A node
 // starts the window when the request arrives, so its heartbeats can outlast the wait.
-func (f *flight) waitLateAt(now time.Duration) time.Duration {
-	c := f.attempts[0].call
+func (e *exchange) waitLateAt(now time.Duration) time.Duration {
+	c := e.attempts[0].call
 	limit := c.hedgeDelay() // The lock may be free, and the node may hang.
-	if doublings := c.hedges - max(1, len(c.t.nodes)-1); f.isAccepted {
+	if doublings := c.hedges - max(1, len(c.t.nodes)-1); e.isAccepted {
 		limit = silence + rand.N(silenceJitter)
 	} else if doublings >= 0 {
 		limit = min(bufferedFirst<<min(doublings, 2), bufferedMax)
 	}
-	return min(now+limit, max(f.sent.Mono, c.waitsUntil)+c.hedgeDelay())
+	return min(now+limit, max(e.sent.Mono, c.waitsUntil)+c.hedgeDelay())
 }
 
-// heard records that the node still has the flight's acquire in the queue. The caller does not hold the
-// mutex.
-func (f *flight) heard() {
-	t, a := f.lane.t, f.attempts[0]
+// heard records that the node still has the exchange's acquire in the queue. The caller does not
+// hold the mutex.
+func (e *exchange) heard() {
+	t, a := e.lane.t, e.attempts[0]
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if f.ctx.Err() != nil {
+	if e.ctx.Err() != nil {
 		return
 	}
 	c, now := a.call, clock.Mono()
 	c.queuedUntil = now + positionKept
 	// The request for the next part must still be queued, and the last request of a wait must get its answer.
 	if a.part == c.part && now < c.waitsUntil {
-		c.leaveOrigin(f.lane.node)
-		c.newest, c.last, c.hedges = a, f.lane.node, 0
+		c.leaveOrigin(e.lane.node)
+		c.newest, c.last, c.hedges = a, e.lane.node, 0
 		c.uncertain, c.failure, c.failedAt, c.refusedVersion = true, nil, nil, 0
 		for _, other := range slices.Clone(c.open) {
 			if other != a {
 				other.abandon()
 			}
 		}
-		if c.part.endsWithin(renewBefore) && now-f.sent.Mono >= time.Second {
+		if c.part.endsWithin(renewBefore) && now-e.sent.Mono >= time.Second {
 			t.route(c.next(nil))
 		}
 	}
-	f.isLate, f.lateAt = false, f.waitLateAt(now)
-	f.timer.Reset(f.lateAt - now)
+	e.isLate, e.lateAt = false, e.waitLateAt(now)
+	e.timer.Reset(e.lateAt - now)
 }
 
 // heartbeats is a writer that gets the body of a waiting acquire as it arrives.
-type heartbeats struct{ flight *flight }
+type heartbeats struct{ exchange *exchange }
 
 func (h heartbeats) Write(data []byte) (int, error) {
 	if len(bytes.TrimSpace(data)) == 0 {
-		h.flight.heard()
+		h.exchange.heard()
 	}
 	return len(data), nil
 }
