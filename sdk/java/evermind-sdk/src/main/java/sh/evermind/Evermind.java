@@ -18,7 +18,7 @@ import sh.evermind.events.LockWatcher;
 import sh.evermind.events.Telemetry;
 import sh.evermind.events.WatchRequest;
 import sh.evermind.internal.Arguments;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reloadable;
 import sh.evermind.internal.http.Reply;
@@ -304,7 +304,7 @@ public final class Evermind extends Locker implements LockClient {
       var body = Map.of("licenceKey", Arguments.token("licenceKey", licenceKey, 1_024));
       Core core = new Core(settings.connect(Reloadable.of(null)), "", null, false, false);
       try {
-        Reply reply = core.call(Call.post("/api-key", new JsonObject(body)).once());
+        Reply reply = core.call(CallSpec.post("/api-key", new JsonObject(body)).once());
         if (reply.body().get("apiKey") instanceof String apiKey) {
           return apiKey;
         }

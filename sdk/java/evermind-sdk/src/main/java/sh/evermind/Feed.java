@@ -15,7 +15,7 @@ import sh.evermind.errors.AuthenticationException;
 import sh.evermind.events.LockEvent;
 import sh.evermind.events.LockWatcher;
 import sh.evermind.events.WatchRequest;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.lease.Core;
@@ -41,7 +41,7 @@ final class Feed implements LockWatcher {
   private final Map<String, List<Long>> listed = new HashMap<>();
 
   private String cursor;
-  private Call previous;
+  private CallSpec previous;
 
   Feed(Core core, WatchRequest request) throws InterruptedException {
     this.core = core;
@@ -141,14 +141,14 @@ final class Feed implements LockWatcher {
     }
     return Outages.outlast(
         () -> {
-          Call call = Call.get(path, query).until(Moment.after(WARN_AFTER));
+          CallSpec spec = CallSpec.get(path, query).until(Moment.after(WARN_AFTER));
           if (previous != null) {
             // Any node has the events, so watchers do not follow their client to the leader.
-            call.stayWith(previous);
+            spec.stayWith(previous);
           }
-          previous = call;
+          previous = spec;
           boolean isPoll = query.containsKey("after");
-          Reply reply = core.call(isPoll ? call.longPoll(POLL_MAX) : call);
+          Reply reply = core.call(isPoll ? spec.longPoll(POLL_MAX) : spec);
           return reply.failedWith(absent) ? null : reply.orThrow();
         });
   }

@@ -7,7 +7,7 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 import sh.evermind.internal.Arguments;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.lease.Callers;
@@ -33,7 +33,7 @@ record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
     body.put("uuid", Arguments.token("uuid", uuid, 128));
     return new PlainCall<>(
         core,
-        core.task(Call.post(Call.EXTEND, body)),
+        core.task(CallSpec.post(CallSpec.EXTEND, body)),
         reply -> {
           reply.requireNumbers("expiresIn").orThrow();
           core.plainGrants.extend(uuid, reply.deadline());
@@ -43,13 +43,13 @@ record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
 
   static PlainCall<Void> release(
       Core core, String key, String uuid, Duration after, Map<String, String> outcome) {
-    Call call =
+    CallSpec spec =
         Release.call(
             Arguments.key(core.prefix, key),
             Arguments.token("uuid", uuid, 128),
             Arguments.after(after),
             outcome);
-    Callers.Task request = core.task(call);
+    Callers.Task request = core.task(spec);
     Callers.Task task =
         done -> {
           core.plainGrants.remove(uuid);
@@ -71,10 +71,10 @@ record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
   }
 
   static PlainCall<Optional<LockInfo>> get(Core core, String key) {
-    Call call = Call.get("/v1/locks", Map.of("key", Arguments.key(core.prefix, key)));
+    CallSpec spec = CallSpec.get("/v1/locks", Map.of("key", Arguments.key(core.prefix, key)));
     return new PlainCall<>(
         core,
-        core.task(call),
+        core.task(spec),
         reply ->
             reply.failedWith("lock_not_found")
                 ? Optional.empty()

@@ -35,7 +35,7 @@ import sh.evermind.LockRequest;
 import sh.evermind.errors.AuthenticationException;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.events.WatchRequest;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Reloadable;
 import sh.evermind.internal.http.Sender;
 import sh.evermind.internal.http.Transport;
@@ -145,7 +145,7 @@ class TokenProviderTest {
         () -> calls.incrementAndGet() == 1 ? never.get() : "next", Duration.ofMillis(300));
     Core core = new Core(transport, "", null, true, true);
     try {
-      core.call(Call.get("/", Map.of())).orThrow();
+      core.call(CallSpec.get("/", Map.of())).orThrow();
     } finally {
       core.close();
     }
@@ -164,7 +164,7 @@ class TokenProviderTest {
 
   @Test
   void renewalOutlastsAFailingProvider() throws Exception {
-    refuses = (target, token) -> target.equals(Call.EXTEND) && token.equals("1");
+    refuses = (target, token) -> target.equals(CallSpec.EXTEND) && token.equals("1");
     Callable<String> provider = () -> calls.incrementAndGet() == 2 ? null : calls.toString();
     try (Evermind evermind = builder().tokenProvider(provider).build();
         HeldLock lock = evermind.lock(LockRequest.of("k"))) {

@@ -35,7 +35,7 @@ import org.junit.jupiter.api.function.Executable;
 import sh.evermind.Evermind;
 import sh.evermind.Session;
 import sh.evermind.errors.EvermindException;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Reloadable;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.http.Sender;
@@ -105,10 +105,10 @@ class TransportTest {
               queue(exchange);
             });
     // A window of 30 s is due for its renewal as soon as it is heard.
-    Call call = acquire().waitFor(Durations.FOREVER, Duration.ofSeconds(30));
+    CallSpec spec = acquire().waitFor(Durations.FOREVER, Duration.ofSeconds(30));
     run(
         url,
-        call,
+        spec,
         () -> {
           // On a busy machine, a request can be overtaken, or be replaced before it arrives.
           Set<Integer> seen = new HashSet<>();
@@ -132,8 +132,8 @@ class TransportTest {
                 reply(423, "{\"code\":\"lock_held\"}").handle(exchange);
               }
             });
-    Call call = acquire().waitFor(Durations.FOREVER, Duration.ofNanos(1_000));
-    run(url, call, () -> until(() -> new HashSet<>(numbers).size() >= 2));
+    CallSpec spec = acquire().waitFor(Durations.FOREVER, Duration.ofNanos(1_000));
+    run(url, spec, () -> until(() -> new HashSet<>(numbers).size() >= 2));
   }
 
   @Test
@@ -143,15 +143,15 @@ class TransportTest {
         serve(
             exchange -> {
               String path = exchange.getRequestURI().getPath();
-              if (path.equals(Call.RELEASE)) {
+              if (path.equals(CallSpec.RELEASE)) {
                 releases.countDown();
               }
-              if (path.equals(Call.CLOSE_SESSION)) {
+              if (path.equals(CallSpec.CLOSE_SESSION)) {
                 exchange.sendResponseHeaders(204, -1);
                 exchange.close();
                 return;
               }
-              boolean isAccepted = path.equals(Call.OPEN_SESSION) || releases.getCount() == 0;
+              boolean isAccepted = path.equals(CallSpec.OPEN_SESSION) || releases.getCount() == 0;
               reply(
                       isAccepted ? 200 : 404,
                       "{\"id\":\"s\",\"released\":true,\"expiresIn\":3600000}")
@@ -174,7 +174,7 @@ class TransportTest {
             exchange -> {
               // No response, as from a node that hangs.
               byte[] body = exchange.getRequestBody().readAllBytes();
-              if (exchange.getRequestURI().getPath().equals(Call.EXTEND)) {
+              if (exchange.getRequestURI().getPath().equals(CallSpec.EXTEND)) {
                 singles.incrementAndGet();
               } else {
                 batched.addAndGet(
@@ -186,8 +186,8 @@ class TransportTest {
       transport.monitor.enter(
           () -> {
             for (int i = 0; i < 200; i++) {
-              Call call = Call.post(Call.EXTEND, new JsonObject());
-              transport.start(call.renewBy(Moment.now()), reply -> {});
+              CallSpec spec = CallSpec.post(CallSpec.EXTEND, new JsonObject());
+              transport.start(spec.renewBy(Moment.now()), reply -> {});
             }
           });
       until(() -> batched.get() > 200 || singles.get() >= 400);
@@ -236,8 +236,8 @@ class TransportTest {
               queue(exchange);
               exchange.close();
             });
-    Call call = acquire().waitFor(TIMEOUT, TIMEOUT);
-    run(url, call, () -> assertEquals(numbers.take(), numbers.take()));
+    CallSpec spec = acquire().waitFor(TIMEOUT, TIMEOUT);
+    run(url, spec, () -> assertEquals(numbers.take(), numbers.take()));
   }
 
   @Test
@@ -280,14 +280,14 @@ class TransportTest {
     return new Transport(List.of(url), sender, TIMEOUT, null);
   }
 
-  private static Call acquire() {
-    return Call.post(Call.ACQUIRE, new JsonObject(Map.of("key", "k")));
+  private static CallSpec acquire() {
+    return CallSpec.post(CallSpec.ACQUIRE, new JsonObject(Map.of("key", "k")));
   }
 
-  private static void run(String url, Call call, Executable check) {
+  private static void run(String url, CallSpec spec, Executable check) {
     Transport transport = transport(url);
     try {
-      transport.monitor.enter(() -> transport.start(call, reply -> {}));
+      transport.monitor.enter(() -> transport.start(spec, reply -> {}));
       assertAll(check);
     } finally {
       transport.monitor.enter(transport::close);

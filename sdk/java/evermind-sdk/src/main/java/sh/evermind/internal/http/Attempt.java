@@ -6,8 +6,8 @@ import sh.evermind.internal.runtime.Moment;
  * One try of a call at one endpoint: first queued, then sent, until it has a reply or is stopped.
  */
 final class Attempt {
-  final Failover failover;
   final Call call;
+  final CallSpec spec;
   final Window window;
   final Lane lane;
   final boolean needsToken;
@@ -19,12 +19,12 @@ final class Attempt {
   private boolean prefersAsync;
   private boolean isOpen = true;
 
-  Attempt(Failover failover, Window window, Endpoint endpoint, boolean isFree) {
-    this.failover = failover;
+  Attempt(Call call, Window window, Endpoint endpoint, boolean isFree) {
+    this.call = call;
     this.window = window;
-    call = failover.call;
-    lane = endpoint.lane(call.lane());
-    needsToken = !isFree && call.lane() == Lane.Kind.OTHERS;
+    spec = call.spec;
+    lane = endpoint.lane(spec.lane());
+    needsToken = !isFree && spec.lane() == Lane.Kind.OTHERS;
   }
 
   boolean isOpen() {
@@ -38,49 +38,49 @@ final class Attempt {
 
   /** Returns true for an acquire that may join the lock's queue. */
   boolean isWait() {
-    return window.waits() && !call.isPoll();
+    return window.waits() && !spec.isPoll();
   }
 
   /** Returns true for a wait that no batch can take. It must not lose its position in the queue. */
   boolean skipsQueue() {
-    return window.waits() && call.isAlone && !needsToken;
+    return window.waits() && spec.isAlone && !needsToken;
   }
 
   void sentIn(Exchange request) {
     exchange = request;
-    call.deliveries++;
-    prefersAsync = call.prefersAsync;
-    call.prefersAsync = false;
-    failover.onSent(this);
+    spec.deliveries++;
+    prefersAsync = spec.prefersAsync;
+    spec.prefersAsync = false;
+    call.onSent(this);
   }
 
   void complete(Reply raw) {
-    Reply reply = raw.status() == 401 ? failover.onRefusal(this, raw) : raw;
+    Reply reply = raw.status() == 401 ? call.onRefusal(this, raw) : raw;
     if (exchange != null && reply.failure() != null && reply.failure().wasNeverSent()) {
-      call.deliveries--;
+      spec.deliveries--;
     }
     if (end()) {
       Moment sent = exchange == null ? null : exchange.sent;
-      failover.onReply(this, new Reply(reply.json(), reply.failure(), sent));
+      call.onReply(this, new Reply(reply.json(), reply.failure(), sent));
     } else if (reply.failure() == null) {
-      call.onLateSuccess.run();
+      spec.onLateSuccess.run();
     }
   }
 
   /** Handles the head of a 202, or a heartbeat. The attempt stays open until the body arrives. */
   void onHeard() {
     if (isOpen && isWait()) {
-      failover.onHeard(this);
+      call.onHeard(this);
     } else if (isOpen && prefersAsync && !isAccepted) {
       isAccepted = true;
-      call.onAccepted.run();
+      spec.onAccepted.run();
     }
   }
 
   /** Handles a reply that only a batch gets. */
   void repeatAlone(Reply reply) {
     if (end()) {
-      failover.repeatAlone(this, reply);
+      call.repeatAlone(this, reply);
     }
   }
 

@@ -15,10 +15,10 @@ final class Batch {
   /** The operations that a batch can contain, by the path of their single request. */
   private static final Map<String, String> OPERATIONS =
       Map.of(
-          Call.ACQUIRE, "acquire",
-          Call.EXTEND, "extend",
-          Call.RELEASE, "release",
-          Call.KEEP_ALIVE, "keepAlive");
+          CallSpec.ACQUIRE, "acquire",
+          CallSpec.EXTEND, "extend",
+          CallSpec.RELEASE, "release",
+          CallSpec.KEEP_ALIVE, "keepAlive");
 
   /** The server's limits for one batch. */
   private static final int OPERATIONS_MAX = 256;
@@ -41,17 +41,17 @@ final class Batch {
     return batch;
   }
 
-  static boolean accepts(Call call) {
-    return !call.isAlone && OPERATIONS.containsKey(call.path);
+  static boolean accepts(CallSpec spec) {
+    return !spec.isAlone && OPERATIONS.containsKey(spec.path);
   }
 
   /** Adds an attempt if it fits. The first always fits. */
   boolean offer(Attempt attempt) {
-    boolean canShare = allowsSeveral && accepts(attempt.call);
+    boolean canShare = allowsSeveral && accepts(attempt.spec);
     if (!canShare && !attempts.isEmpty()) {
       return false;
     }
-    Request request = attempt.failover.request();
+    Request request = attempt.call.request();
     bytes += canShare ? sizeBound(request) : 0;
     boolean fits = attempts.isEmpty() || bytes <= BYTES_MAX;
     if (fits) {
@@ -95,7 +95,7 @@ final class Batch {
   /** Returns a reply for each attempt, or null if the peer refuses batches. */
   List<Reply> decode(Reply reply, Secrets secrets) {
     int status = reply.status();
-    if (isSingle() && reply.failure() == null && !attempts.get(0).call.expects(reply)) {
+    if (isSingle() && reply.failure() == null && !attempts.get(0).spec.expects(reply)) {
       return List.of(Reply.failed(Failure.NOT_UNDERSTOOD));
     }
     if (isSingle() || (status == 401 && !reply.failure().isForeign())) {

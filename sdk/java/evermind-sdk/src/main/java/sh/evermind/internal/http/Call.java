@@ -1,192 +1,302 @@
 package sh.evermind.internal.http;
 
-import com.grack.nanojson.JsonArray;
-import com.grack.nanojson.JsonObject;
-import com.grack.nanojson.JsonWriter;
-import java.net.URLEncoder;
-import java.nio.charset.StandardCharsets;
-import java.time.Duration;
-import java.util.Map;
-import java.util.StringJoiner;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.function.Consumer;
 import sh.evermind.internal.runtime.Moment;
+import sh.evermind.internal.runtime.TimerGroup;
 
-/** A request to the API with its time limits. */
-public final class Call {
-  public static final String ACQUIRE = "/lock/acquire";
-  public static final String EXTEND = "/lock/extend";
-  public static final String RELEASE = "/lock/release";
-  public static final String OPEN_SESSION = "/v1/sessions";
-  public static final String CLOSE_SESSION = "/v1/sessions/close";
-  public static final String KEEP_ALIVE = "/v1/sessions/keepalive";
+/**
+ * Makes the attempts of one call until one has a final reply, or the time limit is reached. Any
+ * open attempt can end the call, but only the latest causes a hedge or a retry.
+ */
+final class Call implements TimerGroup.Member {
+  private static final int WAITING_REQUESTS_MAX = 3;
 
-  final String path;
+  /** A wait may never end, so it logs an outage after this many retries: about twice a minute. */
+  private static final int WARN_INTERVAL_RETRIES = 30;
 
-  /** The JSON body of a POST, or null for a GET. */
-  final String body;
+  final CallSpec spec;
+  private final Transport transport;
+  private final Consumer<Reply> done;
+  private final Operation operation;
+  private final Pacing pacing;
+  private final Failures failures;
+  private final Itinerary itinerary;
 
-  final Moment created = Moment.now();
-  Duration wait = Duration.ZERO;
-  Duration windowMax = Duration.ZERO;
+  /** The open attempts, oldest first. */
+  private final List<Attempt> attempts = new ArrayList<>(2);
 
-  /** The time after which the response to a long poll is due, or null for any other call. */
-  Duration pollMax;
+  private Attempt latest;
 
-  /** The time limit, or null for the client's timeout after the wait. */
-  Moment deadline;
+  /** Null if the next attempt needs a new operation. */
+  private Window window;
 
-  /** The time by which a renewal must succeed, or null for any other call. */
-  Moment renewBy;
+  /** The window whose grant was read again, or null. */
+  private Window reread;
 
-  String traceparent;
-  boolean isOnce;
-  boolean isAlone;
-  boolean hasCleanUp = true;
-  Runnable onLateSuccess = () -> {};
-  Consumer<Failure> onFailure = failure -> {};
-  Runnable onAccepted;
+  private Moment nextAt = Moment.NEVER;
+  private String retryReason;
+  private int retries;
 
-  /** True if the next request asks for an acceptance. */
-  boolean prefersAsync;
-
-  boolean wasAnsweredInOrder;
-
-  /** The number of requests that may have reached a node. */
-  int deliveries;
-
-  /** The call whose client id this call should use, so that it settles that call. */
-  Call predecessor;
-
-  /** The client id of the latest attempt. */
-  ClientId clientId;
-
-  /** The endpoint to try first, or null for the best. Afterwards, the endpoint that answered. */
-  Endpoint endpoint;
-
-  private Call(String path, String body) {
-    this.path = path;
-    this.body = body;
+  Call(Transport transport, CallSpec spec, Operation operation, Consumer<Reply> done) {
+    this.transport = transport;
+    this.spec = spec;
+    this.operation = operation;
+    this.done = done;
+    pacing = new Pacing(spec, transport.timeout);
+    failures = new Failures(spec, transport.endpoints);
+    itinerary = new Itinerary(transport.endpoints, failures);
+    window = Window.next(spec, spec.wait);
   }
 
-  public static Call post(String path, JsonObject body) {
-    return new Call(path, JsonWriter.string(body));
+  void start() {
+    transport.calls.add(this, spec.deadline);
+    enqueue(transport.endpoints.orBest(spec.endpoint), true);
   }
 
-  public static Call get(String path, Map<String, String> query) {
-    StringJoiner target = new StringJoiner("&", path + "?", "");
-    query.forEach(
-        (name, value) -> target.add(name + "=" + URLEncoder.encode(value, StandardCharsets.UTF_8)));
-    return new Call(target.toString(), null);
+  void abort(Failure failure) {
+    attempts.forEach(Attempt::cancel);
+    finish(Reply.failed(failure));
   }
 
-  /** Lets an acquire wait. A wait beyond the server's limit is split into several operations. */
-  public Call waitFor(Duration time, Duration serverLimit) {
-    wait = time;
-    windowMax = serverLimit;
-    return this;
+  @Override
+  public Moment tick(Moment now) {
+    if (!spec.deadline.isAfter(now)) {
+      boolean wasOpen = latest.isOpen();
+      // After the cancellation, a request that has not been written cannot reach a node.
+      attempts.forEach(Attempt::cancel);
+      boolean isUnanswered = wasOpen && latest.exchange != null && latest.exchange.isConnected();
+      abort(spec.isOnce && isUnanswered ? Failure.UNANSWERED : failures.failure());
+      return Moment.NEVER;
+    }
+    if (!nextAt.isAfter(now)) {
+      if (!latest.isOpen()) {
+        resend(retryReason, pacing.hasPosition() || attempts.stream().anyMatch(Attempt::mayWait));
+      } else if (latest.exchange != null) {
+        hedge();
+      } else if (latest.lane.endpoint.route == null && !latest.lane.endpoint.isSlow) {
+        transport.endpoints.markSlow(latest.lane.endpoint);
+      } else {
+        move();
+      }
+    }
+    return Moment.earlier(nextAt, spec.deadline);
   }
 
-  /** Marks a long poll, whose response is due after this time at the latest. */
-  public Call longPoll(Duration limit) {
-    pollMax = limit;
-    return alone();
+  /** Returns the request of the latest attempt, at the time when it is sent. */
+  Request request() {
+    String client = operation == null ? null : operation.clientHeader();
+    String number = operation == null ? null : operation.header();
+    return new Request(
+        spec.path, window.body(), client, number, spec.traceparent, spec.prefersAsync);
   }
 
-  /** Marks a renewal, whose hedges are spread over the time until its lock would be lost. */
-  public Call renewBy(Moment loss) {
-    renewBy = loss;
-    return this;
+  /** Moves the latest attempt, which is still queued, unless that is a move to a slow node. */
+  void move() {
+    Endpoint next = itinerary.next(latest, attempts);
+    if (next == latest.lane.endpoint || (next.isSlow && !latest.lane.endpoint.isSlow)) {
+      wakeAt(pacing.moveAt());
+    } else {
+      send(next, !latest.needsToken);
+    }
   }
 
-  public Call until(Moment limit) {
-    deadline = limit;
-    return this;
+  void onSent(Attempt attempt) {
+    int endpoints = transport.endpoints.count();
+    wakeAt(pacing.hedgeAt(attempt.exchange, attempts.size() < endpoints, endpoints));
+    if (attempt.mayWait() && attempts.size() > WAITING_REQUESTS_MAX) {
+      List<Attempt> waits = attempts.stream().filter(Attempt::mayWait).toList();
+      if (waits.size() > WAITING_REQUESTS_MAX) {
+        drop(waits.get(0));
+      }
+    }
   }
 
-  /** Sets the trace context, which may be null. */
-  public Call traced(String context) {
-    traceparent = context;
-    return this;
+  /** Continues with only the request that a node has in the lock's queue. */
+  void onHeard(Attempt attempt) {
+    if (attempt.window != window) {
+      // The request of the next window must still be queued.
+      return;
+    }
+    attempts.stream().filter(other -> other != attempt).toList().forEach(this::drop);
+    latest = attempt;
+    spec.isAlone = true;
+    retries = 0;
+    failures.recordUnknownOutcome();
+    failures.recordWaiting();
+    itinerary.recordResponse(attempt.lane.endpoint);
+    wakeAt(pacing.recordHeard(attempt.exchange));
+    if (window.isDue()) {
+      send(transport.endpoints.orBest(attempt.lane.endpoint), true);
+    }
   }
 
-  /** Never repeats a request that may have taken effect. */
-  public Call once() {
-    isOnce = true;
-    return this;
+  void onReply(Attempt attempt, Reply reply) {
+    Failure failure = reply.failure();
+    boolean isStale =
+        attempt.isWait() && attempt.window != reread && reply.isStaleGrant(spec.hasCleanUp);
+    attempts.remove(attempt);
+    if ((failure != null || isStale) && attempt.window != window) {
+      // A later operation of this call may still be granted.
+      return;
+    }
+    if (failure != null
+        && (failure.isTemporary() || failures.needsNewId(failure) || isUnseenGrant(failure))) {
+      onFailure(attempt, failure);
+    } else if (reply.failedWith("lock_held") && window.hasLapsed()) {
+      send(attempt.lane.endpoint, true);
+    } else if (isStale) {
+      // Under the same number, the response has the lease as it is now, and is not charged.
+      reread = window;
+      List.copyOf(attempts).forEach(this::drop);
+      enqueue(attempt.lane.endpoint, true);
+    } else {
+      conclude(attempt, reply);
+    }
   }
 
-  /** Keeps the call out of batches, so that cancelling it closes its connection. */
-  public Call alone() {
-    isAlone = true;
-    return this;
+  /** Makes a 401 temporary, until a token that is newer than the first refused one gets it. */
+  Reply onRefusal(Attempt attempt, Reply reply) {
+    if (transport.tokens == null) {
+      return reply;
+    }
+    long version = attempt.exchange.tokenVersion;
+    transport.tokens.refuse(version);
+    return failures.recordRefusal(version)
+        ? Reply.failed(transport.tokens.pending(reply.failure().message()))
+        : reply;
   }
 
-  /** Marks an acquire whose uuid is not released if the call fails. */
-  public Call withoutCleanUp() {
-    hasCleanUp = false;
-    return this;
+  /** Continues with single requests, at the same node, which may be keeping a queue position. */
+  void repeatAlone(Attempt attempt, Reply reply) {
+    attempts.remove(attempt);
+    if (reply.status() < 400) {
+      failures.recordUnknownOutcome();
+    }
+    if (attempt == latest || (reply.isQueued() && !spec.isAlone)) {
+      spec.isAlone = true;
+      if (reply.isQueued()) {
+        pacing.recordWaiting(attempt.exchange);
+      }
+      send(attempt.lane.endpoint, true);
+    }
   }
 
-  /** Settles an abandoned call, so that a delayed copy cannot be applied after this call. */
-  public Call settling(Call abandoned) {
-    predecessor = abandoned;
-    return this;
+  private void hedge() {
+    pacing.recordHedge();
+    failures.recordUnknownOutcome();
+    Exchange late = latest.exchange;
+    if (late.isAccepted && late.mayWait) {
+      pacing.recordWaiting(late);
+    }
+    if (late.mayWait && late.isConnected() && !late.isAccepted) {
+      // A proxy may be buffering the response, so the silence is no fault of the node.
+      failures.recordWaiting();
+    } else {
+      late.markSlow();
+    }
+    spec.isAlone |= late.mayWait;
+    resend("late", late.mayWait);
   }
 
-  /** Starts at the node that answered an earlier call, unless that node is slow. */
-  public void stayWith(Call earlier) {
-    endpoint = earlier.endpoint;
+  /** Returns true if the grant of an earlier request has expired, and there is time for another. */
+  private boolean isUnseenGrant(Failure failure) {
+    return failure.is("grant_ended") && spec.deliveries > 1 && !pacing.waitEnd.isPast();
   }
 
-  /** Sets the task that runs if an attempt succeeds in its batch after it was given up. */
-  public void onLateSuccess(Runnable task) {
-    onLateSuccess = task;
+  private void onFailure(Attempt attempt, Failure failure) {
+    if (failure.isTemporary()) {
+      failures.record(attempt.lane.endpoint, failure);
+    }
+    if (attempt != latest) {
+      return;
+    }
+    if (failures.needsNewId(failure)) {
+      operation.restart();
+      window = Window.next(spec, pacing.waitEnd.remaining());
+      if (!failures.recordNewId(failure)) {
+        abort(Failure.of("outcome_unknown", "the outcome of an earlier attempt is unknown"));
+        return;
+      }
+    } else if (pacing.isHeldOff(failure) || failure.is("grant_ended")) {
+      window = null;
+    }
+    boolean isTooLate = pacing.leastDelay(failure).compareTo(spec.deadline.remaining()) > 0;
+    if (isTooLate || (spec.isOnce && !failure.hadNoEffect())) {
+      abort(failure);
+    } else if (attempts.isEmpty() && failures.isHopeless(pacing.isNew())) {
+      abort(failures.failure());
+    } else {
+      retryReason = failure.code();
+      wakeAt(pacing.retryAt(attempt, failure));
+      if (++retries % WARN_INTERVAL_RETRIES == 0 && !spec.wait.isZero()) {
+        transport.reporter.warn("still waiting for the cluster: " + failure.message());
+      }
+    }
   }
 
-  /** Asks the leader to accept the first request of a release, and runs the task if it does. */
-  public void preferAsync(Runnable task) {
-    prefersAsync = true;
-    onAccepted = task;
+  private void resend(String reason, boolean isFree) {
+    transport.reporter.emit(hook -> hook.retried(reason));
+    send(itinerary.next(latest, attempts), isFree);
   }
 
-  /** Returns true if the reply was the body of the acceptance, so no later call overtook it. */
-  public boolean wasAnsweredInOrder() {
-    return wasAnsweredInOrder;
+  private void send(Endpoint endpoint, boolean isFree) {
+    if (latest.exchange == null) {
+      drop(latest);
+    }
+    // A request that arrived late would wait beyond the end. An operation without a wait settles
+    // it.
+    boolean isOverdue = !spec.wait.isZero() && pacing.waitEnd.isPast();
+    if (window == null || window.isDue() || (isOverdue && window.waits())) {
+      window = Window.next(spec, pacing.waitEnd.remaining());
+      if (!window.waits()) {
+        operation.end();
+      }
+      operation.renew();
+    }
+    enqueue(endpoint, isFree);
   }
 
-  /** Sets the observer of the failures that are retried. */
-  public void onFailure(Consumer<Failure> observer) {
-    onFailure = observer;
+  private void enqueue(Endpoint endpoint, boolean isFree) {
+    latest = new Attempt(this, window, endpoint, isFree);
+    attempts.add(latest);
+    wakeAt(pacing.moveAt());
+    latest.lane.add(latest);
   }
 
-  /** Returns true if the call may have taken effect despite this failure. */
-  public boolean mayHaveSucceeded(Failure failure) {
-    // A refusal such as a 401 is only about its own request.
-    return failure.mayLeaveGrant() ? deliveries > 0 : deliveries > 1 && !failure.isDecision();
+  private void drop(Attempt attempt) {
+    attempt.discard();
+    attempts.remove(attempt);
   }
 
-  /** Returns false if a node cannot have sent this success to a single request. */
-  boolean expects(Reply success) {
-    return switch (path) {
-      case RELEASE -> success.body().getBoolean("released");
-      case CLOSE_SESSION -> success.json() == null;
-      default -> !(success.json() instanceof JsonArray);
-    };
+  private void wakeAt(Moment time) {
+    nextAt = time;
+    transport.calls.wakeBy(time);
   }
 
-  boolean isPoll() {
-    return pollMax != null;
+  private void conclude(Attempt attempt, Reply reply) {
+    if (reply.failure() == null || reply.failure().isDecision()) {
+      transport.budget.recordSuccess();
+      if (operation != null && attempt.window == window) {
+        operation.answered();
+      }
+    }
+    if (attempt.mayWait() && attempt.isWait()) {
+      itinerary.recordResponse(attempt.lane.endpoint);
+    }
+    spec.endpoint = attempt.lane.endpoint;
+    spec.wasAnsweredInOrder = attempt.isAccepted;
+    attempts.forEach(Attempt::discard);
+    finish(failures.interpret(reply));
   }
 
-  Lane.Kind lane() {
-    return switch (path) {
-      case EXTEND, KEEP_ALIVE -> Lane.Kind.RENEWALS;
-      case RELEASE, CLOSE_SESSION -> Lane.Kind.RELEASES;
-      default -> Lane.Kind.OTHERS;
-    };
-  }
-
-  boolean isNumbered() {
-    return path.startsWith("/lock/") || path.equals(OPEN_SESSION);
+  private void finish(Reply reply) {
+    if (transport.calls.remove(this)) {
+      if (operation != null) {
+        operation.end();
+      }
+      done.accept(reply);
+    }
   }
 }

@@ -51,7 +51,7 @@ final class Endpoint {
   Connection borrow(Batch batch) {
     if (!idle.isEmpty()
         && idle.peek().needsCheck()
-        && batch.attempts.stream().anyMatch(attempt -> attempt.call.deliveries > 0)) {
+        && batch.attempts.stream().anyMatch(attempt -> attempt.spec.deliveries > 0)) {
       // A NAT gateway that dropped the connection of the earlier request has dropped these too.
       closeIdle();
     }

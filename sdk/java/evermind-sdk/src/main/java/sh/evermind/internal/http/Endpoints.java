@@ -63,7 +63,7 @@ final class Endpoints {
       order.add(endpoint);
     }
     if (endpoint != best()) {
-      endpoint.queued().forEach(attempt -> attempt.failover.move());
+      endpoint.queued().forEach(attempt -> attempt.call.move());
     }
     if (endpoint.route != null) {
       resolve(endpoint.url);

@@ -51,14 +51,14 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     this.batch = batch;
     Attempt first = batch.attempts.get(0);
     mayWait = batch.isSingle() && first.window.waits();
-    if (first.call.isPoll()) {
-      expiry = sent.plus(first.call.pollMax);
+    if (first.spec.isPoll()) {
+      expiry = sent.plus(first.spec.pollMax);
     } else {
       expiry = mayWait ? Moment.NEVER : sent.plus(RESPONSE_MAX);
     }
     for (Attempt attempt : batch.attempts) {
-      if (attempt.call.renewBy != null) {
-        renewBy = Moment.earlier(renewBy, attempt.call.renewBy);
+      if (attempt.spec.renewBy != null) {
+        renewBy = Moment.earlier(renewBy, attempt.spec.renewBy);
       }
     }
   }
@@ -202,7 +202,7 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     for (Reply reply : replies) {
       if (reply.failure() == null || !reply.failure().isTemporary()) {
         transport.endpoints.markHealthy(lane.endpoint);
-        if (!isAccepted && batch.attempts.get(0).call.path.equals(Call.ACQUIRE)) {
+        if (!isAccepted && batch.attempts.get(0).spec.path.equals(CallSpec.ACQUIRE)) {
           transport.endpoints.leaderSearch.record(response);
         }
         return;

@@ -8,7 +8,7 @@ import java.util.List;
 /** Chooses the endpoints for the requests of one call. */
 final class Itinerary {
   private final Endpoints endpoints;
-  private final History history;
+  private final Failures failures;
 
   /** The endpoint for new calls when this call began. */
   private final Endpoint origin;
@@ -16,9 +16,9 @@ final class Itinerary {
   /** The endpoints that a waiting acquire has tried since it was last heard, the latest last. */
   private final List<Endpoint> tried = new ArrayList<>();
 
-  Itinerary(Endpoints endpoints, History history) {
+  Itinerary(Endpoints endpoints, Failures failures) {
     this.endpoints = endpoints;
-    this.history = history;
+    this.failures = failures;
     origin = endpoints.best();
   }
 
@@ -33,7 +33,7 @@ final class Itinerary {
       return Collections.min(endpoints.all(), Comparator.comparingInt(tried::indexOf));
     }
     return endpoints
-        .best(e -> !history.excludes(e) && open.stream().noneMatch(a -> a.lane.endpoint == e))
+        .best(e -> !failures.excludes(e) && open.stream().noneMatch(a -> a.lane.endpoint == e))
         .orElseGet(endpoints::best);
   }
 

@@ -111,7 +111,7 @@ final class Lane implements TimerGroup.Member {
     }
     return recent >= RECENT_MAX
         && batchesFrom.isPast()
-        && Batch.accepts(queue.iterator().next().call);
+        && Batch.accepts(queue.iterator().next().spec);
   }
 
   private void dispatchLater() {
@@ -125,7 +125,7 @@ final class Lane implements TimerGroup.Member {
     boolean needsToken = false;
     for (Attempt attempt : queue) {
       if ((hasToken || !attempt.needsToken)
-          && !attempt.call.deadline.isPast()
+          && !attempt.spec.deadline.isPast()
           && batch.offer(attempt)) {
         needsToken |= attempt.needsToken;
       }

@@ -7,7 +7,7 @@ import java.util.Deque;
 /** The number of a write, with which it takes effect at most once despite retries. */
 final class Operation {
   private final Collection<ClientId> ids;
-  private final Call call;
+  private final CallSpec spec;
 
   /** The unsettled numbers, oldest first. Requests have the last. */
   private final Deque<Long> sequences = new ArrayDeque<>(2);
@@ -15,54 +15,54 @@ final class Operation {
   private final int count;
 
   /** Takes a number from one of the ids, and adds an id if all are full. */
-  Operation(Collection<ClientId> ids, Call call) {
+  Operation(Collection<ClientId> ids, CallSpec spec) {
     this.ids = ids;
-    this.call = call;
+    this.spec = spec;
     // The previous part of a long wait holds the queue position until the next has arrived.
-    count = call.wait.compareTo(call.windowMax) > 0 ? 2 : 1;
-    ClientId preferred = call.predecessor == null ? null : call.predecessor.clientId;
-    call.clientId = preferred != null ? preferred : choose();
+    count = spec.wait.compareTo(spec.windowMax) > 0 ? 2 : 1;
+    ClientId preferred = spec.predecessor == null ? null : spec.predecessor.clientId;
+    spec.clientId = preferred != null ? preferred : choose();
     renew();
   }
 
   String clientHeader() {
-    return call.clientId.hex;
+    return spec.clientId.hex;
   }
 
   String header() {
-    return call.clientId.header(sequences.getLast());
+    return spec.clientId.header(sequences.getLast());
   }
 
   /** Continues with a new number, and settles the oldest. */
   void renew() {
     if (!sequences.isEmpty()) {
-      call.clientId.settle(sequences.removeFirst());
+      spec.clientId.settle(sequences.removeFirst());
     }
     while (sequences.size() < count) {
-      sequences.add(call.clientId.begin());
+      sequences.add(spec.clientId.begin());
     }
   }
 
   void answered() {
-    call.clientId.markKnown();
+    spec.clientId.markKnown();
   }
 
   /** Continues under another id, because the cluster has dropped this one or a clone uses it. */
   void restart() {
     // With `open`, the other operations of this id could be applied a second time.
-    call.clientId.markKnown();
-    if (ids.contains(call.clientId)) {
+    spec.clientId.markKnown();
+    if (ids.contains(spec.clientId)) {
       // The other ids have probably been dropped too, and trying each would take a retry.
       ids.clear();
     }
     end();
-    call.clientId = choose();
+    spec.clientId = choose();
     renew();
   }
 
   /** Settles the operation. Later requests tell the cluster not to apply it any more. */
   void end() {
-    sequences.forEach(call.clientId::settle);
+    sequences.forEach(spec.clientId::settle);
     sequences.clear();
   }
 

@@ -49,7 +49,7 @@ final class Pacing {
   private static final Duration HOLD_OFF_POLL = Duration.ofSeconds(5);
 
   final Moment waitEnd;
-  private final Call call;
+  private final CallSpec spec;
   private final Duration timeout;
   private final Duration firstHedge;
   private Duration backoff = BACKOFF_MIN;
@@ -60,19 +60,19 @@ final class Pacing {
   /** The hedges since the call was last heard. */
   private int hedges;
 
-  Pacing(Call call, Duration timeout) {
-    this.call = call;
+  Pacing(CallSpec spec, Duration timeout) {
+    this.spec = spec;
     this.timeout = timeout;
-    waitEnd = Moment.after(call.wait);
-    boolean isRelease = call.lane() == Lane.Kind.RELEASES;
+    waitEnd = Moment.after(spec.wait);
+    boolean isRelease = spec.lane() == Lane.Kind.RELEASES;
     firstHedge = isRelease ? RELEASE_HEDGE : min(HEDGE_MAX, scale(timeout, 1.0 / 3));
   }
 
   /** Returns the time at which an attempt that is queued in the client tries another node. */
   Moment moveAt() {
-    return call.renewBy == null
+    return spec.renewBy == null
         ? Moment.after(hedgeDelay())
-        : renewalLateAt(Moment.now(), call.renewBy, ThreadLocalRandom.current().nextDouble());
+        : renewalLateAt(Moment.now(), spec.renewBy, ThreadLocalRandom.current().nextDouble());
   }
 
   /**
@@ -82,10 +82,10 @@ final class Pacing {
    */
   Moment hedgeAt(Exchange request, boolean hasSpare, int endpoints) {
     // Each request of a watcher counts against the server's limit on watchers.
-    if (call.isOnce || call.isPoll()) {
+    if (spec.isOnce || spec.isPoll()) {
       return Moment.NEVER;
     }
-    if (call.renewBy != null) {
+    if (spec.renewBy != null) {
       return renewalLateAt(request.sent, request.renewBy, request.jitter);
     }
     if (!request.mayWait) {
@@ -118,7 +118,7 @@ final class Pacing {
 
   /** Returns true if a wrong configuration is more likely than a proxy that restarts. */
   boolean isNew() {
-    return positionEnd == null && !call.created.plus(timeout).isPast();
+    return positionEnd == null && !spec.created.plus(timeout).isPast();
   }
 
   /** Returns true if the next request continues a queued acquire. */
@@ -152,14 +152,14 @@ final class Pacing {
       backoff = min(backoff, BACKOFF_QUEUED_MAX);
     }
     // A long delay would waste the rest of a short time limit.
-    Duration ceiling = clamp(scale(call.deadline.remaining(), 0.5), scale(BACKOFF_MIN, 4), backoff);
+    Duration ceiling = clamp(scale(spec.deadline.remaining(), 0.5), scale(BACKOFF_MIN, 4), backoff);
     backoff = min(scale(backoff, 2), BACKOFF_MAX);
     double jitter = failed.exchange == null ? 1 : failed.exchange.jitter;
     return Moment.after(leastDelay(failure).plus(scale(ceiling, jitter)));
   }
 
   private Duration hedgeDelay() {
-    return hedges == 0 || call.lane() == Lane.Kind.RELEASES ? firstHedge : scale(firstHedge, 0.5);
+    return hedges == 0 || spec.lane() == Lane.Kind.RELEASES ? firstHedge : scale(firstHedge, 0.5);
   }
 
   /** The response is due at the end of the wait, whatever the limit on silence is. */

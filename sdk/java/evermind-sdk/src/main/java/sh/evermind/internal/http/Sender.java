@@ -110,7 +110,9 @@ public final class Sender {
       }
       if (request.prefersAsync() && response.head().getCode() == 202) {
         reply =
-            request.path().equals(Call.ACQUIRE) ? reply.afterHeartbeats() : reply.afterAcceptance();
+            request.path().equals(CallSpec.ACQUIRE)
+                ? reply.afterHeartbeats()
+                : reply.afterAcceptance();
       }
       return new Result(reply, response, secrets);
     } catch (IOException | HttpException | RuntimeException e) {

@@ -23,7 +23,7 @@ public final class Transport {
 
   final Sender sender;
   final RetryBudget budget = new RetryBudget();
-  final TimerGroup<Failover> calls = new TimerGroup<>(monitor);
+  final TimerGroup<Call> calls = new TimerGroup<>(monitor);
   final TimerGroup<Exchange> exchanges = new TimerGroup<>(monitor);
 
   /** The lanes whose queue waits for a worker or a token. */
@@ -56,20 +56,20 @@ public final class Transport {
    * Starts a call, and returns the task that cancels it. {@code done} runs exactly once: also after
    * a cancellation, and at once if the client is closed.
    */
-  public Runnable start(Call call, Consumer<Reply> done) {
-    if (refuses(call)) {
+  public Runnable start(CallSpec spec, Consumer<Reply> done) {
+    if (refuses(spec)) {
       done.accept(Reply.failed(Failure.CLOSED));
       return () -> {};
     }
-    if (call.deadline == null) {
-      call.deadline = call.created.plus(call.wait).plus(timeout);
+    if (spec.deadline == null) {
+      spec.deadline = spec.created.plus(spec.wait).plus(timeout);
     }
     // Two clones of this process would send the same request, and get the same session.
-    Collection<ClientId> usable = call.path.equals(Call.OPEN_SESSION) ? new ArrayList<>() : ids;
-    Operation operation = call.isNumbered() ? new Operation(usable, call) : null;
-    Failover failover = new Failover(this, call, operation, done);
-    failover.start();
-    return () -> failover.abort(Failure.CANCELLED);
+    Collection<ClientId> usable = spec.path.equals(CallSpec.OPEN_SESSION) ? new ArrayList<>() : ids;
+    Operation operation = spec.isNumbered() ? new Operation(usable, spec) : null;
+    Call call = new Call(this, spec, operation, done);
+    call.start();
+    return () -> call.abort(Failure.CANCELLED);
   }
 
   /** Moves later calls to the next endpoint, at most once a minute. */
@@ -86,7 +86,7 @@ public final class Transport {
     disconnect();
     endpoints = new Endpoints(this, urls);
     ids.clear();
-    calls.snapshot().forEach(failover -> failover.abort(failure));
+    calls.snapshot().forEach(call -> call.abort(failure));
     calls.restart();
     exchanges.restart();
     blockedLanes.restart();
@@ -95,9 +95,9 @@ public final class Transport {
   /** Fails the calls in progress and all later calls, except for releases. */
   public void beginClose() {
     isClosing = true;
-    for (Failover failover : calls.snapshot()) {
-      if (refuses(failover.call)) {
-        failover.abort(Failure.CLOSED);
+    for (Call call : calls.snapshot()) {
+      if (refuses(call.spec)) {
+        call.abort(Failure.CLOSED);
       }
     }
   }
@@ -112,8 +112,8 @@ public final class Transport {
     }
   }
 
-  private boolean refuses(Call call) {
-    return isClosed || (isClosing && call.lane() != Lane.Kind.RELEASES);
+  private boolean refuses(CallSpec spec) {
+    return isClosed || (isClosing && spec.lane() != Lane.Kind.RELEASES);
   }
 
   private void disconnect() {

@@ -20,17 +20,17 @@ record Window(String body, boolean waits, Moment end) {
   private static final double RETRY_DELAY_MAX_MS = 60_000;
 
   /** Returns the next part of a call that may wait for {@code rest} more. */
-  static Window next(Call call, Duration rest) {
-    if (call.windowMax.isZero()) {
-      return new Window(call.body, call.isPoll(), null);
+  static Window next(CallSpec spec, Duration rest) {
+    if (spec.windowMax.isZero()) {
+      return new Window(spec.body, spec.isPoll(), null);
     }
-    Duration span = min(rest, call.windowMax);
+    Duration span = min(rest, spec.windowMax);
     double spanMs = span.toNanos() / 1e6;
     long attempts = (long) Math.ceil(spanMs / RETRY_DELAY_MAX_MS);
     long delay = attempts == 0 ? 0 : (long) Math.ceil(spanMs / attempts);
     String fields = "{\"retryAttempts\":" + attempts + ",\"retryDelay\":" + delay + ",";
     Moment end = span.equals(rest) ? null : Moment.now().deadline(span);
-    return new Window(fields + call.body.substring(1), attempts > 0, end);
+    return new Window(fields + spec.body.substring(1), attempts > 0, end);
   }
 
   /** Returns true if it is time to send the next part. */

@@ -1,7 +1,7 @@
 /**
  * Sends calls to a cluster: numbered operations, retries, failover and batches. Not public API.
  *
- * <p>The {@code Failover} of a {@code Call} makes {@code Attempt}s. Each queues in a {@code Lane}
+ * <p>A {@code Call} makes {@code Attempt}s for its {@code CallSpec}. Each queues in a {@code Lane}
  * of an {@code Endpoint}, whose threads send one or more attempts as an {@code Exchange}.
  *
  * <p>The client's {@code Monitor} guards all state, unless a comment says otherwise.

@@ -10,7 +10,7 @@ import java.util.function.Consumer;
 import java.util.function.Supplier;
 import sh.evermind.events.Telemetry;
 import sh.evermind.internal.Arguments;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.runtime.Durations;
@@ -78,7 +78,7 @@ public final class Acquisition {
   private final JsonObject body;
   private final Telemetry.Acquire span;
   private final String traceparent;
-  private Call call;
+  private CallSpec spec;
   private Hold hold;
 
   /** Prepares the request, in the application's thread. */
@@ -173,21 +173,21 @@ public final class Acquisition {
   /** Sends a call that waits in the cluster for this time, and returns the task that cancels it. */
   Runnable send(Duration window, Consumer<Reply> done) {
     started = Moment.now();
-    call = Call.post(Call.ACQUIRE, body).traced(traceparent);
-    call.waitFor(window, body.has("keys") ? MULTI_KEY_WINDOW_MAX : WINDOW_MAX);
-    call.until(deadline());
+    spec = CallSpec.post(CallSpec.ACQUIRE, body).traced(traceparent);
+    spec.waitFor(window, body.has("keys") ? MULTI_KEY_WINDOW_MAX : WINDOW_MAX);
+    spec.until(deadline());
     if (!ownsUuid) {
       // That uuid may have held the lock before, so the client must not release it after a
       // cancellation. The server can tell, and does so if the connection closes.
-      call.alone().withoutCleanUp();
+      spec.alone().withoutCleanUp();
     }
-    return core.transport.start(call, reply -> done.accept(conclude(reply)));
+    return core.transport.start(spec, reply -> done.accept(conclude(reply)));
   }
 
   Runnable downgrade(Consumer<Reply> done) {
     body.put("mode", "shared");
-    call = Call.post(Call.ACQUIRE, body).waitFor(Duration.ZERO, WINDOW_MAX);
-    return core.transport.start(call, reply -> done.accept(reply.requireNumbers("fencingToken")));
+    spec = CallSpec.post(CallSpec.ACQUIRE, body).waitFor(Duration.ZERO, WINDOW_MAX);
+    return core.transport.start(spec, reply -> done.accept(reply.requireNumbers("fencingToken")));
   }
 
   private Runnable start(Consumer<Reply> done) {
@@ -237,8 +237,8 @@ public final class Acquisition {
     }
   }
 
-  private Call releaseCall(Duration after) {
-    return Release.call(core.prefix + keys.get(0), uuid, after, outcome).settling(call);
+  private CallSpec releaseCall(Duration after) {
+    return Release.call(core.prefix + keys.get(0), uuid, after, outcome).settling(spec);
   }
 
   private Duration lease() {
@@ -255,13 +255,13 @@ public final class Acquisition {
         reply.failure() == null && granted.isEmpty() ? Failure.NOT_UNDERSTOOD : reply.failure();
     if (failure == null) {
       // The operation is decided, so the release has nothing to settle.
-      call = null;
+      spec = null;
       keys = granted;
       return reply;
     }
-    if (call.mayHaveSucceeded(failure)) {
+    if (spec.mayHaveSucceeded(failure)) {
       // A batch stays open for its other calls, so the server does not notice the cancellation.
-      call.onLateSuccess(this::cleanUp);
+      spec.onLateSuccess(this::cleanUp);
       cleanUp();
     }
     return Reply.failed(failure.status() == 423 ? named(failure, body) : failure);

@@ -14,7 +14,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.http.Transport;
@@ -79,14 +79,14 @@ public final class Core {
   }
 
   /** Returns the task for a call, with the trace context of this application thread. */
-  public Callers.Task task(Call call) {
-    call.traced(reporter.traceparent());
-    return done -> transport.start(call, done);
+  public Callers.Task task(CallSpec spec) {
+    spec.traced(reporter.traceparent());
+    return done -> transport.start(spec, done);
   }
 
   /** Sends a call from an application thread, and waits for its reply. */
-  public Reply call(Call call) throws InterruptedException {
-    return callers.await(task(call));
+  public Reply call(CallSpec spec) throws InterruptedException {
+    return callers.await(task(spec));
   }
 
   /** Removes the client's prefix from a key of a response. Any thread may call this. */

@@ -9,7 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.function.Consumer;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.runtime.Moment;
@@ -48,7 +48,7 @@ public final class KeptSession implements Renewal.Target, TimerGroup.Member {
     if (core.owner != null) {
       body.put("owner", core.owner);
     }
-    Callers.Task request = core.task(Call.post(Call.OPEN_SESSION, body));
+    Callers.Task request = core.task(CallSpec.post(CallSpec.OPEN_SESSION, body));
     core.callers.await(done -> request.start(reply -> done.accept(begin(reply)))).orThrow();
   }
 
@@ -61,7 +61,7 @@ public final class KeptSession implements Renewal.Target, TimerGroup.Member {
   public Runnable close(Consumer<Reply> done) {
     lose(Loss.SESSION_CLOSED);
     if (closing == null) {
-      closing = Release.start(core, () -> post(Call.CLOSE_SESSION), null, ttl, null);
+      closing = Release.start(core, () -> post(CallSpec.CLOSE_SESSION), null, ttl, null);
     }
     return closing.await(done);
   }
@@ -76,8 +76,8 @@ public final class KeptSession implements Renewal.Target, TimerGroup.Member {
   }
 
   @Override
-  public Call renewal(boolean isConfirmation) {
-    return post(Call.KEEP_ALIVE);
+  public CallSpec renewal(boolean isConfirmation) {
+    return post(CallSpec.KEEP_ALIVE);
   }
 
   @Override
@@ -150,7 +150,7 @@ public final class KeptSession implements Renewal.Target, TimerGroup.Member {
     }
   }
 
-  private Call post(String path) {
-    return Call.post(path, new JsonObject(Map.of("session", id)));
+  private CallSpec post(String path) {
+    return CallSpec.post(path, new JsonObject(Map.of("session", id)));
   }
 }

@@ -6,7 +6,7 @@ import com.grack.nanojson.JsonObject;
 import java.time.Duration;
 import java.util.Map;
 import sh.evermind.internal.Arguments;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.runtime.Durations;
@@ -40,7 +40,7 @@ final class LeasedHold extends Hold implements Renewal.Target {
   }
 
   @Override
-  public Call renewal(boolean isConfirmation) {
+  public CallSpec renewal(boolean isConfirmation) {
     Duration limit =
         Duration.ofMillis(renewal.isLong() ? Arguments.LEASE_MAX_MS : Arguments.DAY_MS);
     // Add only the time used, so that a crashed holder never blocks others for more than a lease.
@@ -94,10 +94,10 @@ final class LeasedHold extends Hold implements Renewal.Target {
     return earliest.isAfter(expected) ? earliest : Moment.earlier(expected, latest);
   }
 
-  private Call extend(long byMs) {
+  private CallSpec extend(long byMs) {
     askedMs = Math.max(1, byMs);
     String key = core.prefix + acquisition.keys.get(0);
     var body = Map.of("key", key, "uuid", acquisition.uuid, "extendBy", askedMs);
-    return Call.post(Call.EXTEND, new JsonObject(body));
+    return CallSpec.post(CallSpec.EXTEND, new JsonObject(body));
   }
 }

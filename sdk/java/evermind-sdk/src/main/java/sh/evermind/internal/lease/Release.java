@@ -9,7 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.runtime.Moment;
@@ -30,17 +30,17 @@ public final class Release implements TimerGroup.Member {
   private static final Duration PAUSE_MIN = Duration.ofMillis(100);
 
   private final Core core;
-  private final Supplier<Call> request;
+  private final Supplier<CallSpec> request;
   private final String key;
   private final KeptSession session;
   private final List<Consumer<Reply>> callers = new ArrayList<>(2);
   private final List<Runnable> scopedCallers = new ArrayList<>(1);
   private Moment answerAt;
   private Moment end;
-  private Call call;
+  private CallSpec spec;
 
   /** The call that the leader has accepted, or null. */
-  private Call accepted;
+  private CallSpec accepted;
 
   private Reply answer;
   private Failure trouble = Failure.UNANSWERED;
@@ -50,7 +50,7 @@ public final class Release implements TimerGroup.Member {
   private boolean isOver;
 
   private Release(
-      Core core, Supplier<Call> request, String key, Duration lease, KeptSession session) {
+      Core core, Supplier<CallSpec> request, String key, Duration lease, KeptSession session) {
     this.core = core;
     this.request = request;
     this.key = key;
@@ -67,7 +67,7 @@ public final class Release implements TimerGroup.Member {
    * @param session the session whose end also ends the grant, or null
    */
   static Release start(
-      Core core, Supplier<Call> request, String key, Duration lease, KeptSession session) {
+      Core core, Supplier<CallSpec> request, String key, Duration lease, KeptSession session) {
     Release release = new Release(core, request, key, lease, session);
     core.releases.add(release, release.answerAt);
     release.send();
@@ -75,13 +75,14 @@ public final class Release implements TimerGroup.Member {
   }
 
   /** Returns the request of a release. One key is enough for a multi-key grant. */
-  public static Call call(String key, String uuid, Duration after, Map<String, String> outcome) {
+  public static CallSpec call(
+      String key, String uuid, Duration after, Map<String, String> outcome) {
     JsonObject body = new JsonObject(Map.of("key", key, "uuid", uuid));
     if (!after.isZero()) {
       body.put("after", after.toMillis());
     }
     body.putAll(outcome);
-    return Call.post(Call.RELEASE, body);
+    return CallSpec.post(CallSpec.RELEASE, body);
   }
 
   /** Reports the first outcome. The returned task does nothing: a release cannot be cancelled. */
@@ -126,9 +127,9 @@ public final class Release implements TimerGroup.Member {
    * while the request is still queued.
    */
   void preferAsync(List<String> keys) {
-    call.preferAsync(
+    spec.preferAsync(
         () -> {
-          accepted = call;
+          accepted = spec;
           core.acceptedReleases.add(this, keys);
           scopedCallers.forEach(Runnable::run);
         });
@@ -164,9 +165,9 @@ public final class Release implements TimerGroup.Member {
 
   private void send() {
     againAt = Moment.NEVER;
-    call = request.get().until(end);
-    call.onFailure(failure -> trouble = failure);
-    cancel = core.transport.start(call, this::onReply);
+    spec = request.get().until(end);
+    spec.onFailure(failure -> trouble = failure);
+    cancel = core.transport.start(spec, this::onReply);
   }
 
   private void onReply(Reply reply) {
@@ -189,7 +190,7 @@ public final class Release implements TimerGroup.Member {
     core.releases.remove(this);
     core.acceptedReleases.remove(this);
     // A later call has a new number, so it is refused if the accepted call has succeeded.
-    if (call == accepted && reply.failure() != null && reply.failure().endsGrant()) {
+    if (spec == accepted && reply.failure() != null && reply.failure().endsGrant()) {
       warn("was accepted, but then refused", reply.failure());
     }
     if (!isOver && key != null) {

@@ -7,7 +7,7 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.http.Transport;
 import sh.evermind.internal.runtime.Moment;
@@ -31,7 +31,7 @@ final class Renewal {
   /** The lock or session that is renewed. */
   interface Target {
     /** Returns the request. A confirmation only has to show that the target still exists. */
-    Call renewal(boolean isConfirmation);
+    CallSpec renewal(boolean isConfirmation);
 
     /** Handles the reply, and calls {@link Renewal#record} unless it ends the renewal. */
     void accept(Reply reply);
@@ -43,7 +43,7 @@ final class Renewal {
   private final Duration length;
 
   /** The calls in progress, with the tasks that cancel them. */
-  private final Map<Call, Runnable> pending = new HashMap<>();
+  private final Map<CallSpec, Runnable> pending = new HashMap<>();
 
   private volatile Moment deadline;
   private Moment leaseEnd;
@@ -87,8 +87,8 @@ final class Renewal {
     return now.plus(min(TICK, scale(length, 0.05)));
   }
 
-  void renew(Call call) {
-    send(call.renewBy(Moment.after(remaining())));
+  void renew(CallSpec spec) {
+    send(spec.renewBy(Moment.after(remaining())));
   }
 
   /** Moves the deadline after a success, or delays the next request after a failure. */
@@ -134,17 +134,17 @@ final class Renewal {
     List.copyOf(pending.values()).forEach(Runnable::run);
   }
 
-  private void send(Call call) {
-    call.until(deadline).onFailure(failure -> loss.trouble = failure);
+  private void send(CallSpec spec) {
+    spec.until(deadline).onFailure(failure -> loss.trouble = failure);
     Runnable cancel =
         transport.start(
-            call,
+            spec,
             reply -> {
-              pending.remove(call);
+              pending.remove(spec);
               if (!isStopped && !loss.check()) {
                 target.accept(reply.requireNumbers("expiresIn"));
               }
             });
-    pending.put(call, cancel);
+    pending.put(spec, cancel);
   }
 }

@@ -8,8 +8,8 @@ import java.util.Map;
 import java.util.Set;
 
 /** The conclusions from the failed and unanswered attempts of a call. */
-final class History {
-  private final Call call;
+final class Failures {
+  private final CallSpec spec;
   private final Endpoints endpoints;
 
   /** The last failure at each endpoint. */
@@ -34,21 +34,21 @@ final class History {
   /** The first of the provider's tokens that got 401, or 0. */
   private long refusedVersion;
 
-  History(Call call, Endpoints endpoints) {
-    this.call = call;
+  Failures(CallSpec spec, Endpoints endpoints) {
+    this.spec = spec;
     this.endpoints = endpoints;
   }
 
   /** Returns true if the cluster has dropped the client id, or a clone of this process uses it. */
   boolean needsNewId(Failure failure) {
-    return call.isNumbered()
+    return spec.isNumbered()
         && (failure.isForgotten() || (failure.is("idempotency_mismatch") && !hasMismatched));
   }
 
   /** Records a change of the client id. Returns false if the call must not be sent again. */
   boolean recordNewId(Failure failure) {
     // An extension must not be applied twice. A uuid acquires and releases a lock only once.
-    boolean mayRepeat = !(call.path.equals(Call.EXTEND) && (isUncertain || hasReached));
+    boolean mayRepeat = !(spec.path.equals(CallSpec.EXTEND) && (isUncertain || hasReached));
     hasMismatched |= failure.is("idempotency_mismatch");
     wasForgotten |= isUncertain;
     hasReached = false;
@@ -85,7 +85,7 @@ final class History {
     if (failure.status() == 410 && !failure.isForeign()) {
       gone = failure;
     }
-    call.onFailure.accept(qualified(last));
+    spec.onFailure.accept(qualified(last));
   }
 
   /** Returns true if another attempt at this endpoint is pointless. */
@@ -126,13 +126,13 @@ final class History {
   /** Returns the outcome of the call for its final reply. */
   Reply interpret(Reply reply) {
     boolean isGone = reply.failedWith("lock_not_found") || reply.failedWith("not_owner");
-    boolean wasReleased = isGone && wasForgotten && call.path.equals(Call.RELEASE);
+    boolean wasReleased = isGone && wasForgotten && spec.path.equals(CallSpec.RELEASE);
     return wasReleased ? Reply.failed(Failure.ALREADY_RELEASED) : reply;
   }
 
   /** A node's "nothing was done" is true only of the request that it has refused. */
   private Failure qualified(Failure failure) {
-    if (!call.isNumbered() || !isUncertain || failure.status() < 500 || !failure.hadNoEffect()) {
+    if (!spec.isNumbered() || !isUncertain || failure.status() < 500 || !failure.hadNoEffect()) {
       return failure;
     }
     String message =

@@ -1,0 +1,192 @@
+package sh.evermind.internal.http;
+
+import com.grack.nanojson.JsonArray;
+import com.grack.nanojson.JsonObject;
+import com.grack.nanojson.JsonWriter;
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.Map;
+import java.util.StringJoiner;
+import java.util.function.Consumer;
+import sh.evermind.internal.runtime.Moment;
+
+/** A request to the API with its time limits. */
+public final class CallSpec {
+  public static final String ACQUIRE = "/lock/acquire";
+  public static final String EXTEND = "/lock/extend";
+  public static final String RELEASE = "/lock/release";
+  public static final String OPEN_SESSION = "/v1/sessions";
+  public static final String CLOSE_SESSION = "/v1/sessions/close";
+  public static final String KEEP_ALIVE = "/v1/sessions/keepalive";
+
+  final String path;
+
+  /** The JSON body of a POST, or null for a GET. */
+  final String body;
+
+  final Moment created = Moment.now();
+  Duration wait = Duration.ZERO;
+  Duration windowMax = Duration.ZERO;
+
+  /** The time after which the response to a long poll is due, or null for any other call. */
+  Duration pollMax;
+
+  /** The time limit, or null for the client's timeout after the wait. */
+  Moment deadline;
+
+  /** The time by which a renewal must succeed, or null for any other call. */
+  Moment renewBy;
+
+  String traceparent;
+  boolean isOnce;
+  boolean isAlone;
+  boolean hasCleanUp = true;
+  Runnable onLateSuccess = () -> {};
+  Consumer<Failure> onFailure = failure -> {};
+  Runnable onAccepted;
+
+  /** True if the next request asks for an acceptance. */
+  boolean prefersAsync;
+
+  boolean wasAnsweredInOrder;
+
+  /** The number of requests that may have reached a node. */
+  int deliveries;
+
+  /** The call whose client id this call should use, so that it settles that call. */
+  CallSpec predecessor;
+
+  /** The client id of the latest attempt. */
+  ClientId clientId;
+
+  /** The endpoint to try first, or null for the best. Afterwards, the endpoint that answered. */
+  Endpoint endpoint;
+
+  private CallSpec(String path, String body) {
+    this.path = path;
+    this.body = body;
+  }
+
+  public static CallSpec post(String path, JsonObject body) {
+    return new CallSpec(path, JsonWriter.string(body));
+  }
+
+  public static CallSpec get(String path, Map<String, String> query) {
+    StringJoiner target = new StringJoiner("&", path + "?", "");
+    query.forEach(
+        (name, value) -> target.add(name + "=" + URLEncoder.encode(value, StandardCharsets.UTF_8)));
+    return new CallSpec(target.toString(), null);
+  }
+
+  /** Lets an acquire wait. A wait beyond the server's limit is split into several operations. */
+  public CallSpec waitFor(Duration time, Duration serverLimit) {
+    wait = time;
+    windowMax = serverLimit;
+    return this;
+  }
+
+  /** Marks a long poll, whose response is due after this time at the latest. */
+  public CallSpec longPoll(Duration limit) {
+    pollMax = limit;
+    return alone();
+  }
+
+  /** Marks a renewal, whose hedges are spread over the time until its lock would be lost. */
+  public CallSpec renewBy(Moment loss) {
+    renewBy = loss;
+    return this;
+  }
+
+  public CallSpec until(Moment limit) {
+    deadline = limit;
+    return this;
+  }
+
+  /** Sets the trace context, which may be null. */
+  public CallSpec traced(String context) {
+    traceparent = context;
+    return this;
+  }
+
+  /** Never repeats a request that may have taken effect. */
+  public CallSpec once() {
+    isOnce = true;
+    return this;
+  }
+
+  /** Keeps the call out of batches, so that cancelling it closes its connection. */
+  public CallSpec alone() {
+    isAlone = true;
+    return this;
+  }
+
+  /** Marks an acquire whose uuid is not released if the call fails. */
+  public CallSpec withoutCleanUp() {
+    hasCleanUp = false;
+    return this;
+  }
+
+  /** Settles an abandoned call, so that a delayed copy cannot be applied after this call. */
+  public CallSpec settling(CallSpec abandoned) {
+    predecessor = abandoned;
+    return this;
+  }
+
+  /** Starts at the node that answered an earlier call, unless that node is slow. */
+  public void stayWith(CallSpec earlier) {
+    endpoint = earlier.endpoint;
+  }
+
+  /** Sets the task that runs if an attempt succeeds in its batch after it was given up. */
+  public void onLateSuccess(Runnable task) {
+    onLateSuccess = task;
+  }
+
+  /** Asks the leader to accept the first request of a release, and runs the task if it does. */
+  public void preferAsync(Runnable task) {
+    prefersAsync = true;
+    onAccepted = task;
+  }
+
+  /** Returns true if the reply was the body of the acceptance, so no later call overtook it. */
+  public boolean wasAnsweredInOrder() {
+    return wasAnsweredInOrder;
+  }
+
+  /** Sets the observer of the failures that are retried. */
+  public void onFailure(Consumer<Failure> observer) {
+    onFailure = observer;
+  }
+
+  /** Returns true if the call may have taken effect despite this failure. */
+  public boolean mayHaveSucceeded(Failure failure) {
+    // A refusal such as a 401 is only about its own request.
+    return failure.mayLeaveGrant() ? deliveries > 0 : deliveries > 1 && !failure.isDecision();
+  }
+
+  /** Returns false if a node cannot have sent this success to a single request. */
+  boolean expects(Reply success) {
+    return switch (path) {
+      case RELEASE -> success.body().getBoolean("released");
+      case CLOSE_SESSION -> success.json() == null;
+      default -> !(success.json() instanceof JsonArray);
+    };
+  }
+
+  boolean isPoll() {
+    return pollMax != null;
+  }
+
+  Lane.Kind lane() {
+    return switch (path) {
+      case EXTEND, KEEP_ALIVE -> Lane.Kind.RENEWALS;
+      case RELEASE, CLOSE_SESSION -> Lane.Kind.RELEASES;
+      default -> Lane.Kind.OTHERS;
+    };
+  }
+
+  boolean isNumbered() {
+    return path.startsWith("/lock/") || path.equals(OPEN_SESSION);
+  }
+}
