@@ -12,7 +12,7 @@ from typing import Any
 
 import evermind
 import evermind.aio
-from evermind._http.request import Request
+from evermind._http.spec import CallSpec
 from evermind.testing import DevCluster
 
 TEST_TIMEOUT = 60
@@ -33,10 +33,10 @@ def waiting(client: evermind.Client, key: str) -> int:
 def outcomes(client: evermind.Client, key: str) -> list[str]:
     """Return the outcomes in a lock's history with their messages, in alphabetical order."""
     runtime, core = client._engine.started()
-    request = Request(f"/v1/history?key={client._prefix}{key}", method="GET")
+    spec = CallSpec(f"/v1/history?key={client._prefix}{key}", method="GET")
     return sorted(
         ": ".join(record[name] for name in ("outcome", "outcomeMessage") if name in record)
-        for record in runtime.call(core.transport.call(request)).result["records"]
+        for record in runtime.call(core.transport.call(spec)).result["records"]
         if "outcome" in record
     )
 

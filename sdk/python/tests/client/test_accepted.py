@@ -115,7 +115,9 @@ def test_an_interrupt_of_the_next_caller_loses_no_release(leader: Leader) -> Non
                 break
 
 
-@pytest.mark.parametrize(("pause", "has_body"), [(2.2, True), (TEST_TIMEOUT, True), (TEST_TIMEOUT, False)])
+@pytest.mark.parametrize(
+    ("pause", "has_body"), [(2.2, True), (TEST_TIMEOUT, True), (TEST_TIMEOUT, False)]
+)
 def test_a_pause_after_the_block_is_no_failure(
     leader: Leader,
     monkeypatch: pytest.MonkeyPatch,

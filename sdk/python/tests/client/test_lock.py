@@ -93,7 +93,9 @@ def test_a_release_with_after_keeps_the_lock_closed(evermind_client: Client) -> 
 
 def test_a_forced_release_calls_back(evermind_cluster: DevCluster, evermind_client: Client) -> None:
     licence, endpoints = evermind_cluster.info["licenceKey"], evermind_cluster.endpoints
-    api_key = evermind.create_api_key(licence, endpoints, permissions=["force"], timeout=TEST_TIMEOUT)
+    api_key = evermind.create_api_key(
+        licence, endpoints, permissions=["force"], timeout=TEST_TIMEOUT
+    )
     seen: Future[object] = Future()
     # The callback can use the client.
     lock = evermind_client.lock(

@@ -10,7 +10,7 @@ from evermind._core.core import Core
 from evermind._core.release import Release, Session
 from evermind._errors import EvermindError, LockLost, LockNotAcquired, is_unsure, not_understood
 from evermind._http.attempt import Attempt, numbers
-from evermind._http.request import Request
+from evermind._http.spec import CallSpec
 from evermind._options import Terms
 from evermind._runtime.task import Waiter
 from evermind._telemetry import TelemetryEvent, guarded
@@ -98,22 +98,22 @@ class Acquire:
             body["session"] = session.id
         elif core.owner:
             body.setdefault("owner", core.owner)
-        request = Request("/lock/acquire", body, is_stale=partial(_is_stale, self._is_ours))
-        request.window_max = _MULTI_KEY_WINDOW_MAX if "keys" in body else _WINDOW_MAX
+        spec = CallSpec("/lock/acquire", body, is_stale=partial(_is_stale, self._is_ours))
+        spec.window_max = _MULTI_KEY_WINDOW_MAX if "keys" in body else _WINDOW_MAX
         if self._is_ours:
-            self.undo = partial(_clean_up, core, terms, self.uuid, request, session)
+            self.undo = partial(_clean_up, core, terms, self.uuid, spec, session)
         else:
             # The caller's uuid may have held the lock before, so only the node can undo a cancelled
             # call. It does so if the connection closes.
-            request.alone = True
+            spec.alone = True
         try:
-            granted = Granted(await self._call_after_releases(request))
+            granted = Granted(await self._call_after_releases(spec))
             if terms.is_pool:
                 self._set_member(granted.config.get("key", ""))
             return granted
         except EvermindError as error:
             # A refusal such as a 401 says nothing about an earlier attempt.
-            is_decided = error.status in (404, 409, 423) or not request.is_uncertain
+            is_decided = error.status in (404, 409, 423) or not spec.is_uncertain
             if is_decided and not is_unsure(error):
                 self.undo = None
                 _name_holder(error, terms)
@@ -132,13 +132,13 @@ class Acquire:
             self._is_reported = True
             guarded(hook, TelemetryEvent("acquire", self.names[0], error, now() - self.start))
 
-    async def _call_after_releases(self, request: Request) -> Attempt:
+    async def _call_after_releases(self, spec: CallSpec) -> Attempt:
         """Try once more if the acquire may have overtaken an accepted release of this client."""
         pending: list[Acceptance] = []
         for key in self.terms.keys:
             pending += self.core.accepted.get(key, ())
         try:
-            return await self._call(request, self.wait)
+            return await self._call(spec, self.wait)
         except EvermindError as error:
             if error.code not in ("lock_held", "would_deadlock"):
                 raise
@@ -148,8 +148,8 @@ class Acquire:
                     raise
             if all(acceptance.is_ordered for acceptance in pending):
                 raise
-        request.client = request.trouble = None
-        return await self._call(request, max(0, self.start + self.wait - now()))
+        spec.client = spec.trouble = None
+        return await self._call(spec, max(0, self.start + self.wait - now()))
 
     async def _await_outcome(self, acceptance: Acceptance) -> None:
         limit = self.start + self.wait + self.core.config.timeout
@@ -160,24 +160,24 @@ class Acquire:
         finally:
             acceptance.waiters.discard(self._waiter)
 
-    async def _call(self, request: Request, wait: float) -> Attempt:
+    async def _call(self, spec: CallSpec, wait: float) -> Attempt:
         core, end, interval = self.core, self.start + self.wait, _POLL_FIRST
         limit = end + core.config.timeout
         # The users of the slots may be waiting for this caller, so it must not depend on them.
         while wait and not core.slots.take(self._waiter):
-            request.timeout = limit - now()
+            spec.timeout = limit - now()
             try:
-                return await core.transport.call(request)
+                return await core.transport.call(spec)
             except LockNotAcquired:
                 if now() >= end:
                     raise
-            request.client = request.trouble = None
+            spec.client = spec.trouble = None
             if not core.slots.take(self._waiter):
                 await core.transport.pause(min(interval, end - now()), self._waiter)
             interval, wait = min(interval * 2, _POLL_MAX), max(0, end - now())
-        request.window = wait
-        request.timeout = limit - now() - wait if wait < math.inf else None
-        return await core.transport.call(request)
+        spec.window = wait
+        spec.timeout = limit - now() - wait if wait < math.inf else None
+        return await core.transport.call(spec)
 
 
 def _is_stale(is_ours: bool, grant: dict[str, Any], sent: float) -> bool:
@@ -193,17 +193,15 @@ def _is_stale(is_ours: bool, grant: dict[str, Any], sent: float) -> bool:
     return waited_ms > 0 and left < min(expires_ms / 1000, DAY) * 2 / 3
 
 
-def _clean_up(
-    core: Core, terms: Terms, uuid: str, request: Request, session: Session | None
-) -> None:
+def _clean_up(core: Core, terms: Terms, uuid: str, spec: CallSpec, session: Session | None) -> None:
     # A batch stays open for its other calls, so the node does not notice this one's end.
-    request.on_late = partial(_clean_up, core, terms, uuid, request, session)
-    if request.may_have_arrived:
+    spec.on_late = partial(_clean_up, core, terms, uuid, spec, session)
+    if spec.may_have_arrived:
         lease = terms.body.get("lease", _LEASE_DEFAULT_MS) / 1000
         end = now() + (LEASE_MAX if "noExpiry" in terms.body else max(lease, _CLEAN_UP_MIN))
         body = {"key": terms.keys[0], "uuid": uuid}
         # Under the acquire's client id, the release also settles a delayed copy of the acquire.
-        Release(core, terms.names[0], body, session or end, request.client).detach()
+        Release(core, terms.names[0], body, session or end, spec.client).detach()
 
 
 def _name_holder(error: EvermindError, terms: Terms) -> None:

@@ -62,7 +62,7 @@ class LeasedGrant(Grant):
         by_ms = by_ms or max(1, int((min(self._lease, fill_max) - unused) * 1000))
         body = {"key": self.keys[0], "uuid": self.uuid, "extendBy": by_ms}
         try:
-            attempt = await self.core.transport.call(self._renewal.request("/lock/extend", body))
+            attempt = await self.core.transport.call(self._renewal.spec("/lock/extend", body))
         except EvermindError as error:
             left_ms = error.body.get("maxHoldLeft")
             if isinstance(left_ms, int) and 0 < left_ms < by_ms:

@@ -10,7 +10,7 @@ from evermind._core.core import Core
 from evermind._core.release import RELEASE_HEDGE
 from evermind._errors import EvermindError, LockNotFound, not_understood
 from evermind._http.attempt import numbers
-from evermind._http.request import Request
+from evermind._http.spec import CallSpec
 from evermind._http.transport import Transport
 from evermind._options import Terms, check_uuid, full_key, lease_fields, whole
 from evermind._records import Holder, Lease, LockInfo
@@ -34,7 +34,7 @@ async def extend(
         body.update(lease_fields(lease))
     else:
         raise TypeError("pass either by, which adds time, or lease, which sets the remaining time")
-    attempt = await core.transport.call(Request("/lock/extend", body))
+    attempt = await core.transport.call(CallSpec("/lock/extend", body))
     (expires_ms,) = numbers(attempt.result, "expiresIn")
     return max(0.0, trusted_deadline(attempt.sent, expires_ms) - now())
 
@@ -43,7 +43,7 @@ async def release(core: Core, key: str, uuid: str, fields: dict[str, Any]) -> No
     """Release a lock. It is not repeated later, because the caller may use its uuid again."""
     body = _holder(core, key, uuid) | fields
     try:
-        await core.transport.call(Request("/lock/release", body, hedge=RELEASE_HEDGE))
+        await core.transport.call(CallSpec("/lock/release", body, hedge=RELEASE_HEDGE))
     except EvermindError as error:
         core.reporter.emit("release", key, error)
         raise
@@ -55,15 +55,15 @@ async def force_release(core: Core, key: str, fencing_token: int, reason: str | 
     token = whole("fencing_token", fencing_token, 2**53)
     query = urlencode({"key": full_key(core.prefix, key), "fencingToken": token})
     body = {"reason": reason} if reason else None
-    await core.transport.call(Request(f"/v1/locks?{query}", body, "DELETE"))
+    await core.transport.call(CallSpec(f"/v1/locks?{query}", body, "DELETE"))
 
 
 async def get(core: Core, key: str, timeout: float | None = None) -> LockInfo | None:
     """Read a lock."""
     query = urlencode({"key": full_key(core.prefix, key)})
-    request = Request(f"/v1/locks?{query}", method="GET", timeout=timeout)
+    spec = CallSpec(f"/v1/locks?{query}", method="GET", timeout=timeout)
     try:
-        lock = (await core.transport.call(request)).result
+        lock = (await core.transport.call(spec)).result
     except LockNotFound:
         return None
     return LockInfo(
@@ -101,7 +101,7 @@ async def create_api_key(
         raise TypeError("permissions must be a list of names, not a str")
     allowed = None if permissions is None else list(permissions)
     body = {"licenceKey": licence_key, "name": name, "permissions": allowed}
-    api_key = (await transport.call(Request("/api-key", body, once=True))).result.get("apiKey")
+    api_key = (await transport.call(CallSpec("/api-key", body, once=True))).result.get("apiKey")
     if not isinstance(api_key, str):
         raise not_understood()
     return api_key

@@ -9,7 +9,7 @@ from evermind._core.accepted import Acceptance
 from evermind._core.core import Core
 from evermind._errors import GRANT_ENDED, EvermindError, is_unsure
 from evermind._http.operations import ClientId
-from evermind._http.request import Request
+from evermind._http.spec import CallSpec
 from evermind._runtime.task import Cancelled, Task, Waiter
 from evermind._time import now
 
@@ -122,12 +122,10 @@ class Release:
         self, timeout: float, on_accept: Callable[[], object] | None = None
     ) -> EvermindError | None:
         path = "/lock/release" if self._key else "/v1/sessions/close"
-        request = Request(
-            path, self._body, hedge=RELEASE_HEDGE, timeout=timeout, client=self._client
-        )
-        request.on_accept = on_accept
+        spec = CallSpec(path, self._body, hedge=RELEASE_HEDGE, timeout=timeout, client=self._client)
+        spec.on_accept = on_accept
         try:
-            attempt = await self._core.transport.call(request)
+            attempt = await self._core.transport.call(spec)
         except EvermindError as error:
             return error
         if self._acceptance:

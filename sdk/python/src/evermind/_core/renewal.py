@@ -5,7 +5,7 @@ from typing import Protocol
 
 from evermind._core.core import Core
 from evermind._errors import GRANT_ENDED, EvermindError, closed
-from evermind._http.request import Request
+from evermind._http.spec import CallSpec
 from evermind._runtime.task import Waiter
 from evermind._runtime.timers import Timer
 from evermind._time import DAY, now
@@ -22,7 +22,7 @@ class Renewed(Protocol):
     """A lease or a session."""
 
     async def renew(self) -> float:
-        """Send a request from `Renewal.request`, and return the new deadline."""
+        """Send a request from `Renewal.spec`, and return the new deadline."""
 
     def lose(self, cause: EvermindError | None) -> object:
         """Report the loss, and stop the renewal."""
@@ -36,7 +36,7 @@ class Renewal:
 
     is_running = False
     _timer: Timer | None = None
-    _request: Request | None = None
+    _spec: CallSpec | None = None
     _waiter: Waiter | None = None
     _not_before = -math.inf
 
@@ -47,10 +47,10 @@ class Renewal:
         self._confirmed = now()
         self._owner: Renewed | None = owner
 
-    def request(self, path: str, body: dict[str, object]) -> Request:
+    def spec(self, path: str, body: dict[str, object]) -> CallSpec:
         """Create a request that continues until the deadline."""
-        self._request = Request(path, body, deadline=self.deadline, timeout=self.deadline - now())
-        return self._request
+        self._spec = CallSpec(path, body, deadline=self.deadline, timeout=self.deadline - now())
+        return self._spec
 
     def review(self) -> None:
         """Report the loss or start a renewal if it is due, and set the timer."""
@@ -58,7 +58,7 @@ class Renewal:
             return
         time = now()
         if time >= self.deadline:
-            self._owner.lose(self._request.trouble if self._request else None)
+            self._owner.lose(self._spec.trouble if self._spec else None)
             return
         is_long = self._span > DAY
         due = self._confirmed + _CONFIRM_INTERVAL if is_long else self.deadline - self._span * 2 / 3
@@ -83,20 +83,20 @@ class Renewal:
         self._owner = None
         if self._timer:
             self._timer.cancel()
-        if self._request:
-            self._request.abort(closed())
+        if self._spec:
+            self._spec.abort(closed())
 
     async def _run(self) -> None:
         try:
             deadline = await self._owner.renew() if self._owner else self.deadline
         except EvermindError as error:
             self._not_before = now() + _AGAIN
-            if self._request:
-                self._request.trouble = error
+            if self._spec:
+                self._spec.trouble = error
             if self._owner and isinstance(error, GRANT_ENDED):
                 self._owner.lose(error)
         else:
-            self._request = None
+            self._spec = None
             self._confirmed = now()
             # Another thread may have seen the deadline pass, and a loss is final.
             if now() < self.deadline:

@@ -13,7 +13,7 @@ from evermind._core.renewal import Renewal
 from evermind._errors import EvermindError, LockLost, closed, is_deliberate, not_understood
 from evermind._http.attempt import Attempt, numbers
 from evermind._http.operations import ClientId
-from evermind._http.request import Request
+from evermind._http.spec import CallSpec
 from evermind._runtime.timers import Timer
 from evermind._time import deadline, now
 
@@ -88,8 +88,8 @@ class KeptSession:
         """Send a keep-alive, and return the new deadline."""
         for grant in list(self.grants):
             grant.check_holder()
-        request = self.renewal.request("/v1/sessions/keepalive", {"session": self.id})
-        attempt = await self.core.transport.call(request)
+        spec = self.renewal.spec("/v1/sessions/keepalive", {"session": self.id})
+        attempt = await self.core.transport.call(spec)
         result = attempt.result
         (ttl_ms,) = numbers(result, "expiresIn")
         if result.get("preferOtherNode"):
@@ -130,8 +130,8 @@ class KeptSession:
     async def _create(self, body: dict[str, Any], end: float) -> Attempt:
         # The request has no uuid. With a shared id, clones of this process would get one session.
         body = {"owner": self.core.owner, **body}
-        request = Request("/v1/sessions", body, timeout=end - now(), client=ClientId())
-        return await self.core.transport.call(request)
+        spec = CallSpec("/v1/sessions", body, timeout=end - now(), client=ClientId())
+        return await self.core.transport.call(spec)
 
     def _review_grants(self) -> None:
         for grant in list(self.grants):

@@ -8,7 +8,7 @@ from evermind._core.core import Core
 from evermind._core.plain import holders
 from evermind._errors import EvermindError, not_understood
 from evermind._http.node import Node
-from evermind._http.request import Request
+from evermind._http.spec import CallSpec
 from evermind._options import full_key, without_prefix
 from evermind._records import Event, Leader
 
@@ -93,12 +93,12 @@ class Watcher:
         """Repeat a read until it succeeds. Return `None` after the error code `absent`."""
 
         async def attempt() -> dict[str, Any] | None:
-            request = Request(f"{path}?{urlencode(query)}", method="GET", timeout=_READ_MAX)
-            request.node = self._node
+            spec = CallSpec(f"{path}?{urlencode(query)}", method="GET", timeout=_READ_MAX)
+            spec.node = self._node
             if "after" in query:
-                request.window, request.grace = _POLL_MS / 1000, _POLL_GRACE
+                spec.window, spec.grace = _POLL_MS / 1000, _POLL_GRACE
             try:
-                response = await core.transport.call(request)
+                response = await core.transport.call(spec)
             except EvermindError as error:
                 if error.code == absent:
                     return None

@@ -13,7 +13,7 @@ from evermind._errors import (
     not_understood,
 )
 from evermind._http.node import Node
-from evermind._http.request import Request
+from evermind._http.spec import CallSpec
 from evermind._runtime.causes import NAME_HINT, NotSent, hint
 from evermind._runtime.parser import Response
 from evermind._secrets import redact
@@ -71,8 +71,8 @@ class Attempt:
     error: EvermindError | None = None
     result: dict[str, Any]
 
-    def __init__(self, request: Request, body: str, node: Node, wake: Callable[[], None]) -> None:
-        self.request = request
+    def __init__(self, spec: CallSpec, body: str, node: Node, wake: Callable[[], None]) -> None:
+        self.spec = spec
         self.body = body
         self.node = node
         self.sent = now()
@@ -85,19 +85,19 @@ class Attempt:
             if self.cancel:
                 self.cancel()
                 self.cancel = None
-            self.request.may_have_arrived |= bool(self.exchange and self.exchange.may_arrive())
+            self.spec.may_have_arrived |= bool(self.exchange and self.exchange.may_arrive())
 
     def prefers_async(self) -> bool:
         """Return `True` if the attempt asks the leader for an acceptance."""
-        return self.request.on_accept is not None and not self.is_repeat
+        return self.spec.on_accept is not None and not self.is_repeat
 
     def accept(self) -> None:
         """Take an acceptance, which another member of the batch may have asked for."""
         self.is_accepted = self.may_wait
         if self.is_open and self.prefers_async():
-            assert self.request.on_accept
+            assert self.spec.on_accept
             self.is_accepted = True
-            self.request.on_accept()
+            self.spec.on_accept()
 
     def hear(self) -> None:
         """Record that the node still has the acquire in its queue."""
@@ -136,7 +136,7 @@ class Attempt:
                     message += _CLUSTER_HINT
                 self._finish(class_of(code)(message, code, status, problem, retry_after))
                 return
-            if 200 <= status < 300 and self.request.is_confirmed_by(status, body):
+            if 200 <= status < 300 and self.spec.is_confirmed_by(status, body):
                 self.result = body
                 self._finish(None)
                 return
@@ -158,7 +158,7 @@ class Attempt:
         message = f"no response from {self.node.name} in time"
         if not self.node.address:
             message = f"the name {self.node.resolver.host} was not resolved in time{NAME_HINT}"
-        if self.request.once and self.exchange:
+        if self.spec.once and self.exchange:
             return OutcomeUnknown(message, "outcome_unknown")
         return Unavailable(message, "unreachable")
 
@@ -213,7 +213,7 @@ class Attempt:
 
     def _finish(self, error: EvermindError | None) -> None:
         if self.is_open:
-            self.request.may_have_arrived |= not (error and isinstance(error.__cause__, NotSent))
+            self.spec.may_have_arrived |= not (error and isinstance(error.__cause__, NotSent))
             self.is_open = False
             self.is_done = True
             self.error = error

@@ -5,9 +5,9 @@ from collections.abc import Callable
 from evermind._http.attempt import Attempt
 from evermind._http.node import Node
 from evermind._http.operations import Operation
-from evermind._http.request import Request
 from evermind._http.router import Router
 from evermind._http.schedule import Schedule
+from evermind._http.spec import CallSpec
 from evermind._time import now
 
 # The open requests of a waiting acquire.
@@ -24,17 +24,17 @@ class Attempts:
     def __init__(
         self,
         router: Router,
-        request: Request,
+        spec: CallSpec,
         operation: Operation | None,
         schedule: Schedule,
         wake: Callable[[], None],
     ) -> None:
         self.open: list[Attempt] = []
         """Oldest first. An attempt that has ended stays until the call has handled it."""
-        self.is_single = request.alone
+        self.is_single = spec.alone
         self._router = router
         self._origin = router.nodes[0]
-        self._request = request
+        self._spec = spec
         self._operation = operation
         self._schedule = schedule
         self._wake = wake
@@ -65,15 +65,15 @@ class Attempts:
         self.open, self.newest, self._tried = [attempt], attempt, frozenset()
 
     def _add(self, is_repeat: bool, is_free: bool, node: Node | None) -> None:
-        request, operation, schedule = self._request, self._operation, self._schedule
+        spec, operation, schedule = self._spec, self._operation, self._schedule
         if not node or node not in self._router.nodes:
             node = self._router.choose(self._tried)
-        attempt = self.newest = Attempt(request, schedule.body, node, self._wake)
+        attempt = self.newest = Attempt(spec, schedule.body, node, self._wake)
         attempt.avoid, attempt.part = self._tried, schedule.part
         attempt.may_wait, attempt.window_end = schedule.may_wait, schedule.window_end
         attempt.is_single = self.must_be_single()
         attempt.is_repeat = is_repeat
-        attempt.needs_token = is_repeat and not is_free and request.lane == "acquire"
+        attempt.needs_token = is_repeat and not is_free and spec.lane == "acquire"
         if operation:
             attempt.client, attempt.operation = operation.client.hex, operation.header()
         self.open.append(attempt)
@@ -82,7 +82,7 @@ class Attempts:
 
     def must_be_single(self) -> bool:
         """Return `True` if the next attempt cannot be part of a batch."""
-        return self._request.alone or (self.is_single and self._schedule.may_wait)
+        return self._spec.alone or (self.is_single and self._schedule.may_wait)
 
     def may_be_queued(self) -> bool:
         """Return `True` if the acquire may have a position in its lock's queue."""

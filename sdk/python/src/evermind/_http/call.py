@@ -8,11 +8,11 @@ from evermind._errors import EvermindError, Unavailable
 from evermind._http.attempt import Attempt
 from evermind._http.attempts import Attempts
 from evermind._http.cluster import Cluster
-from evermind._http.history import History
+from evermind._http.failures import Failures
 from evermind._http.operations import Operation
-from evermind._http.request import Request
 from evermind._http.router import Router
 from evermind._http.schedule import Schedule
+from evermind._http.spec import CallSpec
 from evermind._runtime.task import Waiter
 from evermind._time import now
 
@@ -29,27 +29,27 @@ class Call:
     _has_caught_up = False
 
     def __init__(
-        self, cluster: Cluster, router: Router, request: Request, operation: Operation | None
+        self, cluster: Cluster, router: Router, spec: CallSpec, operation: Operation | None
     ) -> None:
         self._cluster = cluster
         self._router = router
-        self._request = request
+        self._spec = spec
         self._operation = operation
-        self._schedule = Schedule(request, cluster.config.timeout)
+        self._schedule = Schedule(spec, cluster.config.timeout)
         self._began = now()
-        self._history = History(request, operation)
-        self._waiter = request.waiter = Waiter()
-        self._attempts = Attempts(router, request, operation, self._schedule, self._waiter.wake)
+        self._failures = Failures(spec, operation)
+        self._waiter = spec.waiter = Waiter()
+        self._attempts = Attempts(router, spec, operation, self._schedule, self._waiter.wake)
 
     async def run(self) -> Attempt:
         """Return the attempt that has succeeded, or raise."""
-        request, schedule, attempts = self._request, self._schedule, self._attempts
-        if request.timeout is not None and request.window + request.timeout <= 0:
+        spec, schedule, attempts = self._spec, self._schedule, self._attempts
+        if spec.timeout is not None and spec.window + spec.timeout <= 0:
             raise Unavailable("the call has expired in the client's queue", "unreachable")
         try:
-            node = request.node
+            node = spec.node
             attempts.send(is_repeat=False, node=node if node and not node.is_slow else None)
-            while not request.aborted:
+            while not spec.aborted:
                 if final := self._collect():
                     return self._conclude(final)
                 time, due = now(), self._due()
@@ -68,16 +68,16 @@ class Call:
                     self._hedge(attempts.newest)
                 else:
                     attempts.send(is_repeat=True, is_free=attempts.may_be_queued())
-            raise request.aborted
+            raise spec.aborted
         finally:
             for attempt in attempts.open:
                 attempt.stop()
 
     def _timed_out(self) -> EvermindError:
-        provider, history = self._cluster.provider, self._history
+        provider, failures = self._cluster.provider, self._failures
         no_token = provider.error() if provider and not self._attempts.newest.exchange else None
-        trouble = self._request.trouble or self._attempts.newest.overdue()
-        return history.gone or no_token or history.explain(history.with_doubt(trouble))
+        trouble = self._spec.trouble or self._attempts.newest.overdue()
+        return failures.gone or no_token or failures.explain(failures.with_doubt(trouble))
 
     async def _catch_up(self) -> bool:
         """Wait once for responses that may be unread. Return `False` if there can be none."""
@@ -108,9 +108,9 @@ class Call:
             elif attempt.is_final() and not self._is_unseen(attempt):
                 return attempt
             elif attempt.is_temporary() and not attempt.is_expired():
-                self._history.failed[attempt.node] = attempt
+                self._failures.failed[attempt.node] = attempt
         if stale:
-            self._request.is_uncertain, self._schedule.hedges = True, 0
+            self._spec.is_uncertain, self._schedule.hedges = True, 0
             self._attempts.read_again(stale.node)
             return None
         for attempt in self._attempts.open[::-1]:
@@ -121,7 +121,7 @@ class Call:
         for attempt in ended:
             if attempt.is_queued() and not self._attempts.must_be_single():
                 # The node keeps the position for a single request.
-                self._attempts.is_single = self._request.is_uncertain = True
+                self._attempts.is_single = self._spec.is_uncertain = True
                 self._schedule.record_queued(attempt)
                 self._attempts.newest.stop()
                 self._attempts.send(is_repeat=False, node=attempt.node)
@@ -133,7 +133,7 @@ class Call:
 
     def _is_stale(self, attempt: Attempt) -> bool:
         """Return `True` for a grant that was waited for, and has too little time left."""
-        is_stale = self._request.is_stale
+        is_stale = self._spec.is_stale
         has_waited = attempt.is_accepted or attempt is not self._attempts.newest
         if not (is_stale and has_waited and attempt.is_final()) or attempt.error:
             return False
@@ -151,8 +151,8 @@ class Call:
         self._attempts.keep_only(attempt)
         self._queued = attempt
         self._heard, self._has_caught_up = attempt.heard, False
-        self._request.is_uncertain, self._request.trouble = True, None
-        self._history.failed.clear()
+        self._spec.is_uncertain, self._spec.trouble = True, None
+        self._failures.failed.clear()
         self._schedule.hedges = 0
         self._schedule.record_queued(attempt)
         if self._schedule.needs_next_window():
@@ -164,44 +164,44 @@ class Call:
             # It is still in the client's queue. Another node may have room.
             attempt.sent = now()
             if not attempt.node.address:
-                self._history.failed[attempt.node] = attempt
+                self._failures.failed[attempt.node] = attempt
             if len(self._attempts.open) < len(self._router.nodes):
                 self._attempts.open.pop().stop()
                 self._attempts.send(attempt.is_repeat, is_free=not attempt.needs_token)
             return
-        self._request.is_uncertain = True
+        self._spec.is_uncertain = True
         self._schedule.hedges += 1
         is_wait = attempt.is_waiting() and now() < self._schedule.waits_until
         # A wait that was never heard says nothing about its node, because a proxy may buffer it.
         if not is_wait or attempt.heard or not attempt.exchange.is_connected():
-            self._request.trouble = self._request.trouble or attempt.overdue()
-            self._history.failed[attempt.node] = attempt
+            self._spec.trouble = self._spec.trouble or attempt.overdue()
+            self._failures.failed[attempt.node] = attempt
             attempt.exchange.mark_slow(is_sole=len(self._router.nodes) == 1)
         self._attempts.send(is_repeat=True, is_free=is_wait)
 
     def _retry(self, attempt: Attempt) -> None:
         """Handle a temporary failure: set the time of the next attempt, or raise."""
-        request, error = self._request, attempt.error
+        spec, error = self._spec, attempt.error
         assert error
         if attempt.exchange:
             attempt.exchange.mark_slow()
-        self._history.record(attempt, error)
-        if self._history.gone and self._attempts.total >= len(self._router.nodes):
-            raise self._history.gone
+        self._failures.record(attempt, error)
+        if self._failures.gone and self._attempts.total >= len(self._router.nodes):
+            raise self._failures.gone
         if self._is_misconfigured():
-            raise self._history.explain(error)
+            raise self._failures.explain(error)
         try:
             self._retry_at = self._schedule.retry_time(attempt)
         except EvermindError:
-            raise self._history.with_doubt(error) from error.__cause__
-        path = request.path.partition("?")[0]
+            raise self._failures.with_doubt(error) from error.__cause__
+        path = spec.path.partition("?")[0]
         self._cluster.reporter.log(logging.DEBUG, "retrying %s: %s", path, error)
 
     def _is_misconfigured(self) -> bool:
         # An older call, or one that has been queued, more likely meets a proxy that restarts.
         if self._schedule.queued_until or now() >= self._began + self._cluster.config.timeout:
             return False
-        return not self._attempts.open and self._history.looks_permanent(self._router.nodes)
+        return not self._attempts.open and self._failures.looks_permanent(self._router.nodes)
 
     def _conclude(self, attempt: Attempt) -> Attempt:
         error = attempt.error
@@ -210,7 +210,7 @@ class Call:
         # Other refusals happen before the cluster records the client id.
         if self._operation and (not error or error.status in (404, 409, 423)):
             self._operation.answered()
-            if error and self._history.is_forgotten and self._request.path == "/lock/release":
+            if error and self._failures.is_forgotten and self._spec.path == "/lock/release":
                 # The earlier attempt has probably released the lock. `error` stays set.
                 return attempt
         if error:

@@ -59,11 +59,11 @@ class Exchange:
         self._api_key = lane.cluster.api_key()
         self._is_repeat = any(map(_is_repeat, attempts))
         self._connection = lane.pool.take(self._is_repeat)
-        request, limit = attempts[0].request, _SILENCE_MAX
+        spec, limit = attempts[0].spec, _SILENCE_MAX
         if self.may_wait:
-            limit = min(request.window, request.window_max or math.inf) + (request.grace or limit)
-        elif request.lane == "renewal":
-            self.deadline, self.spread = min(each.request.deadline for each in attempts), jitter()
+            limit = min(spec.window, spec.window_max or math.inf) + (spec.grace or limit)
+        elif spec.lane == "renewal":
+            self.deadline, self.spread = min(each.spec.deadline for each in attempts), jitter()
         self._timer = lane.cluster.runtime.timers.call_at(self.sent + limit, self._expire)
 
     def start(self) -> None:
@@ -72,16 +72,16 @@ class Exchange:
         for attempt in self._attempts:
             attempt.sent = self.sent
             attempt.api_key = self._api_key
-            if attempt.request.refused_token:
+            if attempt.spec.refused_token:
                 # The 401 says nothing about the new token.
-                attempt.request.refused_token, attempt.request.trouble = "", None
+                attempt.spec.refused_token, attempt.spec.trouble = "", None
             attempt.is_single = not self._is_batch
             attempt.cancel = self._drop_one
             attempt.exchange = self
         if self._is_repeat:
             cluster.reporter.emit("retry")
         headers, on_head = cluster.headers(self._api_key), None
-        wants_heartbeats = self.may_wait and self._attempts[0].request.path == "/lock/acquire"
+        wants_heartbeats = self.may_wait and self._attempts[0].spec.path == "/lock/acquire"
         # Releases have their own lane, so their batches contain nothing else.
         if wants_heartbeats or any(map(Attempt.prefers_async, self._attempts)):
             self._prefers_async = True
@@ -162,7 +162,7 @@ class Exchange:
         if self._prefers_async and isinstance(outcome, Response) and outcome.status == 202:
             outcome = wire.after_acceptance(outcome)
         if isinstance(outcome, Response):
-            if attempts and attempts[0].request.path == "/lock/acquire" and not self._is_accepted:
+            if attempts and attempts[0].spec.path == "/lock/acquire" and not self._is_accepted:
                 self._lane.probe.count(outcome)
             if self._is_batch and self._split(attempts, outcome):
                 return
@@ -183,8 +183,8 @@ class Exchange:
             return True
         for attempt, result in zip(attempts, results, strict=True):
             if not attempt.is_open:
-                if result["status"] == 200 and attempt.request.on_late:
-                    attempt.request.on_late()
+                if result["status"] == 200 and attempt.spec.on_late:
+                    attempt.spec.on_late()
             elif result["status"] == 429:
                 self._repeat_alone(attempt)
             else:
@@ -195,7 +195,7 @@ class Exchange:
 
     def _repeat_alone(self, attempt: Attempt) -> None:
         if attempt.is_open:
-            attempt.is_single = attempt.is_repeat = attempt.request.may_have_arrived = True
+            attempt.is_single = attempt.is_repeat = attempt.spec.may_have_arrived = True
             attempt.needs_token = attempt.is_accepted = False
             attempt.exchange = None
             self._lane.submit(attempt)

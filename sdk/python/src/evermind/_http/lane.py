@@ -52,7 +52,7 @@ class Lane:
         runtime, provider = self.cluster.runtime, self.cluster.provider
         may_wait = attempt.is_single and attempt.may_wait
         is_ready = runtime.is_direct and self._node.address and not attempt.needs_token
-        has_token = not provider or (provider.is_fresh() and not attempt.request.refused_token)
+        has_token = not provider or (provider.is_fresh() and not attempt.spec.refused_token)
         if is_ready and has_token and (may_wait or self._is_quiet()):
             self._send([attempt])
             return
@@ -116,14 +116,14 @@ class Lane:
 
         Otherwise add it to `tokenless` if the provider has failed, or else end it with its 401.
         """
-        provider, request = self.cluster.provider, attempt.request
-        if not provider or provider.token != request.refused_token:
+        provider, spec = self.cluster.provider, attempt.spec
+        if not provider or provider.token != spec.refused_token:
             return True
         if provider.error():
             tokenless.append(attempt)
         else:
-            assert request.trouble
-            request.abort(request.trouble)
+            assert spec.trouble
+            spec.abort(spec.trouble)
         return False
 
     def _admit(self, kind: _Kind) -> bool:

@@ -4,7 +4,7 @@ from functools import partial
 
 from evermind._http.cluster import Cluster
 from evermind._http.node import Node
-from evermind._http.request import LANE_WIDTHS
+from evermind._http.spec import LANE_WIDTHS
 from evermind._runtime.connection import Connection
 from evermind._time import now
 

@@ -11,7 +11,7 @@ from evermind._http.lane import Lane
 from evermind._http.node import Node
 from evermind._http.pool import Pool
 from evermind._http.probe import Probe
-from evermind._http.request import LANE_WIDTHS
+from evermind._http.spec import LANE_WIDTHS
 from evermind._proxy import port_of
 from evermind._runtime.causes import NotSent
 from evermind._runtime.resolver import Address, Resolver
@@ -42,7 +42,7 @@ class Router:
 
     def send(self, attempt: Attempt) -> None:
         """Send an attempt to its node, or queue it."""
-        self._lanes[attempt.node][attempt.request.lane].submit(attempt)
+        self._lanes[attempt.node][attempt.spec.lane].submit(attempt)
 
     def prefer(self, node: Node) -> None:
         """Make later calls use a node that has answered."""

@@ -4,7 +4,7 @@ import math
 
 from evermind._http.attempt import Attempt
 from evermind._http.backoff import ceiling, jitter
-from evermind._http.request import Request, encode
+from evermind._http.spec import CallSpec, encode
 from evermind._time import deadline, now
 
 # A node sends a heartbeat each second. It is left after this silence, and up to the jitter more.
@@ -46,13 +46,13 @@ class Schedule:
     _refusals = 0
     _body_until = math.inf
 
-    def __init__(self, request: Request, timeout: float) -> None:
-        self._request = request
-        self._first_hedge = request.hedge or min(1, timeout / 3)
-        self._timeout = timeout if request.timeout is None else request.timeout
-        self.waits_until = now() + request.window
+    def __init__(self, spec: CallSpec, timeout: float) -> None:
+        self._spec = spec
+        self._first_hedge = spec.hedge or min(1, timeout / 3)
+        self._timeout = timeout if spec.timeout is None else spec.timeout
+        self.waits_until = now() + spec.window
         self.expires = self.waits_until + self._timeout
-        self._encode(request.window)
+        self._encode(spec.window)
 
     def renew_body(self) -> bool:
         """Give the body the rest of the wait, if its window no longer fits. Return `True` then."""
@@ -75,11 +75,11 @@ class Schedule:
 
     def hedge_time(self, attempt: Attempt, nodes: int, has_spare: bool) -> float:
         """Return the time at which an unanswered attempt gets a hedge or a successor."""
-        request, exchange = self._request, attempt.exchange
+        spec, exchange = self._spec, attempt.exchange
         if not exchange:
             return attempt.sent + self._hedge_delay(attempt, has_spare)
         # Each request of a watcher counts against the server's limit on watchers.
-        if request.once or request.grace:
+        if spec.once or spec.grace:
             return math.inf
         time = attempt.sent + self._hedge_delay(attempt, has_spare)
         if attempt.is_waiting() and attempt.sent < self.waits_until:
@@ -126,28 +126,28 @@ class Schedule:
         return time + jitter() * longest
 
     def _hedge_delay(self, attempt: Attempt, has_spare: bool) -> float:
-        request, exchange = self._request, attempt.exchange
-        if request.deadline < math.inf:
+        spec, exchange = self._spec, attempt.exchange
+        if spec.deadline < math.inf:
             # A hedge may cost a handshake, so the renewals of a fleet must not all hedge at once.
             end, spread = (exchange.deadline, exchange.spread) if exchange else (self.expires, 0.0)
             return max(_RENEWAL_HEDGE_MIN, (end - attempt.sent) * (2 + spread) / 6)
         if not has_spare:
             return self._first_hedge * 2
-        return self._first_hedge / 2 if self.hedges and not request.hedge else self._first_hedge
+        return self._first_hedge / 2 if self.hedges and not spec.hedge else self._first_hedge
 
     def _encode(self, rest: float) -> None:
-        request = self._request
+        spec = self._spec
         self._body_until = math.inf
-        if request.body is None or not request.window_max:
-            self.body = "" if request.body is None else encode(request.body)
-            self.may_wait = request.window > 0
+        if spec.body is None or not spec.window_max:
+            self.body = "" if spec.body is None else encode(spec.body)
+            self.may_wait = spec.window > 0
             return
-        span_ms = math.ceil(min(rest, request.window_max) * 1000)
+        span_ms = math.ceil(min(rest, spec.window_max) * 1000)
         retries = math.ceil(span_ms / _RETRY_DELAY_MAX_MS)
         delay_ms = retries and math.ceil(span_ms / retries)
-        self.body = encode({**request.body, "retryAttempts": retries, "retryDelay": delay_ms})
+        self.body = encode({**spec.body, "retryAttempts": retries, "retryDelay": delay_ms})
         self.may_wait = span_ms > 0
-        self.window_end = deadline(now(), span_ms) if rest > request.window_max else None
+        self.window_end = deadline(now(), span_ms) if rest > spec.window_max else None
         if self.window_end:
             self._body_until = self.window_end - _RENEW_BEFORE
         elif rest > self._first_hedge:

@@ -9,8 +9,8 @@ from evermind._http.attempt import Attempt
 from evermind._http.call import Call
 from evermind._http.cluster import Cluster
 from evermind._http.operations import ClientId, Operation
-from evermind._http.request import Request
 from evermind._http.router import Router
+from evermind._http.spec import CallSpec
 from evermind._options import without_prefix
 from evermind._runtime.runtime import Runtime
 from evermind._runtime.task import Waiter
@@ -29,30 +29,30 @@ class Transport:
         self._cluster = Cluster(runtime, config)
         self._router = Router(self._cluster)
         self._clients: deque[ClientId] = deque()
-        self._requests: set[Request] = set()
+        self._requests: set[CallSpec] = set()
         self._pauses: set[Waiter] = set()
         self._moved = -math.inf
 
-    async def call(self, request: Request) -> Attempt:
+    async def call(self, spec: CallSpec) -> Attempt:
         """Return the attempt that has succeeded, or raise within the request's time limit."""
-        if self.is_closing and request.lane != "release":
+        if self.is_closing and spec.lane != "release":
             raise closed()
         if task := self._cluster.runtime.current:
-            request.traceparent = task.traceparent
+            spec.traceparent = task.traceparent
         operation = None
-        if request.path in _NUMBERED:
-            width = 2 if request.window > request.window_max else 1
-            operation = Operation(self._clients, width, request.client)
+        if spec.path in _NUMBERED:
+            width = 2 if spec.window > spec.window_max else 1
+            operation = Operation(self._clients, width, spec.client)
         try:
-            self._requests.add(request)
-            return await Call(self._cluster, self._router, request, operation).run()
+            self._requests.add(spec)
+            return await Call(self._cluster, self._router, spec, operation).run()
         except EvermindError as error:
             error.body = without_prefix(self._cluster.config.prefix, error.body)
             raise
         finally:
-            self._requests.discard(request)
+            self._requests.discard(spec)
             if operation:
-                request.client = operation.client
+                spec.client = operation.client
                 operation.settle()
 
     async def pause(self, delay: float, waiter: Waiter | None = None) -> None:
@@ -77,8 +77,8 @@ class Transport:
     def begin_close(self) -> None:
         """Fail all current and later calls, except releases."""
         self.is_closing = True
-        for request in self._requests:
-            if request.lane != "release":
-                request.abort(closed())
+        for spec in self._requests:
+            if spec.lane != "release":
+                spec.abort(closed())
         for waiter in self._pauses:
             waiter.wake()

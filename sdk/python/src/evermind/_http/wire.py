@@ -6,7 +6,7 @@ from typing import Any
 from evermind._http.attempt import Attempt, parse
 from evermind._http.cluster import COMMON_HEADERS
 from evermind._http.node import Node
-from evermind._http.request import BATCH_OPERATIONS
+from evermind._http.spec import BATCH_OPERATIONS
 from evermind._runtime.parser import Response
 
 # The server's limits for one batch.
@@ -33,19 +33,19 @@ def fill_batch(queue: Iterable[Attempt]) -> list[Attempt]:
 def encode(attempts: list[Attempt], headers: str) -> bytes:
     """Return an HTTP request. All its parts are validated or escaped ASCII."""
     first = attempts[0]
-    request, node = first.request, first.node
+    spec, node = first.spec, first.node
     if len(attempts) > 1:
         path, body = "/v1/batch", f"[{','.join(map(_operation, attempts))}]"
     else:
-        path, body = request.path, first.body
+        path, body = spec.path, first.body
         if first.client:
             headers += f"Evermind-Client: {first.client}\r\n"
             headers += f"Evermind-Operation: {first.operation}\r\n"
-    if request.traceparent:
-        headers += f"traceparent: {request.traceparent}\r\n"
+    if spec.traceparent:
+        headers += f"traceparent: {spec.traceparent}\r\n"
     if body:
         headers += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
-    head = f"{request.method} {node.base}{path} HTTP/1.1\r\n{node.headers}{headers}"
+    head = f"{spec.method} {node.base}{path} HTTP/1.1\r\n{node.headers}{headers}"
     return f"{head}\r\n{body}".encode()
 
 
@@ -88,4 +88,4 @@ def refuses_batch(response: Response) -> bool:
 
 def _operation(attempt: Attempt) -> str:
     number = attempt.client and f',"client":"{attempt.client}","operation":"{attempt.operation}"'
-    return f'{{"op":"{BATCH_OPERATIONS[attempt.request.path]}","body":{attempt.body}{number}}}'
+    return f'{{"op":"{BATCH_OPERATIONS[attempt.spec.path]}","body":{attempt.body}{number}}}'

@@ -6,12 +6,12 @@ from evermind._errors import NOTHING_DONE, EvermindError, OutcomeUnknown
 from evermind._http.attempt import Attempt
 from evermind._http.node import Node
 from evermind._http.operations import Operation
-from evermind._http.request import Request
+from evermind._http.spec import CallSpec
 from evermind._runtime.causes import tls_hint
 from evermind._runtime.tunnel import TunnelRefused
 
 
-class History:
+class Failures:
     """Knows what the earlier attempts of a call may have done, and why they have failed."""
 
     gone: EvermindError | None = None
@@ -22,28 +22,28 @@ class History:
     """True if an attempt under this client id may have reached the cluster."""
     _has_mismatched = False
 
-    def __init__(self, request: Request, operation: Operation | None) -> None:
+    def __init__(self, spec: CallSpec, operation: Operation | None) -> None:
         self.failed: dict[Node, Attempt] = {}
         """The last attempt that has failed or was late, by its node."""
-        self._request = request
+        self._spec = spec
         self._operation = operation
 
     def record(self, attempt: Attempt, error: EvermindError) -> None:
         """Record a temporary failure of the newest attempt. Raise if no other may follow."""
-        request = self._request
+        spec = self._spec
         # The code of a response explains more than a later network error.
-        if error.status or not (request.trouble and request.trouble.status == 503):
-            request.trouble = None if attempt.is_expired() else error
+        if error.status or not (spec.trouble and spec.trouble.status == 503):
+            spec.trouble = None if attempt.is_expired() else error
         if error.status == 401:
-            request.refused_token = attempt.api_key
+            spec.refused_token = attempt.api_key
         if error.status == 410 and not attempt.is_foreign:
             self.gone = error
-        if request.once and not attempt.had_no_effect():
+        if spec.once and not attempt.had_no_effect():
             if _looks_permanent(attempt):
                 raise error
             message = f"the request may have taken effect: {error}"
             raise OutcomeUnknown(message, "outcome_unknown") from error
-        request.is_uncertain |= not attempt.had_no_effect()
+        spec.is_uncertain |= not attempt.had_no_effect()
         if attempt.is_expired():
             self._restart(error)
         else:
@@ -56,7 +56,7 @@ class History:
     def with_doubt(self, error: EvermindError) -> EvermindError:
         """Return the error of a call that gives up. "Nothing was done" covers only one attempt."""
         is_refusal = error.code in NOTHING_DONE and (error.status or 0) >= 500
-        if not (is_refusal and self._operation and self._request.is_uncertain):
+        if not (is_refusal and self._operation and self._spec.is_uncertain):
             return error
         message = f"an earlier attempt may have taken effect; the last one got {error.code}"
         return OutcomeUnknown(message, "outcome_unknown", 504)
@@ -69,7 +69,7 @@ class History:
 
     def _restart(self, error: EvermindError) -> None:
         """Continue under a new client id. A uuid acquires and releases a lock only once."""
-        request = self._request
+        spec = self._spec
         if error.code == "idempotency_mismatch":
             # A clone of this process explains one mismatch, but cannot know the new id.
             if self._has_mismatched:
@@ -77,10 +77,10 @@ class History:
             self._has_mismatched = True
         if self._operation:
             self._operation.restart()
-        if request.path == "/lock/extend" and (request.is_uncertain or self._has_arrived):
+        if spec.path == "/lock/extend" and (spec.is_uncertain or self._has_arrived):
             message = "an earlier attempt may have extended the lease"
             raise OutcomeUnknown(message, "outcome_unknown") from error
-        self.is_forgotten |= request.is_uncertain
+        self.is_forgotten |= spec.is_uncertain
         self._has_arrived = False
 
 

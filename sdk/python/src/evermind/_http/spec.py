@@ -31,7 +31,7 @@ encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False, check_circular
 
 
 @dataclass(slots=True, repr=False, eq=False)
-class Request:
+class CallSpec:
     """An API request with its time limits, in seconds."""
 
     path: str
