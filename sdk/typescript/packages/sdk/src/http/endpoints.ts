@@ -1,6 +1,5 @@
 import type { EvermindError } from '../errors.js';
 import { Endpoint } from './endpoint.js';
-import type { Sender } from './exchange.js';
 
 /** The nodes of `evermind dev`. */
 const DEFAULT = ['http://127.0.0.1:7601', 'http://127.0.0.1:7602', 'http://127.0.0.1:7603'];
@@ -15,6 +14,9 @@ export interface Resolver {
   explain(error: EvermindError): EvermindError;
 }
 
+/** Creates the resolver of a client, in a runtime that can look up host names. */
+export type ResolverFactory = (endpoints: Endpoints) => Resolver;
+
 /** The endpoints of a cluster, in order of preference. */
 export class Endpoints {
   /** Best first. Slow endpoints come last, the least recently marked first. Never empty. */
@@ -23,11 +25,11 @@ export class Endpoints {
   readonly onChange: () => void;
 
   /** Takes one or more addresses as `http://host:port`, optionally with a proxy's path prefix. */
-  constructor(urls: string | readonly string[] = DEFAULT, sender: Sender, onChange: () => void) {
+  constructor(urls: string | readonly string[] = DEFAULT, resolverFor: ResolverFactory | undefined, onChange: () => void) {
     this.all = shuffle((typeof urls === 'string' ? [urls] : urls).map((url) => new Endpoint(base(url))));
     if (this.all.length === 0) throw new TypeError('no endpoint given');
     this.onChange = onChange;
-    this.resolver = sender.resolverFor?.(this);
+    this.resolver = resolverFor?.(this);
   }
 
   /** Records a late or failed request. */

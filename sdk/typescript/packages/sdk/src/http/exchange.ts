@@ -2,7 +2,7 @@ import type { Moment } from '../clock.js';
 import { type EvermindError, errorOf } from '../errors.js';
 import { VERSION } from '../version.js';
 import type { Endpoint } from './endpoint.js';
-import type { Endpoints, Resolver } from './endpoints.js';
+import type { ResolverFactory } from './endpoints.js';
 
 /** The headers of every request. Without `Accept-Encoding`, a proxy may compress in any format. */
 export const COMMON_HEADERS = {
@@ -82,7 +82,7 @@ export interface Sender {
   /** Runs `task` at the end of this turn of the event loop, without a timer. */
   readonly defer?: (task: () => void) => unknown;
   /** Missing if the sender cannot connect to a given address. */
-  readonly resolverFor?: ((endpoints: Endpoints) => Resolver) | undefined;
+  readonly resolverFor?: ResolverFactory | undefined;
 }
 
 /** The outcome of one attempt. */

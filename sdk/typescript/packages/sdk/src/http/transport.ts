@@ -67,7 +67,7 @@ export class Transport implements Runner {
     }
     const sender = inOneCluster(senderFor(options));
     const urls = options.endpoint ?? variable('EVERMIND_BASE_URL')?.match(/[^\s,]+/g) ?? undefined;
-    const endpoints = new Endpoints(urls, sender, () => {
+    const endpoints = new Endpoints(urls, sender.resolverFor, () => {
       for (const lane of Object.values(this.#route.lanes)) lane.wake();
     });
     const budget = new RetryBudget();
