@@ -5,7 +5,7 @@ import { scheduler } from 'node:timers/promises';
 import { variable } from '../src/client/environment.js';
 import type { Endpoint } from '../src/http/endpoint.js';
 import type { Endpoints } from '../src/http/endpoints.js';
-import { type Done, type HttpRequest, type Send, type Sender, COMMON_HEADERS } from '../src/http/exchange.js';
+import { type Done, type HttpRequest, type Send, type Sender, COMMON_HEADERS } from '../src/http/sender.js';
 import type { ConnectionOptions } from '../src/http/options.js';
 import { authoritiesOf } from './authorities.js';
 import { Dialer } from './dialer.js';

@@ -1,7 +1,7 @@
 import { text } from './checked.js';
 import { type Core, bodyOf } from './client/core.js';
 import type { Leader, LockEvent, LocksPage, LockView, WatchOptions } from './contract.js';
-import { notUnderstood } from './http/exchange.js';
+import { notUnderstood } from './http/sender.js';
 
 /**
  * The duration of a long poll, and the time limit of its request, in ms. Only a response

@@ -19,7 +19,7 @@ import { disposeWith } from './disposable.js';
 import { EvermindError } from './errors.js';
 import { leaders, watch } from './events.js';
 import { Lock } from './handle.js';
-import { hasNumbers, notUnderstood } from './http/exchange.js';
+import { hasNumbers, notUnderstood } from './http/sender.js';
 import { LeasedGrant } from './lock.js';
 import { Session } from './session.js';
 

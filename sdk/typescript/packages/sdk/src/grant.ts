@@ -5,7 +5,7 @@ import type { ReleaseOutcome, Releases } from './client/releases.js';
 import { LONG_LEASE_MAX, monotonic } from './clock.js';
 import type { AcquireResponse, JobOutcome, ReleaseTerms, Reliance } from './contract.js';
 import { LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
-import type { Reply } from './http/exchange.js';
+import type { Reply } from './http/sender.js';
 import type { Transport } from './http/transport.js';
 import { SUCCESS, cleanMessage, failureOf } from './outcome.js';
 import { onAbort } from './timers.js';

@@ -59,7 +59,7 @@ export {
 export { Evermind } from './evermind.js';
 export type { HeldLock } from './grant.js';
 export type { Lock, SessionLock } from './handle.js';
-export type { Fetch, FetchInit } from './http/exchange.js';
+export type { Fetch, FetchInit } from './http/sender.js';
 export type { ConnectionOptions } from './http/options.js';
 export { RunOnce, type RunOnceOptions } from './integrations/nestjs.js';
 export {

@@ -1,6 +1,6 @@
 import type { ApiKeyResponse, CallOptions, DeletedApiKey } from './contract.js';
 import { type EvermindError, isNothingDone, OutcomeUnknownError, UnavailableError } from './errors.js';
-import { wasNeverSent } from './http/exchange.js';
+import { wasNeverSent } from './http/sender.js';
 import { CONNECTION_OPTIONS, type ConnectionOptions, checkOptions } from './http/options.js';
 import { Transport } from './http/transport.js';
 

@@ -11,7 +11,7 @@ import {
 } from './clock.js';
 import type { AcquireResponse, ExtendResponse } from './contract.js';
 import { Grant, type GrantOwner, type Terms, isOver } from './grant.js';
-import { type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
+import { type Reply, hasNumbers, notUnderstood } from './http/sender.js';
 import { later } from './timers.js';
 
 /** An extension stays this many ms below the server's limit on the remaining lease. */

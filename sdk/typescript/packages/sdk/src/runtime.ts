@@ -1,7 +1,7 @@
 // The functions that depend on the runtime. The build for Node replaces this module with
 // `node/runtime.ts` (see `tsdown.config.ts`).
 import { builtin } from './client/environment.js';
-import type { Sender } from './http/exchange.js';
+import type { Sender } from './http/sender.js';
 import type { ConnectionOptions } from './http/options.js';
 import type { Files } from './setting.js';
 

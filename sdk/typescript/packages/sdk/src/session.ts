@@ -15,7 +15,7 @@ import type {
 import { disposeWith } from './disposable.js';
 import { EvermindError, LockLostError } from './errors.js';
 import { Lock, type SessionLock } from './handle.js';
-import { type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
+import { type Reply, hasNumbers, notUnderstood } from './http/sender.js';
 import { DOUBT_MAX } from './lock.js';
 import { later } from './timers.js';
 

@@ -1,6 +1,6 @@
 import { type Moment, monotonic } from '../clock.js';
-import type { Call } from '../http/call.js';
-import type { Reply } from '../http/exchange.js';
+import type { CallSpec } from '../http/call-spec.js';
+import type { Reply } from '../http/sender.js';
 import type { Transport } from '../http/transport.js';
 
 /** A release that the leader has accepted. */
@@ -43,34 +43,34 @@ export class AcceptedReleases {
   }
 
   /** Sends an acquire of `keys` at once, and once more if it may have overtaken a release of them. */
-  acquire(keys: readonly string[], call: Call): Promise<Reply> {
+  acquire(keys: readonly string[], spec: CallSpec): Promise<Reply> {
     const earlier: Acceptance[] = [];
     for (const key of keys) this.#byKey.get(key)?.forEach((acceptance) => earlier.push(acceptance));
-    return earlier.length === 0 ? this.#transport.call(call) : this.#acquireAfter(earlier, call);
+    return earlier.length === 0 ? this.#transport.call(spec) : this.#acquireAfter(earlier, spec);
   }
 
-  async #acquireAfter(earlier: readonly Acceptance[], call: Call): Promise<Reply> {
+  async #acquireAfter(earlier: readonly Acceptance[], spec: CallSpec): Promise<Reply> {
     const transport = this.#transport;
-    const waitEnd = monotonic() + (call.window ?? 0);
+    const waitEnd = monotonic() + (spec.window ?? 0);
     const timeLeft = () => waitEnd + transport.timeout - monotonic();
-    const reply = await transport.call(call);
+    const reply = await transport.call(spec);
     if (reply.error?.code !== 'lock_held' && reply.error?.code !== 'would_deadlock') return reply;
     for (const acceptance of earlier) {
-      if (acceptance.state === 'pending') await this.#waitFor(acceptance, timeLeft(), call.signal);
+      if (acceptance.state === 'pending') await this.#waitFor(acceptance, timeLeft(), spec.signal);
       if (acceptance.state === 'pending') return reply;
     }
     if (earlier.every(({ state }) => state === 'ordered') || timeLeft() <= 0) return reply;
     return transport.call({
-      ...call,
+      ...spec,
       // The transport replaces this field if a part of the wait is left.
-      body: { ...call.body, retryAttempts: 0 },
+      body: { ...spec.body, retryAttempts: 0 },
       window: Math.max(0, waitEnd - monotonic()),
-      windowMax: call.windowMax ?? Infinity,
+      windowMax: spec.windowMax ?? Infinity,
       timeout: Math.min(transport.timeout, timeLeft()),
     });
   }
 
-  async #waitFor({ waiters }: Acceptance, ms: number, signal: Call['signal']): Promise<void> {
+  async #waitFor({ waiters }: Acceptance, ms: number, signal: CallSpec['signal']): Promise<void> {
     const waiter = { wake: () => undefined };
     waiters.add(waiter);
     await this.#transport.pause(ms, signal, waiter).finally(() => waiters.delete(waiter));

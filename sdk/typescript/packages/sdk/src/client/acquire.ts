@@ -2,7 +2,7 @@ import { invalid, sendable } from '../checked.js';
 import { LEASE_MAX, LONG_LEASE_MAX, monotonic } from '../clock.js';
 import type { AcquireOptions, AcquireResponse, CallOptions } from '../contract.js';
 import { LockNotAcquiredError, errorOf, isDecision, isUnsure } from '../errors.js';
-import { type Reply, hasNumbers, notUnderstood } from '../http/exchange.js';
+import { type Reply, hasNumbers, notUnderstood } from '../http/sender.js';
 import type { Affinity } from '../http/operations.js';
 import { withoutPrefix } from '../prefix.js';
 import type { Core } from './core.js';

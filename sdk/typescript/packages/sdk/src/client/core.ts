@@ -1,8 +1,8 @@
 import type { CallOptions, Reliance } from '../contract.js';
 import { EvermindError, InvalidRequestError } from '../errors.js';
 import type { Grant, GrantOwner, HeldLock } from '../grant.js';
-import type { Call } from '../http/call.js';
-import type { Reply } from '../http/exchange.js';
+import type { CallSpec } from '../http/call-spec.js';
+import type { Reply } from '../http/sender.js';
 import { checkOptions } from '../http/options.js';
 import { Transport } from '../http/transport.js';
 import { expiryOf } from '../jwt.js';
@@ -98,7 +98,12 @@ export class Core implements GrantOwner {
   }
 
   /** Sends a GET request. */
-  get(path: string, query: Record<string, string>, signal: Signal, timing?: Partial<Call>): Promise<Reply> {
+  get(
+    path: string,
+    query: Record<string, string>,
+    signal: Signal,
+    timing?: Partial<CallSpec>,
+  ): Promise<Reply> {
     const search = new URLSearchParams(query).toString();
     return this.transport.call({
       ...timing,

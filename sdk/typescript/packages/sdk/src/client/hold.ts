@@ -2,7 +2,7 @@ import { invalid, text } from '../checked.js';
 import { monotonic } from '../clock.js';
 import type { Keys, LockOptions, LockTerms } from '../contract.js';
 import type { Grant, HeldLock, Terms } from '../grant.js';
-import type { Reply } from '../http/exchange.js';
+import type { Reply } from '../http/sender.js';
 import { SUCCESS, failureOf } from '../outcome.js';
 import { uuid } from '../uuid.js';
 import { type AcquireBody, LEASE, acquire, qualify, windowOf } from './acquire.js';

@@ -1,7 +1,7 @@
 import { type Moment, left, moment, monotonic } from '../clock.js';
 import { EvermindError, isUnsure } from '../errors.js';
-import type { Call } from '../http/call.js';
-import { type Reply, unanswered } from '../http/exchange.js';
+import type { CallSpec } from '../http/call-spec.js';
+import { type Reply, unanswered } from '../http/sender.js';
 import type { Transport } from '../http/transport.js';
 import { later } from '../timers.js';
 import { type Acceptance, AcceptedReleases } from './accepted.js';
@@ -19,7 +19,7 @@ const TIMEOUT_MIN = 2_000;
 const FROZEN_AFTER = 250;
 
 /** A release of a lock, the clean-up of an acquire, or the close of a session. */
-export interface Release extends Pick<Call, 'affinity'> {
+export interface Release extends Pick<CallSpec, 'affinity'> {
   readonly path: string;
   readonly body: object;
   /** The monotonic time in ms at which the lease ends, and the release is no longer needed. */
@@ -84,7 +84,7 @@ export class Releases {
     });
   }
 
-  async #call(release: Pending, onAccepted?: Call['onAccepted']): Promise<ReleaseOutcome> {
+  async #call(release: Pending, onAccepted?: CallSpec['onAccepted']): Promise<ReleaseOutcome> {
     const { path, body, affinity, until } = release;
     const timeout = Math.min(this.#transport.timeout, Math.max(TIMEOUT_MIN, until - monotonic()));
     const start = moment();

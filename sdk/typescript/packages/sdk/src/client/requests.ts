@@ -24,7 +24,7 @@ import type {
   SessionsPage,
 } from '../contract.js';
 import { LockNotFoundError } from '../errors.js';
-import { type Reply, hasNumbers, notUnderstood } from '../http/exchange.js';
+import { type Reply, hasNumbers, notUnderstood } from '../http/sender.js';
 import { LeasedGrant } from '../lock.js';
 import { cleanMessage } from '../outcome.js';
 import { uuid } from '../uuid.js';

@@ -1,7 +1,7 @@
 import { type Moment, after, deadline, left } from '../clock.js';
 import type { AcquireResponse, Reliance } from '../contract.js';
 import { Grant, type Terms } from '../grant.js';
-import type { Reply } from '../http/exchange.js';
+import type { Reply } from '../http/sender.js';
 import { later } from '../timers.js';
 import type { Core } from './core.js';
 

@@ -1,6 +1,6 @@
 import { left } from '../clock.js';
 import type { Endpoint } from './endpoint.js';
-import type { Flight, Passenger } from './flight.js';
+import type { Exchange, CallListener } from './exchange.js';
 import type { Part } from './wait.js';
 
 /** The most open requests of a waiting acquire, and of any call at a sole endpoint. */
@@ -10,13 +10,13 @@ const OPEN_MAX = 3;
 export class Attempts {
   /** The number of requests so far, including those that have ended. */
   total = 0;
-  readonly #passenger: Passenger;
+  readonly #call: CallListener;
   /** Oldest first, each with the part of the wait that it covers. */
-  readonly #open = new Map<Flight, Part | undefined>();
+  readonly #open = new Map<Exchange, Part | undefined>();
   #latestPart: Part | undefined;
 
-  constructor(passenger: Passenger) {
-    this.#passenger = passenger;
+  constructor(call: CallListener) {
+    this.#call = call;
   }
 
   get size(): number {
@@ -25,27 +25,27 @@ export class Attempts {
 
   /** True if a request for the latest part is not overdue yet. Its timer will trigger the next request. */
   get hasTimely(): boolean {
-    return [...this.#open].some(([flight, part]) => !flight.isOverdue && part === this.#latestPart);
+    return [...this.#open].some(([exchange, part]) => !exchange.isOverdue && part === this.#latestPart);
   }
 
   get hasOverdue(): boolean {
-    return [...this.#open].some(([flight]) => flight.isOverdue);
+    return [...this.#open].some(([exchange]) => exchange.isOverdue);
   }
 
-  add(flight: Flight, part: Part | undefined): void {
+  add(exchange: Exchange, part: Part | undefined): void {
     this.total += 1;
     this.#latestPart = part;
-    this.#open.set(flight, part);
+    this.#open.set(exchange, part);
     const [oldest] = this.#open.keys();
-    if (oldest && flight.lane === 'waits' && this.size > OPEN_MAX) this.close(oldest);
+    if (oldest && exchange.lane === 'waits' && this.size > OPEN_MAX) this.close(oldest);
   }
 
-  partOf(flight: Flight): Part | undefined {
-    return this.#open.get(flight);
+  partOf(exchange: Exchange): Part | undefined {
+    return this.#open.get(exchange);
   }
 
   isAt(endpoint: Endpoint): boolean {
-    return [...this.#open].some(([flight]) => flight.endpoint === endpoint);
+    return [...this.#open].some(([exchange]) => exchange.endpoint === endpoint);
   }
 
   /** Returns true if another request can reach another node. A sole endpoint may be a load balancer. */
@@ -54,19 +54,19 @@ export class Attempts {
   }
 
   /** Returns true if a refusal only ends an earlier part of a wait whose current part is `current`. */
-  isSuperseded(flight: Flight, code: string, current: Part | undefined): boolean {
-    const part = this.partOf(flight);
+  isSuperseded(exchange: Exchange, code: string, current: Part | undefined): boolean {
+    const part = this.partOf(exchange);
     if (code === 'operation_stale') return part !== current;
     // A part times out before its renewal if the process is paused.
     return code === 'lock_held' && part?.end !== undefined && left(part.end) <= 0;
   }
 
-  close(flight: Flight): void {
-    this.#open.delete(flight);
-    flight.leave(this.#passenger);
+  close(exchange: Exchange): void {
+    this.#open.delete(exchange);
+    exchange.leave(this.#call);
   }
 
-  closeAll(except?: Flight): void {
-    for (const flight of this.#open.keys()) if (flight !== except) this.close(flight);
+  closeAll(except?: Exchange): void {
+    for (const exchange of this.#open.keys()) if (exchange !== except) this.close(exchange);
   }
 }

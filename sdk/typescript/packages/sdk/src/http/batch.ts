@@ -1,5 +1,5 @@
 // The format of `POST /v1/batch`.
-import { type HttpResponse, parse } from './exchange.js';
+import { type HttpResponse, parse } from './sender.js';
 import type { Numbering } from './operations.js';
 
 /** The server's limits for one batch: the number of operations, and the size in bytes. */

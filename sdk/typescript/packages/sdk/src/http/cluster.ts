@@ -1,4 +1,4 @@
-import type { ResponseHead, Sender } from './exchange.js';
+import type { ResponseHead, Sender } from './sender.js';
 
 /** Returns the id of the cluster that a response names, if any. */
 export function clusterOf(response: ResponseHead): string | undefined {

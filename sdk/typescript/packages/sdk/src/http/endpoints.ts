@@ -25,7 +25,11 @@ export class Endpoints {
   readonly onChange: () => void;
 
   /** Takes one or more addresses as `http://host:port`, optionally with a proxy's path prefix. */
-  constructor(urls: string | readonly string[] = DEFAULT, resolverFor: ResolverFactory | undefined, onChange: () => void) {
+  constructor(
+    urls: string | readonly string[] = DEFAULT,
+    resolverFor: ResolverFactory | undefined,
+    onChange: () => void,
+  ) {
     this.all = shuffle((typeof urls === 'string' ? [urls] : urls).map((url) => new Endpoint(base(url))));
     if (this.all.length === 0) throw new TypeError('no endpoint given');
     this.onChange = onChange;

@@ -1,165 +1,242 @@
-import type { Moment } from '../clock.js';
-import { type EvermindError, errorOf } from '../errors.js';
-import { VERSION } from '../version.js';
-import type { Endpoint } from './endpoint.js';
-import type { ResolverFactory } from './endpoints.js';
+import { moment, monotonic } from '../clock.js';
+import type { EvermindError } from '../errors.js';
+import type { Setting } from '../setting.js';
+import { TIMER_MAX } from '../timers.js';
+import { type Message, join, refusesBatches, split } from './batch.js';
+import type { CallSpec } from './call-spec.js';
+import type { Endpoint, LaneName } from './endpoint.js';
+import {
+  type Done,
+  type HttpRequest,
+  type HttpResponse,
+  type Outcome,
+  type ResponseHead,
+  type Sender,
+  isMisconfigured,
+  unanswered,
+  unreachable,
+} from './sender.js';
+import type { Prober } from './prober.js';
+import { isTemporary, isWrongServer, read, withFinalStatus } from './reply.js';
 
-/** The headers of every request. Without `Accept-Encoding`, a proxy may compress in any format. */
-export const COMMON_HEADERS = {
-  'User-Agent': `evermind-typescript/${VERSION}`,
-  'Accept-Encoding': 'identity',
-};
+/** The time in ms for which a lane of an endpoint sends no batch after one was refused. */
+const SINGLES_FOR = 10_000;
+/** The time in ms to read a body that has arrived while the process was blocked or frozen. */
+const READ_GRACE = 20;
 
-/** OpenSSL's codes for a certificate from an unknown CA. */
-const UNTRUSTED = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/;
-/** The codes for a refused certificate, a port without TLS, and a proxy that refuses its tunnel. */
-const MISCONFIGURED = /CERT|UNABLE_TO_|WRONG_VERSION|PACKET_LENGTH|PROXY_REFUSED|INVALID_PROTOCOL/;
-
-/** The subset of `fetch` that the client uses. */
-export type Fetch = (url: string, init: FetchInit) => Promise<Response>;
-
-/** The request options that the client passes to {@link Fetch}. */
-export interface FetchInit {
-  readonly method: string;
-  readonly headers: Record<string, string>;
-  readonly body: string | null;
-  readonly signal: AbortSignal;
-  /** Disables the `fetch` cache, which Next.js would use. Missing if the runtime lacks support. */
-  readonly cache?: 'no-store';
+/** The settings of all requests of a client. */
+export interface Wire {
+  readonly sender: Sender;
+  readonly apiKey: Setting<string> | undefined;
+  /** Removed from the keys in responses. */
+  readonly prefix: string;
+  readonly prober: Prober;
 }
 
-/** A parsed HTTP response from a node or a proxy, with its send and receive times. */
-export interface Reply {
-  /** The parsed body, for errors too. */
-  readonly body: unknown;
-  /** The error in the response, even if `softFail` sent it with HTTP 200. */
-  readonly error: EvermindError | undefined;
-  /** True if the response is not from Evermind but from another server, such as a proxy. */
-  readonly foreign: boolean;
-  /** True if `error` is not thrown: with `softFail`, or if an earlier attempt released the lock. */
-  readonly softened: boolean;
-  /** The moment before the request was sent. */
-  readonly sent: Moment;
-  /** The moment after the response arrived. */
-  readonly received: Moment;
+/** The times in ms after which a request is overdue (may be Infinity), and is closed. */
+export interface Timing {
+  readonly overdue: number;
+  readonly limit: number;
 }
 
-/** A request to one endpoint. */
-export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'body'> {
+/** A call, as the request that carries it sees it. */
+export interface CallListener {
+  readonly spec: CallSpec;
+  readonly traceparent: string | undefined;
+  /** Returns true if a request in `lane` should ask for a 202 before its outcome. */
+  prefersAsync(lane: LaneName): boolean;
+  onSent(exchange: Exchange): Timing;
+  /** Takes the 202 or a heartbeat. Returns the time in ms until the request is overdue, if that changes. */
+  onHeard(exchange: Exchange): number | undefined;
+  onOverdue(exchange: Exchange, error: EvermindError): void;
+  onOutcome(exchange: Exchange, outcome: Outcome): void;
+  /** The operation failed in a batch, but may succeed as a single request. */
+  onBatchRefused(exchange: Exchange, mayBeApplied: boolean): void;
+}
+
+/** One try of a call, with the content that it sends. */
+export interface Attempt {
+  readonly call: CallListener;
+  readonly message: Message;
+}
+
+/**
+ * One HTTP request in flight, with one operation or a batch. Its calls share its timer and its
+ * jitter, so that a batch is hedged and retried as a batch.
+ */
+export class Exchange {
   readonly endpoint: Endpoint;
-  readonly path: string;
-  /** True if the request will not be repeated after a failure. */
-  readonly once?: boolean | undefined;
-  /** True if no caller waits for the response, so that the process may exit. */
-  readonly isProbe?: boolean;
-  /** Called with the head of the response, before its body has arrived, and again for each heartbeat. */
-  onHeard?: ((head: ResponseHead) => void) | undefined;
-}
+  readonly lane: LaneName;
+  /** The moment before the request was sent. */
+  readonly sent = moment();
+  /** The moment at which it got its response, or failed. */
+  ended = this.sent;
+  /** Scales the backoff after a failure: uniform over [0, 1). */
+  readonly jitter = Math.random();
+  readonly apiKey: string | undefined;
+  isOverdue = false;
+  /** True once the node has sent a 202: it has accepted the releases, or queued the acquire. */
+  isAccepted = false;
+  readonly #wire: Wire;
+  readonly #attempts: readonly Attempt[];
+  /** The calls that still want the response. */
+  readonly #waiting = new Set<CallListener>();
+  readonly #request: HttpRequest;
+  readonly #onEnd: () => void;
+  #isOpen = true;
+  #hasGrace = false;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  #cancel: (() => void) | undefined;
 
-/** A complete response, before its body is parsed. */
-export interface HttpResponse {
-  readonly status: number;
-  readonly text: string;
-  /** Replaces `text` if the body is already parsed, as for an operation in a batch. */
-  readonly json?: Record<string, unknown> | undefined;
-  /** Returns the value of a header, whose name is in lower case. */
-  header(name: string): string | null | undefined;
-  /** The origin of the response, if the sender has followed a redirect. */
-  readonly redirect?: string | undefined;
-}
+  /** `onEnd` is called when the request no longer takes a place in its lane. */
+  constructor(
+    wire: Wire,
+    endpoint: Endpoint,
+    lane: LaneName,
+    attempts: [Attempt, ...Attempt[]],
+    onEnd: () => void,
+  ) {
+    this.endpoint = endpoint;
+    this.lane = lane;
+    this.#wire = wire;
+    this.#attempts = attempts;
+    this.#onEnd = onEnd;
+    this.apiKey = wire.apiKey?.get();
+    const { spec, traceparent } = attempts[0].call;
+    const { path, body, numbering } =
+      attempts.length > 1 ? join(attempts.map(({ message }) => message)) : attempts[0].message;
+    const headers: Record<string, string> = {};
+    if (this.apiKey) headers['Authorization'] = `Bearer ${this.apiKey}`;
+    if (body) headers['Content-Type'] = 'application/json';
+    if (numbering) {
+      headers['Evermind-Client'] = numbering.client;
+      headers['Evermind-Operation'] = numbering.operation;
+    }
+    if (traceparent) headers['traceparent'] = traceparent;
+    this.#request = { endpoint, method: spec.method, path, headers, body, once: spec.once };
+    const asking = attempts.filter(({ call }) => call.prefersAsync(lane));
+    if (asking.length > 0) {
+      headers['Prefer'] = 'respond-async';
+      this.#request.onHeard = this.#hear.bind(this, asking);
+    }
+  }
 
-export type ResponseHead = Pick<HttpResponse, 'status' | 'header'>;
+  get isBatch(): boolean {
+    return this.#attempts.length > 1;
+  }
 
-/** Takes the response to a request, or the cause of its failure. Only the first call counts. */
-export type Done = (response: HttpResponse | undefined, cause?: unknown) => void;
+  send(): void {
+    let overdue = Infinity;
+    let limit = Infinity;
+    for (const { call } of this.#attempts) {
+      this.#waiting.add(call);
+      const timing = call.onSent(this);
+      overdue = Math.min(overdue, timing.overdue);
+      limit = Math.min(limit, timing.limit);
+    }
+    this.endpoint.inFlight[this.lane] += 1;
+    this.#startTimer(overdue, limit);
+    try {
+      this.#cancel = this.#wire.sender.send(this.#request, this.#receive);
+    } catch (cause) {
+      this.#receive(undefined, cause);
+    }
+  }
 
-/** Sends a request once, and later calls `done` with its outcome. Returns a function that cancels it. */
-export type Send = (request: HttpRequest, done: Done) => () => void;
+  /** Withdraws a call. Its operation stays in the batch; the last withdrawal closes the connection. */
+  leave(call: CallListener): void {
+    this.#waiting.delete(call);
+    if (this.#waiting.size === 0 && this.#end()) this.#cancel?.();
+  }
 
-/** The way in which a runtime sends requests. */
-export interface Sender {
-  readonly send: Send;
-  /** Runs `task` at the end of this turn of the event loop, without a timer. */
-  readonly defer?: (task: () => void) => unknown;
-  /** Missing if the sender cannot connect to a given address. */
-  readonly resolverFor?: ResolverFactory | undefined;
-}
+  #startTimer(overdue: number, limit: number): void {
+    const onTimer = () => {
+      if (this.#hasGrace) {
+        this.#hasGrace = false;
+        this.#timer = setTimeout(onTimer, READ_GRACE);
+      } else if (overdue < limit) {
+        this.isOverdue = true;
+        this.#startTimer(Infinity, limit - overdue);
+        const error = unanswered();
+        for (const call of this.#waiting) call.onOverdue(this, error);
+      } else if (this.#end()) {
+        this.#cancel?.();
+        this.#fail(unanswered());
+      }
+    };
+    this.#timer = setTimeout(onTimer, Math.min(overdue, limit));
+  }
 
-/** The outcome of one attempt. */
-export interface Outcome {
-  /** The response, if there was one. */
-  readonly reply?: Reply;
-  /** The error in the response, or the reason why there is none. */
-  readonly error: EvermindError | undefined;
-  /** True if a retry may succeed. */
-  readonly temporary: boolean;
-  /** True if the endpoint seems to be misconfigured, so that only another one can help. */
-  readonly looksPermanent: boolean;
-}
+  /** Frees the place in the lane. Returns false if the request had already ended. */
+  #end(): boolean {
+    if (!this.#isOpen) return false;
+    this.#isOpen = false;
+    this.ended = moment();
+    clearTimeout(this.#timer);
+    this.endpoint.inFlight[this.lane] -= 1;
+    this.#onEnd();
+    return true;
+  }
 
-/** The error of a call that timed out. */
-export function unanswered(): EvermindError {
-  return errorOf('no node answered in time', { code: 'unreachable' });
-}
+  #hear(asking: readonly Attempt[], head: ResponseHead): void {
+    if (!this.#isOpen || head.status !== 202 || head.header('preference-applied') !== 'respond-async') return;
+    // The application may block the event loop. Its timers then run before the body is read.
+    this.#hasGrace = true;
+    for (const { call } of asking) {
+      const overdue = this.#waiting.has(call) ? call.onHeard(this) : undefined;
+      if (overdue === undefined) continue;
+      this.isOverdue = false;
+      clearTimeout(this.#timer);
+      this.#startTimer(overdue, TIMER_MAX);
+    }
+    this.isAccepted = true;
+  }
 
-/** The error of a request whose connection broke or was refused. */
-export function unreachable(url: string, cause: unknown): EvermindError {
-  // The message of Node's `fetch` is only "fetch failed". The reason is in its cause.
-  const {
-    message,
-    code,
-    cause: inner,
-  } = (cause ?? {}) as {
-    message?: string;
-    code?: string;
-    cause?: { message?: string; code?: string; data?: unknown };
+  readonly #receive: Done = (response, cause) => {
+    if (!this.#end()) return;
+    if (!response) {
+      this.#fail(unreachable(this.endpoint.url, cause));
+      return;
+    }
+    if (response.status === 202 && this.#request.onHeard) response = withFinalStatus(this.#request, response);
+    if (response.status === 401) this.#wire.apiKey?.reload(this.apiKey);
+    if (this.isBatch) this.#receiveBatch(response);
+    else for (const call of this.#waiting) this.#deliver(call, response, false);
+    const hasAcquire = this.#attempts.some(({ message }) => message.path === '/lock/acquire');
+    if (hasAcquire && !this.isAccepted) this.#wire.prober.record(response);
   };
-  // If several addresses failed, there is a code but no message.
-  const why = [inner?.message, inner?.code, message, code].find(Boolean) ?? String(cause);
-  // The parse errors of Node's `fetch` include the response, which may have a secret.
-  if (inner?.data) cause = why;
-  const hint = UNTRUSTED.test(inner?.code ?? code ?? '')
-    ? '; hint: set EVERMIND_CA_FILE, or NODE_EXTRA_CA_CERTS if the client uses fetch'
-    : '';
-  return errorOf(`no node answered: ${new URL(url).origin}: ${why}${hint}`, { code: 'unreachable', cause });
-}
 
-/** Returns true if all the named fields of the response are finite numbers, and not negative. */
-export function hasNumbers({ body }: Reply, ...names: string[]): boolean {
-  const numbers = (body ?? {}) as Record<string, unknown>;
-  return names.every((name) => Number.isFinite(numbers[name]) && (numbers[name] as number) >= 0);
-}
+  #receiveBatch(response: HttpResponse): void {
+    const results = split(response, this.#attempts.length);
+    const isRefused = !results && refusesBatches(response);
+    if (isRefused) this.endpoint.singlesUntil[this.lane] = monotonic() + SINGLES_FOR;
+    this.#attempts.forEach(({ call }, index) => {
+      const result = results?.[index];
+      if (!this.#waiting.has(call)) {
+        if (result?.status === 200) call.spec.onLate?.();
+      } else if (isRefused || result?.status === 429) {
+        call.onBatchRefused(this, isRefused && response.status < 400);
+      } else this.#deliver(call, result ?? response, response.status >= 500);
+    });
+  }
 
-/** Creates the error for a successful response that lacks the expected fields. */
-export function notUnderstood(): EvermindError {
-  return errorOf('the response is not from an Evermind node', { code: 'not_understood' });
-}
+  #deliver(call: CallListener, response: HttpResponse, hasBatchFailed: boolean): void {
+    const reply = read(call.spec, this.#request, response, this.sent, this.ended, this.#wire.prefix);
+    if (reply.foreign && !reply.body && response.status < 300 && response.header('evermind-cluster')) {
+      // A body without a length looks complete wherever its connection breaks.
+      this.#fail(unreachable(this.endpoint.url, 'the response is incomplete'));
+      return;
+    }
+    const { apiKey } = this.#wire;
+    // A provider's next token is not known yet. The call checks it before its next request.
+    const mayHaveNewKey = response.status === 401 && (!!apiKey?.whenReady || apiKey?.get() !== this.apiKey);
+    const temporary = hasBatchFailed || mayHaveNewKey || isTemporary(reply);
+    const looksPermanent = isWrongServer(reply) && !mayHaveNewKey;
+    call.onOutcome(this, { reply, error: reply.error, temporary, looksPermanent });
+  }
 
-/** Returns true if no connection was established. Only some runtimes report this. */
-export function wasNeverSent(error: EvermindError): boolean {
-  const { code = '', syscall } = rootCause(error);
-  return (
-    code === 'ECONNREFUSED' || syscall === 'connect' || syscall === 'getaddrinfo' || MISCONFIGURED.test(code)
-  );
-}
-
-/** Returns true if a connection failed in a way that a retry is unlikely to change. */
-export function isMisconfigured(error: EvermindError): boolean {
-  const { code = '' } = rootCause(error);
-  // A port without TLS has this code if the request was written before the handshake.
-  return code === 'EPROTO' || MISCONFIGURED.test(code);
-}
-
-function rootCause({ cause }: EvermindError): { code?: string; syscall?: string } {
-  return (cause as Error | undefined)?.cause ?? cause ?? {};
-}
-
-/** Parses a JSON object or array, or returns undefined. */
-export function parse(text: string): Record<string, unknown> | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : undefined;
-  } catch {
-    return undefined;
+  #fail(error: EvermindError): void {
+    const outcome = { error, temporary: true, looksPermanent: isMisconfigured(error) };
+    for (const call of this.#waiting) call.onOutcome(this, outcome);
   }
 }

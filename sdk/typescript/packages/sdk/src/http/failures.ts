@@ -1,7 +1,7 @@
 import { type EvermindError, errorOf, isNothingDone } from '../errors.js';
-import type { Call } from './call.js';
+import type { CallSpec } from './call-spec.js';
 import type { Endpoint } from './endpoint.js';
-import { type Outcome, type Reply, unanswered, wasNeverSent } from './exchange.js';
+import { type Outcome, type Reply, unanswered, wasNeverSent } from './sender.js';
 
 /** The limit of the first backoff in ms. It doubles after each failure. */
 const BACKOFF_FIRST = 50;
@@ -76,7 +76,7 @@ export class Failures {
   }
 
   /** Returns the result of a call that gives up: a response, or the reason why there is none. */
-  result({ body, once }: Call, isNumbered: boolean): Reply | EvermindError {
+  result({ body, once }: CallSpec, isNumbered: boolean): Reply | EvermindError {
     const softFail = (body as { softFail?: unknown } | undefined)?.softFail === true;
     // An earlier refusal must not hide that a call without deduplication may have taken effect.
     const outcome = once ? this.#last : (this.#lastResponse ?? this.#last);

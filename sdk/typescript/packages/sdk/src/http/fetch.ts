@@ -1,4 +1,4 @@
-import { type Fetch, type HttpResponse, type Send, type Sender, COMMON_HEADERS } from './exchange.js';
+import { type Fetch, type HttpResponse, type Send, type Sender, COMMON_HEADERS } from './sender.js';
 
 /** Disables the `fetch` cache, unless the runtime rejects that option (workerd before 2024-11). */
 function noStore(): { cache?: 'no-store' } {

@@ -5,13 +5,13 @@ import { BYTES_MAX, type Message, OPERATIONS_MAX, sizeOf } from './batch.js';
 import { type RetryBudget, TOKEN_INTERVAL } from './budget.js';
 import type { Endpoint, LaneName } from './endpoint.js';
 import type { Endpoints } from './endpoints.js';
-import { type Entry, Flight, type Passenger, type Wire } from './flight.js';
+import { type Attempt, Exchange, type CallListener, type Wire } from './exchange.js';
 
 /** The most requests in flight at one endpoint. Waits are bounded by their slots instead. */
 const CAPACITY: Record<LaneName, number> = { renewals: 4, releases: 4, calls: 16, waits: Infinity };
 
 /** A call, as the lane that queues it sees it. */
-export interface QueuedCall extends Passenger {
+export interface QueuedCall extends CallListener {
   readonly isBatchable: boolean;
   /** Returns false if the call has no token to send. It ends, unless the provider has failed. */
   checkToken(): boolean;
@@ -121,11 +121,11 @@ export class Lane {
         return;
       }
       if (queue === this.#charged && !this.#takeToken()) return;
-      const entries = this.#takeBatch(queue, call, endpoint);
-      const lane = entries.length > 1 ? this.#name : call.prepareSingle();
+      const attempts = this.#takeBatch(queue, call, endpoint);
+      const lane = attempts.length > 1 ? this.#name : call.prepareSingle();
       if (!lane) continue;
       this.#openRequests += 1;
-      new Flight(this.#wire, endpoint, lane, entries, this.#onFlightEnd).send();
+      new Exchange(this.#wire, endpoint, lane, attempts, this.#onExchangeEnd).send();
     }
   }
 
@@ -148,24 +148,24 @@ export class Lane {
   }
 
   /** Removes `first` from the queue, and the calls that can share its request. */
-  #takeBatch(queue: Set<QueuedCall>, first: QueuedCall, endpoint: Endpoint): [Entry, ...Entry[]] {
+  #takeBatch(queue: Set<QueuedCall>, first: QueuedCall, endpoint: Endpoint): [Attempt, ...Attempt[]] {
     queue.delete(first);
-    const entries: [Entry, ...Entry[]] = [{ passenger: first, message: first.message() }];
-    if (queue.size === 0 || !first.isBatchable) return entries;
-    if (monotonic() < (endpoint.singlesUntil[this.#name] ?? 0)) return entries;
-    let bytes = sizeOf(entries[0].message);
+    const attempts: [Attempt, ...Attempt[]] = [{ call: first, message: first.message() }];
+    if (queue.size === 0 || !first.isBatchable) return attempts;
+    if (monotonic() < (endpoint.singlesUntil[this.#name] ?? 0)) return attempts;
+    let bytes = sizeOf(attempts[0].message);
     for (const call of queue) {
       if (!call.isBatchable || this.#choose(call.candidates()) !== endpoint || !call.checkToken()) continue;
       const message = call.message();
       bytes += sizeOf(message);
       if (bytes > BYTES_MAX) break;
       queue.delete(call);
-      if (entries.push({ passenger: call, message }) === OPERATIONS_MAX) break;
+      if (attempts.push({ call, message }) === OPERATIONS_MAX) break;
     }
-    return entries;
+    return attempts;
   }
 
-  readonly #onFlightEnd = (): void => {
+  readonly #onExchangeEnd = (): void => {
     this.#openRequests -= 1;
     this.wake();
   };

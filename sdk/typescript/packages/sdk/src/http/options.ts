@@ -1,4 +1,4 @@
-import type { Fetch } from './exchange.js';
+import type { Fetch } from './sender.js';
 
 /** The options that determine how requests reach the cluster. */
 export interface ConnectionOptions {

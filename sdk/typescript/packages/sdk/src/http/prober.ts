@@ -4,7 +4,7 @@ import { later } from '../timers.js';
 import { clusterOf } from './cluster.js';
 import type { Endpoint } from './endpoint.js';
 import type { Endpoints } from './endpoints.js';
-import type { HttpResponse, Send } from './exchange.js';
+import type { HttpResponse, Send } from './sender.js';
 
 /** The minimum intervals in ms between two measurements for a region, and two searches for the leader. */
 const MEASURE_INTERVAL = 60_000;

@@ -2,16 +2,16 @@ import { LEASE_MAX, type Moment, deadline, left, moment } from '../clock.js';
 import type { Problem } from '../contract.js';
 import { errorOf } from '../errors.js';
 import { stripKeys } from '../prefix.js';
-import { type Call, laneOf } from './call.js';
-import { type HttpRequest, type HttpResponse, type Reply, parse } from './exchange.js';
+import { type CallSpec, laneOf } from './call-spec.js';
+import { type HttpRequest, type HttpResponse, type Reply, parse } from './sender.js';
 import { redact } from './secrets.js';
 
 /** The failures after a 202 that keep their status with `softFail`. */
 const NEVER_SOFT = [401, 421, 429, 504];
 
-/** Parses the response to `call`, and removes `prefix` from its keys. */
+/** Parses the response to `spec`, and removes `prefix` from its keys. */
 export function read(
-  call: Call,
+  spec: CallSpec,
   request: HttpRequest,
   response: HttpResponse,
   sent: Moment,
@@ -26,7 +26,7 @@ export function read(
   const problem =
     typeof body?.['code'] === 'string' && response.status !== 502 ? (body as Problem) : undefined;
   const ok = success && !problem;
-  if (ok && confirms(call, response.status, body))
+  if (ok && confirms(spec, response.status, body))
     return { body, error: undefined, foreign: false, softened: false, sent, received };
   const status = problem?.status ?? response.status;
   const seconds = Number(response.header('retry-after') ?? NaN);
@@ -60,13 +60,13 @@ export function read(
 }
 
 /** Returns false for a success that no node would send, such as a gateway's own. */
-function confirms(call: Call, status: number, body: HttpResponse['json']): boolean {
-  const { method, path } = call;
+function confirms(spec: CallSpec, status: number, body: HttpResponse['json']): boolean {
+  const { method, path } = spec;
   if (path === '/v1/sessions/close') return status === 204;
   if (path === '/lock/release' || (method === 'DELETE' && path.startsWith('/v1/locks'))) {
     return body?.['released'] === true;
   }
-  if (laneOf(call) === 'renewals') return body?.['expiresIn'] !== undefined;
+  if (laneOf(spec) === 'renewals') return body?.['expiresIn'] !== undefined;
   return (body !== undefined && !Array.isArray(body)) || status === 204;
 }
 
@@ -109,7 +109,7 @@ export function isWrongServer({ foreign, error }: Reply): boolean {
  * Returns true for a grant that was waited for, and has less than two thirds of its lease left. The
  * allowance for clock drift grows with the wait: after ten minutes it is 6 s.
  */
-export function isStaleGrant({ body, error, sent }: Reply, { hasCallersUuid }: Call): boolean {
+export function isStaleGrant({ body, error, sent }: Reply, { hasCallersUuid }: CallSpec): boolean {
   const { waited = 0, expiresIn = 0 } = (body ?? {}) as { waited?: number; expiresIn?: number };
   if (error || !(waited > 0)) return false;
   const rest = left(deadline(sent, waited, expiresIn));

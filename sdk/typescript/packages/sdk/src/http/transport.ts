@@ -1,5 +1,5 @@
-// The path of a call: `Transport` starts a `PendingCall`, which queues in a `Lane`. The lane sends it
-// in a `Flight`, alone or in a batch, through a `Sender` to the best of the `Endpoints`.
+// The path of a call: `Transport` starts a `Call`, which queues in a `Lane`. The lane sends it
+// in an `Exchange`, alone or in a batch, through a `Sender` to the best of the `Endpoints`.
 import { variable } from '../client/environment.js';
 import { monotonic } from '../clock.js';
 import { type EvermindError, errorOf } from '../errors.js';
@@ -8,15 +8,15 @@ import type { Setting } from '../setting.js';
 import { onAbort, reasonOf, timeLimit } from '../timers.js';
 import { WaitGroup } from '../wait-group.js';
 import { RetryBudget } from './budget.js';
-import { type Call, type Retry, laneOf } from './call.js';
+import { type CallSpec, type Retry, laneOf } from './call-spec.js';
 import { inOneCluster } from './cluster.js';
 import type { LaneName } from './endpoint.js';
 import { Endpoints } from './endpoints.js';
-import type { Reply, Sender } from './exchange.js';
+import type { Reply, Sender } from './sender.js';
 import { overFetch } from './fetch.js';
 import { Lane } from './lane.js';
 import type { ConnectionOptions } from './options.js';
-import { PendingCall, type Route } from './pending-call.js';
+import { Call, type Route } from './call.js';
 import { Prober } from './prober.js';
 import type { Slot } from './slots.js';
 import { type Runner, runWaiting } from './waiting.js';
@@ -53,7 +53,7 @@ export class Transport implements Runner {
   readonly #needsGlobalFetch: boolean;
   readonly #prober: Prober;
   readonly #traceparent: ClientSettings['traceparent'];
-  readonly #calls = new Set<PendingCall>();
+  readonly #calls = new Set<Call>();
   /** The functions that end the pauses in progress. */
   readonly #pauses = new Set<() => void>();
   #moved = -Infinity;
@@ -108,14 +108,14 @@ export class Transport implements Runner {
    *
    * @throws the signal's reason after an abort; {@link UnavailableError} if no node responds.
    */
-  call(call: Call): Promise<Reply> {
-    return call.window ? runWaiting(this, call) : this.start(call);
+  call(spec: CallSpec): Promise<Reply> {
+    return spec.window ? runWaiting(this, spec) : this.start(spec);
   }
 
   /** Starts a call, whose wait slot, if any, the caller manages. May throw before it returns. */
-  start(call: Call, claimSlot?: () => boolean): Promise<Reply> {
-    const lane = laneOf(call);
-    if (call.signal?.aborted) throw reasonOf(call.signal);
+  start(spec: CallSpec, claimSlot?: () => boolean): Promise<Reply> {
+    const lane = laneOf(spec);
+    if (spec.signal?.aborted) throw reasonOf(spec.signal);
     if (lane === 'releases' ? this.isClosed : this.isClosing) throw closed();
     if (this.#needsGlobalFetch && typeof globalThis.fetch !== 'function') {
       throw new TypeError('this runtime has no global fetch: set the option `fetch`');
@@ -123,15 +123,15 @@ export class Transport implements Runner {
     this.#route.endpoints.resolver?.start();
     this.#prober.measure();
     // A renewal has no caller, although its timer inherits the context of the acquire.
-    const traceparent = call.deadline === undefined ? this.#trace() : undefined;
-    const pending = new PendingCall(this.#route, call, traceparent, claimSlot);
-    this.#calls.add(pending);
+    const traceparent = spec.deadline === undefined ? this.#trace() : undefined;
+    const call = new Call(this.#route, spec, traceparent, claimSlot);
+    this.#calls.add(call);
     if (lane === 'releases') this.releases.add();
-    return pending.result;
+    return call.result;
   }
 
   /** Resolves after `ms`, or earlier after an abort, a close, or a call of `waker.wake`. */
-  pause(ms: number, signal: Call['signal'], waker?: Pick<Slot, 'wake'>): Promise<void> {
+  pause(ms: number, signal: CallSpec['signal'], waker?: Pick<Slot, 'wake'>): Promise<void> {
     return new Promise((resolve) => {
       this.throwIfEnded(signal);
       const wake = () => {
@@ -148,7 +148,7 @@ export class Transport implements Runner {
   }
 
   /** Throws if `signal` is aborted or the client is closing. */
-  throwIfEnded(signal: Call['signal']): void {
+  throwIfEnded(signal: CallSpec['signal']): void {
     if (signal?.aborted) throw reasonOf(signal);
     if (this.isClosing) throw closed();
   }
@@ -183,7 +183,7 @@ export class Transport implements Runner {
     for (const call of this.#calls) call.abort(reason);
   }
 
-  readonly #onEnd = (call: PendingCall): void => {
+  readonly #onEnd = (call: Call): void => {
     if (this.#calls.delete(call) && call.lane === 'releases') this.releases.done();
   };
 

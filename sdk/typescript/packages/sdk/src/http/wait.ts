@@ -1,7 +1,7 @@
 import { type Moment, deadline, left, moment, monotonic } from '../clock.js';
-import type { Call } from './call.js';
+import type { CallSpec } from './call-spec.js';
 import type { Endpoint } from './endpoint.js';
-import type { Flight } from './flight.js';
+import type { Exchange } from './exchange.js';
 
 /** A long wait is renewed this many ms before it would time out on the server. */
 const RENEW_BEFORE = 40_000;
@@ -36,7 +36,7 @@ export class Wait {
   part: Part;
   /** True while a grant is read again, which needs the same operation number. */
   isGranted = false;
-  readonly #call: Call;
+  readonly #spec: CallSpec;
   #needsPart: boolean;
   /** The endpoints that have had a request since the last one was heard, least recently first. */
   #tried: Endpoint[] = [];
@@ -45,11 +45,11 @@ export class Wait {
   /** The last monotonic time at which the acquire was probably in the lock's queue. */
   #queuedAt = -Infinity;
 
-  constructor(call: Call, start: number) {
-    this.end = start + (call.window ?? 0);
-    this.#call = call;
+  constructor(spec: CallSpec, start: number) {
+    this.end = start + (spec.window ?? 0);
+    this.#spec = spec;
     this.part = { start, end: undefined };
-    this.#needsPart = call.windowMax !== undefined;
+    this.#needsPart = spec.windowMax !== undefined;
   }
 
   /** True if the next request may continue a queued acquire. */
@@ -85,7 +85,7 @@ export class Wait {
   }
 
   /** Records a failed request. Returns true if it had probably been waiting. */
-  recordFailure({ sent, ended, lane }: Flight): boolean {
+  recordFailure({ sent, ended, lane }: Exchange): boolean {
     const duration = ended.monotonic - sent.monotonic;
     if (lane !== 'waits' || duration < QUEUED_AFTER || ended.monotonic > this.end) return false;
     this.recordQueued();
@@ -126,11 +126,11 @@ export class Wait {
     if (this.isGranted || !(this.#needsPart || this.isRenewalDue)) return undefined;
     const now = moment();
     const rest = Math.max(0, this.end - now.monotonic);
-    const span = Math.min(rest, this.#call.windowMax ?? Infinity);
+    const span = Math.min(rest, this.#spec.windowMax ?? Infinity);
     this.#needsPart = false;
     this.part = { start: now.monotonic, end: rest > span ? deadline(now, 0, span) : undefined };
     const retryAttempts = Math.ceil(span / RETRY_DELAY_MAX);
     const retryDelay = Math.ceil(span / retryAttempts) || 0;
-    return { ...this.#call.body, retryAttempts, retryDelay, retryJitter: undefined };
+    return { ...this.#spec.body, retryAttempts, retryDelay, retryJitter: undefined };
   }
 }

@@ -1,7 +1,7 @@
 import { monotonic } from '../clock.js';
 import { openFilesMax } from '../runtime.js';
-import type { Call } from './call.js';
-import type { Reply } from './exchange.js';
+import type { CallSpec } from './call-spec.js';
+import type { Reply } from './sender.js';
 import { isQueued } from './reply.js';
 import { type Slot, Slots, isFirst } from './slots.js';
 
@@ -23,23 +23,23 @@ export interface Runner {
   readonly timeout: number;
   /** Equal for clients whose keys name the same locks. */
   readonly tenant: string;
-  start(call: Call, claimSlot?: () => boolean): Promise<Reply>;
-  pause(ms: number, signal: Call['signal'], waker?: Pick<Slot, 'wake'>): Promise<void>;
+  start(spec: CallSpec, claimSlot?: () => boolean): Promise<Reply>;
+  pause(ms: number, signal: CallSpec['signal'], waker?: Pick<Slot, 'wake'>): Promise<void>;
 }
 
 /**
  * Runs an acquire that can wait, within the limits on open requests. A batch never waits, so the
  * call claims a slot only for a single request.
  */
-export async function runWaiting(runner: Runner, call: Call): Promise<Reply> {
-  const { key, keys, anyOf } = (call.body ?? {}) as Record<string, unknown>;
-  const end = monotonic() + (call.window ?? 0);
+export async function runWaiting(runner: Runner, spec: CallSpec): Promise<Reply> {
+  const { key, keys, anyOf } = (spec.body ?? {}) as Record<string, unknown>;
+  const end = monotonic() + (spec.window ?? 0);
   const waits = (slots ??= new Slots(slotCount(openFilesMax())));
   let slot: Slot | undefined;
   const claim = () => (slot ??= waits.claim(runner.tenant + String(anyOf ?? keys ?? key))).granted;
   try {
-    const reply = await runner.start(call, claim);
-    return slot && isQueued(reply) ? await acquireWithoutSlot(runner, call, slot, end) : reply;
+    const reply = await runner.start(spec, claim);
+    return slot && isQueued(reply) ? await acquireWithoutSlot(runner, spec, slot, end) : reply;
   } finally {
     if (slot) waits.leave(slot);
   }
@@ -55,11 +55,11 @@ export async function runWaiting(runner: Runner, call: Call): Promise<Reply> {
  * 3. With a slot, it waits at the server for the rest of its window. If the window ends first (at
  *    the monotonic time `end`), it tries once more: only the cluster can report the lock as held.
  */
-async function acquireWithoutSlot(runner: Runner, call: Call, slot: Slot, end: number): Promise<Reply> {
+async function acquireWithoutSlot(runner: Runner, spec: CallSpec, slot: Slot, end: number): Promise<Reply> {
   const rest = () => Math.max(0, end - monotonic());
   const timeLeft = () => Math.max(0, end + runner.timeout - monotonic());
   const isGranted = () => slot.granted;
-  const poll = { ...call, body: { ...call.body, retryAttempts: 0 }, window: 0 };
+  const poll = { ...spec, body: { ...spec.body, retryAttempts: 0 }, window: 0 };
   for (let interval = POLL_FIRST; !isGranted(); interval = Math.min(interval * 2, POLL_MAX)) {
     const reply = await runner.start({ ...poll, timeout: timeLeft() });
     if (reply.error?.code !== 'lock_held' || rest() === 0) return reply;
@@ -67,10 +67,10 @@ async function acquireWithoutSlot(runner: Runner, call: Call, slot: Slot, end: n
     while (!isGranted()) {
       const delay = isFirst(slot) ? pollAt - monotonic() : rest();
       if (delay <= 0) break;
-      await runner.pause(delay, call.signal, slot);
+      await runner.pause(delay, spec.signal, slot);
     }
   }
   const timeout = Math.min(runner.timeout, timeLeft());
-  const windowMax = call.windowMax ?? Infinity;
-  return runner.start({ ...call, alone: true, window: rest(), windowMax, timeout }, isGranted);
+  const windowMax = spec.windowMax ?? Infinity;
+  return runner.start({ ...spec, alone: true, window: rest(), windowMax, timeout }, isGranted);
 }
