@@ -19,7 +19,7 @@ mod lock_keys;
 pub(crate) mod lock_replies;
 pub(crate) mod lock_requests;
 pub(crate) mod lock_statistics;
-mod metadata;
+pub(crate) mod metadata;
 pub(crate) mod origin;
 pub(crate) mod problem;
 pub(crate) mod query;

@@ -11,6 +11,8 @@ mod issuer;
 pub(crate) mod jwt;
 mod rejection;
 mod saved_keys;
+#[cfg(test)]
+mod tests;
 mod verifier;
 
 use std::net::IpAddr;

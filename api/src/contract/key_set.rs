@@ -3,9 +3,11 @@
 use data_encoding::BASE64URL_NOPAD;
 use jsonwebtoken::jwk::{Jwk, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{DecodingKey, Header, Validation, decode};
+use serde::Serialize;
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use super::metadata::parse_json;
 
 /// The most keys that are kept of one set.
 const KEYS_MAX: usize = 128;
@@ -28,17 +30,14 @@ pub(crate) enum Signature {
     UnknownKey,
 }
 
-#[derive(Deserialize)]
-struct Document {
-    keys: Vec<Value>,
-}
-
 impl KeySet {
     /// Parses a JWK Set, and ignores the keys that are not for signatures or not supported. Fails
     /// if none remains. The error follows the name of the document.
     pub(crate) fn parse(json: &[u8]) -> Result<Self, &'static str> {
-        let Document { keys } = serde_json::from_slice(json)
-            .map_err(|_| r#"is not a JWK Set, which has the form {"keys": [...]}"#)?;
+        let keys = parse_json(json).and_then(|mut set| set.get_mut("keys").map(Value::take));
+        let Some(Value::Array(keys)) = keys else {
+            return Err(r#"is not a JWK Set, which has the form {"keys": [...]}"#);
+        };
         // RFC 7518, section 6: these members hold the secrets of private and symmetric keys.
         let has_secret = |key: &Value| ["d", "p", "k"].iter().any(|name| key.get(name).is_some());
         if keys.iter().any(has_secret) {

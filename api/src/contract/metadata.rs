@@ -1,4 +1,4 @@
-//! Reads `metadata`, the only free-form JSON that a client can send.
+//! Reads free-form JSON: `metadata`, and the parts of tokens and key sets.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,6 +36,17 @@ pub(super) fn read(name: &str, sent: &str) -> Result<Metadata, Problem> {
     let object: BTreeMap<String, Value> = serde_json::from_str(sent).map_err(|_| invalid())?;
     let compact = serde_json::to_string(&object).map_err(|_| invalid())?;
     Metadata::new(&compact).map_err(|_| invalid())
+}
+
+/// Parses untrusted JSON within the recursion limit of `serde_json`. Returns `None` if it is
+/// malformed or has a reserved name.
+pub(crate) fn parse_json(json: &[u8]) -> Option<Value> {
+    let check = Check {
+        levels_left: usize::MAX,
+    };
+    let mut deserializer = serde_json::Deserializer::from_slice(json);
+    check.deserialize(&mut deserializer).ok()?;
+    serde_json::from_slice(json).ok()
 }
 
 /// Returns the field `reason` for a message: one line of at most 256 bytes.

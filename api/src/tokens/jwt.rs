@@ -4,12 +4,14 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::time::Duration;
 
+use data_encoding::BASE64URL_NOPAD;
 use evermind_lock::names::TrustText;
 use evermind_lock::trust_rule::Pattern;
 use evermind_protocol::{Code, TOKEN_REFUSED_PREFIX};
-use jsonwebtoken::{AlgorithmFamily, Header, dangerous, decode_header};
+use jsonwebtoken::{AlgorithmFamily, Header, decode_header};
 use serde_json::Value;
 
+use crate::contract::metadata::parse_json;
 use crate::contract::problem::Problem;
 use crate::limits::TOKEN_BYTES_MAX;
 
@@ -54,8 +56,8 @@ impl Jwt {
             return Err(refused("it is longer than 16 KiB"));
         }
         let header = header(text)?;
-        let claims: Value = dangerous::insecure_decode_claims(text)
-            .map_err(|_| refused("it is malformed: its claims are not JSON in UTF-8"))?;
+        let claims = part(text, 1)
+            .ok_or_else(|| refused("it is malformed: its claims are not JSON in UTF-8"))?;
         let missing = |what| refused(format!("it lacks a valid {what}"));
         let issuer = claims["iss"].as_str();
         let subject = claims["sub"].as_str().map(TrustText::new);
@@ -107,9 +109,18 @@ impl Jwt {
     }
 }
 
+/// Decodes the header (0) or the claims (1).
+fn part(text: &[u8], index: usize) -> Option<Value> {
+    let encoded = text.split(|byte| *byte == b'.').nth(index)?;
+    parse_json(&BASE64URL_NOPAD.decode(encoded).ok()?)
+}
+
 fn header(text: &[u8]) -> Result<Header, Problem> {
     const ALGORITHMS: &str = "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA";
-    let header = decode_header(text).map_err(|_| {
+    // `decode_header` alone would accept reserved names, and `{"ES256": null}` as an algorithm.
+    let is_valid = part(text, 0).is_some_and(|header| header["alg"].is_string());
+    let header = is_valid.then(|| decode_header(text).ok()).flatten();
+    let header = header.ok_or_else(|| {
         refused(format!(
             "it is malformed, incomplete or encrypted, or its algorithm (`alg`) is not {ALGORITHMS}"
         ))
