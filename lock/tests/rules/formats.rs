@@ -12,7 +12,7 @@ use std::fmt::{Debug, Write as _};
 use bincode::config::standard;
 use bincode::error::DecodeError;
 use bincode::serde::{decode_from_slice, encode_to_vec};
-use evermind_lock::command::Action;
+use evermind_lock::command::{Action, Initialize};
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::record::{Record, RecordKey};
 use serde::Serialize;
@@ -144,5 +144,19 @@ fn only_the_formats_of_an_unpublished_version_can_change() {
     for outdated in ["", &changed, "Action::RemoveMember ff RemoveMember(1)\n"] {
         assert_eq!(merge(outdated, None).as_ref(), Ok(&valid));
         assert!(merge(outdated, Some(5)).is_err(), "{outdated}");
+    }
+}
+
+#[test]
+fn an_initialization_keeps_any_cluster_version_when_it_is_encoded() {
+    for cluster_version in 0..=u8::MAX {
+        let action = Action::Initialize(Initialize {
+            cluster_version,
+            global_prefix: String::new(),
+            members: BTreeMap::new(),
+            first_token: 16,
+            hold_off_ms: 3,
+        });
+        assert_eq!(decoded(&action), action);
     }
 }

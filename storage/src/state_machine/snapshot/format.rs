@@ -341,3 +341,37 @@ pub(super) fn checksum(len: u32, kind: u8, payload: &[u8]) -> u32 {
     hasher.update(payload);
     hasher.finalize()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::disk::Disk as _;
+    use crate::state_machine::fuzzing::frame;
+    use crate::testing::SimDisk;
+
+    #[test]
+    fn a_frame_length_beyond_the_file_is_refused_before_it_is_allocated()
+    -> Result<(), SnapshotError> {
+        let header = frame(HEADER, &codec::encode(&7_u8));
+        let mut damaged = frame(RECORDS, &[]);
+        damaged[..4].copy_from_slice(&(128_u32 << 20).to_le_bytes());
+        let disk = SimDisk::default();
+        let file = disk.create(Path::new("/snapshot"))?;
+        write_all_at(&*file, &[SNAPSHOT.to_vec(), header, damaged].concat(), 0)?;
+
+        let mut reader = SnapshotReader::start_with::<u8>(&*file, SNAPSHOT, "")?.1;
+        let capacity = reader.payload.capacity();
+        let error = reader.next().err();
+        assert!(
+            matches!(error, Some(SnapshotError::Damaged { why, .. }) if why == "truncated file")
+        );
+        assert_eq!(
+            reader.payload.capacity(),
+            capacity,
+            "the buffer is untouched"
+        );
+        Ok(())
+    }
+}
