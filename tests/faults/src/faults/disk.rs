@@ -214,9 +214,11 @@ fn install_again(context: &Context<'_>) {
         });
         context.sleep_ms(500);
         let dir = cluster.node(victim).data_dir.join("snapshot");
-        for _ in 0..5 {
+        // The first start must receive a snapshot, but an unoptimised node loads its table slowly.
+        // A later start may have installed the snapshot already.
+        for timeout_s in [30, 5, 5, 5, 5] {
             cluster.launch(victim);
-            let half = receives_within(&dir, Duration::from_secs(5));
+            let half = receives_within(&dir, Duration::from_secs(timeout_s));
             cluster.kill(victim);
             context.record_fault();
             context.record_effect(
