@@ -17,9 +17,9 @@ from .process import BINARY, TIMEOUT_S, log_directory, read_line, start, until
 WORKER_THREADS = os.environ.get("EVERMIND_WORKER_THREADS") or "4,1,2"
 
 
-def worker_threads(index):
+def worker_threads(index, workers=WORKER_THREADS):
     """Returns the value of `--worker-threads` for a node. The first node has the index 0."""
-    counts = WORKER_THREADS.split(",")
+    counts = workers.split(",")
     return counts[index % len(counts)]
 
 
@@ -36,7 +36,7 @@ def clean_environment(directory):
 class Cluster:
     """The nodes of `evermind dev`, which end with `stack`. `variables` are added to their environment."""
 
-    def __init__(self, stack, nodes=3, variables=(), uses_tls=False):
+    def __init__(self, stack, nodes=3, variables=(), uses_tls=False, workers=WORKER_THREADS):
         self.kills = 0
         self._stack = stack
         directory = log_directory(stack, "cluster")
@@ -44,13 +44,13 @@ class Cluster:
         log = stack.enter_context(open(f"{directory}/stderr.log", "ab"))
         self._options = {"env": {**clean, **dict(variables)}, "stderr": log}
         command = [BINARY, "dev", "--port", "0", "--nodes", str(nodes), "--json", "--data-dir", f"{directory}/data"]
-        command += ["--worker-threads", WORKER_THREADS]
+        command += ["--worker-threads", workers]
         command += ["--tls"] * uses_tls
         dev = json.loads(read_line("evermind dev", start(stack, command, signal.SIGTERM, **self._options)))
         self.nodes, self.api_key, self.admin_token = dev["nodes"], dev["apiKey"], dev["adminToken"]
         for index, node in enumerate(self.nodes):
             started = re.search(r"worker_threads\W+(\d+)", Path(f"{node['dataDir']}.log").read_text())
-            assert started and started[1] == worker_threads(index), f"node {node['id']} has other workers: {started}"
+            assert started and started[1] == worker_threads(index, workers), f"node {node['id']} logged {started}"
         self.urls = [node["http"] for node in self.nodes]
         self.environment = {**clean, "EVERMIND_API_KEY": self.api_key, "EVERMIND_BASE_URL": ",".join(dev["endpoints"])}
         self.environment["EVERMIND_REDIS_URL"] = dev["redisUrl"]
