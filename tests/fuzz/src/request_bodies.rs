@@ -347,11 +347,7 @@ pub fn run_nested(input: &[u8]) {
         idempotency: None,
         body: Json::Raw(body.as_bytes()),
     };
-    // The stack size of a node's worker threads. The main thread has four times as much.
-    let worker = std::thread::Builder::new().stack_size(2 << 20);
-    std::thread::scope(|scope| {
-        (worker.spawn_scoped(scope, || check(&input, body.len()))).expect("a thread");
-    });
+    runtime::on_worker_stack(|| check(&input, body.len()));
 }
 
 /// Sends the request and checks the response. `length` is the size of the fuzzer's input.
@@ -378,7 +374,8 @@ fn check(input: &Input<'_>, length: usize) {
         backend.claim(fixtures::TESTS, key, "u");
     }
     let memory = Memory::watch();
-    let (status, headers, answer) = runtime::block_on(ask(&backend, request));
+    let app = runtime::block_on(async { new_app(&backend) });
+    let (status, headers, answer) = runtime::block_on(ask(&app, request));
     memory.at_most(ANSWERING_BYTES + 8 * (length + body.len()));
     let state = backend.state.borrow();
     let seen = &state.proposed;
@@ -415,24 +412,19 @@ fn check(input: &Input<'_>, length: usize) {
         && is_json
     {
         check_prediction(fields, &body, idempotency.as_ref(), status, &answer, seen);
-        check_batches(&body);
-        freezes::check_body(&input.body);
+        drop(state);
+        runtime::block_on(batches::check(&app, API_KEY, &body));
+        backend
+            .state
+            .borrow()
+            .proposed
+            .iter()
+            .for_each(calls::check_limits);
+        freezes::check_body(&app, &backend, &input.body);
+    } else if let Route::Locks(query) = input.route {
+        drop(state);
+        freezes::check_query(&app, &backend, query);
     }
-    if let Route::Locks(query) = input.route {
-        freezes::check_query(query);
-    }
-}
-
-/// Sends `body` as a batch and inside batches, to a new node.
-fn check_batches(body: &[u8]) {
-    let backend = Fake::empty(Answer::Grant);
-    backend.add_accounts(API_KEY, LICENCE_KEY);
-    runtime::block_on(async {
-        let app = App::new(backend.clone(), Limits::default(), Access::default());
-        batches::check(&app, API_KEY, body).await;
-    });
-    let state = backend.state.borrow();
-    state.proposed.iter().for_each(calls::check_limits);
 }
 
 fn needs_key(route: Route<'_>) -> bool {
@@ -492,13 +484,19 @@ fn is_authorised(input: &Input<'_>, headers: &HeaderMap) -> bool {
         && &value[7..] == secret.as_bytes()
 }
 
-async fn ask(backend: &Fake, request: Request<Body>) -> (StatusCode, HeaderMap, Vec<u8>) {
+/// Building the router costs more than a request, so all requests of an input share the result.
+/// Inputs do not share it: its caches and rate limits would make a failure depend on earlier inputs.
+fn new_app(backend: &Fake) -> App {
     let app = App::new(backend.clone(), Limits::default(), Access::default());
     app.reload(
         AdminTokens::parse(ADMIN_TOKEN).ok(),
         MetricsAccess::Off,
         None,
     );
+    app
+}
+
+async fn ask(app: &App, request: Request<Body>) -> (StatusCode, HeaderMap, Vec<u8>) {
     let (head, mut body) = app
         .call(request, IpAddr::from([127, 0, 0, 1]))
         .await

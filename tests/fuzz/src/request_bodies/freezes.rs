@@ -2,20 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use evermind_api::App;
 use evermind_lock::command::{Action, AddFreeze};
 use evermind_lock::limits::NO_EXPIRY;
 use http::StatusCode;
 
 use super::contract::{self, Expected, Value};
 use super::fake::{Answer, Fake};
-use super::{
-    API_KEY, Auth, ContentType, Input, Json, LICENCE_KEY, Property, Route, ask, check_form,
-    request, shown,
-};
+use super::{Auth, ContentType, Input, Json, Property, Route, ask, check_form, request, shown};
 use crate::runtime;
 
 /// Returns the status and the body of the response, and the actions that reached the node.
-fn send(route: Route<'_>, body: &[u8]) -> Option<(StatusCode, Vec<u8>, Vec<Action>)> {
+fn send(
+    app: &App,
+    backend: &Fake,
+    route: Route<'_>,
+    body: &[u8],
+) -> Option<(StatusCode, Vec<u8>, Vec<Action>)> {
     let input = Input {
         route,
         auth: Auth::Right,
@@ -23,18 +26,20 @@ fn send(route: Route<'_>, body: &[u8]) -> Option<(StatusCode, Vec<u8>, Vec<Actio
         idempotency: None,
         body: Json::Raw(body),
     };
-    let backend = Fake::empty(Answer::Apply);
-    backend.add_accounts(API_KEY, LICENCE_KEY);
-    let (status, headers, answer) = runtime::block_on(ask(&backend, request(&input, body)?));
+    backend.state.send_modify(|state| {
+        state.answer = Answer::Apply;
+        state.proposed.clear();
+    });
+    let (status, headers, answer) = runtime::block_on(ask(app, request(&input, body)?));
     check_form(status, &headers, &answer);
     let proposed = backend.state.borrow().proposed.clone();
     Some((status, answer, proposed))
 }
 
 /// Lists and removes the freezes that a query names.
-pub(super) fn check_query(query: &[u8]) {
-    send(Route::Freezes(query), &[]);
-    let Some((_, _, proposed)) = send(Route::RemoveFreeze(query), &[]) else {
+pub(super) fn check_query(app: &App, backend: &Fake, query: &[u8]) {
+    send(app, backend, Route::Freezes(query), &[]);
+    let Some((_, _, proposed)) = send(app, backend, Route::RemoveFreeze(query), &[]) else {
         return;
     };
     for action in proposed {
@@ -46,7 +51,7 @@ pub(super) fn check_query(query: &[u8]) {
 }
 
 /// Adds a freeze with the values of a lock request, and compares the result with the contract.
-pub(super) fn check_body(body: &Json<'_>) {
+pub(super) fn check_body(app: &App, backend: &Fake, body: &Json<'_>) {
     let body = match body {
         Json::Object(fields) => Json::Object(
             fields
@@ -57,7 +62,8 @@ pub(super) fn check_body(body: &Json<'_>) {
         other => other.clone(),
     };
     let body = body.bytes();
-    let (status, answer, proposed) = send(Route::AddFreeze, &body).expect("a valid request");
+    let (status, answer, proposed) =
+        send(app, backend, Route::AddFreeze, &body).expect("a valid request");
     let added = proposed.iter().find_map(|action| match action {
         Action::AddFreeze(add) => Some(add),
         _ => None,
