@@ -50,3 +50,6 @@ pub use server::app::App;
 pub use server::serve::serve;
 pub use server::starting::serve_starting;
 pub use tokens::SavedKeys;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub use tokens::fuzzing;

@@ -7,6 +7,8 @@
 //! the next fetch from a trusted issuer.
 
 pub(crate) mod discovery;
+#[cfg(feature = "testing")]
+pub mod fuzzing;
 mod issuer;
 pub(crate) mod jwt;
 mod rejection;

@@ -18,3 +18,4 @@ pub mod redis_scripts;
 pub mod request_bodies;
 mod runtime;
 pub mod snapshots;
+pub mod tokens;
