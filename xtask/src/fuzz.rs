@@ -5,217 +5,114 @@
 //! because their flags would cause everything else to be rebuilt. `tests/fuzz/cc` adds the
 //! sanitizers to the C code of Lua.
 
+mod corpus;
+mod fuzzer;
+
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, ensure};
+use clap::Args;
 
+use self::corpus::Corpus;
+use self::fuzzer::Fuzzer;
 use crate::process;
 use crate::workspace::Workspace;
 
-/// The targets, as `tests/fuzz/Cargo.toml` names them.
-const TARGETS: [&str; 10] = [
-    "peer_frames",
-    "log_records",
-    "snapshots",
-    "request_bodies",
-    "nested_bodies",
-    "lock_table",
-    "handshakes",
-    "certificates",
-    "redis_commands",
-    "redis_scripts",
+/// The targets of `tests/fuzz/Cargo.toml`, each with its minimum of executions. See "Minimums" in
+/// `docs/internals/fuzzing.md`.
+const TARGETS: [(&str, usize); 11] = [
+    ("peer_frames", 1_300_000),
+    ("log_records", 50_000),
+    ("snapshots", 20_000),
+    ("request_bodies", 20_000),
+    ("nested_bodies", 5_000),
+    ("lock_table", 20_000),
+    ("handshakes", 550_000),
+    ("certificates", 230_000),
+    ("redis_commands", 35_000),
+    ("redis_scripts", 20_000),
+    ("tokens", 150_000),
 ];
-/// The memory limit of a target in MiB, including the sanitizer's.
-const RSS_LIMIT_MB: &str = "-rss_limit_mb=2048";
-/// The largest single allocation in MiB. No input of a few KiB may cause one of that size.
-const MALLOC_LIMIT_MB: &str = "-malloc_limit_mb=128";
-/// The maximum length of an input: nearly everything that any target reads. Used from the start,
-/// because short inputs achieve little if an input is a list of steps.
-const LENGTH: [&str; 2] = ["-max_len=2048", "-len_control=0"];
-/// After this time an input counts as a hang.
-const TIMEOUT_SECONDS: &str = "-timeout=20";
 
-/// The result of one target.
-struct Row {
-    target: &'static str,
-    executions: String,
-    per_second: String,
-    /// The inputs of the corpus, and how many were added.
-    corpus: (usize, String),
-    crashes: Vec<PathBuf>,
-    is_clean: bool,
+#[derive(Args)]
+pub(crate) struct Fuzz {
+    /// Only execute each input of the committed corpus.
+    #[arg(long, group = "mode")]
+    replay: bool,
+    /// Add the inputs of earlier runs to the committed corpus, if they have new coverage.
+    #[arg(long, group = "mode")]
+    pack: bool,
+    /// Continue after the minimum of executions, until each target has run for this long.
+    #[arg(long, group = "mode", value_name = "M")]
+    minutes: Option<u64>,
+    /// Run only this target.
+    #[arg(value_parser = TARGETS.map(|(name, _)| name))]
+    target: Option<String>,
 }
 
-/// Runs each target, or the given one, for this many minutes; with 0 only its corpus. Returns
-/// `true` if every input passed.
-pub(crate) fn run(workspace: &Workspace, minutes: u64, target: Option<&str>) -> Result<bool> {
-    ensure!(
-        workspace.has("cargo-fuzz"),
-        "cargo-fuzz is not installed\nhint: cargo install --locked cargo-fuzz"
-    );
-    ensure!(
-        workspace.has("clang"),
-        "clang is not installed\nhint: apt install clang"
-    );
-    let targets: Vec<&'static str> = TARGETS
-        .into_iter()
-        .filter(|name| target.is_none_or(|requested| requested == *name))
-        .collect();
-    if targets.is_empty() {
-        bail!(
-            "unknown target\nhint: the targets are {}",
-            TARGETS.join(", ")
-        );
-    }
-    let build_dir = workspace.target_dir()?.join("fuzz");
-    let mut build = cargo_fuzz(workspace, "build", &build_dir);
-    if let [one] = targets[..] {
-        build.arg(one);
-    }
-    process::run(build)?;
-    let mut rows = Vec::new();
-    for target in targets {
-        rows.push(fuzz(workspace, &build_dir, target, minutes)?);
-    }
-    print!("{}", table(&rows));
-    for row in &rows {
-        for crash in &row.crashes {
-            println!(
-                "replay: RUSTC_BOOTSTRAP=1 CC=$PWD/tests/fuzz/cc cargo fuzz run --fuzz-dir tests/fuzz --target-dir {} {} {}",
-                build_dir.display(),
-                row.target,
-                crash.display()
-            );
+impl Fuzz {
+    /// Returns `true` if every target has passed. A failure does not stop the other targets.
+    pub(crate) fn run(&self, workspace: &Workspace) -> Result<bool> {
+        let sources = workspace.root().join("tests/fuzz");
+        let build_dir = workspace.target_dir()?.join("fuzz");
+        let host = workspace.compiler("host")?;
+        self.build(workspace, &build_dir, &host)?;
+        let mut results = Vec::new();
+        for (name, minimum) in TARGETS {
+            if self.target.as_ref().is_some_and(|chosen| chosen != name) {
+                continue;
+            }
+            let fuzzer = Fuzzer {
+                binary: build_dir.join(&host).join("release").join(name),
+                corpus: Corpus::open(&sources.join("corpus"), &build_dir, name)?,
+                dictionary: sources.join(format!("dictionaries/{name}.dict")),
+                artifacts: sources.join("artifacts").join(name),
+            };
+            fs::create_dir_all(&fuzzer.artifacts)?;
+            let result = if self.replay {
+                fuzzer.replay()
+            } else if self.pack {
+                fuzzer.pack()
+            } else {
+                fuzzer.fuzz(minimum, Duration::from_mins(self.minutes.unwrap_or(0)))
+            };
+            results.push((name, result));
         }
+        for (name, result) in &results {
+            match result {
+                Ok(summary) => println!("{name:15} passed: {summary}"),
+                Err(error) => println!("{name:15} FAILED: {error:#}"),
+            }
+        }
+        Ok(results.iter().all(|(_, result)| result.is_ok()))
     }
-    Ok(rows.iter().all(|row| row.is_clean))
-}
 
-fn cargo_fuzz(workspace: &Workspace, verb: &str, build_dir: &Path) -> std::process::Command {
-    let mut command = workspace.cargo(&["fuzz", verb, "--fuzz-dir", "tests/fuzz"]);
-    command
-        .args(["--sanitizer", "address", "--target-dir"])
-        .arg(build_dir)
-        .env("RUSTC_BOOTSTRAP", "1")
-        .env("CC", workspace.root().join("tests/fuzz/cc"))
-        .env_remove("CARGO_TARGET_DIR");
-    command
-}
-
-/// New inputs are kept in the build directory. The committed corpus is only changed by hand.
-fn fuzz(
-    workspace: &Workspace,
-    build_dir: &Path,
-    target: &'static str,
-    minutes: u64,
-) -> Result<Row> {
-    let committed = workspace.root().join("tests/fuzz/corpus").join(target);
-    let found = build_dir.join("corpus").join(target);
-    fs::create_dir_all(&found).with_context(|| format!("creating {}", found.display()))?;
-    let artifacts = workspace.root().join("tests/fuzz/artifacts").join(target);
-    let before = files(&artifacts)?;
-
-    let mut command = cargo_fuzz(workspace, "run", build_dir);
-    command.arg(target).arg(&found).arg(&committed).arg("--");
-    command
-        .args([RSS_LIMIT_MB, MALLOC_LIMIT_MB, TIMEOUT_SECONDS])
-        .args(LENGTH);
-    let dictionary = workspace
-        .root()
-        .join(format!("tests/fuzz/dictionaries/{target}.dict"));
-    if dictionary.is_file() {
-        command.arg(format!("-dict={}", dictionary.display()));
+    fn build(&self, workspace: &Workspace, build_dir: &Path, host: &str) -> Result<()> {
+        ensure!(
+            workspace.has("cargo-fuzz"),
+            "cargo-fuzz is not installed\nhint: cargo install --locked cargo-fuzz"
+        );
+        ensure!(
+            workspace.has("clang"),
+            "clang is not installed\nhint: apt install clang"
+        );
+        let mut command = workspace.cargo(&["fuzz", "build", "--fuzz-dir", "tests/fuzz"]);
+        command
+            .args(["--sanitizer", "address", "--target", host, "--target-dir"])
+            .arg(build_dir)
+            .args(&self.target)
+            .env("RUSTC_BOOTSTRAP", "1")
+            .env("CC", workspace.root().join("tests/fuzz/cc"))
+            .env_remove("CARGO_TARGET_DIR");
+        process::run(command)
     }
-    command.args(["-print_final_stats=1", "-verbosity=0"]);
-    command.arg(match minutes {
-        0 => "-runs=0".to_owned(),
-        minutes => format!("-max_total_time={}", minutes * 60),
-    });
-    let (is_clean, printed) = process::watched(command)?;
-    let mut crashes = files(&artifacts)?;
-    crashes.retain(|file| !before.contains(file));
-    let inputs = files(&committed)?.len();
-    ensure!(inputs > 0, "{} has no inputs", committed.display());
-    Ok(Row {
-        target,
-        executions: stat(&printed, "number_of_executed_units"),
-        per_second: stat(&printed, "average_exec_per_sec"),
-        corpus: (inputs, stat(&printed, "new_units_added")),
-        crashes,
-        is_clean,
-    })
-}
-
-/// One of libFuzzer's final numbers, or `?` if it did not print them.
-fn stat(printed: &str, name: &str) -> String {
-    let line = printed.lines().find_map(|line| {
-        let (key, value) = line.strip_prefix("stat::")?.split_once(':')?;
-        (key == name).then(|| value.trim().to_owned())
-    });
-    line.unwrap_or_else(|| "?".into())
-}
-
-/// The files of a directory, or none if it does not exist.
-fn files(dir: &Path) -> Result<Vec<PathBuf>> {
-    if !dir.is_dir() {
-        return Ok(Vec::new());
-    }
-    let entries = fs::read_dir(dir).with_context(|| format!("reading {}", dir.display()))?;
-    let mut files = Vec::new();
-    for entry in entries {
-        files.push(entry?.path());
-    }
-    files.sort();
-    Ok(files)
-}
-
-fn table(rows: &[Row]) -> String {
-    let mut lines = vec![format!(
-        "\n{:15}  {:>10}  {:>7}  {:>6}  {:>6}  {:>7}",
-        "target", "executions", "exec/s", "corpus", "found", "crashes"
-    )];
-    for row in rows {
-        let (inputs, found) = &row.corpus;
-        // A target can also fail without leaving an input.
-        let crashes = match row.crashes.len() {
-            0 if !row.is_clean => "failed".into(),
-            count => count.to_string(),
-        };
-        lines.push(format!(
-            "{:15}  {:>10}  {:>7}  {inputs:>6}  {found:>6}  {crashes:>7}",
-            row.target, row.executions, row.per_second
-        ));
-    }
-    lines.join("\n") + "\n"
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_final_numbers_are_read() {
-        let printed =
-            "Done\nstat::number_of_executed_units: 25355\nstat::average_exec_per_sec:     1207\n";
-        assert_eq!(stat(printed, "number_of_executed_units"), "25355");
-        assert_eq!(stat(printed, "average_exec_per_sec"), "1207");
-        assert_eq!(stat(printed, "peak_rss_mb"), "?");
-    }
-
-    #[test]
-    fn a_target_that_ends_without_a_crashing_input_is_no_clean_one() {
-        let row = |is_clean| Row {
-            target: "snapshots",
-            executions: "?".into(),
-            per_second: "?".into(),
-            corpus: (3, "?".into()),
-            crashes: Vec::new(),
-            is_clean,
-        };
-        assert!(table(&[row(false)]).contains("failed"));
-        assert!(!table(&[row(true)]).contains("failed"));
-    }
 
     #[test]
     fn every_target_of_the_manifest_is_run() {
@@ -226,6 +123,6 @@ mod tests {
             path.strip_suffix(".rs\"")
         });
         let names: Vec<&str> = names.filter(|name| *name != "seeds").collect();
-        assert_eq!(names, TARGETS);
+        assert_eq!(names, TARGETS.map(|(name, _)| name));
     }
 }

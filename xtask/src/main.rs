@@ -47,14 +47,8 @@ enum Command {
     Bench(bench::Bench),
     /// Inject faults into real processes, and check the responses that their clients received.
     Faults(faults::Faults),
-    /// Run the fuzz targets, one after the other.
-    Fuzz {
-        /// Minutes for each target; 0 runs only the committed corpus.
-        #[arg(long, default_value_t = 10, value_name = "M")]
-        minutes: u64,
-        /// Run only this target.
-        target: Option<String>,
-    },
+    /// Fuzz each target for its minimum of executions, or replay the corpus.
+    Fuzz(fuzz::Fuzz),
     /// Run simulated clusters, one for each seed. The seed determines the whole run, so a failure
     /// can be replayed.
     Sim(sim::Sim),
@@ -102,7 +96,7 @@ fn run(cli: &Cli) -> Result<bool> {
         }
         Command::Bench(arguments) => bench::run(&workspace, arguments),
         Command::Faults(arguments) => faults::run(&workspace, arguments),
-        Command::Fuzz { minutes, target } => fuzz::run(&workspace, *minutes, target.as_deref()),
+        Command::Fuzz(fuzz) => fuzz.run(&workspace),
         Command::Sim(sim) => sim.run(&workspace),
         Command::Mutants(mutants) => mutants.run(&workspace),
         Command::Counts(arguments) => counts::run(&workspace, arguments),
