@@ -1,13 +1,10 @@
 //! Limits on the memory that decoding takes.
 
-use evermind_storage::codec;
 use peak_alloc::PeakAlloc;
 
-/// Memory that decoding may take for any input. The decoder allocates a string by its length
-/// prefix, up to the limit of [`codec::decode`], before it notices that the bytes are missing. It
-/// then stops, so this happens once per value. For everything else serde limits the preallocation
-/// to 1 MiB.
-pub(crate) const LENGTH_PREFIX_BYTES: usize = 2 * codec::VALUE_BYTES_MAX + (1 << 20);
+/// Memory that decoding may take for any input. serde trusts the length prefix of a collection for
+/// up to 1 MiB, and collections can be nested.
+pub(crate) const LENGTH_PREFIX_BYTES: usize = 8 << 20;
 
 /// Measures the peak memory of this process.
 pub(crate) struct Memory {
