@@ -5,6 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::harness::TestCluster;
+use crate::harness::cluster::NODES;
 
 /// The duration of one measurement. The lowest of [`TRIES`] counts, because a node may still have
 /// background work.
@@ -14,6 +15,10 @@ const TRIES: usize = 3;
 /// A leader needs 30 wake-ups: 6 heartbeats with their responses, 4 clock readings, and 7 threads
 /// of the storage engine. It was 72 when openraft's tick always ran.
 const WAKE_UPS_A_SECOND_MAX: u64 = 50;
+
+/// With several workers, tokio also wakes a second worker for each event, to steal work. A leader
+/// needs about 70 wake-ups, with 4 workers and with 32.
+const WAKE_UPS_WITH_WORK_STEALING_MAX: u64 = 3 * WAKE_UPS_A_SECOND_MAX;
 
 /// The number of times that a process's threads have gone to sleep.
 fn sleeps(pid: u32) -> u64 {
@@ -31,7 +36,20 @@ fn sleeps(pid: u32) -> u64 {
 
 #[test]
 fn an_idle_cluster_sleeps() {
-    let cluster = TestCluster::start();
+    assert_sleeps("1", WAKE_UPS_A_SECOND_MAX);
+}
+
+#[test]
+fn an_idle_cluster_with_four_workers_sleeps() {
+    assert_sleeps("4", WAKE_UPS_WITH_WORK_STEALING_MAX);
+}
+
+fn assert_sleeps(workers: &str, wake_ups_max: u64) {
+    let cluster = TestCluster::prepare();
+    for id in NODES {
+        cluster.node(id).start_with("--worker-threads", workers);
+    }
+    cluster.bootstrap();
     cluster.await_members_recorded();
     let mut fewest = [u64::MAX; 3];
     for _ in 0..TRIES {
@@ -44,10 +62,8 @@ fn an_idle_cluster_sleeps() {
         }
     }
     assert!(
-        fewest
-            .iter()
-            .all(|wake_ups| *wake_ups <= WAKE_UPS_A_SECOND_MAX),
-        "wake-ups per second of nodes 1, 2, 3: {fewest:?}, at most {WAKE_UPS_A_SECOND_MAX} are allowed; \
+        fewest.iter().all(|wake_ups| *wake_ups <= wake_ups_max),
+        "wake-ups per second of nodes 1, 2, 3: {fewest:?}, at most {wake_ups_max} are allowed; \
          `strace -f -p PID` shows their causes"
     );
 }
