@@ -5,7 +5,7 @@ use evermind_lock::limits;
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 use evermind_lock::view::PageSize;
 
-use crate::log::{Log, operation, parse, tenant};
+use crate::support::log::{Log, operation, parse, tenant};
 
 impl Log {
     /// Returns the number of commands that succeed, and the outcome of the first that does not.

@@ -4,7 +4,7 @@ use evermind_lock::command::Action;
 use evermind_lock::limits;
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
 
-use crate::log::{Log, parse};
+use crate::support::log::{Log, parse};
 
 fn limit(limit: Limit) -> Outcome {
     Outcome::Refused(Refusal::LimitReached(limit))

@@ -5,7 +5,7 @@ use evermind_lock::limits::{ANSWER_COST, COMMAND_BUDGET, EXPIRE_BUDGET, FREE_HAN
 use evermind_lock::names::Holder;
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 
-use crate::log::{Log, operation, resource};
+use crate::support::log::{Log, operation, resource};
 
 #[test]
 fn waiters_that_stay_blocked_do_not_renew_the_budget() {

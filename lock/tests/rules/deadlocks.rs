@@ -7,7 +7,7 @@ use evermind_lock::outcome::Outcome;
 use evermind_lock::table::{Party, WaitEdge};
 use proptest::prelude::*;
 
-use crate::log::{Log, resource, tenant};
+use crate::support::log::{Log, resource, tenant};
 
 /// Acquires `keys` (`a` or `a,b`). The owner `s1` uses session 1; other owners use a lease.
 fn acquire(log: &mut Log, owner: &str, keys: &str, options: &str) {

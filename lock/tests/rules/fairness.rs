@@ -10,7 +10,7 @@ use evermind_lock::command::{
 use evermind_lock::names::{Holder, Key};
 use evermind_lock::outcome::{Event, Granted, Outcome};
 
-use crate::log::{Log, operation, parse, resource};
+use crate::support::log::{Log, operation, parse, resource};
 
 const SEEDS: u64 = 1_000;
 const REQUESTS: usize = 16;

@@ -1,6 +1,6 @@
 //! The list of long locks that a restore prints.
 
-use crate::log::Log;
+use crate::support::log::Log;
 
 #[test]
 fn each_key_of_a_long_lock_is_listed_with_its_owner() {

@@ -6,7 +6,7 @@ use evermind_lock::limits::{ANSWER_COST, COMMAND_BUDGET, EXPIRE_BUDGET};
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal, RevokeReason};
 use evermind_lock::view::PageSize;
 
-use crate::log::{Log, parse, resource, tenant};
+use crate::support::log::{Log, parse, resource, tenant};
 
 const MANY: usize = 5_000;
 /// The expiry of a lease from [`Log::acquire`] that was granted at time 0.

@@ -7,8 +7,8 @@ use evermind_lock::limits::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, RECEIPTS_PER_TENANT
 use evermind_lock::names::TenantId;
 use evermind_lock::outcome::Outcome;
 
-use crate::log::Log;
-use crate::values::step;
+use crate::support::log::Log;
+use crate::support::values::step;
 
 /// Writes receipts for the API key and the tenant with this number. Higher ids expire earlier.
 fn write(log: &mut Log, tenant: usize, ids: Range<usize>) {

@@ -2,7 +2,7 @@
 
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 
-use crate::log::Log;
+use crate::support::log::Log;
 
 impl Log {
     fn at(&mut self, now_ms: u64) -> &mut Self {

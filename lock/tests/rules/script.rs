@@ -23,9 +23,9 @@ use evermind_lock::table::{
 };
 use evermind_lock::view::{PageSize, WaiterView, WaitersPage};
 
-use crate::actions::{action, login, session};
 use crate::formats::{Samples, decoded};
-use crate::line::{Line, number, op};
+use crate::support::actions::{action, login, session};
+use crate::support::line::{Line, number, op};
 use crate::text::{decision_text, licence_text, outcome_text};
 
 const TERM: u64 = 7;
@@ -226,8 +226,8 @@ impl Script {
                 Some(licence) => licence_text(&licence),
                 None => "no such licence".to_owned(),
             },
-            "freezes" => crate::freezes::listing_text(&self.table, line)?,
-            "rules" => crate::trust_rules::rules_text(&self.table),
+            "freezes" => crate::support::freezes::listing_text(&self.table, line)?,
+            "rules" => crate::support::trust_rules::rules_text(&self.table),
             "keys-of" => format!("{:?}", self.table.api_keys_of(LicenceId(line.number(1)?))),
             "changes" => {
                 let changes = self.table.take_changes();
@@ -291,7 +291,7 @@ fn stored_text(table: &LockTable) -> String {
 
 fn event_text(event: &LockEvent) -> String {
     if let Some(freeze) = event.freeze() {
-        let freeze = crate::freezes::text(freeze);
+        let freeze = crate::support::freezes::text(freeze);
         return format!("@{} {:?} {freeze}", event.at_ms, event.change);
     }
     let mode = match event.mode() {

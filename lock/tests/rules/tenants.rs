@@ -5,7 +5,7 @@ use evermind_lock::limits::{
 };
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 
-use crate::log::Log;
+use crate::support::log::Log;
 
 fn limit(limit: Limit) -> Outcome {
     Outcome::Refused(Refusal::LimitReached(limit))

@@ -42,7 +42,7 @@ pub(crate) fn outcome_text(outcome: &Outcome) -> String {
             fencing_token,
             expires_in_ms,
         } => format!("extended, token {fencing_token}, {expires_in_ms} ms left"),
-        Outcome::Compared(compared) => crate::values::compared_text(compared),
+        Outcome::Compared(compared) => crate::support::values::compared_text(compared),
         Outcome::Refused(Refusal::LockHeld {
             reason,
             attempts,

@@ -6,8 +6,8 @@ use evermind_lock::conditional::{
 use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::names::{Key, LockValue};
 
-use crate::actions::description;
-use crate::line::{Line, number};
+use crate::support::actions::description;
+use crate::support::line::{Line, number};
 
 fn value(text: &str) -> Result<LockValue, String> {
     LockValue::new(text.as_bytes()).map_err(|e| e.to_string())

@@ -16,7 +16,7 @@ use evermind_lock::names::{
     TenantId,
 };
 
-use crate::line::Line;
+use crate::support::line::Line;
 
 fn acquire(line: &Line<'_>) -> Result<Acquire, String> {
     Ok(Acquire {
@@ -152,8 +152,8 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             fencing_token: line.number(2)?,
             reason: Reason::new(line.word(3)?).map_err(|e| e.to_string())?,
         }),
-        "freeze" => crate::freezes::add(line)?,
-        "unfreeze" => crate::freezes::remove(line)?,
+        "freeze" => crate::support::freezes::add(line)?,
+        "unfreeze" => crate::support::freezes::remove(line)?,
         "evict" => Action::EvictWaiter(EvictWaiter {
             caller: line.given("by")?.map(KeyId),
             resource: line.resource(1)?,
@@ -186,7 +186,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             }),
             idempotency: line.idempotency()?,
         }),
-        "if" => Action::Conditional(crate::values::conditional(line)?),
+        "if" => Action::Conditional(crate::support::values::conditional(line)?),
         "abandon" => Action::Abandon(line.attachment()?),
         "reattach" => Action::Reattach(line.attachment()?),
         "detach-node" => Action::DetachNode {
@@ -258,7 +258,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             hash: line.hash(2)?,
             terms: key_terms(line)?,
         },
-        "trust" => Action::CreateTrustRule(Box::new(crate::trust_rules::create(line)?)),
+        "trust" => Action::CreateTrustRule(Box::new(crate::support::trust_rules::create(line)?)),
         "delete-key" => Action::DeleteApiKey {
             licence: line.hash(1)?,
             hash: line.hash(2)?,

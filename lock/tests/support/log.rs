@@ -5,8 +5,8 @@ use evermind_lock::names::{Holder, Key, Resource, TenantId};
 use evermind_lock::outcome::{Event, Outcome};
 use evermind_lock::table::{EntryContext, LockTable};
 
-use crate::actions::action;
-use crate::line::Line;
+use crate::support::actions::action;
+use crate::support::line::Line;
 
 #[derive(Default)]
 pub(crate) struct Log {

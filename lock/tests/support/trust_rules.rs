@@ -7,8 +7,8 @@ use evermind_lock::names::TrustText;
 use evermind_lock::table::LockTable;
 use evermind_lock::trust_rule::{KeySource, Pattern, TrustRule};
 
-use crate::actions::key_terms;
-use crate::line::Line;
+use crate::support::actions::key_terms;
+use crate::support::line::Line;
 
 /// `trust LICENCE HASH SUBJECT`, with the options of an API key and `issuer=`, `audience=`,
 /// `claims=NAME,NAME,…`, `replaces=KEY`, and `ca=` or `jwks=`.
