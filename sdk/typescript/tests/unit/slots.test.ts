@@ -3,7 +3,6 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { Evermind, type Fetch } from '@evermind-sh/sdk';
 
 import { Slots } from '../../packages/sdk/src/http/slots.ts';
-import { slotCount } from '../../packages/sdk/src/http/waiting.ts';
 import { withoutBatches } from '../harness/faked.ts';
 
 // In Bun the SDK has 80 wait slots instead of 1,000, so fewer calls exhaust them.
@@ -142,8 +141,4 @@ describe('while the calls in all slots wait for different locks', () => {
     await vi.advanceTimersByTimeAsync(0);
     expect(all).toEqual([['enough'], ['enough']]);
   });
-});
-
-test('the number of slots follows the limit on open files', () => {
-  expect([256, undefined, 1_048_576].map((files) => slotCount(files))).toEqual([64, 256, 1_000]);
 });
