@@ -283,10 +283,10 @@ other-workspaces:
     cargo check --locked --all-targets --manifest-path tests/fuzz/Cargo.toml --target-dir {{ quote(target) }}
     cargo check --locked --all-targets --manifest-path benches/compare/Cargo.toml --target-dir {{ quote(target) }}
 
-# Every fuzz target, for its minimum of executions
+# Every fuzz target, for its minimum of executions and at least ten minutes
 [group("nightly")]
 fuzz:
-    cargo xtask fuzz
+    cargo xtask fuzz --minutes 10
 
 # 1,000 fresh seeds, and 200 with regions
 [group("nightly"), script]

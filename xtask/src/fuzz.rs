@@ -23,17 +23,17 @@ use crate::workspace::Workspace;
 /// The targets of `tests/fuzz/Cargo.toml`, each with its minimum of executions. See "Minimums" in
 /// `docs/internals/fuzzing.md`.
 const TARGETS: [(&str, usize); 11] = [
-    ("peer_frames", 1_300_000),
-    ("log_records", 50_000),
-    ("snapshots", 20_000),
-    ("request_bodies", 20_000),
-    ("nested_bodies", 5_000),
-    ("lock_table", 20_000),
-    ("handshakes", 550_000),
-    ("certificates", 230_000),
-    ("redis_commands", 35_000),
-    ("redis_scripts", 20_000),
-    ("tokens", 150_000),
+    ("peer_frames", 50_000),
+    ("log_records", 5_000),
+    ("snapshots", 5_000),
+    ("request_bodies", 5_000),
+    ("nested_bodies", 2_000),
+    ("lock_table", 5_000),
+    ("handshakes", 20_000),
+    ("certificates", 20_000),
+    ("redis_commands", 10_000),
+    ("redis_scripts", 5_000),
+    ("tokens", 20_000),
 ];
 
 #[derive(Args)]

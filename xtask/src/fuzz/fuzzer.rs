@@ -20,7 +20,7 @@ const LIMITS: [&str; 3] = [
 /// The maximum length of an input: nearly everything that any target reads. Used from the start,
 /// because short inputs achieve little if an input is a list of steps.
 const LENGTH: [&str; 2] = ["-max_len=2048", "-len_control=0"];
-/// The time in which a target must reach its minimum: about 10 times its CPU time.
+/// The time in which a target must reach its minimum, even on a slow and busy machine.
 const TIME_LIMIT: &str = "-max_total_time=1800";
 
 pub(super) struct Fuzzer {
@@ -77,6 +77,8 @@ impl Fuzzer {
     fn run(&self, stop: &[&str]) -> Result<String> {
         let mut command = self.command();
         command.args(stop).args(LENGTH);
+        // Our inputs reach so many features that this schedule took up to half of the CPU time.
+        command.arg("-entropic=0");
         command.args(["-print_final_stats=1", "-verbosity=0", "-print_funcs=0"]);
         if self.dictionary.is_file() {
             command.arg(format!("-dict={}", self.dictionary.display()));
