@@ -22,6 +22,7 @@ from protocol import (
     report_event,
     report_leader,
     seconds,
+    session_options,
     settings,
     terms,
     write,
@@ -97,7 +98,7 @@ def run(command: Command) -> dict[str, Any] | None:
             value, lease = command.get("value"), seconds(command, "lease")
             hold(command, partial(client.campaign, key, value=value, lease=lease))
         case "session":
-            session = handles[name] = client.session(command["ttl"] / 1000)
+            session = handles[name] = client.session(**session_options(command))
             when_set(session.lost, partial(write, name, "lost"))
             return {"remaining": session.remaining() * 1000}
         case "remaining":

@@ -18,6 +18,7 @@ from protocol import (
     report_event,
     report_leader,
     seconds,
+    session_options,
     settings,
     terms,
     write,
@@ -94,7 +95,7 @@ async def run(command: Command) -> dict[str, Any] | None:
             lease = seconds(command, "lease")
             await hold(command, client.campaign(key, value=command.get("value"), lease=lease))
         case "session":
-            session = handles[name] = await client.session(command["ttl"] / 1000)
+            session = handles[name] = await client.session(**session_options(command))
             when_set(session.lost, partial(write, name, "lost"))
             return {"remaining": session.remaining() * 1000}
         case "remaining":

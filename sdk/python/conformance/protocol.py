@@ -87,6 +87,10 @@ def terms(command: Command) -> dict[str, Any]:
     }
 
 
+def session_options(command: Command) -> dict[str, Any]:
+    return {"ttl": seconds(command, "ttl")} if "ttl" in command else {}
+
+
 def extension(command: Command) -> dict[str, Any]:
     return {"by": seconds(command, "by"), "lease": seconds(command, "lease")}
 
@@ -101,6 +105,7 @@ def settings(command: Command) -> dict[str, Any]:
         write(command["id"], "telemetry", event=event.type, **fields)
         raise RoutineError
 
+    # `transport` is ignored: no option supplies connections or wraps requests.
     token_file = command.get("tokenFile")
     options = {
         "endpoints": command.get("endpoints"),

@@ -30,7 +30,7 @@ def update(
     db: psycopg.Connection,
     name: str,
     change: Callable[[int], int],
-    lease: float = 10,
+    lease: float | None = None,
 ) -> None:
     """Replace the value of an existing counter with `change(value)`. `lease` is in seconds."""
     if not db.autocommit:

@@ -132,6 +132,11 @@ def closed() -> ClientClosed:
     return ClientClosed("the client is closed", "client_closed")
 
 
+def max_hold_passed() -> LockLost:
+    """Create the cause of a loss at the end of `max_hold`."""
+    return LockLost("its max_hold has passed", "lock_lost")
+
+
 def not_understood() -> EvermindError:
     """Create the error for a successful response that lacks the expected fields."""
     return EvermindError("the response is not from an Evermind node", "not_understood")

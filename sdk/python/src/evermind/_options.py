@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, TypeAlias, TypedDict
 
 from evermind._config import label
-from evermind._time import LEASE_MAX, Duration, millis, seconds
+from evermind._time import LEASE_MAX, RENEWED_LEASE, Duration, millis, seconds
 
 _KEY_MAX = 512
 _KEYS_MAX = 64
@@ -48,7 +48,9 @@ class LockOptions(TypedDict, total=False):
     """
 
     lease: Duration | None
-    """The time for which others wait if this process dies: 1 ms to 366 days. Default: 10 s.
+    """The time for which others wait if this process dies: 1 ms to 366 days.
+
+    By default, the acquire asks for 10 s, and each renewal for 30 s.
 
     `math.inf` never expires. More than 24 h needs an exclusive lock and the permission
     `long_lease`.
@@ -191,6 +193,7 @@ def labels(owner: str | None, metadata: Mapping[str, Any] | None) -> dict[str, A
 
 def candidate_terms(prefix: str, name: str, value: str | None, lease: Duration | None) -> Terms:
     """Validate the options of a candidate. Its metadata tells the console that it is not stuck."""
+    lease = RENEWED_LEASE if lease is None else lease
     options = LockOptions(owner=value, lease=lease, wait=math.inf, metadata={"election": True})
     return Terms(prefix, name, options)
 

@@ -8,7 +8,10 @@ import sys
 import textwrap
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
 from typing import Any
+
+import pytest
 
 import evermind
 import evermind.aio
@@ -16,6 +19,9 @@ from evermind._http.spec import CallSpec
 from evermind.testing import DevCluster
 
 TEST_TIMEOUT = 60
+both_clients = pytest.mark.parametrize(
+    "kind", [evermind.Client, evermind.aio.Client], ids=["blocking", "asyncio"]
+)
 
 
 def eventually(condition: Callable[[], object]) -> None:
@@ -79,6 +85,24 @@ async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> No
     with contextlib.closing(writer), contextlib.suppress(ConnectionError):
         while data := await reader.read(65536):
             writer.write(data)
+
+
+def issue(directory: Path, name: str, algorithm: str = "ec") -> tuple[Path, Path]:
+    """Create the files of a self-signed certificate for `locks.test`, and of its PKCS#8 key."""
+    options = "-pkeyopt ec_paramgen_curve:P-256" if algorithm == "ec" else ""
+    command = (
+        f"openssl req -x509 -newkey {algorithm} {options} -nodes -days 2 -subj /CN={name} "
+        f"-addext subjectAltName=DNS:locks.test,IP:127.0.0.1 -keyout {name}.key -out {name}.crt"
+    )
+    subprocess.run(command.split(), cwd=directory, check=True, capture_output=True)
+    return directory / f"{name}.crt", directory / f"{name}.key"
+
+
+def context_for(purpose: ssl.Purpose, pem: Path) -> ssl.SSLContext:
+    context = ssl.create_default_context(purpose, cafile=pem)
+    context.load_cert_chain(pem)
+    context.verify_mode = ssl.CERT_REQUIRED
+    return context
 
 
 def run_python(cluster: DevCluster, *arguments: str) -> str:

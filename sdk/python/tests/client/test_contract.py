@@ -160,6 +160,7 @@ def test_a_dropped_lock_is_renewed_with_a_warning(
     runtime, core = evermind_client._engine.started()
     grant: Any = next(iter(core.kept))
     grant._renewal.deadline -= 300
+    grant._renewal._due -= 300
     runtime.post(grant.review)
     eventually(lambda: "'dropped' is still renewed" in caplog.text and grant.remaining() > 400)
 

@@ -6,7 +6,6 @@ import os
 import socket
 import socketserver
 import ssl
-import subprocess
 import threading
 import time
 from pathlib import Path
@@ -20,11 +19,8 @@ from evermind import aio
 from evermind._proxy import proxy_for
 from evermind.testing import DevCluster
 
-from .support import TEST_TIMEOUT, call, close, copy, serving
+from .support import TEST_TIMEOUT, both_clients, call, close, context_for, copy, serving
 
-both_clients = pytest.mark.parametrize(
-    "kind", [evermind.Client, aio.Client], ids=["blocking", "asyncio"]
-)
 NO_LOCK = b'HTTP/1.1 404 Not Found\r\nContent-Length: 25\r\n\r\n{"code":"lock_not_found"}'
 # The password is "s@cret".
 USER, AUTHORIZATION = "me:s%40cret", b"Proxy-Authorization: Basic bWU6c0BjcmV0\r\n"
@@ -34,27 +30,6 @@ USER, AUTHORIZATION = "me:s%40cret", b"Proxy-Authorization: Basic bWU6c0BjcmV0\r
 def without_proxies(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
-
-
-@pytest.fixture(scope="module")
-def pem(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A file with a self-signed certificate for `locks.test`, and its key."""
-    directory = tmp_path_factory.mktemp("tls")
-    command = (
-        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=a "
-        "-addext subjectAltName=DNS:locks.test -keyout key -out certificate"
-    )
-    subprocess.run(command.split(), cwd=directory, check=True, capture_output=True)
-    path = directory / "both.pem"
-    path.write_text((directory / "certificate").read_text() + (directory / "key").read_text())
-    return path
-
-
-def context_for(purpose: ssl.Purpose, pem: Path) -> ssl.SSLContext:
-    context = ssl.create_default_context(purpose, cafile=pem)
-    context.load_cert_chain(pem)
-    context.verify_mode = ssl.CERT_REQUIRED
-    return context
 
 
 @both_clients
@@ -198,6 +173,11 @@ def test_plain_http_is_forwarded(monkeypatch: pytest.MonkeyPatch) -> None:
         ("a.example", "a.example:443", False),
         ("a.example", "a.example:80", True),
         ("10.1.2.3", "10.0.0.0/8", False),
+        ("11.1.2.3", "10.0.0.0/8", True),
+        ("10.1.2.3:7601", "fd00::/8, 10.1.2.9/24", False),
+        ("10.1.2.3", "10.0.0.0/33", True),
+        ("[fd00::1]", "10.0.0.0/8,FD00::/8", False),
+        ("[fe00::1]", "fd00::/8", True),
         ("10.1.2.3", "2.3", True),
         ("[fd00::1]:7601", "[fd00::1]:7601", False),
     ],

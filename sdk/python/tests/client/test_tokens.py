@@ -225,7 +225,7 @@ def test_a_renewal_is_repeated_until_the_deadline(
     monkeypatch.setattr("evermind._core.renewal._CONFIRM_INTERVAL", 0.05)
     provider = Mock(return_value="old")
     with Client(node.url, api_key=provider, timeout=TEST_TIMEOUT) as client:
-        lock = client.lock("k")
+        lock = client.lock("k", lease=math.inf)
         lock.acquire()
         held = lock.held
         node.refuses = lambda token: token == "old"

@@ -22,7 +22,7 @@ from evermind._options import Keys, LockOptions, Terms, candidate_terms, session
 from evermind._outcome import Outcome, release_fields
 from evermind._records import Event, Leader, Lease, LockInfo
 from evermind._telemetry import Telemetry, TelemetryEvent
-from evermind._time import Duration
+from evermind._time import RENEWED_LEASE, Duration
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -115,7 +115,7 @@ class Client:
                 granted together or not at all. `evermind.AnyOf(keys)` grants one free key.
             on_lost: Called once, on one of 8 callback threads, if a grant is lost. Errors are
                 logged.
-            **options: `lease` (10 s), `wait` (5 s), `shared`, `limit` and the other `LockOptions`.
+            **options: `lease`, `wait` (5 s), `shared`, `limit` and the other `LockOptions`.
         """
         return Lock(self._engine, leased.take, Terms(self._prefix, key, options), on_lost)
 
@@ -132,7 +132,7 @@ class Client:
         Args:
             name: The election's key.
             value: Shown to observers, such as an address: 1 to 128 bytes. Default: the owner.
-            lease: The longest time until another candidate replaces a failed leader. Default: 10 s.
+            lease: The longest time until another candidate replaces a failed leader. Default: 30 s.
             on_lost: Called once, on one of 8 callback threads, if leadership is lost.
         """
         terms = candidate_terms(self._prefix, name, value, lease)
@@ -140,7 +140,7 @@ class Client:
 
     def session(
         self,
-        ttl: Duration = 15,
+        ttl: Duration = RENEWED_LEASE,
         *,
         owner: str | None = None,
         metadata: Mapping[str, Any] | None = None,
@@ -148,7 +148,7 @@ class Client:
         """Open a session, and keep it alive until it is closed.
 
         Args:
-            ttl: The time after which it expires without a keep-alive: 1 s to 24 h.
+            ttl: The time after which it expires without a keep-alive: 1 s to 24 h. Default: 30 s.
             owner: The default label of its locks. Default: the client's owner.
             metadata: The default metadata of its locks.
         """

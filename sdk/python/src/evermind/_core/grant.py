@@ -64,6 +64,10 @@ class Grant(ABC):
     def _expiry(self) -> float | Session | None:
         """Return the end of the lease, or the session. `None` skips the release."""
 
+    @abstractmethod
+    def _overdue(self) -> LockLost:
+        """Create the cause of a loss at the deadline. Any thread may call it."""
+
     def remaining(self) -> float:
         """Return the seconds until the deadline, or 0."""
         if not self.is_held or self.core.is_inherited:
@@ -79,7 +83,7 @@ class Grant(ABC):
         """Return the error that explains why the lock is not held."""
         if self.core.is_inherited:
             why = "it belongs to the parent of this forked process"
-        why = why or ("it was released" if self.is_released else "it was not renewed in time")
+        why = why or ("it was released" if self.is_released else self._overdue())
         message = f"the lock {self.names[0]!r} was lost: {why}{self._loss_hint}"
         return self.error or LockLost(message, "lock_lost")
 
@@ -113,6 +117,7 @@ class Grant(ABC):
     def lose(self, cause: EvermindError | None) -> LockLost:
         """Report the loss. Only the first cause counts."""
         if not self.error:
+            cause = cause or self._overdue()
             self.error = self.loss(cause)
             self.error.__cause__ = cause
             self._end()

@@ -1,17 +1,17 @@
 """The timing that leases and sessions share."""
 
 import math
-from typing import Protocol
+from typing import Any, Protocol
 
 from evermind._core.core import Core
-from evermind._errors import GRANT_ENDED, EvermindError, closed
+from evermind._errors import EvermindError, LockLost, closed
+from evermind._http.renewal_call import RenewalCall
 from evermind._http.spec import CallSpec
+from evermind._options import without_prefix
 from evermind._runtime.task import Waiter
 from evermind._runtime.timers import Timer
-from evermind._time import DAY, now
+from evermind._time import DAY, now, trusted_deadline
 
-# The delay after a failed renewal.
-_AGAIN = 0.5
 # The interval at which a lease above 24 h is renewed, so that its holder learns of its end.
 _CONFIRM_INTERVAL = 60.0
 # Renewals start at multiples of 1 % of the lease, or of this time, so that they share batches.
@@ -21,36 +21,52 @@ _TICK_MAX = 0.1
 class Renewed(Protocol):
     """A lease or a session."""
 
-    async def renew(self) -> float:
-        """Send a request from `Renewal.spec`, and return the new deadline."""
+    def request(self) -> CallSpec:
+        """Create the request of a renewal."""
+
+    def renewed(self, result: dict[str, Any]) -> None:
+        """Take the response to a renewal that has succeeded."""
 
     def lose(self, cause: EvermindError | None) -> object:
-        """Report the loss, and stop the renewal."""
+        """Report the loss, and stop the renewal. `None` stands for the deadline."""
 
 
 class Renewal:
-    """Renews when two thirds of `span` are left, and reports the loss at the deadline.
+    """Renews after each third of the lease, and reports the loss at the deadline.
 
-    A `span` above 24 h is renewed every minute.
+    The lease is `first` until the first renewal, and then `requested`. A lease above 24 h is
+    renewed every minute.
     """
 
     is_running = False
     _timer: Timer | None = None
-    _spec: CallSpec | None = None
+    _call: RenewalCall | None = None
+    """The renewal that has not succeeded, if any."""
     _waiter: Waiter | None = None
-    _not_before = -math.inf
 
-    def __init__(self, core: Core, span: float, deadline: float, owner: Renewed) -> None:
+    def __init__(
+        self, core: Core, owner: Renewed, deadline: float, first: float, requested: float
+    ) -> None:
         self.deadline = deadline
         self._core = core
-        self._span = span
-        self._confirmed = now()
         self._owner: Renewed | None = owner
+        self._lease = first
+        self._requested = requested
+        self._due = now() + _CONFIRM_INTERVAL if first > DAY else deadline - first * 2 / 3
 
-    def spec(self, path: str, body: dict[str, object]) -> CallSpec:
-        """Create a request that continues until the deadline."""
-        self._spec = CallSpec(path, body, deadline=self.deadline, timeout=self.deadline - now())
-        return self._spec
+    def longest_lease(self) -> float:
+        """Return the lease in force, or the requested lease if a renewal may have been applied."""
+        return self._requested if self._call else self._lease
+
+    def overdue(self) -> LockLost:
+        """Create the cause of a loss at the deadline. Any thread may call it."""
+        call = self._call
+        why = "the process did not run in time to send a renewal"
+        if call:
+            why = call.describe() or "no endpoint has completed a handshake"
+        error = LockLost(f"it was not renewed before its deadline ({why})", "lock_lost")
+        error.__cause__ = call.spec.trouble if call else None
+        return error
 
     def review(self) -> None:
         """Report the loss or start a renewal if it is due, and set the timer."""
@@ -58,16 +74,13 @@ class Renewal:
             return
         time = now()
         if time >= self.deadline:
-            self._owner.lose(self._spec.trouble if self._spec else None)
+            self._owner.lose(None)
             return
-        is_long = self._span > DAY
-        due = self._confirmed + _CONFIRM_INTERVAL if is_long else self.deadline - self._span * 2 / 3
-        due = max(due, self._not_before)
-        if time >= due and not self.is_running:
+        if time >= self._due and not self.is_running:
             self.is_running = True
             self._core.runtime.spawn(self._run())
-        tick = min(max(self._span / 100, 0.001), _TICK_MAX)
-        wake = math.inf if self.is_running else math.ceil(due / tick) * tick
+        tick = min(max(self._lease / 100, 0.001), _TICK_MAX)
+        wake = math.inf if self.is_running else math.ceil(self._due / tick) * tick
         if self._timer:
             self._timer.cancel()
         self._timer = self._core.runtime.timers.call_at(min(wake, self.deadline), self.review)
@@ -83,25 +96,30 @@ class Renewal:
         self._owner = None
         if self._timer:
             self._timer.cancel()
-        if self._spec:
-            self._spec.abort(closed())
+        if self._call:
+            self._call.spec.abort(closed())
 
     async def _run(self) -> None:
         try:
-            deadline = await self._owner.renew() if self._owner else self.deadline
+            if self._owner:
+                await self._renew(self._owner)
         except EvermindError as error:
-            self._not_before = now() + _AGAIN
-            if self._spec:
-                self._spec.trouble = error
-            if self._owner and isinstance(error, GRANT_ENDED):
+            error.body = without_prefix(self._core.prefix, error.body)
+            if self._owner:
                 self._owner.lose(error)
-        else:
-            self._spec = None
-            self._confirmed = now()
-            # Another thread may have seen the deadline pass, and a loss is final.
-            if now() < self.deadline:
-                self.deadline = deadline
         self.is_running = False
         self.review()
         if self._waiter:
             self._waiter.wake()
+
+    async def _renew(self, owner: Renewed) -> None:
+        self._call = self._core.transport.renewal(owner.request(), self._lease)
+        attempt = await self._call.run()
+        # Another thread may have seen the deadline pass, and a loss is final.
+        if now() >= self.deadline:
+            return
+        self.deadline = trusted_deadline(attempt.sent, attempt.result["expiresIn"])
+        self._call = None
+        self._lease = self._requested
+        self._due = attempt.sent + (_CONFIRM_INTERVAL if self._lease > DAY else self._lease / 3)
+        owner.renewed(attempt.result)

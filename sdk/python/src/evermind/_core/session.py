@@ -10,8 +10,15 @@ from evermind._core.core import Core
 from evermind._core.grant import Grant
 from evermind._core.release import Release
 from evermind._core.renewal import Renewal
-from evermind._errors import EvermindError, LockLost, closed, is_deliberate, not_understood
-from evermind._http.attempt import Attempt, numbers
+from evermind._errors import (
+    EvermindError,
+    LockLost,
+    closed,
+    is_deliberate,
+    max_hold_passed,
+    not_understood,
+)
+from evermind._http.attempt import Attempt, is_number, numbers
 from evermind._http.operations import ClientId
 from evermind._http.spec import CallSpec
 from evermind._runtime.timers import Timer
@@ -47,7 +54,8 @@ class KeptSession:
         if not isinstance(attempt.result.get("id"), str):
             raise not_understood()
         self.name: str = attempt.result.get("name", "")
-        self.renewal = Renewal(core, ttl_ms / 1000, deadline(attempt.sent, ttl_ms), self)
+        ttl = body["ttl"] / 1000
+        self.renewal = Renewal(core, self, deadline(attempt.sent, ttl_ms), ttl, ttl)
         self.id = attempt.result["id"]
         if core.transport.is_closing:
             raise closed()
@@ -84,33 +92,31 @@ class KeptSession:
         if not self._release and not self.core.transport.is_closing:
             await self._begin_close().send()
 
-    async def renew(self) -> float:
-        """Send a keep-alive, and return the new deadline."""
+    def request(self) -> CallSpec:
+        """Create a keep-alive. Raise if the session has ended."""
         for grant in list(self.grants):
             grant.check_holder()
-        spec = self.renewal.spec("/v1/sessions/keepalive", {"session": self.id})
-        attempt = await self.core.transport.call(spec)
-        result = attempt.result
-        (ttl_ms,) = numbers(result, "expiresIn")
+        if self.error:
+            raise self.error
+        return CallSpec("/v1/sessions/keepalive", {"session": self.id}, is_renewed=self._is_renewed)
+
+    def renewed(self, result: dict[str, Any]) -> None:
+        """Act on the advice and the forced releases in the response to a keep-alive."""
         if result.get("preferOtherNode"):
             self.core.transport.move_on()
         known = len(self.forced) + self.unlisted
-        try:
-            for each in result.get("forceReleased", ()):
-                self.forced[each["fencingToken"]] = each.get("reason", "")
-            unlisted = result.get("forceReleaseCount", 0) - len(self.forced)
-        except (KeyError, TypeError):
-            raise not_understood() from None
+        for each in result.get("forceReleased", ()):
+            self.forced[each["fencingToken"]] = each.get("reason", "")
+        unlisted = result.get("forceReleaseCount", 0) - len(self.forced)
         self.unlisted = max(self.unlisted, unlisted)
         if len(self.forced) + self.unlisted > known:
             self._review_grants()
-        return deadline(attempt.sent, ttl_ms)
 
     def lose(self, cause: EvermindError | None) -> None:
         """Report the end of the session and of its locks. Only the first cause counts."""
         if not self.error:
-            why = cause or "it was not kept alive in time"
-            self.error = LockLost(f"the session has ended: {why}", "lock_lost")
+            cause = cause or self.renewal.overdue()
+            self.error = LockLost(f"the session has ended: {cause}", "lock_lost")
             self.error.__cause__ = cause
             if not is_deliberate(cause):
                 self.core.reporter.log(logging.WARNING, "%s (%s)", self.error, self.name)
@@ -120,6 +126,14 @@ class KeptSession:
         self._review_grants()
         for signal in self.signals:
             signal()
+
+    def _is_renewed(self, body: dict[str, Any]) -> bool:
+        forced = body.get("forceReleased", [])
+        if body.get("id") != self.id or not isinstance(forced, list):
+            return False
+        tokens = [each.get("fencingToken") if isinstance(each, dict) else None for each in forced]
+        fields = [body.get("expiresIn"), body.get("forceReleaseCount", 0), *tokens]
+        return all(map(is_number, fields))
 
     def _begin_close(self) -> Release:
         self.lose(EvermindError("it was closed", "session_closed"))
@@ -172,7 +186,7 @@ class _SessionGrant(Grant):
         elif session.unlisted > self._unlisted:
             self.lose(LockLost("it may be among many forced releases", "force_released"))
         elif now() >= self._end_at:
-            self.lose(LockLost("its max_hold has passed", "lock_lost"))
+            self.lose(max_hold_passed())
 
     async def _start(self) -> None:
         self._session.grants.add(self)
@@ -184,6 +198,9 @@ class _SessionGrant(Grant):
         self._session.grants.discard(self)
         if self._timer:
             self._timer.cancel()
+
+    def _overdue(self) -> LockLost:
+        return max_hold_passed() if now() >= self._end_at else self._session.renewal.overdue()
 
     def _expiry(self) -> KeptSession | None:
         return None if self._session.error else self._session

@@ -26,13 +26,13 @@ _decode = json.JSONDecoder().decode
 
 
 class _Exchange(Protocol):
-    deadline: float
+    ended: float
     spread: float
 
     def is_connected(self) -> bool: ...
     def may_arrive(self) -> bool: ...
     def lag(self) -> float: ...
-    def mark_slow(self, is_sole: bool = False) -> None: ...
+    def mark_slow(self, closes_idle: bool = False) -> None: ...
     def retry_time(self, ceiling: float) -> float: ...
 
 
@@ -48,6 +48,8 @@ class Attempt:
     may_wait = False
     """True if the body has a window."""
     is_repeat = False
+    is_node_reachable = False
+    """True if the node has answered the call's last attempt, so its idle connections work."""
     is_accepted = False
     """True once the cluster has ordered the release or queued the acquire. The outcome follows."""
     heard = 0.0
@@ -162,6 +164,13 @@ class Attempt:
             return OutcomeUnknown(message, "outcome_unknown")
         return Unavailable(message, "unreachable")
 
+    def retry_after(self) -> float:
+        """Return the seconds of a `Retry-After` that the client obeys, or 0."""
+        error = self.error
+        if error and (error.status == 429 or error.code == "restoring"):
+            return error.retry_after or 0
+        return 0
+
     def is_waiting(self) -> bool:
         """Return `True` if the attempt was sent as a request that may wait at its node."""
         return self.may_wait and self.is_single and self.exchange is not None
@@ -232,7 +241,11 @@ def parse(body: bytes) -> object:
 def numbers(result: dict[str, Any], *names: str) -> list[int]:
     """Return these integer fields of a response, or raise if one is missing."""
     values: list[Any] = list(map(result.get, names))
-    for value in values:
-        if type(value) is not int or not 0 <= value < 2**64:
-            raise not_understood()
+    if not all(map(is_number, values)):
+        raise not_understood()
     return values
+
+
+def is_number(value: object) -> bool:
+    """Return `True` for an integer that a node may send."""
+    return type(value) is int and 0 <= value < 2**64

@@ -176,7 +176,7 @@ class Call:
         if not is_wait or attempt.heard or not attempt.exchange.is_connected():
             self._spec.trouble = self._spec.trouble or attempt.overdue()
             self._failures.failed[attempt.node] = attempt
-            attempt.exchange.mark_slow(is_sole=len(self._router.nodes) == 1)
+            attempt.exchange.mark_slow(closes_idle=len(self._router.nodes) == 1)
         self._attempts.send(is_repeat=True, is_free=is_wait)
 
     def _retry(self, attempt: Attempt) -> None:

@@ -36,8 +36,7 @@ class _Lane(Protocol):
 class Exchange:
     """A single request or a batch. Each of its attempts gets an outcome of its own."""
 
-    deadline = math.inf
-    """The earliest deadline of the renewals."""
+    ended = math.inf
     spread = 0.0
     """The random part of a hedge delay, from 0 to 1. A batch shares it, and so stays a batch."""
     _is_marked = False
@@ -58,12 +57,13 @@ class Exchange:
         self._attempts = attempts
         self._api_key = lane.cluster.api_key()
         self._is_repeat = any(map(_is_repeat, attempts))
-        self._connection = lane.pool.take(self._is_repeat)
+        doubts_idle = self._is_repeat and not attempts[0].is_node_reachable
+        self._connection = lane.pool.take(doubts_idle)
         spec, limit = attempts[0].spec, _SILENCE_MAX
         if self.may_wait:
             limit = min(spec.window, spec.window_max or math.inf) + (spec.grace or limit)
         elif spec.lane == "renewal":
-            self.deadline, self.spread = min(each.spec.deadline for each in attempts), jitter()
+            self.spread = jitter()
         self._timer = lane.cluster.runtime.timers.call_at(self.sent + limit, self._expire)
 
     def start(self) -> None:
@@ -100,12 +100,12 @@ class Exchange:
         """Return the part of the request's age that the client has caused, and not the node."""
         return self._lane.cluster.runtime.timers.lag - self._lag
 
-    def mark_slow(self, is_sole: bool = False) -> None:
+    def mark_slow(self, closes_idle: bool = False) -> None:
         """Report, once, that the request is late or has failed."""
         if self._is_marked:
             return
         self._is_marked = True
-        if is_sole or self._connection.is_closed:
+        if closes_idle or self._connection.is_closed:
             # The other connections may be dead too, or lead to the same node of a load balancer.
             self._lane.pool.clear()
         self._lane.demote()
@@ -154,6 +154,7 @@ class Exchange:
             self._attempts[0].hear()
 
     def _receive(self, outcome: Response | Exception) -> None:
+        self.ended = now()
         attempts = self._finish()
         self._lane.pool.put(self._connection)
         if isinstance(outcome, Response) and not self._lane.cluster.accepts(outcome):

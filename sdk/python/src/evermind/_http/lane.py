@@ -1,5 +1,6 @@
 """The bound on requests in flight, and the queue behind it."""
 
+import math
 from collections import deque
 from collections.abc import Callable
 from functools import partial
@@ -19,6 +20,8 @@ _SINGLES_FOR = 10.0
 _DIRECT_MAX = 4
 # An older request is waiting for its lock or has stalled, and is no sign of load.
 _OVERLAP_MAX = 0.1
+# A handshake is not repeated for this long, because its node may be busy with those of a fleet.
+_HANDSHAKE_PATIENCE = 3.0
 
 
 class _Kind(NamedTuple):
@@ -65,6 +68,11 @@ class Lane:
         """Remove and return the attempts that have not been sent."""
         queues, self._queues = self._queues, {}
         return [attempt for queue in queues.values() for attempt in queue]
+
+    def connecting_until(self) -> float:
+        """Return the time until which the lane's handshakes in progress should not be repeated."""
+        starts = (each.sent for each in self._in_flight if not each.is_connected())
+        return max(starts, default=-math.inf) + _HANDSHAKE_PATIENCE
 
     def refuse_batches(self) -> None:
         """Send single requests for a while."""

@@ -36,3 +36,9 @@ class Node:
         else:
             self.base = url.geturl()
             self.headers += proxy.authorization
+
+    def label(self) -> str:
+        """Return the name, with the address if the name may have several."""
+        if self.address and not self.resolver.literal:
+            return f"{self.name} at {self.address[1][0]}"
+        return self.name

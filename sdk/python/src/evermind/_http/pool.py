@@ -29,13 +29,13 @@ class Pool:
         self.node = node
         self._idle: list[tuple[Connection, float]] = []
 
-    def take(self, is_repeat: bool) -> Connection:
+    def take(self, doubts_idle: bool) -> Connection:
         """Return an idle connection, or a new one."""
         while self._idle:
             connection, since = self._idle.pop()
             age = now() - since
             is_stale = connection.is_closed if age < _TRUSTED_FOR else connection.is_stale()
-            if age < (_REPEAT_IDLE_MAX if is_repeat else _IDLE_MAX) and not is_stale:
+            if age < (_REPEAT_IDLE_MAX if doubts_idle else _IDLE_MAX) and not is_stale:
                 return connection
             connection.close()
         return self._cluster.connect(self.node)

@@ -53,6 +53,11 @@ class Provider:
         else:
             self._waiters[function] = None
 
+    def stop_waiting(self) -> None:
+        """Let the requests that wait for a call in progress continue, as if it had failed."""
+        if self._call:
+            self._resume()
+
     def refuse(self, token: str) -> None:
         """Record a 401."""
         if token == self.token:
@@ -86,6 +91,9 @@ class Provider:
             self._fail(result)
         else:
             self._fail(ValueError("its result is not a str with an API key or a token"))
+        self._resume()
+
+    def _resume(self) -> None:
         waiters, self._waiters = self._waiters, {}
         for function in waiters:
             function()

@@ -44,6 +44,10 @@ class Router:
         """Send an attempt to its node, or queue it."""
         self._lanes[attempt.node][attempt.spec.lane].submit(attempt)
 
+    def renewal_lane(self, node: Node) -> Lane:
+        """Return the lane of a node's renewals."""
+        return self._lanes[node]["renewal"]
+
     def prefer(self, node: Node) -> None:
         """Make later calls use a node that has answered."""
         node.is_slow = False

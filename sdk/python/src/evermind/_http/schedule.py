@@ -16,8 +16,6 @@ _QUEUED_AFTER = 1.0
 # The time for which the cluster keeps a position without a request, and the longest delay of a
 # retry meanwhile.
 _POSITION_KEPT, _QUEUED_CEILING = 3.0, 0.25
-# The shortest hedge delay of a renewal, so that a near deadline causes no burst of hedges.
-_RENEWAL_HEDGE_MIN = 0.25
 # The longest time by which a busy client postpones a hedge.
 _LAG_MAX = 1.0
 # A long wait is renewed this long before its window ends.
@@ -77,11 +75,11 @@ class Schedule:
         """Return the time at which an unanswered attempt gets a hedge or a successor."""
         spec, exchange = self._spec, attempt.exchange
         if not exchange:
-            return attempt.sent + self._hedge_delay(attempt, has_spare)
+            return attempt.sent + self._hedge_delay(has_spare)
         # Each request of a watcher counts against the server's limit on watchers.
         if spec.once or spec.grace:
             return math.inf
-        time = attempt.sent + self._hedge_delay(attempt, has_spare)
+        time = attempt.sent + self._hedge_delay(has_spare)
         if attempt.is_waiting() and attempt.sent < self.waits_until:
             rounds = min(self.hedges - max(1, nodes - 1), len(_SILENCES_UNHEARD) - 1)
             if attempt.heard:
@@ -96,8 +94,7 @@ class Schedule:
         """Return the start of the attempt that follows a temporary failure, or raise its error."""
         error, time = attempt.error, now()
         assert error
-        # Only these two errors concern every node.
-        least = (error.retry_after or 0) if error.status == 429 or error.code == "restoring" else 0
+        least = attempt.retry_after()
         if time < self.waits_until:
             has_lasted = attempt.has_arrived() and time - attempt.sent >= _QUEUED_AFTER
             if error.code == "restoring":
@@ -125,15 +122,10 @@ class Schedule:
             return attempt.exchange.retry_time(longest) + least
         return time + jitter() * longest
 
-    def _hedge_delay(self, attempt: Attempt, has_spare: bool) -> float:
-        spec, exchange = self._spec, attempt.exchange
-        if spec.deadline < math.inf:
-            # A hedge may cost a handshake, so the renewals of a fleet must not all hedge at once.
-            end, spread = (exchange.deadline, exchange.spread) if exchange else (self.expires, 0.0)
-            return max(_RENEWAL_HEDGE_MIN, (end - attempt.sent) * (2 + spread) / 6)
+    def _hedge_delay(self, has_spare: bool) -> float:
         if not has_spare:
             return self._first_hedge * 2
-        return self._first_hedge / 2 if self.hedges and not spec.hedge else self._first_hedge
+        return self._first_hedge / 2 if self.hedges and not self._spec.hedge else self._first_hedge
 
     def _encode(self, rest: float) -> None:
         spec = self._spec

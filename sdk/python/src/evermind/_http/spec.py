@@ -1,7 +1,6 @@
 """The description of a call."""
 
 import json
-import math
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
@@ -45,8 +44,8 @@ class CallSpec:
     """For a watcher: the time for the response after the window."""
     hedge: float | None = None
     """The time without a response until the next node is asked too."""
-    deadline: float = math.inf
-    """For a renewal: the time at which its lock or session is lost."""
+    is_renewed: Callable[[dict[str, Any]], bool] | None = None
+    """For a renewal: tells whether a success is about its grant or session."""
     is_stale: Callable[[dict[str, Any], float], bool] | None = None
     """For an acquire: tells from a grant and the time of its request whether to read it again."""
     timeout: float | None = None
@@ -86,6 +85,8 @@ class CallSpec:
             return status == 204
         if self.path == "/lock/release" or self.method == "DELETE":
             return body.get("released") is True
+        if self.is_renewed:
+            return self.is_renewed(body)
         return self.lane != "renewal" or "expiresIn" in body
 
     def abort(self, error: EvermindError) -> None:

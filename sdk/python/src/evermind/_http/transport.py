@@ -9,6 +9,7 @@ from evermind._http.attempt import Attempt
 from evermind._http.call import Call
 from evermind._http.cluster import Cluster
 from evermind._http.operations import ClientId, Operation
+from evermind._http.renewal_call import RenewalCall
 from evermind._http.router import Router
 from evermind._http.spec import CallSpec
 from evermind._options import without_prefix
@@ -55,6 +56,10 @@ class Transport:
                 spec.client = operation.client
                 operation.settle()
 
+    def renewal(self, spec: CallSpec, lease: float) -> RenewalCall:
+        """Create a renewal. `lease` is the lease in force, which sets the pace."""
+        return RenewalCall(self._cluster, self._router, spec, lease)
+
     async def pause(self, delay: float, waiter: Waiter | None = None) -> None:
         """Sleep for `delay` seconds, or until `waiter` is woken. Raise if the client is closing."""
         waiter = waiter or Waiter()
@@ -75,7 +80,7 @@ class Transport:
             self._router.probe.postpone(self._moved + _MOVE_INTERVAL)
 
     def begin_close(self) -> None:
-        """Fail all current and later calls, except releases."""
+        """Fail all current and later calls, except releases. Renewals end with their locks."""
         self.is_closing = True
         for spec in self._requests:
             if spec.lane != "release":

@@ -16,7 +16,7 @@ from evermind._options import Keys, LockOptions, Terms, candidate_terms, session
 from evermind._outcome import Outcome, release_fields
 from evermind._records import Event, Leader, Lease, LockInfo
 from evermind._telemetry import Telemetry, TelemetryEvent
-from evermind._time import Duration
+from evermind._time import RENEWED_LEASE, Duration
 from evermind.aio._engine import Engine
 from evermind.aio._lock import Lock
 from evermind.aio._runtime import LoopRuntime
@@ -76,7 +76,7 @@ class Client:
         Args:
             key: 1 to 512 bytes without control characters, or up to 64 such keys, which are
                 granted together or not at all. `evermind.AnyOf(keys)` grants one free key.
-            **options: `lease` (10 s), `wait` (5 s), `shared`, `limit` and the other
+            **options: `lease`, `wait` (5 s), `shared`, `limit` and the other
                 `evermind.LockOptions`.
         """
         return Lock(self._engine, leased.take, Terms(self._prefix, key, options))
@@ -89,14 +89,14 @@ class Client:
         Args:
             name: The election's key.
             value: Shown to observers, such as an address: 1 to 128 bytes. Default: the owner.
-            lease: The longest time until another candidate replaces a failed leader. Default: 10 s.
+            lease: The longest time until another candidate replaces a failed leader. Default: 30 s.
         """
         terms = candidate_terms(self._prefix, name, value, lease)
         return Lock(self._engine, leased.campaign, terms)
 
     async def session(
         self,
-        ttl: Duration = 15,
+        ttl: Duration = RENEWED_LEASE,
         *,
         owner: str | None = None,
         metadata: Mapping[str, Any] | None = None,
@@ -104,7 +104,7 @@ class Client:
         """Open a session, and keep it alive until it is closed.
 
         Args:
-            ttl: The time after which it expires without a keep-alive: 1 s to 24 h.
+            ttl: The time after which it expires without a keep-alive: 1 s to 24 h. Default: 30 s.
             owner: The default label of its locks. Default: the client's owner.
             metadata: The default metadata of its locks.
         """

@@ -1,0 +1,166 @@
+"""The connections of renewals, which the conformance suite cannot see."""
+
+import asyncio
+import json
+import math
+import re
+import socket
+import ssl
+import threading
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import evermind
+from evermind import aio
+
+from .support import TEST_TIMEOUT, both_clients, close, context_for, eventually, serving
+
+SUCCESS = {
+    "acquired": True,
+    "released": True,
+    "config": {},
+    "fencingToken": 1,
+    "waited": 0,
+    "expiresIn": 200_000_000,
+}
+
+
+class Node:
+    """Grants every request, except the renewals on the connections in `faults`."""
+
+    def __init__(self) -> None:
+        self.connections = 0
+        self.faults: dict[int, int | None] = {}
+        """An HTTP status, or `None` for silence, by the number of the connection."""
+        self.renewals: list[int] = []
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        number = self.connections
+        self.connections += 1
+        while head := await reader.readuntil(b"\r\n\r\n"):
+            length = re.search(rb"Content-Length: (\d+)", head)
+            await reader.readexactly(int(length[1]) if length else 0)
+            status: int | None = 200
+            if b"/lock/extend" in head:
+                self.renewals.append(number)
+                status = self.faults.get(number, 200)
+            if status:
+                body = json.dumps(SUCCESS).encode()
+                writer.write(b"HTTP/1.1 %d \r\nContent-Length: %d\r\n\r\n" % (status, len(body)))
+                writer.write(body)
+
+    def spoil(self, status: int | None) -> None:
+        self.faults = dict.fromkeys(range(self.connections), status)
+
+
+@pytest.fixture(autouse=True)
+def fast_and_ordered(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("evermind._http.renewal_call._INTERVAL_MAX", 0.1)
+    monkeypatch.setattr("evermind._http.router.jitter", lambda: 0)
+    monkeypatch.setattr("evermind._http.schedule.Schedule._hedge_delay", lambda *_: TEST_TIMEOUT)
+    monkeypatch.setattr("evermind._http.exchange._SILENCE_MAX", 2 * TEST_TIMEOUT)
+
+
+async def hold(client: Any) -> Any:
+    """Return the grant of a lock that cannot expire during the test."""
+    lock = client.lock("k", lease=math.inf, wait=0)
+    if isinstance(client, aio.Client):
+        await lock.acquire()
+        return lock.held._grant
+    return await asyncio.to_thread(lambda: lock.acquire() and lock.held._grant)
+
+
+async def renew(grant: Any) -> None:
+    """Start a renewal, and wait for its success."""
+    before = grant.deadline()
+    grant._renewal._due = 0
+    grant.core.runtime.post(grant.review)
+    await asyncio.to_thread(eventually, lambda: grant.deadline() > before)
+
+
+def test_silence_closes_the_other_idle_connections() -> None:
+    node = Node()
+
+    async def main() -> None:
+        async with serving(node.serve) as address:
+            client = aio.Client(f"http://{address}", api_key="k", timeout=TEST_TIMEOUT)
+            grant = await hold(client)
+            await asyncio.gather(*(client.get("k") for _ in range(3)))
+            node.spoil(None)
+            await renew(grant)
+            await close(client)
+
+    asyncio.run(main())
+    assert len(node.faults) == 3
+    assert sum(number in node.faults for number in node.renewals) == 1
+
+
+def test_a_renewal_leaves_an_isolated_node_behind_a_load_balancer() -> None:
+    node = Node()
+
+    async def main() -> None:
+        async with serving(node.serve) as address:
+            client = aio.Client(f"http://{address}", api_key="k", timeout=TEST_TIMEOUT)
+            grant = await hold(client)
+            node.spoil(503)
+            await renew(grant)
+            await close(client)
+
+    asyncio.run(main())
+
+
+def test_a_401_and_a_hanging_provider_stop_no_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("evermind._http.provider._CALL_INTERVAL", 0)
+    monkeypatch.setattr("evermind._http.provider._CALL_MAX", 2 * TEST_TIMEOUT)
+    gateway = Node()
+    is_available = threading.Event()
+    is_available.set()
+
+    def provider() -> str:
+        is_available.wait()
+        return "k"
+
+    async def main() -> None:
+        async with serving(gateway.serve) as first, serving(Node().serve) as second:
+            urls = [f"http://{first}", f"http://{second}"]
+            client = evermind.Client(urls, api_key=provider, timeout=TEST_TIMEOUT)
+            grant = await hold(client)
+            is_available.clear()
+            gateway.spoil(401)
+            await renew(grant)
+            is_available.set()
+            await close(client)
+
+    asyncio.run(main())
+
+
+@both_clients
+def test_a_handshake_blocks_only_its_address_even_with_an_ssl_context(
+    kind: Any, pem: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("evermind._http.lane._HANDSHAKE_PATIENCE", TEST_TIMEOUT)
+    monkeypatch.setenv("no_proxy", "*")
+    node = Node()
+    node.faults = dict.fromkeys(range(3))
+    handshakes = []
+
+    async def stall(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        handshakes.append(writer)
+        await reader.read()
+
+    async def main() -> None:
+        tls = context_for(ssl.Purpose.CLIENT_AUTH, pem)
+        async with serving(node.serve, tls) as first, serving(stall) as second:
+            ports = [int(each.split(":")[1]) for each in (first, second)]
+            entries = [(socket.AF_INET, 0, 0, "", ("127.0.0.1", port)) for port in ports]
+            monkeypatch.setattr(socket, "getaddrinfo", lambda *_: entries)
+            context = context_for(ssl.Purpose.SERVER_AUTH, pem)
+            url = "https://locks.test"
+            client = kind(url, api_key="k", ssl_context=context, timeout=TEST_TIMEOUT)
+            await renew(await hold(client))
+            assert len(handshakes) == 1
+            await close(client)
+
+    asyncio.run(main())
