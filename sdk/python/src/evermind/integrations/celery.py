@@ -41,8 +41,8 @@ class LockedTask(celery.Task):  # type: ignore[misc]
     """The client. Required."""
     lock_key: str | None = None
     """A format string over the task's parameters. Default: its name and a hash of its arguments."""
-    lock_lease: Duration = 10
-    """The seconds for which the lock stays held if the worker dies."""
+    lock_lease: Duration | None = None
+    """The seconds for which the lock stays held if the worker dies. Default: up to 30."""
     lock_queued_for: Duration = 3600
     """The seconds for which a task that is due, but does not start, refuses duplicates.
 

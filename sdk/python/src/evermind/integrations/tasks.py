@@ -13,7 +13,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar, overload
 import evermind
 from evermind import aio
 from evermind._blocking.lock import finished
-from evermind._time import LEASE_MAX, Duration, now, seconds
+from evermind._time import FIRST_LEASE, LEASE_MAX, RENEWED_LEASE, Duration, now, seconds
 
 __all__ = ["skip_if_locked"]
 
@@ -67,12 +67,15 @@ def skip_if_locked(
             returns or raises earlier. The call does not wait for that. It stops a machine whose
             clock is late from running a short job again. At most 366 days; more than 24 hours
             needs the permission `long_lease`.
-        lease: The seconds for which the lock stays held if the process dies. The default is 10 or
-            `min_hold`, whichever is longer. It does not limit the run time.
+        lease: The seconds for which the lock stays held if the process dies. The default is up to
+            30, or `min_hold` if that is longer. It does not limit the run time.
     """
     hold = seconds("min_hold", min_hold, most=LEASE_MAX)
     # A release cannot keep the lock beyond its lease.
-    lease = max(10, hold) if lease is None else seconds("lease", lease, max(hold, 0.001), LEASE_MAX)
+    if lease is not None:
+        lease = seconds("lease", lease, max(hold, 0.001), LEASE_MAX)
+    elif hold > FIRST_LEASE:
+        lease = max(hold, RENEWED_LEASE)
 
     def decorate(task: Callable[..., Any]) -> Callable[..., Any]:
         if inspect.isgeneratorfunction(task) or inspect.isasyncgenfunction(task):

@@ -21,7 +21,8 @@ class EvermindDriver(coordination.CoordinationDriver):
     The URL is `evermind://[:API_KEY@][HOST:PORT,...][?OPTION=VALUE&...]`, or `evermind+https://`
     for TLS. The API key, the nodes and the CA default to the `EVERMIND_*` variables. Options:
 
-    - `lock_timeout`: the lease in seconds (10). Others wait this long if the holder dies.
+    - `lock_timeout`: the lease in seconds (10, and 30 from the first renewal on). Others wait this
+      long if the holder dies.
     - `timeout`: the seconds that `start()`, or a call after its wait, waits for the cluster (5).
     - `ca_file`: the CA certificate, in PEM.
     - `prefix`: added to every key; at most 256 bytes.
@@ -54,8 +55,8 @@ class EvermindDriver(coordination.CoordinationDriver):
         self._api_key = parsed_url.password or parsed_url.username or None
         self._ca_file = options.get("ca_file")
         self._prefix = options.get("prefix", "")
-        self._lease = _seconds(options, "lock_timeout", 10)
-        self._timeout = _seconds(options, "timeout", 5)
+        self._lease = _seconds(options, "lock_timeout")
+        self._timeout = _seconds(options, "timeout") or 5
         self._client: evermind.Client | None = None
 
     def get_lock(self, name: bytes) -> EvermindLock:
@@ -96,9 +97,11 @@ class EvermindDriver(coordination.CoordinationDriver):
     watch_join_group = watch_leave_group = watch_elected_as_leader = _watch
 
 
-def _seconds(options: dict[str, Any], name: str, default: float) -> float:
+def _seconds(options: dict[str, Any], name: str) -> float | None:
+    if name not in options:
+        return None
     try:
-        seconds = float(options.get(name, default))
+        seconds = float(options[name])
     except ValueError:
         seconds = math.nan
     if not 0 < seconds <= 86_400:

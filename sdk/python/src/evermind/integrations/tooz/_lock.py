@@ -33,7 +33,9 @@ class EvermindLock(locking.Lock):
     `ToozConnectionError`. Other failures raise `ToozError`.
     """
 
-    def __init__(self, name: bytes, client: Callable[[], evermind.Client], lease: float) -> None:
+    def __init__(
+        self, name: bytes, client: Callable[[], evermind.Client], lease: float | None
+    ) -> None:
         super().__init__(name)
         self._client = client
         self._lease = lease
@@ -115,10 +117,6 @@ class EvermindLock(locking.Lock):
                 self._client().extend(self._key, held.uuid, 0.001)
             except GRANT_ENDED:
                 return False
-            except evermind.EvermindError as error:
-                # A waiting writer can stop a reader from extending, but the lease remains.
-                if error.code != "max_hold":
-                    raise
         return held.remaining() > 0
 
     def heartbeat(self) -> bool:
