@@ -56,11 +56,11 @@ type Config struct {
 	CAFile string
 	// TLS optionally has further settings, such as a client certificate.
 	TLS *tls.Config
-	// RoundTripper optionally sends all requests, for example to trace them. It then owns DNS, TLS
-	// and connections, so CAFile and TLS must not be set. It must end a request whose context is done,
-	// and must not limit connections or retry: renewals would wait behind other requests. A request
-	// has the context values of its first call, and may outlive that call.
-	RoundTripper http.RoundTripper
+	// WrapTransport optionally wraps the client's transport, for example to trace requests. [New] calls
+	// it once. The wrapper must pass each request on with its context, or a child of that context. It
+	// must not queue or retry requests, or buffer responses. A request has the context values of its
+	// first call, and may outlive that call.
+	WrapTransport func(http.RoundTripper) http.RoundTripper
 	// Prefix is added to every key, and removed from the keys in results.
 	Prefix string
 	// Owner is the label that other clients see on locks and sessions: up to 128 bytes. The default
@@ -89,9 +89,6 @@ func (c Config) Format(state fmt.State, _ rune) {
 func (c Config) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(c)) }
 
 func (c Config) validate() error {
-	if c.RoundTripper != nil && (c.TLS != nil || c.CAFile != "") {
-		return invalid("TLS and CAFile have no effect with a RoundTripper; configure TLS in the RoundTripper")
-	}
 	_, err := toMs("the timeout", cmp.Or(c.Timeout, defaultTimeout), time.Millisecond, day)
 	return err
 }
@@ -143,7 +140,7 @@ func (c Config) tokenProvider() func(context.Context) (string, error) {
 // rootCAs returns nil if no CA file applies.
 func (c Config) rootCAs() (*reload.Value[*x509.CertPool], error) {
 	path := cmp.Or(c.CAFile, os.Getenv("EVERMIND_CA_FILE"))
-	if path == "" || c.RoundTripper != nil || c.TLS != nil && c.TLS.RootCAs != nil {
+	if path == "" || c.TLS != nil && c.TLS.RootCAs != nil {
 		return nil, nil
 	}
 	return load("CA", path, parseCAs)

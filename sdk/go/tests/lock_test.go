@@ -165,7 +165,7 @@ func TestWrongArgumentsFailWithoutARequest(t *testing.T) {
 		"password":       create(evermind.Config{APIKey: "k", Endpoints: []string{"http://ann:secret@host"}}),
 		"timeout in ns":  create(evermind.Config{APIKey: "k", Timeout: 30}),
 		"no key in file": create(evermind.Config{APIKeyFile: "go.mod"}),
-		"unused CA":      create(evermind.Config{APIKey: "k", CAFile: "ca.crt", RoundTripper: http.DefaultTransport}),
+		"nil wrapper":    create(evermind.Config{APIKey: "k", WrapTransport: func(http.RoundTripper) http.RoundTripper { return nil }}),
 		"no CA in PEM":   create(evermind.Config{APIKey: "k", CAFile: "go.mod"}),
 	}
 	for _, errs["election"] = range client.Observe(ctx, "") {

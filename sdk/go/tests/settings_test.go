@@ -83,6 +83,7 @@ func TestNameIsResolvedAgainAndEveryAddressIsTried(t *testing.T) {
 	port, ca := secureNode(t)
 	_, trust := trusting(t, ca)
 	expect(t, errorOf(connect(t, at("https://example.com:"+port), trust).Get(ctx, "k")), evermind.ErrNotFound)
+	expect(t, errorOf(connect(t, at("https://example.com:"+port), trust, wrapped).Get(ctx, "k")), evermind.ErrNotFound)
 
 	// The certificate has the address, but not this name. The other addresses may be nodes that restart.
 	err := errorOf(connect(t, at("https://locks.invalid:"+port), trust, within(5*time.Second)).Get(ctx, "k"))
@@ -112,17 +113,22 @@ type roundTripperFunc func(*http.Request) (*http.Response, error)
 
 func (f roundTripperFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
+func wrapped(config *evermind.Config) {
+	config.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return roundTripperFunc(next.RoundTrip) }
+}
+
 func servedBy(handler http.HandlerFunc) func(*evermind.Config) {
 	return func(config *evermind.Config) {
-		config.RoundTripper = roundTripperFunc(func(r *http.Request) (*http.Response, error) {
+		sender := roundTripperFunc(func(r *http.Request) (*http.Response, error) {
 			response := httptest.NewRecorder()
 			handler(response, r)
 			return response.Result(), nil
 		})
+		config.WrapTransport = func(http.RoundTripper) http.RoundTripper { return sender }
 	}
 }
 
-func TestRoundTripperGetsTheContextAndTheVersion(t *testing.T) {
+func TestWrapperGetsTheContextAndTheVersion(t *testing.T) {
 	type name struct{}
 	version := regexp.MustCompile(`(?m)^version = "(.*)"`).FindSubmatch(must(os.ReadFile("../../../Cargo.toml")))[1]
 	client := connect(t, at("https://locks.invalid"), servedBy(func(w http.ResponseWriter, r *http.Request) {

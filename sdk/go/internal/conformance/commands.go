@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"time"
 
@@ -15,6 +16,7 @@ type command struct {
 	APIKey, LicenceKey, TraceParent       string
 	Key, Prefix, UUID, Mode, Value, After string
 	Outcome, OutcomeMessage, TokenFile    string
+	Transport                             string
 	Endpoints, Keys, AnyOf                []string
 	MaxHold, By, TTL, Timeout             float64
 	Lease, Wait                           any
@@ -79,6 +81,9 @@ func (d *driver) configure(c *command) evermind.Config {
 		TraceParent: func(context.Context) string { return c.TraceParent },
 	}
 	config.DisableAsyncRelease = c.AsyncRelease != nil && !*c.AsyncRelease
+	if c.Transport == "wrapper" {
+		config.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return struct{ http.RoundTripper }{next} }
+	}
 	if c.TokenFile != "" {
 		config.TokenProvider = func(context.Context) (string, error) {
 			token, err := os.ReadFile(c.TokenFile)

@@ -28,6 +28,20 @@ const (
 // a dial.
 type abortKey struct{}
 
+// nodeKey is the context key of a request's node. The URL does not tell the addresses of a name apart.
+type nodeKey struct{}
+
+// pools sends each request on the connections of its node.
+type pools struct{}
+
+func (pools) RoundTrip(request *http.Request) (*http.Response, error) {
+	n, ok := request.Context().Value(nodeKey{}).(*node)
+	if !ok {
+		return nil, errors.New("the request has lost its context; hint: WrapTransport must pass the context on")
+	}
+	return n.pool.RoundTrip(request)
+}
+
 // newPool returns the connections of a node. It has no limit, so a renewal never waits for another
 // request. The dialers turn HTTP/2 off: a hedged request needs its own connection.
 func (n *node) newPool(config *Config) *http.Transport {
@@ -93,13 +107,6 @@ func inTunnel(settings *tls.Config, roots *reload.Value[*x509.CertPool]) *tls.Co
 		return nil
 	}
 	return tunnel
-}
-
-func (t *Transport) roundTripper(n *node) http.RoundTripper {
-	if custom := t.config.RoundTripper; custom != nil {
-		return custom
-	}
-	return n.pool
 }
 
 func (n *node) dialTLS(ctx context.Context, target string, settings *tls.Config, roots *reload.Value[*x509.CertPool]) (net.Conn, error) {

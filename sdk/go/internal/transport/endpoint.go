@@ -44,13 +44,11 @@ func (t *Transport) addEndpoints(texts []string) error {
 			return fmt.Errorf("endpoint %d must look like http://host:port or https://host:port", i+1)
 		}
 		e := &endpoint{url: strings.TrimRight(u.String(), "/"), host: u.Hostname()}
-		if t.config.RoundTripper == nil {
-			if e.proxy, err = outboundProxy(u); err != nil {
-				return err
-			}
-			_, err = netip.ParseAddr(e.host)
-			e.isName = err != nil && e.proxy == nil
+		if e.proxy, err = outboundProxy(u); err != nil {
+			return err
 		}
+		_, err = netip.ParseAddr(e.host)
+		e.isName = err != nil && e.proxy == nil
 		t.nodes = append(t.nodes, t.newNode(e, netip.Addr{}))
 	}
 	// Random, so that clients with the same list neither start at one node, nor fail over to one node.

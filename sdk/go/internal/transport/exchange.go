@@ -45,7 +45,7 @@ func (l *lane) newExchange(attempts []*attempt, isBatch bool) *exchange {
 	first, now := attempts[0].call, e.sent.Mono
 	// net/http reads values after the call has returned, when gin has already reused its context.
 	values := context.Background()
-	if l.t.config.RoundTripper != nil {
+	if l.t.config.Wrap != nil {
 		values = context.WithoutCancel(first.ctx)
 	}
 	e.ctx, e.cancel = context.WithCancel(values)

@@ -76,13 +76,14 @@ func (t *Transport) probe(n *node) {
 
 // checkReadiness sends GET /readyz without credentials. The body of the response is closed.
 func (t *Transport) checkReadiness(ctx context.Context, n *node) (*http.Response, error) {
+	ctx = context.WithValue(ctx, nodeKey{}, n)
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, n.endpoint.url+"/readyz", nil)
 	if err != nil {
 		return nil, err
 	}
 	request.Header.Set("User-Agent", t.config.UserAgent)
 	request.Header.Set("Accept-Encoding", "identity")
-	response, err := t.roundTripper(n).RoundTrip(request)
+	response, err := t.sender.RoundTrip(request)
 	if err != nil {
 		return nil, err
 	}

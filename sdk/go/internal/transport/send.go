@@ -115,6 +115,7 @@ func (e *exchange) newRequest(apiKey string) (*http.Request, error) {
 		set("Content-Type", "application/json")
 	}
 	ctx := context.WithValue(e.ctx, abortKey{}, e.ctx)
+	ctx = context.WithValue(ctx, nodeKey{}, e.lane.node)
 	if e.lane.kind == renewals {
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: e.connected})
 	}
@@ -137,7 +138,7 @@ func (e *exchange) roundTrip(apiKey string) (*http.Response, []byte, error) {
 	if n.needsNewConn.Swap(false) {
 		n.pool.CloseIdleConnections()
 	}
-	response, err := e.lane.t.roundTripper(n).RoundTrip(request)
+	response, err := e.lane.t.sender.RoundTrip(request)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -36,8 +37,8 @@ type Config struct {
 	TLS       *tls.Config
 	// RootCAs replaces the field of TLS.
 	RootCAs *reload.Value[*x509.CertPool]
-	// RoundTripper replaces the transport's own connections and name resolution.
-	RoundTripper http.RoundTripper
+	// Wrap optionally wraps the sender of all requests.
+	Wrap func(http.RoundTripper) http.RoundTripper
 	// TraceParent returns the traceparent header of a call, or "".
 	TraceParent func(context.Context) string
 	// OnRetry is called before a request is repeated or hedged. It must not block.
@@ -47,6 +48,7 @@ type Config struct {
 // Transport is safe for concurrent use.
 type Transport struct {
 	config   Config
+	sender   http.RoundTripper
 	provider *provider // Nil without a token provider.
 	cluster  cluster
 	counters counters
@@ -67,7 +69,12 @@ type Transport struct {
 
 // New returns a transport without connecting.
 func New(config Config) (*Transport, error) {
-	t := &Transport{config: config}
+	t := &Transport{config: config, sender: pools{}}
+	if config.Wrap != nil {
+		if t.sender = config.Wrap(t.sender); t.sender == nil {
+			return nil, errors.New("WrapTransport must not return nil")
+		}
+	}
 	if config.TokenProvider != nil {
 		t.provider = &provider{t: t}
 	}
@@ -140,7 +147,7 @@ func (t *Transport) Closed() <-chan struct{} { return t.open.Done() }
 // Close fails all calls, which ends their requests, and closes all connections.
 func (t *Transport) Close() {
 	t.close()
-	t.tasks.Wait(time.Second) // The application's RoundTripper or provider may ignore a cancellation.
+	t.tasks.Wait(time.Second) // The application's wrapper or provider may ignore a cancellation.
 	t.mu.Lock()
 	nodes := t.nodes
 	t.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -30,8 +31,9 @@ func (s silent) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func threeNodes(t *testing.T, sender http.RoundTripper) *Transport {
 	transport, err := New(Config{
-		Endpoints: []string{"http://a", "http://b", "http://c"},
-		APIKey:    reload.Constant(""), Timeout: time.Minute, RoundTripper: sender,
+		Endpoints: []string{"http://127.0.0.1/a", "http://127.0.0.1/b", "http://127.0.0.1/c"},
+		APIKey:    reload.Constant(""), Timeout: time.Minute,
+		Wrap: func(http.RoundTripper) http.RoundTripper { return sender },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +72,7 @@ func TestEmptyBudgetStopsOnlyTheHedgesOfTheThirdLane(t *testing.T) {
 	<-requests
 	go transport.Do(context.Background(), CallSpec{Path: Extend, Body: []byte("{}"), Timeout: time.Hour, Deadline: 1})
 	for range 3 {
-		if path := <-requests; path != Extend {
+		if path := <-requests; !strings.HasSuffix(path, Extend) {
 			t.Fatalf("%s was hedged without a token", path)
 		}
 	}
@@ -143,7 +145,7 @@ func TestSilentWaitTriesEveryNodeAndKeepsThreeRequests(t *testing.T) {
 	for slow, want := range map[string]string{"": "abc", "b": "acb"} {
 		transport := threeNodes(t, make(silent))
 		transport.mu.Lock()
-		slices.SortFunc(transport.nodes, func(a, b *node) int { return strings.Compare(a.endpoint.host, b.endpoint.host) })
+		slices.SortFunc(transport.nodes, func(a, b *node) int { return strings.Compare(a.endpoint.url, b.endpoint.url) })
 		transport.current = transport.nodes[0]
 		for _, name := range slow {
 			transport.nodes[name-'a'].markedAt = time.Second
@@ -152,7 +154,7 @@ func TestSilentWaitTriesEveryNodeAndKeepsThreeRequests(t *testing.T) {
 		got := ""
 		for range 6 {
 			transport.route(c.next(nil))
-			got += c.last.endpoint.host
+			got += path.Base(c.last.endpoint.url)
 		}
 		if got[:3] != want || len(c.open) != 3 {
 			t.Errorf("with the slow nodes %q: got %s and %d requests, want %s", slow, got, len(c.open), want)
