@@ -65,6 +65,10 @@ func newClient(config Config, apiKey *reload.Value[string]) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	certificate, err := config.certificate()
+	if err != nil {
+		return nil, err
+	}
 	c := &Client{
 		prefix:    config.Prefix,
 		owner:     config.owner(apiKey.Get()),
@@ -83,6 +87,7 @@ func newClient(config Config, apiKey *reload.Value[string]) (*Client, error) {
 		UserAgent:   "evermind-go/" + Version,
 		TLS:         config.TLS.Clone(),
 		RootCAs:     roots,
+		Certificate: certificate,
 		Wrap:        config.WrapTransport,
 		TraceParent: c.telemetry.traceParent,
 		OnRetry:     c.telemetry.retrying,

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -54,7 +53,11 @@ type Config struct {
 	// CAFile is the path of the PEM certificates to trust instead of the system's. The default is
 	// $EVERMIND_CA_FILE. The file is read again when it changes. It is ignored if TLS has RootCAs.
 	CAFile string
-	// TLS optionally has further settings, such as a client certificate.
+	// CertFile and KeyFile are the paths of a client certificate and its private key in PEM, for a gateway
+	// that requires one. The defaults are $EVERMIND_CERT_FILE and $EVERMIND_KEY_FILE. The files are read
+	// again when they change, and take effect once they match. They are ignored if TLS has a certificate.
+	CertFile, KeyFile string
+	// TLS optionally has further settings, such as the lowest version.
 	TLS *tls.Config
 	// WrapTransport optionally wraps the client's transport, for example to trace requests. [New] calls
 	// it once. The wrapper must pass each request on with its context, or a child of that context. It
@@ -137,15 +140,6 @@ func (c Config) tokenProvider() func(context.Context) (string, error) {
 	}
 }
 
-// rootCAs returns nil if no CA file applies.
-func (c Config) rootCAs() (*reload.Value[*x509.CertPool], error) {
-	path := cmp.Or(c.CAFile, os.Getenv("EVERMIND_CA_FILE"))
-	if path == "" || c.TLS != nil && c.TLS.RootCAs != nil {
-		return nil, nil
-	}
-	return load("CA", path, parseCAs)
-}
-
 func load[T any](name, path string, parse func([]byte) (T, error)) (*reload.Value[T], error) {
 	value, err := reload.File(path, parse)
 	if err != nil && transport.HasSecret(path) {
@@ -183,17 +177,6 @@ func isHalfWritten(key, previous string) bool {
 	const length = 62 // Generated keys have one prefix and one length.
 	return startsWith("evk_") && len(key) < length && len(previous) == length ||
 		startsWith("eyJ") && !transport.IsJWT(key) && transport.IsJWT(previous)
-}
-
-func parseCAs(content []byte) (*x509.CertPool, error) {
-	// A half-written bundle may lack the CA that is in use.
-	isComplete := bytes.Count(content, []byte("-----BEGIN CERTIFICATE-----")) ==
-		bytes.Count(content, []byte("-----END CERTIFICATE-----"))
-	pool := x509.NewCertPool()
-	if !isComplete || !pool.AppendCertsFromPEM(content) {
-		return nil, errors.New("it must contain complete PEM certificates")
-	}
-	return pool, nil
 }
 
 func isVisibleASCII(text string) bool {

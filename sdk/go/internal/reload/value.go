@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,15 +17,15 @@ import (
 // The time between two checks of a file, and the largest file in bytes.
 const interval, sizeMax = time.Second, 4 << 20
 
-// Value is a constant, or the last valid content of a file. It is safe for concurrent use.
+// Value is a constant, or the last valid content of its files. It is safe for concurrent use.
 type Value[T any] struct {
-	path    string // Empty for a constant.
-	parse   func([]byte) (T, error)
+	paths   []string // Empty for a constant.
+	parse   func([][]byte) (T, error)
 	current atomic.Pointer[T]
 
-	mu      sync.Mutex
-	content []byte
-	readAt  time.Duration
+	mu       sync.Mutex
+	contents [][]byte
+	readAt   time.Duration
 }
 
 // Constant returns a value that never changes.
@@ -36,19 +37,26 @@ func Constant[T any](value T) *Value[T] {
 
 // File returns the value of a file. It fails if the file cannot be read or parsed now.
 func File[T any](path string, parse func([]byte) (T, error)) (*Value[T], error) {
-	v := &Value[T]{path: path, parse: parse}
+	return Files([]string{path}, func(contents [][]byte) (T, error) { return parse(contents[0]) })
+}
+
+// Files is like [File] for a value that consists of several files.
+func Files[T any](paths []string, parse func([][]byte) (T, error)) (*Value[T], error) {
+	v := &Value[T]{paths: paths, parse: parse}
 	if err := v.read(); err != nil {
 		return nil, err
 	}
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		v.path = "" // A second read of a pipe could block.
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			v.paths = nil // A second read of a pipe could block.
+		}
 	}
 	return v, nil
 }
 
 // Get returns the value, and reads the file at most once a second. A slow disk delays one caller.
 func (v *Value[T]) Get() T {
-	if v.path != "" && v.mu.TryLock() {
+	if v.paths != nil && v.mu.TryLock() {
 		defer v.mu.Unlock()
 		if clock.Mono()-v.readAt >= interval {
 			_ = v.read() // The file is being replaced, and the previous value stays.
@@ -59,7 +67,7 @@ func (v *Value[T]) Get() T {
 
 // Reload is like Get, but always reads the file.
 func (v *Value[T]) Reload() T {
-	if v.path != "" {
+	if v.paths != nil {
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		_ = v.read()
@@ -69,24 +77,34 @@ func (v *Value[T]) Reload() T {
 
 func (v *Value[T]) read() error {
 	v.readAt = clock.Mono()
-	file, err := os.Open(v.path)
-	if err != nil {
-		return err
+	var contents [][]byte
+	for _, path := range v.paths {
+		content, err := readFile(path)
+		if err != nil {
+			return err
+		}
+		contents = append(contents, content)
 	}
-	defer file.Close()
-	content, err := io.ReadAll(io.LimitReader(file, sizeMax+1))
-	switch {
-	case err != nil:
-		return err
-	case len(content) > sizeMax:
-		return errors.New("it is larger than 4 MiB")
-	case v.content != nil && bytes.Equal(content, v.content):
+	if slices.EqualFunc(contents, v.contents, bytes.Equal) {
 		return nil
 	}
-	value, err := v.parse(content)
+	value, err := v.parse(contents)
 	if err == nil {
-		v.content = content
+		v.contents = contents
 		v.current.Store(&value)
 	}
 	return err
+}
+
+func readFile(path string) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	content, err := io.ReadAll(io.LimitReader(file, sizeMax+1))
+	if len(content) > sizeMax {
+		return nil, errors.New("it is larger than 4 MiB")
+	}
+	return content, err
 }

@@ -58,7 +58,7 @@ func (n *node) newPool(config *Config) *http.Transport {
 			if n.endpoint.proxy != nil {
 				return n.dial(ctx, target, &tls.Config{})
 			}
-			return n.dialTLS(ctx, target, settings, config.RootCAs)
+			return n.dialTLS(ctx, target, withCertificate(settings, config.Certificate), config.RootCAs)
 		},
 		DisableCompression:     true,
 		MaxIdleConnsPerHost:    widths[general] + widths[renewals] + widths[releases],
@@ -67,7 +67,7 @@ func (n *node) newPool(config *Config) *http.Transport {
 	}
 	if n.endpoint.proxy != nil {
 		pool.Proxy, pool.TLSHandshakeTimeout = http.ProxyURL(n.endpoint.proxy), dialMax
-		pool.TLSClientConfig = inTunnel(settings, config.RootCAs)
+		pool.TLSClientConfig = inTunnel(settings, config.RootCAs, config.Certificate)
 		pool.OnProxyConnectResponse = func(_ context.Context, _ *url.URL, _ *http.Request, response *http.Response) error {
 			if response.StatusCode != http.StatusOK {
 				return tunnelRefused(response.StatusCode)
@@ -83,30 +83,6 @@ type tunnelRefused int
 
 func (status tunnelRefused) Error() string {
 	return fmt.Sprintf("the proxy refused a tunnel with HTTP %d; hint: check HTTPS_PROXY and NO_PROXY", int(status))
-}
-
-// inTunnel returns the settings for handshakes that net/http makes itself. They cannot change, so a
-// callback verifies the node against the current content of the CA file.
-func inTunnel(settings *tls.Config, roots *reload.Value[*x509.CertPool]) *tls.Config {
-	if roots == nil || settings.InsecureSkipVerify {
-		return settings
-	}
-	tunnel := settings.Clone()
-	tunnel.InsecureSkipVerify = true
-	tunnel.VerifyConnection = func(state tls.ConnectionState) (err error) {
-		options := x509.VerifyOptions{DNSName: settings.ServerName, Roots: roots.Reload(), Intermediates: x509.NewCertPool()}
-		for _, intermediate := range state.PeerCertificates[1:] {
-			options.Intermediates.AddCert(intermediate)
-		}
-		if state.VerifiedChains, err = state.PeerCertificates[0].Verify(options); err != nil {
-			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
-		}
-		if settings.VerifyConnection != nil {
-			return settings.VerifyConnection(state)
-		}
-		return nil
-	}
-	return tunnel
 }
 
 func (n *node) dialTLS(ctx context.Context, target string, settings *tls.Config, roots *reload.Value[*x509.CertPool]) (net.Conn, error) {

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"crypto/tls"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -21,6 +22,8 @@ type node struct {
 	spareDials chan struct{}
 	// The next request closes the idle connections first.
 	needsNewConn atomic.Bool
+	// The client certificate at the time of the last request.
+	certificate atomic.Pointer[tls.Certificate]
 
 	markedAt  time.Duration // The monotonic time at which it was last marked as slow, or 0.
 	isRemoved bool

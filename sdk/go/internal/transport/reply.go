@@ -34,7 +34,7 @@ const (
 	queued                      // The node keeps the queue position for a single request.
 	limitedInBatch              // The limit may apply only to batches.
 	batchRefused
-	keyChanged
+	keyChanged // The API key or the client certificate.
 )
 
 // Reply is the outcome of a request or a call.

@@ -31,15 +31,17 @@ func (e *exchange) send() (*http.Response, []Reply) {
 		}
 		apiKey, e.tokenVersion = token.value, token.version
 	}
+	certificate := e.lane.node.refreshCertificate(config.Certificate)
 	response, body, err := e.roundTrip(apiKey)
 	replies := e.parse(response, body, err)
 	isUnauthorized := func(r Reply) bool { return r.Status == http.StatusUnauthorized }
 	hasNewKey := e.tokenVersion == 0 && slices.ContainsFunc(replies, isUnauthorized) &&
 		config.APIKey.Reload() != apiKey
+	hasNewCertificate := certificate != nil && replies[0].untrusted() && config.Certificate.Reload() != certificate
 	for i := range replies {
 		replies[i].redact(apiKey)
 		replies[i].Async = e.attempts[i].prefersAsync
-		if hasNewKey && isUnauthorized(replies[i]) {
+		if hasNewCertificate || hasNewKey && isUnauthorized(replies[i]) {
 			replies[i].repeat = keyChanged
 		}
 	}

@@ -37,6 +37,8 @@ type Config struct {
 	TLS       *tls.Config
 	// RootCAs replaces the field of TLS.
 	RootCAs *reload.Value[*x509.CertPool]
+	// Certificate is the optional client certificate.
+	Certificate *reload.Value[*tls.Certificate]
 	// Wrap optionally wraps the sender of all requests.
 	Wrap func(http.RoundTripper) http.RoundTripper
 	// TraceParent returns the traceparent header of a call, or "".

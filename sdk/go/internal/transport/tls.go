@@ -1,0 +1,76 @@
+package transport
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+
+	"evermind.sh/evermind/internal/reload"
+)
+
+// withCertificate returns the settings for one handshake with the current client certificate, if any.
+func withCertificate(settings *tls.Config, files *reload.Value[*tls.Certificate]) *tls.Config {
+	if files == nil {
+		return settings
+	}
+	certificate := files.Get()
+	settings = settings.Clone()
+	settings.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil }
+	settings.ClientSessionCache = certificateSessions{settings.ClientSessionCache, string(certificate.Certificate[0])}
+	return settings
+}
+
+// certificateSessions has the TLS sessions of one client certificate. A resumed session keeps the
+// certificate of its first handshake.
+type certificateSessions struct {
+	cache tls.ClientSessionCache
+	leaf  string
+}
+
+func (s certificateSessions) Get(key string) (*tls.ClientSessionState, bool) {
+	return s.cache.Get(key + s.leaf)
+}
+
+func (s certificateSessions) Put(key string, session *tls.ClientSessionState) {
+	s.cache.Put(key+s.leaf, session)
+}
+
+// refreshCertificate returns the client certificate or nil, and retires the idle connections that have
+// presented an earlier one.
+func (n *node) refreshCertificate(files *reload.Value[*tls.Certificate]) *tls.Certificate {
+	if files == nil {
+		return nil
+	}
+	current := files.Get()
+	if previous := n.certificate.Swap(current); previous != nil && previous != current {
+		n.needsNewConn.Store(true)
+	}
+	return current
+}
+
+// inTunnel returns the settings for handshakes that net/http makes itself. They cannot change, so
+// callbacks use the current content of the files.
+func inTunnel(settings *tls.Config, roots *reload.Value[*x509.CertPool], certificate *reload.Value[*tls.Certificate]) *tls.Config {
+	tunnel := settings.Clone()
+	if certificate != nil {
+		tunnel.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate.Get(), nil }
+		tunnel.ClientSessionCache = nil // The cache could not tell which certificate a session has.
+	}
+	if roots == nil || settings.InsecureSkipVerify {
+		return tunnel
+	}
+	tunnel.InsecureSkipVerify = true
+	tunnel.VerifyConnection = func(state tls.ConnectionState) (err error) {
+		options := x509.VerifyOptions{DNSName: settings.ServerName, Roots: roots.Reload(), Intermediates: x509.NewCertPool()}
+		for _, intermediate := range state.PeerCertificates[1:] {
+			options.Intermediates.AddCert(intermediate)
+		}
+		if state.VerifiedChains, err = state.PeerCertificates[0].Verify(options); err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
+		}
+		if settings.VerifyConnection != nil {
+			return settings.VerifyConnection(state)
+		}
+		return nil
+	}
+	return tunnel
+}
