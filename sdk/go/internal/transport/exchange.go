@@ -145,12 +145,14 @@ func (e *exchange) run() {
 	if e.isBatch && e.lane.kind != renewals {
 		t.waking.Store(&e.callers)
 	}
+	now := clock.Mono()
 	retries := map[time.Duration][]*attempt{} // By their least delay.
 	for i, a := range e.attempts {
 		if !a.detach() {
 			continue
 		}
 		reply := &replies[i]
+		reply.received = now
 		reply.Sent = e.sent
 		if least, retry := a.call.receive(a, reply); retry {
 			retries[least] = append(retries[least], a.call.next(reply))

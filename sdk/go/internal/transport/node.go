@@ -2,6 +2,7 @@ package transport
 
 import (
 	"crypto/tls"
+	"math"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -94,10 +95,21 @@ func (t *Transport) best(start int, penalty func(*node) int) *node {
 
 // penalty is above 0 if the call itself has a reason to avoid a node.
 func (c *call) penalty(n *node) int {
+	if clock.Mono() < c.throttledUntil(n) {
+		return math.MaxInt
+	}
 	if c.gone != nil && c.failedAt[n] != nil {
 		return 1
 	}
 	return c.requestsAt(n)
+}
+
+// throttledUntil returns the end of the Retry-After with which a node's proxy has throttled the call, or 0.
+func (c *call) throttledUntil(n *node) time.Duration {
+	if failure := c.failedAt[n]; failure != nil && failure.foreign && failure.Status == http.StatusTooManyRequests {
+		return failure.received + failure.RetryAfter
+	}
+	return 0
 }
 
 func (c *call) requestsAt(n *node) (count int) {

@@ -123,6 +123,11 @@ func (c *call) fail(a *attempt, reply *Reply) (least time.Duration, retry bool) 
 		// Time in the hold-off after a restore counts as waiting. The next part is the time left.
 		least = min(max(reply.RetryAfter, time.Second), holdOffPoll, c.waitsUntil-now)
 		c.streak, c.part = 0, nil
+	case reply.foreign:
+		least = clock.Never
+		for _, n := range c.t.nodes {
+			least = min(least, max(0, c.throttledUntil(n)-reply.received))
+		}
 	case reply.Code == "restoring" || reply.Status == http.StatusTooManyRequests:
 		least = reply.RetryAfter
 	case reply.Code == "grant_ended":

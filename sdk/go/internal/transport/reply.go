@@ -55,8 +55,9 @@ type Reply struct {
 	// Async is true if this is the reply to the request that asked for an acceptance.
 	Async bool
 
-	foreign bool // The response is not from a node, but for example from a proxy.
-	repeat  repeatReason
+	received time.Duration // On the monotonic clock.
+	foreign  bool          // The response is not from a node, but for example from a proxy.
+	repeat   repeatReason
 	// An earlier request may have taken effect, and this reply does not tell.
 	unresolved bool
 }
@@ -92,7 +93,8 @@ func parseReply(status int, body []byte, retryAfterSeconds int) Reply {
 	case status/100 == 3:
 		r.Code, r.foreign = "redirected", true
 		r.Message = "the endpoint redirects; use the target of the redirect as the endpoint"
-	case json.Unmarshal(body, &problem) != nil || problem.Code == "" || status == http.StatusBadGateway:
+	case json.Unmarshal(body, &problem) != nil || problem.Code == "" || status == http.StatusBadGateway,
+		status == http.StatusTooManyRequests && problem.Code != "rate_limited" && problem.Code != "limit_reached":
 		r.Code, r.foreign = fmt.Sprintf("http_%d", status), true
 		r.Message = fmt.Sprintf("HTTP %d without an Evermind error", status)
 		if bytes.HasPrefix(body, []byte("This port uses TLS")) {
