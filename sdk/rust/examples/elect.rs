@@ -12,7 +12,7 @@ async fn main() -> Result<(), Error> {
     let client = Client::from_env()?;
     let candidate = AcquireRequest {
         owner: Some(format!("process {}", std::process::id())),
-        ..AcquireRequest::new("scheduler", Duration::from_secs(10))
+        ..AcquireRequest::new("scheduler", Duration::from_secs(30))
     };
     let term = client.campaign(&candidate).await?;
     println!("elected, with fencing token {}", term.fencing_token());

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 async fn main() -> Result<(), Error> {
     let client = Client::from_env()?;
     let session = client
-        .session(Duration::from_secs(15), Some("worker-7"))
+        .session(Duration::from_secs(30), Some("worker-7"))
         .await?;
     let mut workers = JoinSet::new();
     for shard in 0..8 {

@@ -3,9 +3,11 @@
 mod attempt;
 mod failures;
 mod outcomes;
+mod renewal;
 mod retries;
 mod schedule;
 mod token;
+mod turns;
 mod waiting;
 
 use std::future::poll_fn;
@@ -15,6 +17,7 @@ use http::Method;
 
 use self::attempt::{Attempt, take_finished};
 use self::failures::Failures;
+pub(crate) use self::renewal::Renewal;
 pub(crate) use self::token::token_limit;
 use crate::backoff::Backoff;
 use crate::clock::Moment;
@@ -24,6 +27,7 @@ use crate::node::{Node, Progress, Ticket};
 use crate::node_pool::NodePool;
 use crate::operations::Operation;
 use crate::queued_acquire::QueuedAcquire;
+use crate::throttled::Throttled;
 use crate::time_limit;
 use crate::transport::{CallSpec, Heartbeats, LaneKind, Reply, TransportError};
 use crate::verdict::without_reply;
@@ -46,6 +50,7 @@ pub(crate) struct Call<'a> {
     retry_at: Option<Moment>,
     /// The earliest time of the next retry or hedge.
     not_before: Moment,
+    throttled: Throttled,
     /// The number of requests that may have reached the cluster with the current sequence number.
     tries: u64,
     /// True if the cluster may have applied an earlier attempt and can no longer deduplicate it.
@@ -90,6 +95,7 @@ impl<'a> Call<'a> {
             backoff: Backoff::default(),
             retry_at: None,
             not_before: began,
+            throttled: Throttled::default(),
             tries: 0,
             may_be_applied: false,
             has_position: false,

@@ -134,9 +134,7 @@ impl Client {
     ///
     /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free,
     /// [`Code::NotOwner`](crate::Code::NotOwner) if another uuid holds it, and
-    /// [`Code::MaxHold`](crate::Code::MaxHold) if the lease cannot be extended that far. A
-    /// `MaxHold` error that names a waiting [writer](Problem::writer) applies only while that
-    /// writer waits.
+    /// [`Code::MaxHold`](crate::Code::MaxHold) if the lease cannot be extended that far.
     pub async fn extend(
         &self,
         key: &str,

@@ -9,14 +9,14 @@ use rustls::client::ResolvesClientCert;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::error::Error;
 use crate::reloaded::Reloaded;
 
 /// A TLS client certificate with its private key, for
 /// [`Client::with_client_certificate`](crate::Client::with_client_certificate).
-pub struct ClientCertificate(Reloaded<Arc<CertifiedKey>>);
+pub struct ClientCertificate(Reloaded<Arc<SingleCertAndKey>>);
 
 impl ClientCertificate {
     /// Reads a certificate chain and its private key from PEM files, which may be the same file.
@@ -39,11 +39,21 @@ impl ClientCertificate {
         };
         Reloaded::new(first, reread, parse).map(Self)
     }
+
+    /// Returns a resolver for the current certificate alone. Rustls resumes a session only with the
+    /// resolver that began it, so a new certificate gets a full handshake.
+    pub(crate) fn current(&self) -> Arc<dyn ResolvesClientCert> {
+        self.0.get()
+    }
+
+    pub(crate) fn reload(&self) {
+        self.0.reload();
+    }
 }
 
 impl ResolvesClientCert for ClientCertificate {
-    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.get())
+    fn resolve(&self, issuers: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.current().resolve(issuers, schemes)
     }
 
     fn has_certs(&self) -> bool {
@@ -71,7 +81,7 @@ fn read(paths: &[PathBuf]) -> Result<Vec<u8>, Error> {
     Ok(pem)
 }
 
-fn parse(pem: &[u8]) -> Result<Arc<CertifiedKey>, Error> {
+fn parse(pem: &[u8]) -> Result<Arc<SingleCertAndKey>, Error> {
     let invalid = |why: &str| Error::Environment(format!("invalid client certificate: {why}"));
     // The errors of the PEM parser may quote the key.
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
@@ -82,7 +92,8 @@ fn parse(pem: &[u8]) -> Result<Arc<CertifiedKey>, Error> {
     let key = PrivateKeyDer::from_pem_slice(pem);
     let key = key.map_err(|_| invalid("the PEM data contains no unencrypted private key"))?;
     let certified = CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider());
-    certified.map(Arc::new).map_err(|error| match error {
+    let resolver = certified.map(SingleCertAndKey::from);
+    resolver.map(Arc::new).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => invalid("the private key is not the certificate's"),
         rustls::Error::InvalidCertificate(_) => invalid("the certificate is malformed"),
         error => invalid(&error.to_string()),

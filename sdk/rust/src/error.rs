@@ -175,6 +175,11 @@ impl Error {
         self.code() == Some(&Code::WrongCluster)
     }
 
+    /// Returns `true` for a 429 without one of our codes, which concerns only its endpoint.
+    pub(crate) fn is_proxy_limit(&self) -> bool {
+        matches!(self, Error::Refused(it) if it.status == 429 && it.code == Code::Other)
+    }
+
     /// Returns `true` for a response that is not Evermind's, and that reports no temporary fault.
     pub(crate) fn is_foreign(&self) -> bool {
         match self {
@@ -294,7 +299,7 @@ pub struct Loss {
     /// The code with which the cluster reported the loss. `None` if the deadline has passed, or the
     /// holder gave the lock or the session up.
     pub code: Option<Code>,
-    /// A human-readable cause, such as the error of the last renewal.
+    /// A human-readable cause, with the last response of each endpoint if the deadline has passed.
     pub reason: String,
 }
 
@@ -351,10 +356,6 @@ pub struct Problem {
     /// Set for [`Code::LockHeld`] if the lease has expired but the lock delay still blocks new
     /// grants: the remaining delay in ms.
     pub delay_ms: Option<u64>,
-    /// Set for [`Code::MaxHold`] if a shared lock cannot be extended because this writer is waiting
-    /// for it. Extending is allowed again if the writer stops waiting, so retry while the lease
-    /// lasts.
-    pub writer: Option<BlockingWaiter>,
     /// Set for [`Code::LockHeld`] and [`Code::LockNotFound`] if the lock has no holder, but is
     /// reserved for a waiting request that acquires several keys at once. Describes that request.
     pub reserved: Option<BlockingWaiter>,
@@ -442,7 +443,6 @@ impl Problem {
             holder: None,
             max_hold_left_ms: None,
             delay_ms: None,
-            writer: None,
             reserved: None,
             freeze: None,
             remaining: Vec::new(),
@@ -471,7 +471,6 @@ impl Problem {
             holder: parsed.holder,
             max_hold_left_ms: parsed.max_hold_left,
             delay_ms: parsed.delay,
-            writer: parsed.writer,
             reserved: parsed.reserved,
             freeze: parsed.freeze,
             remaining: parsed.remaining.unwrap_or_default(),

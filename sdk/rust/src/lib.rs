@@ -42,6 +42,10 @@
 //! fencing token with each write, and let the resource reject a token that is lower than the
 //! highest one it has seen.
 //!
+//! Each renewal asks for the lease of the request. A lease of 30 s survives an interruption of about
+//! 17 s, and the lock of a crashed holder stays for up to 30 s. A request without `lease_ms` starts
+//! with 10 s, and its renewals ask for 30 s.
+//!
 //! A lease can last up to 366 days, and a lease of `Duration::MAX` never expires. A lease above 24 h
 //! needs the permission `long_lease`. A guard confirms such a lease every minute, and no deadline
 //! is more than [24 h](TRUST_MAX) after the last confirmation.
@@ -109,6 +113,7 @@ mod resolver;
 mod response;
 mod route;
 mod telemetry;
+mod throttled;
 mod time_limit;
 mod timer;
 mod tls;

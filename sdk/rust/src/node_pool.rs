@@ -24,13 +24,11 @@ use crate::transport::{Authorization, CallSpec, Reply, Transport};
 /// The default time limit of a call. Hedging reaches five nodes within it.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// A request without a response is closed after this time, which frees its place in the lane.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time without a response after which a request is also sent to another node (hedged).
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
 /// The same for a release. It is short, because other clients may be waiting for the lock.
 const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(400);
-/// The shortest hedge delay of a renewal.
-const HEDGE_RENEWAL_MIN: Duration = Duration::from_millis(250);
 /// When its node is busy, the client switches to the next endpoint at most once in this interval.
 /// The other nodes may be just as busy.
 const MOVE_INTERVAL: Duration = Duration::from_mins(1);
@@ -51,8 +49,6 @@ pub(crate) struct NodePool {
     pub(crate) may_batch: bool,
     /// Set if all operations of this clone must have the same client id.
     pub(crate) pinned: Option<Arc<Pinned>>,
-    /// Set if this clone renews a lease: the deadline of that lease.
-    pub(crate) renewal_deadline: Option<Moment>,
     /// The time limit of a call, after its wait for a lock.
     pub(crate) timeout: Duration,
     /// The time limit of one request, after its wait for a lock.
@@ -70,9 +66,9 @@ pub(crate) struct Shared {
     pub(crate) pending_releases: PendingReleases,
     last_error: Mutex<Option<String>>,
     moved: Mutex<Option<Instant>>,
-    /// A random factor from 2 to 3. It spreads the renewal hedges of a fleet, which may each cost a
-    /// handshake, but keeps the hedges of one client together in their batches.
-    hedge_factor: f64,
+    /// A random factor from 0.8 to 1 for the delays between the attempts of a renewal. It spreads
+    /// the attempts of a fleet, but keeps the attempts of one client together in their batches.
+    pub(crate) renewal_jitter: f64,
 }
 
 impl NodePool {
@@ -103,13 +99,12 @@ impl NodePool {
                 pending_releases: PendingReleases::default(),
                 last_error: Mutex::default(),
                 moved: Mutex::default(),
-                hedge_factor: 2.0 + jitter(Duration::from_secs(1)).as_secs_f64(),
+                renewal_jitter: 1.0 - jitter(Duration::from_millis(200)).as_secs_f64(),
             }),
             prober: Arc::default(),
             hook: Hook::default(),
             may_batch: true,
             pinned: None,
-            renewal_deadline: None,
             timeout: TIMEOUT,
             response_timeout: RESPONSE_TIMEOUT,
         })
@@ -180,13 +175,6 @@ impl NodePool {
             _ => usual / 2,
         };
         delay.min(self.response_timeout / 2)
-    }
-
-    /// Returns the hedge delay of a renewal that `started`: a third to a half of the time that its
-    /// lease then had left. `None` unless this clone renews a lease.
-    pub(crate) fn renewal_hedge_after(&self, started: Moment) -> Option<Duration> {
-        let sixth = self.renewal_deadline?.since(started) / 6;
-        Some(HEDGE_RENEWAL_MIN.max(sixth.mul_f64(self.shared.hedge_factor)))
     }
 
     pub(crate) fn last_error(&self) -> Option<String> {

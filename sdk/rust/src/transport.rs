@@ -121,6 +121,14 @@ impl Transport {
         }
     }
 
+    /// Returns the failure of the token provider, if its latest call has failed.
+    pub(crate) fn provider_error(&self) -> Option<Error> {
+        match self.authorization.as_deref()? {
+            Authorization::Provided(provider) => provider.error(),
+            Authorization::Stored(_) => None,
+        }
+    }
+
     /// Returns `true` if `reply` is a 401, and the API key has changed since its request.
     pub(crate) fn has_newer_key(&self, reply: &Reply) -> bool {
         reply.status == 401 && self.authorization() != reply.secrets.authorization
@@ -180,12 +188,9 @@ impl Transport {
         };
         let request = self.request(&connection.endpoint, spec, &secrets)?;
         let sent = Moment::now();
-        let response = connection.send(request).await?;
-        if response.status() == StatusCode::UNAUTHORIZED {
-            if let Some(authorization) = &self.authorization {
-                authorization.reload(secrets.authorization.as_ref());
-            }
-        } else if !spec.is_health_check() {
+        let response = connection.send(request).await;
+        let response = response.inspect_err(|error| self.reload_refused_certificate(error))?;
+        if response.status() != StatusCode::UNAUTHORIZED && !spec.is_health_check() {
             // Any cluster answers a health check, even one that would reject the credentials.
             self.cluster.observe(response.headers());
         }

@@ -121,7 +121,7 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
     let is_restoring = problem.code == Code::Restoring;
     let failure = FailedAttempt::refused(problem);
     Verdict::Failed(match (reply.status, is_from_node) {
-        // Rate limits, and the hold-off after a restore, apply on every node.
+        // `Retry-After` applies only to rate limits, and to the hold-off after a restore.
         (status, _) if status == 429 || is_restoring => FailedAttempt {
             retry_after: reply.retry_after.unwrap_or_default(),
             ..failure

@@ -159,7 +159,7 @@ impl Driver {
     }
 
     async fn open(&self, command: &Command) -> Result<Value, Failure> {
-        let ttl = Duration::from_millis(command.ttl.unwrap_or(15_000));
+        let ttl = Duration::from_millis(command.ttl.unwrap_or(30_000));
         let session = self.client.session(ttl, None).await?;
         let (id, lease) = (command.id.clone(), session.lease().clone());
         let remaining = lease.remaining();

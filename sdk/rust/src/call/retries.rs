@@ -52,7 +52,13 @@ impl Call<'_> {
             self.backoff.reset();
             failure.retry_after = pause;
         }
-        self.nodes.route.mark_slow(&attempt.node);
+        let route = &self.nodes.route;
+        if failure.error.is_proxy_limit() {
+            failure.retry_after = self
+                .throttled
+                .add(route, &attempt.node, failure.retry_after);
+        }
+        route.mark_slow(&attempt.node);
         self.retry(attempt, failure)
     }
 

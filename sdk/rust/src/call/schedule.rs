@@ -25,9 +25,7 @@ impl Call<'_> {
             return self.limit;
         }
         let started = latest.started();
-        let usual = if let Some(delay) = self.nodes.renewal_hedge_after(started) {
-            delay
-        } else if self.nodes.route.len() == 1 {
+        let usual = if self.nodes.route.len() == 1 {
             self.nodes.hedge_after(&self.spec, 1) * 2
         } else {
             self.nodes.hedge_after(&self.spec, self.in_flight.len())
@@ -128,21 +126,22 @@ impl Call<'_> {
     fn unused_node(&self) -> Option<Arc<Node>> {
         self.nodes.route.next(|node| {
             let is_there = |attempt: &Attempt| Arc::ptr_eq(&attempt.node, node);
-            !self.in_flight.iter().any(is_there)
+            self.throttled.allows(node) && !self.in_flight.iter().any(is_there)
         })
     }
 
-    /// Selects the node for a retry or a hedge. `None` if the call has enough open requests.
+    /// Selects the node for a retry or a hedge. `None` if no node may get another request yet.
     fn next_node(&self) -> Option<Arc<Node>> {
         if self.wait().is_some() {
-            return Some(self.next_node_of_wait());
+            return self.next_node_of_wait();
         }
         let route = &self.nodes.route;
         // A sole address may be a proxy that chooses another node for each connection.
         let may_share = self.in_flight.len() < OPEN_MAX && route.len() == 1;
         // The requests of a wait that has run out must not keep its last request from any node.
         let has_only_waits = self.in_flight.iter().all(|it| it.ticket.is_waiting());
+        let may_repeat = may_share || has_only_waits;
         self.unused_node()
-            .or_else(|| (may_share || has_only_waits).then(|| route.first()))
+            .or_else(|| route.next(|node| may_repeat && self.throttled.allows(node)))
     }
 }

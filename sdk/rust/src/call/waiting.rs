@@ -83,8 +83,8 @@ impl Call<'_> {
         latest.heard_until.unwrap_or(latest.started().plus(limit))
     }
 
-    /// Selects the node for the next request of a wait.
-    pub(super) fn next_node_of_wait(&self) -> Arc<Node> {
+    /// Selects the node for the next request of a wait. `None` while every node is throttled.
+    pub(super) fn next_node_of_wait(&self) -> Option<Arc<Node>> {
         let (route, now) = (&self.nodes.route, Moment::now());
         // An older request may have lost its connection, and its node may be the only one left.
         let has_recent_request = |node: &Arc<Node>| {
@@ -96,9 +96,10 @@ impl Call<'_> {
         };
         let latest = self.in_flight.last().map(|latest| &latest.node);
         route
-            .next_after(latest, |node| !has_recent_request(node))
-            .or_else(|| route.next_after(latest, |_| true))
-            .expect("a client has an endpoint")
+            .next_after(latest, |node| {
+                self.throttled.allows(node) && !has_recent_request(node)
+            })
+            .or_else(|| route.next_after(latest, |node| self.throttled.allows(node)))
     }
 }
 

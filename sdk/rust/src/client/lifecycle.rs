@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::{Client, Role};
+use crate::client_certificate::ClientCertificate;
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
@@ -138,11 +139,13 @@ impl Client {
     /// | `EVERMIND_BASE_URL` | comma-separated endpoints; by default the nodes of `evermind dev` |
     /// | `EVERMIND_API_KEY`, or else `EVERMIND_API_KEY_FILE` | the API key, or a file with it |
     /// | `EVERMIND_CA_FILE` | CA certificates (PEM); by default the system's trust store |
+    /// | `EVERMIND_CERT_FILE` and `EVERMIND_KEY_FILE` | a client certificate and its private key (PEM) |
     ///
     /// # Errors
     ///
-    /// [`Error::Environment`] if there is no API key or a file cannot be read, and the errors of
-    /// [`Client::new`] and [`Client::with_ca`].
+    /// [`Error::Environment`] if there is no API key, a file cannot be read, or the client
+    /// certificate is incomplete or invalid. Also the errors of [`Client::new`] and
+    /// [`Client::with_ca`].
     pub fn from_env() -> Result<Self, Error> {
         Self::from_variables(|name| std::env::var(name).ok())
     }
@@ -159,6 +162,16 @@ impl Client {
             (None, Some(path)) => Self::from_key_file(urls, path)?,
             (None, None) => {
                 return Err(Error::Environment("EVERMIND_API_KEY is not set".to_owned()));
+            }
+        };
+        let client = match ["EVERMIND_CERT_FILE", "EVERMIND_KEY_FILE"].map(variable) {
+            [None, None] => client,
+            [Some(certificate), Some(key)] => {
+                client.with_client_certificate(ClientCertificate::from_files(certificate, key)?)
+            }
+            _ => {
+                let why = "EVERMIND_CERT_FILE and EVERMIND_KEY_FILE must be set together";
+                return Err(Error::Environment(why.to_owned()));
             }
         };
         match variable("EVERMIND_CA_FILE") {

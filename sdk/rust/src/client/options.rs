@@ -48,8 +48,8 @@ impl Client {
 
     /// Sets the time after which one unanswered request is closed (default 5 s). It excludes the
     /// wait for a lock, and the first DNS look-up, which has
-    /// [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT). Any request but a renewal is hedged after half this
-    /// time at the latest. For the limit of a whole call, see [`Client::with_timeout`].
+    /// [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT). A request is hedged after half this time at the
+    /// latest. Renewals always use 5 s. For the limit of a whole call, see [`Client::with_timeout`].
     #[must_use]
     pub fn with_response_timeout(mut self, timeout: Duration) -> Self {
         self.nodes.response_timeout = timeout;

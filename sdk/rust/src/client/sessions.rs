@@ -30,11 +30,11 @@ impl Client {
     /// use evermind_client::{AcquireRequest, Client, Error};
     ///
     /// # async fn run(client: Client) -> Result<(), Error> {
-    /// let session = client.open_session(Duration::from_secs(15), None).await?.value;
+    /// let session = client.open_session(Duration::from_secs(30), None).await?.value;
     /// for shard in ["shard-1", "shard-2"] {
     ///     client.acquire(&AcquireRequest::in_session(shard, &session.id)).await?;
     /// }
-    /// // One request every 5 s keeps both.
+    /// // One request every 10 s keeps both.
     /// client.keep_session(&session.id).await?;
     /// client.close_session(&session.id).await?;
     /// # Ok(())
@@ -148,7 +148,7 @@ impl Client {
 }
 
 /// Puts the secret session id in the body of a call. A proxy would log an id in the path.
-fn session_call(spec: CallSpec, id: &str) -> CallSpec {
+pub(super) fn session_call(spec: CallSpec, id: &str) -> CallSpec {
     spec.json(&SessionIdRequest {
         session: id.to_owned(),
         soft_fail: false,

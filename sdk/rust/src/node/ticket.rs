@@ -25,6 +25,7 @@ pub(crate) struct Ticket {
 #[derive(Default)]
 pub(crate) struct Progress {
     exchange: OnceLock<Arc<Exchange>>,
+    is_connected: AtomicBool,
     is_waiting: AtomicBool,
 }
 
@@ -68,6 +69,11 @@ impl Ticket {
         self.progress.is_waiting.load(Ordering::Relaxed)
     }
 
+    /// Returns `true` while the attempt has left its queue, and has no connection yet.
+    pub(crate) fn is_connecting(&self) -> bool {
+        self.exchange().is_some() && !self.progress.is_connected.load(Ordering::Relaxed)
+    }
+
     pub(super) fn set_exchange(&self, exchange: Arc<Exchange>) {
         let _ = self.progress.exchange.set(exchange);
     }
@@ -77,6 +83,7 @@ impl Ticket {
     }
 
     pub(super) fn mark_sent(&self) {
+        self.progress.is_connected.store(true, Ordering::Relaxed);
         if let Some(pinned) = &self.pinned {
             pinned.mark_sent();
         }

@@ -46,8 +46,18 @@ impl Transport {
                 self.tls.reload();
             }
             if Arc::ptr_eq(&tls, &self.tls.get()) {
-                return Err(TransportError::not_connected(&error));
+                let error = TransportError::not_connected(&error);
+                self.reload_refused_certificate(&error);
+                return Err(error);
             }
+        }
+    }
+
+    pub(super) fn reload_refused_certificate(&self, error: &TransportError) {
+        if let TransportError::NotConnected(_, Some(ConnectError::ClientCertificate)) = error
+            && let Some(certificate) = &self.client_certificate
+        {
+            certificate.reload();
         }
     }
 
@@ -55,7 +65,7 @@ impl Transport {
     fn with_certificate(&self, tls: &Arc<ClientConfig>) -> Arc<ClientConfig> {
         let mut tls = Arc::clone(tls);
         if let Some(certificate) = &self.client_certificate {
-            Arc::make_mut(&mut tls).client_auth_cert_resolver = certificate.clone();
+            Arc::make_mut(&mut tls).client_auth_cert_resolver = certificate.current();
         }
         tls
     }

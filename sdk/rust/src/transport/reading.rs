@@ -78,6 +78,12 @@ impl Transport {
             StatusCode::ACCEPTED if spec.prefers_async() => accepted::final_status(&body)?,
             status => status.as_u16(),
         };
+        // The 401 of a waiter comes in the body, and its position is kept only briefly.
+        if status == 401
+            && let Some(authorization) = &self.authorization
+        {
+            authorization.reload(secrets.authorization.as_ref());
+        }
         Ok(Reply {
             status,
             retry_after: retry_after(&head.headers),

@@ -39,7 +39,7 @@ struct State {
     due: Option<Moment>,
     /// The start and the outcome of the latest call.
     latest: Option<(Moment, Pending)>,
-    /// The latest failure that a request has seen since the last token.
+    /// The latest failure since the last token.
     failure: Option<String>,
 }
 
@@ -56,6 +56,10 @@ impl TokenProvider {
             self.call(state);
         }
         state.header.clone()
+    }
+
+    pub(super) fn error(&self) -> Option<Error> {
+        self.state.lock().failure.clone().map(Error::TokenProvider)
     }
 
     /// Starts or joins a call, unless the header `unusable` has been replaced already.
@@ -109,7 +113,9 @@ impl TokenProvider {
         let provider = Arc::clone(self);
         tokio::spawn(async move {
             sleep(start.left()).await;
-            outcome.send_replace(Some(provider.fetch_token().await));
+            let fetched = provider.fetch_token().await;
+            provider.state.lock().failure = fetched.clone().err();
+            outcome.send_replace(Some(fetched));
         });
         pending
     }
@@ -122,7 +128,6 @@ impl TokenProvider {
         let header = bearer(token).ok_or_else(|| Error::ApiKey.to_string())?;
         let state = &mut *self.state.lock();
         state.header = Some(header);
-        state.failure = None;
         state.due = jwt::time_left(token).map(|left| Moment::now().plus(left / 2));
         Ok(())
     }

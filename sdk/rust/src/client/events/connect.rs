@@ -13,6 +13,7 @@ use crate::clock::Moment;
 use crate::error::Error;
 use crate::node::Node;
 use crate::node_pool::NodePool;
+use crate::throttled::Throttled;
 use crate::transport::{CallSpec, Download, REFRESH_PAUSE, Reply};
 use crate::verdict::{Verdict, classify};
 
@@ -37,6 +38,7 @@ pub(super) async fn connect(nodes: &NodePool, spec: &CallSpec) -> Result<Option<
     let mut asked: Vec<Arc<Node>> = Vec::new();
     // The nodes whose last response was not Evermind's.
     let mut foreign: Vec<Arc<Node>> = Vec::new();
+    let mut throttled = Throttled::default();
     loop {
         let finished = tokio::select! {
             biased;
@@ -46,14 +48,18 @@ pub(super) async fn connect(nodes: &NodePool, spec: &CallSpec) -> Result<Option<
                     nodes.route.mark_slow(silent);
                 }
                 let is_untried = |node: &_| !asked.iter().any(|other| Arc::ptr_eq(other, node));
-                let Some(node) = nodes.route.next(is_untried) else {
+                next_at = Instant::now() + nodes.hedge_after(spec, 1);
+                let is_eligible = |node: &_| is_untried(node) && throttled.allows(node);
+                let Some(node) = nodes.route.next(is_eligible) else {
+                    if asked.is_empty() {
+                        continue;
+                    }
                     return Ok(None);
                 };
                 if !asked.is_empty() {
                     asked.push(Arc::clone(&node));
                 }
                 awaited = Some(Arc::clone(&node));
-                next_at = Instant::now() + nodes.hedge_after(spec, 1);
                 let transport = Arc::clone(&nodes.transport);
                 let spec = spec.clone();
                 let timeout = nodes.response_timeout;
@@ -91,6 +97,10 @@ pub(super) async fn connect(nodes: &NodePool, spec: &CallSpec) -> Result<Option<
             Verdict::Forgotten(problem) => return Err(Error::Refused(problem)),
             Verdict::Fatal(error) => (error, Duration::ZERO),
         };
+        let mut delay = retry_after.min(RETRY_AFTER_MAX);
+        if error.is_proxy_limit() {
+            delay = throttled.add(&nodes.route, &node, delay);
+        }
         foreign.retain(|other| !Arc::ptr_eq(other, &node));
         foreign.extend(error.is_foreign().then(|| Arc::clone(&node)));
         let has_alternative = error.is_foreign() && foreign.len() < nodes.route.len();
@@ -108,7 +118,7 @@ pub(super) async fn connect(nodes: &NodePool, spec: &CallSpec) -> Result<Option<
             .is_some()
         {
             let jitter = backoff.next_delay();
-            next_at = Instant::now() + retry_after.min(RETRY_AFTER_MAX) + jitter;
+            next_at = Instant::now() + delay + jitter;
         }
     }
 }

@@ -1,13 +1,17 @@
 //! The keep-alives of a session, and the forced releases that they report.
 
-use evermind_protocol::{Code, Session as SessionResponse};
+use std::time::Duration;
+
+use evermind_protocol::{BatchOp, Code, Session as SessionResponse};
 use tokio::sync::watch;
 
 use super::lease::Lease;
-use super::renewal::Renew;
-use crate::client::Client;
+use super::renewal::{Renew, Renewed};
+use crate::client::sessions::session_call;
+use crate::client::{Client, parse};
 use crate::clock::Moment;
-use crate::error::Error;
+use crate::error::Loss;
+use crate::transport::{CallSpec, Reply};
 
 /// The latest response to a keep-alive.
 pub(super) struct Report {
@@ -45,42 +49,55 @@ impl Report {
 }
 
 pub(super) struct KeepAlive {
-    client: Client,
     id: String,
+    ttl: Duration,
     reports: watch::Sender<Report>,
 }
 
 impl KeepAlive {
     /// Returns the sender of keep-alives, and a receiver that is notified of forced releases.
-    pub(super) fn new(client: Client, opened: SessionResponse) -> (Self, watch::Receiver<Report>) {
+    pub(super) fn new(opened: SessionResponse, ttl: Duration) -> (Self, watch::Receiver<Report>) {
         let id = opened.id.clone();
         let (reports, receiver) = watch::channel(Report {
             response: opened,
             unlisted_at: None,
         });
-        let keep_alive = Self {
-            client,
-            id,
-            reports,
-        };
+        let keep_alive = Self { id, ttl, reports };
         (keep_alive, receiver)
     }
 }
 
 impl Renew for KeepAlive {
-    async fn renew(&mut self, current: Moment) -> Result<Moment, Error> {
-        self.client.nodes.renewal_deadline = Some(current);
-        let kept = self.client.keep_session(&self.id).await?;
-        let deadline = kept.deadline();
+    fn spec(&self, _: &Client) -> CallSpec {
+        session_call(CallSpec::batchable(BatchOp::KeepAlive), &self.id)
+    }
+
+    fn length(&self) -> Duration {
+        self.ttl
+    }
+
+    fn accept(&self, reply: Reply) -> Option<Result<Renewed, Loss>> {
+        let kept = match parse::<SessionResponse>(reply) {
+            Ok(kept) if kept.value.id == self.id => kept,
+            Err(error) if error.code() == Some(&Code::SessionNotFound) => {
+                return error.to_loss(None).map(Err);
+            }
+            _ => return None,
+        };
+        let renewed = Renewed {
+            sent: kept.sent,
+            deadline: kept.deadline(),
+            is_at_max_hold: false,
+            prefers_other_node: kept.value.prefer_other_node,
+        };
         (self.reports).send_if_modified(|report| report.update(kept.value, kept.received));
-        Ok(deadline)
+        Some(Ok(renewed))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::time::Duration;
 
     use serde_json::json;
 

@@ -10,7 +10,12 @@ use crate::clock::Moment;
 use crate::error::Loss;
 use crate::timer::Timer;
 
-const NO_RESPONSE: &str = "no response in time";
+pub(super) const MAX_HOLD_PASSED: &str = "it has reached its maximum hold time";
+const NOT_SENT: &str = "the process did not run in time to send a renewal";
+
+pub(super) fn not_renewed(details: &str) -> String {
+    format!("it was not renewed before its deadline ({details})")
+}
 
 /// The time for which a lock or a session is guaranteed to be held, and the signal of its loss.
 /// Clones follow the same lease, and do not keep it alive.
@@ -31,22 +36,21 @@ struct State {
     /// Set if the lease ended before its deadline.
     ended: Option<Loss>,
     is_given_up: bool,
-    /// The reason to report if the deadline passes.
-    failure: Option<String>,
+    /// The reason to report if the deadline passes. `None` until a renewal is sent.
+    cause: Option<String>,
+    /// False while `cause` describes only a first attempt that is not late yet.
+    is_error: bool,
+    stop_time: Duration,
 }
 
 impl State {
-    fn failure(&self) -> &str {
-        self.failure.as_deref().unwrap_or(NO_RESPONSE)
-    }
-
     /// Reads the clock while the state is locked, so that no renewal can follow a reported loss.
     fn loss(&self) -> Option<Loss> {
         self.ended.clone().or_else(|| {
             (Moment::now() >= self.deadline).then(|| Loss {
                 key: self.key.clone(),
                 code: None,
-                reason: self.failure().to_owned(),
+                reason: self.cause.clone().unwrap_or_else(|| not_renewed(NOT_SENT)),
             })
         })
     }
@@ -60,7 +64,9 @@ impl Lease {
             deadline,
             ended: None,
             is_given_up: false,
-            failure: None,
+            cause: None,
+            is_error: false,
+            stop_time: Duration::ZERO,
         });
         Self {
             own,
@@ -72,7 +78,7 @@ impl Lease {
     /// Creates the lease of a lock that ends with this session, and at `limit` at the latest.
     pub(super) fn of_lock(&self, key: String, limit: Moment) -> Self {
         let mut lease = Self::new(Some(key), limit, &self.timer);
-        lease.failed("its maximum hold time has passed".to_owned());
+        lease.set_cause(MAX_HOLD_PASSED.to_owned(), true);
         lease.session = Some(self.own.clone());
         lease
     }
@@ -102,10 +108,23 @@ impl Lease {
         })
     }
 
-    /// Returns the error of the latest renewal, or `None` if that renewal succeeded.
+    /// Returns the reason why the deadline does not move: the maximum hold time, or the last
+    /// response of each endpoint to a renewal that is failing. `None` while renewals succeed.
     pub fn last_error(&self) -> Option<String> {
+        let renewed = self.session.as_ref().unwrap_or(&self.own).borrow();
+        renewed.cause.clone().filter(|_| renewed.is_error)
+    }
+
+    /// Declares that the holder begins to stop its work this long before the
+    /// [deadline](Self::deadline). Later renewals are paced to reach three endpoints before then.
+    /// The longest declared time applies, and the deadline itself does not change.
+    pub fn reserve_stop_time(&self, time: Duration) {
         let renewed = self.session.as_ref().unwrap_or(&self.own);
-        renewed.borrow().failure.clone()
+        renewed.send_modify(|state| state.stop_time = state.stop_time.max(time));
+    }
+
+    pub(super) fn stop_time(&self) -> Duration {
+        self.own.borrow().stop_time
     }
 
     /// Waits until the deadline passes, the cluster reports that the lease has ended, or the holder
@@ -138,11 +157,18 @@ impl Lease {
     }
 
     pub(super) fn renewed(&self, deadline: Moment) {
-        self.update(|state| (state.deadline, state.failure) = (deadline, None));
+        self.update(|state| {
+            state.deadline = deadline;
+            state.cause = None;
+        });
     }
 
-    pub(super) fn failed(&self, why: String) {
-        self.update(|state| state.failure = Some(why));
+    /// Sets the reason for a loss at the deadline. With `is_error`, it is also the last error.
+    pub(super) fn set_cause(&self, cause: String, is_error: bool) {
+        self.update(|state| {
+            state.cause = Some(cause);
+            state.is_error = is_error;
+        });
     }
 
     /// Ends the lease at the holder's request, unless it is already lost.

@@ -9,8 +9,9 @@ use super::extender::Extender;
 use super::guard::{HeldLock, LockGuard, Uuid, granted_keys};
 use super::holder::Holder;
 use super::lease::Lease;
+use super::nested;
 use super::release::Persistence;
-use super::{nested, renewal};
+use super::renewal::{Renew as _, Renewer};
 use crate::client::{Client, normalized};
 use crate::clock::Moment;
 use crate::error::{Error, Loss};
@@ -22,6 +23,9 @@ impl Client {
     /// Acquires a lock, and extends its lease in the background until the guard is released or
     /// dropped. If the lock is held, waits for as long as the request allows.
     ///
+    /// Each renewal asks for the request's lease. Without `lease_ms`, the lock starts with 10 s, and
+    /// each renewal asks for 30 s.
+    ///
     /// Every call is a holder of its own: a uuid in the request gets a unique suffix of 37
     /// characters. If the future is dropped or the outcome is unknown, the client releases that
     /// uuid in the background, until that is confirmed or the lease has passed.
@@ -31,7 +35,7 @@ impl Client {
     /// # use evermind_client::{AcquireRequest, Client, Error};
     /// # async fn write_report(fencing_token: u64) {}
     /// # async fn run(client: Client) -> Result<(), Error> {
-    /// let lock = client.lock(&AcquireRequest::new("report", Duration::from_secs(10))).await?;
+    /// let lock = client.lock(&AcquireRequest::new("report", Duration::from_secs(30))).await?;
     /// tokio::select! {
     ///     () = write_report(lock.fencing_token()) => {}
     ///     loss = lock.lost() => return Err(loss.into()),
@@ -110,9 +114,10 @@ impl Client {
     ) -> Result<LockGuard, Error> {
         let length_ms = request.lease_ms.or(grant.value.config.lease);
         let length = Duration::from_millis(length_ms.unwrap_or(grant.value.expires_in_ms));
-        let uuid = request.uuid.as_deref().unwrap_or_default();
-        let mut extender = Extender::new(self, uuid, length, grant);
-        let deadline = extender.confirm(grant.deadline(), limit).await?;
+        let extender = Extender::new(request, &grant.value);
+        let holder = holder.map(|holder| holder.renewed_for(extender.length()));
+        let mut renewer = Renewer::new(self, extender, length, grant.deadline());
+        let deadline = renewer.confirm(&grant.value.config.key, limit).await?;
         let key = granted_keys(request, &grant.value).first().cloned();
         let lease = Lease::new(key, deadline, &self.nodes.shared.timer);
         let lock = HeldLock::new(request, &grant.value, lease.clone());
@@ -120,7 +125,7 @@ impl Client {
             Some(holder) => (holder, Uuid::Generated),
             None => (Holder::new(self, request, Persistence::None), Uuid::Adopted),
         };
-        let upkeep = renewal::keep(lease, length, extender);
+        let upkeep = renewer.keep(lease);
         Ok(LockGuard::start(self, lock, holder, upkeep))
     }
 }

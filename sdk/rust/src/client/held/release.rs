@@ -11,7 +11,6 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::lease::Lease;
-use super::renewal::RETRY_AFTER;
 use super::warning::warn;
 use crate::acceptance::{Acceptance, PendingRelease};
 use crate::client::{Client, Role, parse};
@@ -21,6 +20,8 @@ use crate::release_options::ReleaseOptions;
 use crate::telemetry::TelemetryEvent;
 use crate::time_limit::within;
 
+/// The delay after a failed release.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The time for which even the release of a very short lease is tried.
 const TRY_MIN: Duration = Duration::from_secs(2);
 
@@ -70,7 +71,7 @@ pub(super) struct Release {
     pub(super) client: Client,
     pub(super) plan: ReleasePlan,
     pub(super) target: Target,
-    persistence: Persistence,
+    pub(super) persistence: Persistence,
     /// The holder's trace, which the task that sends the release does not inherit.
     traceparent: Option<HeaderValue>,
     /// Makes [`Client::close`] wait for the release.

@@ -13,9 +13,10 @@ use super::guard::{HeldLock, LockGuard, Uuid};
 use super::holder::Holder;
 use super::keep_alive::{KeepAlive, Report};
 use super::lease::Lease;
+use super::locking;
 use super::monitor::Monitor;
 use super::release::{Persistence, Release, Target};
-use super::{locking, renewal};
+use super::renewal::Renewer;
 use crate::client::Client;
 use crate::clock::{Moment, deadline};
 use crate::error::{Error, Loss};
@@ -56,7 +57,7 @@ enum Role {
 
 impl Client {
     /// Opens a session, and keeps it alive until it is closed or dropped. Its locks expire `ttl`
-    /// (1 s to 24 h) after the last keep-alive. `owner` is their default owner label.
+    /// (1 s to 24 h, usually 30 s) after the last keep-alive. `owner` is their default owner label.
     ///
     /// # Errors
     ///
@@ -82,7 +83,7 @@ impl Client {
     fn keep_alive(&self, opened: Response<SessionResponse>, ttl: Duration, role: Role) -> Session {
         let lease = Lease::new(None, opened.deadline(), &self.nodes.shared.timer);
         let id = opened.value.id.clone();
-        let (keep_alive, reports) = KeepAlive::new(renewal::renewing(self), opened.value);
+        let (keep_alive, reports) = KeepAlive::new(opened.value, ttl);
         let (open, dropped) = oneshot::channel();
         let close = matches!(role, Role::Opener).then(|| {
             Release::new(
@@ -92,7 +93,8 @@ impl Client {
             )
         });
         let mut monitor = Monitor::new(self, lease.clone());
-        let upkeep = Box::pin(renewal::keep(lease.clone(), ttl, keep_alive));
+        let renewer = Renewer::new(self, keep_alive, ttl, lease.deadline());
+        let upkeep = Box::pin(renewer.keep(lease.clone()));
         let client_closed = self.until_closed();
         let closed = tokio::spawn(async move {
             monitor.run(upkeep, dropped, client_closed).await;

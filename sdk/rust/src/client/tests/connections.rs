@@ -51,12 +51,15 @@ fn a_call_does_not_use_the_connection_of_an_idle_runtime() {
     let server = Runtime::new().unwrap();
     let steps = (0..4).map(|_| Step::Answer(200, RELEASED)).collect();
     let node = server.block_on(Node::new(steps));
-    let mut client = client(&[&node]).with_response_timeout(Duration::MAX);
+    let client = client(&[&node]).with_response_timeout(Duration::MAX);
     // A hedge would hide the fault.
-    client.nodes.renewal_deadline = Some(Moment::now().plus(Duration::from_hours(6)));
+    let spec = CallSpec {
+        may_hedge: false,
+        ..client.release_call("k", "u", &ReleaseOptions::default())
+    };
     let runtimes = [(); 2].map(|()| Builder::new_current_thread().enable_all().build().unwrap());
     for runtime in runtimes.iter().cycle().take(4) {
-        runtime.block_on(client.release("k", "u")).unwrap();
+        runtime.block_on(client.send(spec.clone())).unwrap();
     }
     assert_eq!(*node.connections.lock().unwrap(), 2);
 }

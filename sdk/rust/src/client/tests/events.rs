@@ -90,6 +90,20 @@ async fn a_watcher_does_not_give_up_after_thirty_seconds() {
 }
 
 #[tokio::test]
+async fn a_throttling_proxy_delays_no_watcher_of_another_endpoint() {
+    let proxy = Node::new(vec![Step::RetryAfter(600)]).await;
+    let node = Node::new(vec![
+        Step::Close,
+        Step::Answer(403, r#"{"code":"forbidden"}"#),
+    ])
+    .await;
+    let mut events = client(&[&proxy, &node]).watch(watch(true, None));
+    let next = tokio::time::timeout(Duration::from_secs(30), events.next()).await;
+    assert_eq!(next.unwrap().unwrap_err().code(), Some(&Code::Forbidden));
+    assert_eq!(proxy.seen().len(), 1);
+}
+
+#[tokio::test]
 async fn an_error_that_no_retry_fixes_ends_the_stream() {
     let too_large = r#"{"code":"limit_reached","snapshotTooLarge":true}"#;
     for (status, body, code) in [

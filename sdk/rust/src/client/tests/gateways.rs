@@ -2,11 +2,7 @@
 
 use std::net::SocketAddr;
 
-use rustls::crypto::aws_lc_rs;
-use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
-use tokio_rustls::TlsAcceptor;
-
+use super::certificates::acceptor;
 use super::*;
 use crate::transport::Proxies;
 use crate::{ClientCertificate, ConnectError};
@@ -29,18 +25,7 @@ fn client_behind(proxy: &str, url: &str) -> Client {
 /// Starts a proxy whose tunnels end at a gateway to `node`. The gateway has the certificate `own`,
 /// and requires the same certificate of its clients.
 async fn tunnel_to(node: &Node, own: &rcgen::CertifiedKey<rcgen::KeyPair>) -> SocketAddr {
-    let provider = Arc::new(aws_lc_rs::default_provider());
-    let mut roots = RootCertStore::empty();
-    roots.add(own.cert.der().clone()).unwrap();
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
-    let key = own.signing_key.serialize_der().try_into().unwrap();
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_client_cert_verifier(verifier.build().unwrap())
-        .with_single_cert(vec![own.cert.der().clone()], key)
-        .unwrap();
-    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let acceptor = acceptor(own, &[own]);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let target = node.url.replace("http://", "");

@@ -159,6 +159,8 @@ fn a_client_is_created_from_the_environment() {
     for wrong in [
         &[("EVERMIND_API_KEY", "")][..],
         &[key, ("EVERMIND_CA_FILE", "/nowhere")],
+        &[key, ("EVERMIND_CERT_FILE", "/nowhere")],
+        &[key, ("EVERMIND_KEY_FILE", "/nowhere")],
     ] {
         assert!(matches!(client(wrong), Err(Error::Environment(_))));
     }
@@ -183,8 +185,7 @@ async fn the_extension_of_a_late_grant_ends_with_the_time_limit() {
 async fn a_scoped_call_ends_at_the_acceptance_and_the_close_at_the_commit() {
     let (commit, committed) = tokio::sync::oneshot::channel();
     let node = Node::new(vec![Step::Answer(200, LONG_GRANT), Step::Accept(committed)]).await;
-    let mut client = client(&[&node]).with_prefix("p/");
-    client.nodes.renewal_deadline = Some(Moment::now().plus(LONG * 6));
+    let client = client(&[&node]).with_prefix("p/");
     let routine = async |_| Ok::<_, Error>(());
     client.with_lock(&request(), routine).await.unwrap();
     assert_eq!(node.seen()[1].header("prefer"), "respond-async");
@@ -218,10 +219,13 @@ async fn a_routine_that_is_cancelled_has_failed() {
 }
 
 #[tokio::test]
-async fn a_refusal_at_the_maximum_hold_does_not_prolong_a_long_lease() {
+async fn a_long_lease_ends_at_its_maximum_hold() {
     // With 10 min left of a lease of 2^32 ms, the first extension is due at once.
-    let refusal = Step::Answer(409, r#"{"code":"max_hold","maxHoldLeft":0}"#);
-    let node = Node::new(vec![Step::Answer(200, LONG_GRANT), refusal]).await;
+    let rest = Step::Answer(
+        200,
+        r#"{"extended":true,"message":null,"fencingToken":42,"expiresIn":590000}"#,
+    );
+    let node = Node::new(vec![Step::Answer(200, LONG_GRANT), rest]).await;
     let request = AcquireRequest::new("k", Duration::from_millis(1 << 32));
     let lock = client(&[&node]).lock(&request).await.unwrap();
     assert!((LONG / 2..LONG).contains(&lock.remaining()));

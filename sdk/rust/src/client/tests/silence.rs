@@ -133,7 +133,7 @@ async fn the_most_informative_error_is_reported() {
     let down = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", down.local_addr().unwrap());
     drop(down);
-    // The second response asks for a longer delay than the client retries.
+    // After its second response, this node gets no further request.
     let up = Node::new(vec![Step::Answer(503, NO_LEADER), Step::RetryAfter(3600)]).await;
     let client = Client::new([&url, &up.url], "evk_test").unwrap().in_order();
     let reported = async {

@@ -1,0 +1,190 @@
+//! The attempts of one renewal. See "The pace of the attempts" in
+//! `docs/internals/client-protocol.md`.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::attempt::{Attempt, take_finished};
+use super::turns::{NO_RESPONSE, Turns, describe};
+use crate::clock::Moment;
+use crate::node::{Node, Outcome, Progress, Ticket};
+use crate::node_pool::{NodePool, RESPONSE_TIMEOUT};
+use crate::telemetry::TelemetryEvent;
+use crate::time_limit;
+use crate::transport::{CallSpec, Reply, TransportError};
+use crate::verdict::{Verdict, classify};
+
+/// A handshake is not repeated for this long, because its node may be busy with many others.
+const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(3);
+
+/// A renewal in progress. Unlike a call, it has no number, no backoff and no time limit: the holder
+/// drops it at the deadline.
+pub(crate) struct Renewal<'a> {
+    nodes: &'a NodePool,
+    spec: &'a CallSpec,
+    interval: Duration,
+    /// The open attempts. All but the newest attempt are late.
+    in_flight: Vec<Attempt>,
+    turns: Turns,
+    /// The time of the next attempt, unless an untried node follows a failure.
+    due: Moment,
+    /// The start of the latest attempt that was late.
+    silent_since: Option<Moment>,
+    /// True once an attempt has failed or was late.
+    has_failed: bool,
+}
+
+impl<'a> Renewal<'a> {
+    pub(crate) fn new(nodes: &'a NodePool, spec: &'a CallSpec, interval: Duration) -> Self {
+        Self {
+            nodes,
+            spec,
+            interval: interval.mul_f64(nodes.shared.renewal_jitter),
+            in_flight: Vec::new(),
+            turns: Turns::default(),
+            due: Moment::now(),
+            silent_since: None,
+            has_failed: false,
+        }
+    }
+
+    /// Tries the nodes in turn until `accept` returns a result for a reply. `report` gets the last
+    /// response of each endpoint, and `true` once an attempt has failed or was late.
+    pub(crate) async fn run<T>(
+        mut self,
+        accept: impl Fn(&Reply) -> Option<T>,
+        mut report: impl FnMut(&str, bool),
+    ) -> T {
+        let began = Moment::now();
+        loop {
+            let wake_at = self.advance();
+            report(&self.turns.summary(), self.has_failed);
+            let finished = tokio::select! {
+                biased;
+                finished = poll_fn(|cx| take_finished(&mut self.in_flight, cx)) => finished,
+                () = time_limit::expiry(wake_at.left()) => None,
+            };
+            let Some((attempt, outcome)) = finished else {
+                continue;
+            };
+            if let Outcome::Sent(Ok(reply)) = &outcome
+                && let Some(result) = accept(reply)
+            {
+                self.nodes.route.prefer(&attempt.node, began);
+                self.nodes.transport.budget.record_success();
+                return result;
+            }
+            match outcome {
+                Outcome::Sent(sent) => self.on_failure(&attempt, sent),
+                _ if attempt.is_late => {}
+                Outcome::Unbatched { .. } | Outcome::Queued => self.send(attempt.node, false),
+            }
+        }
+    }
+
+    /// Starts an attempt if one is due. Returns the time at which to check again.
+    fn advance(&mut self) -> Moment {
+        let now = Moment::now();
+        let route = &self.nodes.route;
+        if let Some(newest) = self.in_flight.last_mut().filter(|it| !it.is_late) {
+            if now < self.due {
+                return self.due;
+            }
+            newest.is_late = true;
+            route.mark_slow(&newest.node);
+            newest.node.close_idle_before(newest.started());
+            NO_RESPONSE.clone_into(&mut self.turns.entry(&newest.node).last_response);
+            self.silent_since = Some(newest.started());
+            self.has_failed = true;
+        }
+        let nodes = route.nodes();
+        let ready_at = |node: &Arc<Node>| self.not_before(node, nodes.len()).unwrap_or(now);
+        let Some(node) = self.turns.next(route, |node| ready_at(node) <= now) else {
+            return nodes.iter().map(ready_at).min().unwrap_or(now);
+        };
+        self.turns.entry(&node).began = now;
+        self.due = now.plus(self.interval);
+        self.start(node);
+        self.due
+    }
+
+    /// Returns the earliest time of another attempt at `node`, or `None` if the node is untried.
+    fn not_before(&self, node: &Arc<Node>, node_count: usize) -> Option<Moment> {
+        let due = self.due.max(self.turns.get(node)?.not_before);
+        // A sole address may be a load balancer, which chooses another node for each connection.
+        let handshakes = self.in_flight.iter().filter(|attempt| {
+            node_count > 1 && Arc::ptr_eq(&attempt.node, node) && attempt.ticket.is_connecting()
+        });
+        let ends = handshakes.map(|attempt| attempt.started().plus(HANDSHAKE_PATIENCE));
+        Some(ends.fold(due, Moment::max))
+    }
+
+    fn start(&mut self, node: Arc<Node>) {
+        // An attempt behind a full lane moves to the new node, or else keeps its place.
+        if let Some(mut queued) = self.in_flight.pop_if(|attempt| attempt.is_unsent())
+            && Arc::ptr_eq(&queued.node, &node)
+        {
+            queued.is_late = false;
+            self.in_flight.push(queued);
+            return;
+        }
+        // A NAT that has dropped the unanswered request's connection has dropped the others too.
+        if let Some(since) = self.silent_since {
+            node.close_idle_before(since);
+        }
+        if self.has_failed {
+            let endpoint = node.endpoint();
+            self.nodes.hook.record(&TelemetryEvent::Retry { endpoint });
+        }
+        self.send(node, self.nodes.may_batch);
+    }
+
+    fn send(&mut self, node: Arc<Node>, may_batch: bool) {
+        let ticket = Ticket {
+            spec: CallSpec {
+                traceparent: self.nodes.hook.traceparent(),
+                ..self.spec.clone()
+            },
+            may_batch,
+            is_charged: false,
+            // With a longer limit, unanswered attempts would fill the lane.
+            timeout: RESPONSE_TIMEOUT,
+            wait_timeout: None,
+            pinned: None,
+            progress: Progress::default(),
+        };
+        self.in_flight.push(Attempt::new(node, ticket));
+    }
+
+    fn on_failure(&mut self, attempt: &Attempt, sent: Result<Reply, TransportError>) {
+        let now = Moment::now();
+        let node = &attempt.node;
+        let transport = &self.nodes.transport;
+        let mut response = describe(&sent, node);
+        match &sent {
+            // The silence is already noted, and the node may have responded since.
+            Err(TransportError::TimedOut) if attempt.is_late => return,
+            Ok(reply) if !attempt.is_late && transport.has_newer_key(reply) => {
+                return self.send(Arc::clone(node), attempt.ticket.may_batch);
+            }
+            Ok(Reply { status: 401, .. }) => {
+                if let Some(error) = transport.provider_error() {
+                    response = format!("{response}, and {error}");
+                }
+            }
+            _ => {}
+        }
+        let turn = self.turns.entry(node);
+        turn.last_response = response;
+        if let Verdict::Failed(failure) = classify(sent, node.endpoint()) {
+            let until = now.plus(failure.retry_after.min(self.interval));
+            turn.not_before = turn.not_before.max(until);
+        }
+        if !attempt.is_late {
+            self.nodes.route.mark_slow(node);
+            self.due = self.due.min(now.plus(self.interval / 4));
+            self.has_failed = true;
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The connections of a renewal, which the conformance suite cannot see.
+
+use super::batch_node::until;
+use super::*;
+use crate::call::Renewal;
+
+async fn renew(client: &Client) {
+    let spec = CallSpec::batchable(BatchOp::Extend);
+    let renewal = Renewal::new(&client.nodes, &spec, Duration::from_millis(100));
+    let accept = |reply: &Reply| (reply.status == 200).then_some(());
+    renewal.run(accept, |_, _| {}).await;
+}
+
+#[tokio::test]
+async fn a_handshake_in_progress_blocks_only_its_own_endpoint() {
+    let hanging = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", hanging.local_addr().unwrap());
+    let failing = Node::computing(async |_| (502, String::new())).await;
+    let client = Client::new([&url, &failing.url], "k").unwrap().in_order();
+    let began = Moment::now();
+    let second_handshake = async {
+        let _first = hanging.accept().await;
+        hanging.accept().await
+    };
+    tokio::select! {
+        () = renew(&client) => panic!("no endpoint works"),
+        _ = second_handshake => assert!(Moment::now().since(began) >= Duration::from_secs(3)),
+        () = until(|| failing.seen().len() >= 5) => {}
+    }
+}
+
+#[tokio::test]
+async fn an_unanswered_attempt_is_repeated_on_a_new_connection() {
+    let answer = || Step::Answer(200, "{}");
+    let node = Node::new(vec![answer(), answer(), Step::Silence, answer()]).await;
+    let client = client(&[&node]);
+    let read = || {
+        client.send(CallSpec {
+            may_hedge: false,
+            ..CallSpec::get("/")
+        })
+    };
+    assert!(tokio::try_join!(read(), read()).is_ok());
+    assert_eq!(*node.connections.lock().unwrap(), 2);
+    renew(&client).await;
+    assert!(*node.connections.lock().unwrap() > 2);
+}
+
+#[tokio::test]
+async fn a_displaced_client_stays_at_the_endpoint_that_answered() {
+    let silent = Node::new(vec![Step::Silence]).await;
+    let healthy = Node::computing(async |_| (200, String::new())).await;
+    let client = client(&[&silent, &healthy]);
+    renew(&client).await;
+    assert_eq!(
+        client.nodes.route.first().endpoint().to_string(),
+        healthy.url
+    );
+}
+
+#[tokio::test]
+async fn the_default_lease_of_an_election_fits_its_maximum_hold() {
+    let node = Node::new(vec![Step::Answer(403, r#"{"code":"forbidden"}"#)]).await;
+    let request = AcquireRequest {
+        lease_ms: None,
+        max_hold_ms: Some(15_000),
+        ..request()
+    };
+    client(&[&node]).campaign(&request).await.unwrap_err();
+    assert_eq!(node.seen()[0].body["lease"], 15_000);
+}
