@@ -77,6 +77,7 @@ class ClientClosed(EvermindError):
 
 
 NOTHING_DONE = ("no_leader", "no_cluster", "not_ready", "restoring", "stopping", "wrong_cluster")
+RATE_LIMITED = ("rate_limited", "limit_reached")
 
 _CODES: dict[type[EvermindError], tuple[str, ...]] = {
     LockNotAcquired: ("lock_held", "evicted"),
@@ -86,7 +87,7 @@ _CODES: dict[type[EvermindError], tuple[str, ...]] = {
     Unauthorized: ("unauthorized", "http_401"),
     QuotaExceeded: ("quota_exceeded",),
     LicenceInactive: ("licence_inactive",),
-    RateLimited: ("rate_limited", "limit_reached", "http_429"),
+    RateLimited: (*RATE_LIMITED, "http_429"),
     Unavailable: NOTHING_DONE,
     OutcomeUnknown: ("outcome_unknown", "http_504"),
     InvalidRequest: (

@@ -6,6 +6,7 @@ from typing import Any, Protocol
 
 from evermind._errors import (
     NOTHING_DONE,
+    RATE_LIMITED,
     EvermindError,
     OutcomeUnknown,
     Unavailable,
@@ -126,8 +127,7 @@ class Attempt:
 
     def answer(self, status: int, body: object, retry_after: float | None) -> None:
         """Take a parsed response."""
-        # No node sends a 502, so its code is a gateway's.
-        if isinstance(body, dict) and status != 502:
+        if isinstance(body, dict) and not _is_from_gateway(status, body):
             if isinstance(body.get("code"), str):
                 problem = redact(body, self.api_key)
                 code = problem["code"]
@@ -228,6 +228,11 @@ class Attempt:
             self.error = error
             self.cancel = None
             self._wake()
+
+
+def _is_from_gateway(status: int, body: dict[str, Any]) -> bool:
+    """Return `True` for an error that no node sends, even if it has a `code`."""
+    return status == 502 or (status == 429 and body.get("code") not in RATE_LIMITED)
 
 
 def parse(body: bytes) -> object:

@@ -1,5 +1,6 @@
 """The open attempts of a call, and the choice of their nodes."""
 
+import math
 from collections.abc import Callable
 
 from evermind._http.attempt import Attempt
@@ -38,6 +39,8 @@ class Attempts:
         self._operation = operation
         self._schedule = schedule
         self._wake = wake
+        self._throttled: dict[Node, float] = {}
+        """The end of each proxy's `Retry-After`."""
 
     def send(self, is_repeat: bool, is_free: bool = False, node: Node | None = None) -> None:
         """Send the next attempt, to `node` or else to the best node that is untried."""
@@ -47,10 +50,19 @@ class Attempts:
             if self._schedule.renew_body() and self._operation:
                 self._operation.renew()
             self._close_oldest_wait()
-            self._tried |= {self.newest.node}
+            throttled = frozenset(node for node, end in self._throttled.items() if now() < end)
+            self._tried |= throttled | {self.newest.node}
             if self._tried.issuperset(self._router.nodes):
-                self._tried = frozenset(each.node for each in self.open)
+                self._tried = throttled.union(each.node for each in self.open)
+            if throttled and self._tried.issuperset(self._router.nodes):
+                self._tried = throttled
         self._add(is_repeat, is_free, node)
+
+    def throttle(self, node: Node, delay: float) -> int:
+        """Skip an endpoint for `delay` seconds. Return the seconds until any endpoint is free."""
+        self._throttled[node] = now() + delay
+        end = min(self._throttled.get(each, 0) for each in self._router.nodes)
+        return math.ceil(max(0, round(end - now(), 3)))
 
     def read_again(self, node: Node) -> None:
         """Repeat an acquire with the same body and number, to get the rest of its lease."""

@@ -103,6 +103,9 @@ class Call:
         ended, stale = list(filterfalse(_is_open, self._attempts.open)), None
         for attempt in ended:
             self._attempts.open.remove(attempt)
+            if attempt.error and attempt.is_foreign and (delay := attempt.retry_after()):
+                # A proxy speaks only for its endpoint, so the call waits only if all are throttled.
+                attempt.error.retry_after = self._attempts.throttle(attempt.node, delay) or None
             if self._is_stale(attempt):
                 stale = attempt
             elif attempt.is_final() and not self._is_unseen(attempt):
