@@ -7,6 +7,7 @@
 mod any_name;
 mod certificate;
 mod chain;
+mod client_acceptor;
 mod clients;
 mod connections;
 mod credentials;

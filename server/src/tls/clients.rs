@@ -14,9 +14,9 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::client_acceptor::ClientAcceptor;
 use super::credentials::Credentials;
 
 /// First byte of a TLS handshake record (RFC 8446, section 5.1). No HTTP request or Redis
@@ -48,7 +48,7 @@ impl Handshakes {
     /// handshake.
     async fn run(
         &self,
-        acceptor: TlsAcceptor,
+        acceptor: Arc<ClientAcceptor>,
         stream: TcpStream,
     ) -> io::Result<TlsStream<TcpStream>> {
         let handshake = async move {
@@ -127,7 +127,7 @@ async fn open(
 ) -> io::Result<ClientSocket> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 || first[0] == HANDSHAKE {
-        let acceptor = TlsAcceptor::from(Arc::clone(&credentials.current().accept_clients));
+        let acceptor = Arc::clone(&credentials.current().accept_clients);
         let stream = handshakes.run(acceptor, stream).await?;
         return Ok(ClientSocket::Tls(Box::new(stream)));
     }

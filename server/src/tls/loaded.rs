@@ -10,16 +10,18 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::any_name::AnyName;
 use super::chain::{Chain, certificates};
+use super::client_acceptor::ClientAcceptor;
 
 /// The rustls configurations built from one version of the certificate files.
 #[derive(Debug)]
 pub struct Loaded {
-    pub(super) accept_clients: Arc<ServerConfig>,
+    pub(super) accept_clients: Arc<ClientAcceptor>,
     pub(super) accept_peers: Arc<ServerConfig>,
     pub(super) dial_peers: Arc<ClientConfig>,
     /// The certificate chain of the node.
@@ -61,15 +63,8 @@ pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loade
         .verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now())
         .map_err(text)?;
 
-    let mut accept_clients = ServerConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()
-        .map_err(text)?
-        .with_no_client_auth()
-        .with_single_cert(chain.clone(), key.clone_key())
-        .map_err(text)?;
-    // Redis clients offer no ALPN protocol, so they can use this configuration too.
-    accept_clients.alpn_protocols = vec![b"http/1.1".to_vec()];
-    accept_clients.ticketer = aws_lc_rs::Ticketer::new().map_err(text)?;
+    let certified = CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider);
+    let accept_clients = certified.and_then(ClientAcceptor::new).map_err(text)?;
 
     let mut accept_peers = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&TLS13])

@@ -1,6 +1,7 @@
 //! Mutual TLS between two nodes, over a stream in memory.
 
 mod chains;
+mod key_exchange;
 mod revocation;
 mod self_issued;
 
