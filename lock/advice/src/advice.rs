@@ -13,6 +13,10 @@ const SAMPLES_FOR_P999: u64 = 2_000;
 /// Minimum queue length at which a lock is considered too coarse and finer-grained keys are
 /// recommended.
 const QUEUE_OF_MANY: u32 = 8;
+/// The lease of an acquire that names none, in ms.
+const DEFAULT_LEASE_MS: u64 = 10_000;
+/// The lease for which the client libraries renew such a grant, in ms.
+const DEFAULT_RENEWAL_MS: u64 = 30_000;
 
 /// A recommended change to how clients use a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,14 +126,20 @@ fn lease(lock: &LockSummary) -> Option<Advice> {
         return None;
     }
     let sufficient_ms = sufficient_lease_ms(lock);
-    let is_no_accident = counts.too_late > 1 || sufficient_ms > Some(lease_ms);
+    // A client that follows the advice also renews for that time, so a longer lease must exceed both.
+    let renewed_ms = if lease_ms == DEFAULT_LEASE_MS && counts.extended > 0 {
+        DEFAULT_RENEWAL_MS
+    } else {
+        lease_ms
+    };
+    let is_no_accident = counts.too_late > 1 || sufficient_ms > Some(renewed_ms);
     // The target is 0.1 %. The sample is small, so act at 0.05 %.
     let is_often_late = u64::from(counts.too_late) * 2_000 > u64::from(counts.grants);
     if (is_often_late && is_no_accident) || mostly_expires(lock) {
         // Hold times that exceed the lease are only partly observed.
         let longer_ms =
             sufficient_ms.unwrap_or_else(|| round_up(u64::from(counts.longest_hold_ms) * 2));
-        let longer_ms = longer_ms.max(lease_ms * 2).max(2 * lock.failover_ms);
+        let longer_ms = longer_ms.max(renewed_ms * 2).max(2 * lock.failover_ms);
         let longer_ms = longer_ms.min(LEASE_MS_MAX);
         return (longer_ms > lease_ms).then_some(Advice::LongerLease(longer_ms));
     }
@@ -273,6 +283,14 @@ mod tests {
         assert_eq!(advise(&few), [Advice::LongerLease(20_000)]);
         few.counts.longest_hold_ms = 45_000;
         assert_eq!(advise(&few), [Advice::LongerLease(90_000)]);
+    }
+
+    #[test]
+    fn a_longer_lease_exceeds_the_default_renewal() {
+        let mut renewed = lock(11);
+        renewed.counts.expired = 10;
+        renewed.counts.extended = 1;
+        assert_eq!(advise(&renewed), [Advice::LongerLease(60_000)]);
     }
 
     #[test]
