@@ -60,7 +60,7 @@ string_enum! {
         Disconnected = "disconnected",
         /// An operator evicted the waiter.
         Evicted = "evicted",
-        /// The waiter's API key or licence became invalid.
+        /// The waiter's licence has expired or was revoked.
         KeyRevoked = "key_revoked",
         /// The waiter's session expired or was closed.
         SessionEnded = "session_ended",

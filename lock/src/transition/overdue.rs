@@ -232,7 +232,7 @@ impl Transition<'_> {
     }
 
     /// Refuses a waiter's requests whose API keys are invalid. Removes the waiter if none remain,
-    /// unless its client may return under another trust rule.
+    /// unless its client may return with another API key.
     fn revoke_requests(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return;
@@ -290,7 +290,7 @@ impl Transition<'_> {
         let refusal = Refusal::KeyRevoked { reason, attempts };
         self.end_wait(resource, operation, Outcome::Refused(refusal));
         if is_last
-            && reason != RevokeReason::RuleDeleted
+            && reason == RevokeReason::LicenceInactive
             && let Some(waiter) = self.give_up(resource, ticket, WaitEnd::KeyRevoked(reason))
         {
             self.charge(waiter.bill(), attempts);

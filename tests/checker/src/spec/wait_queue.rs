@@ -302,7 +302,7 @@ impl Model {
         let attempts = waiter.attempts(at_ms);
         waiter.attached.retain(|other| other.operation != operation);
         waiter.detached.retain(|other| other.operation != operation);
-        let is_over = waiter.requests().next().is_none() && reason != RevokeReason::RuleDeleted;
+        let is_over = waiter.requests().next().is_none() && reason == RevokeReason::LicenceInactive;
         // It can be sent again with another API key, even if the wait continues.
         let name = request.and_then(|request| request.name);
         let name = name.filter(|name| waiter.requests().all(|r| r.name.as_ref() != Some(name)));
