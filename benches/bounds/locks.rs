@@ -129,6 +129,7 @@ pub(crate) fn extend_settles_8192_waits(w: &mut World) -> Action {
         caller: held.caller,
         keys: held.claim.lock_keys(),
         holder: held.holder,
+        fencing_token: None,
         change: LeaseChange::Add(1),
         idempotency: Some(w.numbered(0, settled)),
     })

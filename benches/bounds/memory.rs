@@ -115,6 +115,7 @@ fn extended_lease(w: &mut World, tenant: &Tenant, number: usize) {
         caller: lease.caller,
         keys: lease.claim.lock_keys(),
         holder: lease.holder,
+        fencing_token: None,
         change: LeaseChange::Add(number as u64 * 7_919 % 1_000_003 + 1),
         idempotency: None,
     }));

@@ -111,6 +111,7 @@ fn extend_of(key: &Key, holder: &Holder) -> Action {
         caller: CALLER,
         keys: key.clone().into(),
         holder: holder.clone(),
+        fencing_token: None,
         change: LeaseChange::Add(1),
         idempotency: None,
     })

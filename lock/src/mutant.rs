@@ -230,6 +230,9 @@ mutants! {
     ForcedReleaseNotReported = "forced-release-not-reported": "keep-alives do not report the forced release of a session's lock";
     SecondKeyNotLocked = "second-key-not-locked": "an acquire of one key is acknowledged although a multi-key grant has it as a later key";
     MaxHoldIgnored = "max-hold-ignored": "a lease can be extended past its maximum hold time";
+    WriterStopsRenewal = "writer-stops-renewal": "a reader cannot renew its lease while a request waits for the lock";
+    FreezeStopsRenewal = "freeze-stops-renewal": "the renewal of a frozen lock is acknowledged, but adds no time";
+    RenewalIgnoresToken = "renewal-ignores-token": "a renewal extends another grant of its uuid";
     SessionIgnoresMaxHold = "session-ignores-max-hold": "a session's lock outlasts its maximum hold time";
     DelaySkipped = "delay-skipped": "a lock is granted again at once after its lease expires, despite its lock delay";
     AfterIgnored = "after-ignored": "a release with a delay frees the lock at once";

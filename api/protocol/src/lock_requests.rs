@@ -15,6 +15,8 @@ use crate::wait::Wait;
 
 /// The longest lease with an expiry, in ms: 366 days. Responses also show it for a lease without one.
 pub const LONG_LEASE_MS_MAX: u64 = 366 * 86_400_000;
+/// The highest fencing token: the largest integer that JavaScript represents exactly.
+const FENCING_TOKEN_MAX: u64 = (1 << 53) - 1;
 
 /// A request to acquire a lock. One of `key`, `keys` and `anyOf` is required. Any other field can
 /// be null, which selects its default. `retryAttempts` x (`retryDelay` + `retryJitter`) must not
@@ -205,7 +207,7 @@ fn outcome() -> utoipa::openapi::Object {
 }
 
 /// A request to change a lease. It requires `uuid`, either `key` or `keys`, and one of `extendBy`,
-/// `lease` and `noExpiry`. The new remaining lease must not exceed 24 h, or 366 days for an
+/// `atLeast`, `lease` and `noExpiry`. The requested lease must not exceed 24 h, or 366 days for an
 /// exclusive lock and an API key with the `long_lease` permission.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -224,11 +226,24 @@ pub struct ExtendRequest<S = String> {
     /// The uuid that holds the lock.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
     pub uuid: S,
+    /// The fencing token of the grant. If the uuid now holds another grant of the lock, the request
+    /// fails with `grant_ended` and changes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "number::<1, FENCING_TOKEN_MAX, _, _>")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64))]
+    pub fencing_token: Option<u64>,
     /// The time to add to the remaining lease, in ms. A lease without expiry does not change.
     #[serde(rename = "extendBy", skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "millis::<1, LONG_LEASE_MS_MAX, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
     pub extend_by_ms: Option<u64>,
+    /// Instead of `extendBy`: the remaining lease becomes at least this many ms, or lasts until the
+    /// end of `maxHold` if that is earlier. A longer lease does not change. Use it to renew a lock,
+    /// because it can be repeated without an idempotency key.
+    #[serde(rename = "atLeast", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "millis::<1, LONG_LEASE_MS_MAX, _>")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
+    pub at_least_ms: Option<u64>,
     /// Instead of `extendBy`: the new remaining lease in ms, which may be shorter than the current
     /// one.
     #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]

@@ -75,12 +75,6 @@ pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub max_hold_left: Option<u64>,
-    /// The waiting exclusive request (writer) that prevents the extension of a shared lock. Set for
-    /// `max_hold`, unless the cause is the holder's own `maxHold`. The extension becomes possible
-    /// if the writer stops waiting, so retry it while the lease lasts.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = BlockingWaiter))]
-    pub writer: Option<BlockingWaiter<S>>,
     /// The multi-key request for which the lock is reserved while that request waits for its other
     /// locks. Set for `lock_held` and `lock_not_found` if the lock is reserved and has no holder.
     #[serde(skip_serializing_if = "Option::is_none")]

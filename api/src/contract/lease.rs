@@ -22,14 +22,18 @@ pub(super) fn read(lease_ms: Option<u64>, no_expiry: bool) -> Result<Option<u64>
 /// Returns the change that an extend requests.
 pub(super) fn change<S>(request: &ExtendRequest<S>) -> Result<LeaseChange, Problem> {
     let lease_ms = read(request.lease_ms, request.no_expiry)?;
-    match (request.extend_by_ms, lease_ms) {
-        (Some(ms), None) => Ok(LeaseChange::Add(ms)),
-        (None, Some(ms)) => Ok(LeaseChange::Set(ms)),
-        (None, None) => Err(Problem::invalid(
-            "extendBy is required, unless `lease` or `noExpiry` sets the remaining time",
+    match (request.extend_by_ms, request.at_least_ms, lease_ms) {
+        (Some(ms), None, None) => Ok(LeaseChange::Add(ms)),
+        (None, Some(ms), None) => Ok(LeaseChange::AtLeast(ms)),
+        (None, None, Some(ms)) => Ok(LeaseChange::Set(ms)),
+        (None, None, None) => Err(Problem::invalid(
+            "extendBy is required, unless `atLeast`, `lease` or `noExpiry` sets the remaining time",
         )),
-        (Some(_), Some(_)) => Err(Problem::invalid(
+        (Some(_), None, Some(_)) => Err(Problem::invalid(
             "`extendBy` cannot be combined with `lease` or `noExpiry`: send one of them",
+        )),
+        (_, Some(_), _) => Err(Problem::invalid(
+            "`atLeast` cannot be combined with `extendBy`, `lease` or `noExpiry`: send one of them",
         )),
     }
 }

@@ -82,6 +82,7 @@ impl AcquireBody {
 pub(crate) struct ExtendBody {
     pub(crate) keys: LockKeys,
     uuid: Holder,
+    fencing_token: Option<u64>,
     change: LeaseChange,
     pub(crate) soft_fail: bool,
 }
@@ -91,6 +92,7 @@ impl ExtendBody {
         Ok(Self {
             keys: key_or_keys(request.key.as_deref(), request.keys.as_deref())?,
             uuid: uuid(&request.uuid)?,
+            fencing_token: request.fencing_token,
             change: lease::change(request)?,
             soft_fail: request.soft_fail,
         })
@@ -101,6 +103,7 @@ impl ExtendBody {
             caller,
             keys: self.keys.clone(),
             holder: self.uuid.clone(),
+            fencing_token: self.fencing_token,
             change: self.change,
             idempotency,
         }

@@ -36,7 +36,6 @@ pub(crate) struct Facts {
     pub(crate) description: Option<Description>,
     pub(crate) expires_in: Option<u64>,
     pub(crate) max_hold_left: Option<u64>,
-    pub(crate) writer: Option<BlockingWaiter<Owner>>,
     pub(crate) reserved: Option<BlockingWaiter<Owner>>,
     pub(crate) freeze: Option<Freeze>,
     pub(crate) remaining: Option<Vec<Freeze>>,
@@ -302,7 +301,6 @@ impl Problem {
             request_id: Some(request_id),
             expires_in: facts.and_then(|facts| facts.expires_in),
             max_hold_left: facts.and_then(|facts| facts.max_hold_left),
-            writer: facts.and_then(|facts| facts.writer.as_ref()).map(borrowed),
             reserved: facts
                 .and_then(|facts| facts.reserved.as_ref())
                 .map(borrowed),

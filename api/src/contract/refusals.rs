@@ -87,7 +87,7 @@ impl From<Refusal> for Problem {
                 "extendBy would extend the lease beyond 366 days, or the API key lacks the `long_lease` permission: {left_ms} ms are left now"
             )),
             Refusal::ExtendPastLimit { left_ms } => Problem::invalid(format!(
-                "lease, noExpiry or extendBy would extend the lease beyond {} ms (24 h): {left_ms} ms are left now, so at most {} can be added. Only an exclusive lock and an API key with the `long_lease` permission allow up to 366 days",
+                "atLeast, lease, noExpiry or extendBy would extend the lease beyond {} ms (24 h): {left_ms} ms are left now, so at most {} can be added. Only an exclusive lock and an API key with the `long_lease` permission allow up to 366 days",
                 limits::LEASE_MS_MAX,
                 limits::LEASE_MS_MAX.saturating_sub(left_ms),
             )),
@@ -174,11 +174,10 @@ impl From<Refusal> for Problem {
             Refusal::MaxHold {
                 left_ms,
                 extendable_ms,
-                writer,
-            } => max_hold(left_ms, extendable_ms, writer, None),
+            } => max_hold(left_ms, extendable_ms),
             Refusal::GrantEnded { attempts } => Problem::new(
                 Code::GrantEnded,
-                "this request was already applied, and its grant has since expired or been released",
+                "the grant that this request refers to has since expired or been released",
             )
             .attempts(attempts),
         }
@@ -209,30 +208,13 @@ fn other_limit(limit: u32) -> Problem {
     })
 }
 
-/// Returns the `max_hold` error for a refused extend. If a waiting exclusive request (a writer)
-/// limits how long a shared lock can be held, `writer` is that request's ticket and `owner` is its
-/// owner label. `writer` is `None` if the limit is the holder's own `maxHold`.
-pub(crate) fn max_hold(
-    left_ms: u64,
-    extendable_ms: u64,
-    writer: Option<u64>,
-    owner: Option<Owner>,
-) -> Problem {
-    let writer = writer.map(|ticket| BlockingWaiter { ticket, owner });
-    let cause = writer.as_ref().map_or_else(
-        || "of its `maxHold`".to_owned(),
-        |writer| format!(
-            "a writer ({}) waits for the lock: release it soon, or retry in case the writer gives up",
-            waiter_text(writer)
-        ),
-    );
+fn max_hold(left_ms: u64, extendable_ms: u64) -> Problem {
     let detail = format!(
-        "the lease expires in {left_ms} ms and can be extended by {extendable_ms} ms at most, because {cause}"
+        "the lease expires in {left_ms} ms and can be extended by {extendable_ms} ms at most, because of its `maxHold`"
     );
     Problem::new(Code::MaxHold, detail).facts(Facts {
         expires_in: Some(left_ms),
         max_hold_left: Some(extendable_ms),
-        writer,
         ..Facts::default()
     })
 }

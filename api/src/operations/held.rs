@@ -5,7 +5,7 @@ use std::pin::pin;
 use evermind_lock::command::{Action, Idempotency};
 use evermind_lock::key_set::KeySet;
 use evermind_lock::limits::NO_EXPIRY;
-use evermind_lock::outcome::{Decision, Outcome, Refusal};
+use evermind_lock::outcome::{Decision, Outcome};
 use evermind_protocol::{Extended, Released};
 use futures_util::future::Either;
 
@@ -15,7 +15,6 @@ use crate::backend::Backend;
 use crate::contract::lock_replies::shown_ms;
 use crate::contract::lock_requests::{ExtendBody, ReleaseBody};
 use crate::contract::problem::Problem;
-use crate::contract::refusals::max_hold;
 use crate::request::acceptance::{Acceptance, Accepted};
 use crate::request::auth::Authentication;
 use crate::request::respond::{self, refused};
@@ -52,16 +51,6 @@ pub(crate) async fn extend<B: Backend>(
                 waiting,
             };
             Ok(Reply::new(log_index, extended))
-        }
-        Outcome::Refused(Refusal::MaxHold {
-            left_ms,
-            extendable_ms,
-            writer,
-        }) => {
-            let owner =
-                state.find_local(|table| table.waiter(&resource, writer?)?.description.owner);
-            let problem = max_hold(left_ms, extendable_ms, writer, owner);
-            Err(soften(problem.decided_at(log_index)))
         }
         other => Err(soften(refused(state, log_index, other))),
     }

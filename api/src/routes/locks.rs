@@ -74,8 +74,9 @@ pub(crate) async fn acquire<B: Backend>(
 
 /// Extend a lease
 ///
-/// Adds `extendBy` to the current expiry of the lease, not to the time of the request. The
-/// remaining lease may not exceed 24 h.
+/// Adds `extendBy` to the current expiry of the lease, not to the time of the request. To renew a
+/// lock periodically, send `atLeast` and `fencingToken` instead. The remaining lease may not exceed
+/// 24 h.
 #[cfg_attr(test, utoipa::path(
     post, path = "/lock/extend", operation_id = "extendLock", tag = "locks",
     params(param::Deduplication), request_body(content = ref("#/components/schemas/ExtendRequest")),

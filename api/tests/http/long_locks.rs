@@ -68,6 +68,9 @@ async fn conflicting_fields_are_both_named() {
         ("acquire", json!({"noExpiry": true, "session": session})),
         ("acquire", json!({"noExpiry": true, "limit": 2})),
         ("acquire", json!({"lease": DAY_MS + 1, "mode": "shared"})),
+        ("extend", json!({"atLeast": 1, "extendBy": 1})),
+        ("extend", json!({"atLeast": 1, "lease": 1})),
+        ("extend", json!({"atLeast": 1, "noExpiry": true})),
         ("extend", json!({"extendBy": 1, "lease": 1})),
         ("extend", json!({"extendBy": 1, "noExpiry": true})),
     ] {

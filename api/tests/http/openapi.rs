@@ -299,12 +299,12 @@ async fn bounds_are_where_they_are_documented() {
                 // One of the two is required.
                 body["keys"] = json!(["a", "b"]);
             }
-            if name == "ExtendRequest" && matches!(field, "extendBy" | "lease") {
-                // Exactly one of the two is required.
-                let other = if field == "lease" {
-                    "extendBy"
-                } else {
+            if name == "ExtendRequest" && matches!(field, "extendBy" | "atLeast" | "lease") {
+                // Exactly one of them is required.
+                let other = if field == "extendBy" {
                     "lease"
+                } else {
+                    "extendBy"
                 };
                 body[other] = json!(body[field].is_null().then_some(1));
             }

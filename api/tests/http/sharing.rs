@@ -171,37 +171,48 @@ async fn extend_and_release_repeat_their_keys() {
 }
 
 #[tokio::test]
-async fn max_hold_names_the_writer_that_limits_a_reader() {
+async fn a_reader_renews_its_lease_and_sees_the_waiting_writer() {
     let server = Server::start(Answer::Apply).await;
-    let extend = r#"{"key":"db","uuid":"u","extendBy":100000}"#;
-    server
-        .post(
-            "/lock/acquire",
-            r#"{"key":"db","uuid":"u","mode":"shared","lease":1000}"#,
-        )
-        .await;
-    let ticket = server.fake.queue(TESTS, "tests", &["db"]);
-    let refused = server.post("/lock/extend", extend).await;
-    assert_eq!(refused.error(), (409, "max_hold"));
-    assert_eq!(
-        refused.json()["writer"],
-        json!({ "ticket": ticket, "owner": "bob" })
+    let acquire = r#"{"key":"db","uuid":"u","mode":"shared","lease":1000}"#;
+    let token = server.post("/lock/acquire", acquire).await.json()["fencingToken"].clone();
+    server.fake.queue(TESTS, "tests", &["db"]);
+    let renewal = json!({"key": "db", "uuid": "u", "atLeast": 500_000, "fencingToken": token});
+    let renewed = server
+        .post("/lock/extend", renewal.to_string())
+        .await
+        .json();
+    assert!(
+        renewed["expiresIn"] == 500_000 && renewed["waiting"] == 1,
+        "{renewed}"
     );
-    assert!(refused.message().contains(r#"owner "bob""#), "{refused:?}");
+}
 
+#[tokio::test]
+async fn an_invalid_renewal_names_its_field() {
+    let server = Server::start(Answer::Apply).await;
     server
         .post(
             "/lock/acquire",
-            r#"{"key":"own","uuid":"u","maxHold":10000}"#,
+            r#"{"key":"db","uuid":"u","mode":"shared"}"#,
         )
         .await;
-    let refused = server
-        .post("/lock/extend", extend.replace("db", "own"))
-        .await;
-    assert_eq!(
-        (refused.error(), refused.json().get("writer")),
-        ((409, "max_hold"), None)
-    );
+    // The last value is too long only for a shared lock.
+    for value in [
+        "0",
+        "-1",
+        "1.5",
+        r#""30s""#,
+        "true",
+        "31622400001",
+        "86400001",
+    ] {
+        let body = format!(r#"{{"key":"db","uuid":"u","atLeast":{value}}}"#);
+        let reply = server.post("/lock/extend", body).await;
+        assert!(
+            reply.status == 400 && reply.message().contains("atLeast"),
+            "{reply:?}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Extends a lease, or sets its remaining time.
+//! Extends or renews a lease, or sets its remaining time.
 
 use super::idempotency::{HolderRequest, run_once};
 use crate::claim::ClaimOptions;
@@ -15,36 +15,26 @@ use crate::transition::Transition;
 
 pub(super) fn run(t: &mut Transition<'_>, extend: &mut Extend) -> Result<Outcome, Refusal> {
     crate::mutant!(ExpiredLeaseExtended: if let Some(outcome) = extend_expired(t, extend) { return Ok(outcome) });
+    let idempotency = extend.idempotency.take();
     let request = HolderRequest {
         kind: OperationKind::Extend,
         caller: extend.caller,
         keys: &extend.keys,
         holder: &extend.holder,
     };
-    run_once(
-        t,
-        &request,
-        extend.idempotency.take(),
-        |t, resource, caller| {
-            extend_lease(
-                t,
-                resource,
-                request.holder,
-                extend.change,
-                caller.allows_long_leases,
-            )
-        },
-    )
+    run_once(t, &request, idempotency, |t, resource, caller| {
+        extend_lease(t, resource, extend, caller.allows_long_leases)
+    })
 }
 
 fn extend_lease(
     t: &mut Transition<'_>,
     resource: &Resource,
-    holder: &Holder,
-    change: LeaseChange,
+    extend: &Extend,
     allows_long_leases: bool,
 ) -> Result<(Outcome, Answer), Refusal> {
     let now_ms = t.now_ms();
+    let holder = &extend.holder;
     let (lock, grant) = match t.state.held_by(resource, holder) {
         Ok(held) => held,
         Err(refusal) => {
@@ -52,31 +42,40 @@ fn extend_lease(
             return Err(refusal);
         }
     };
-    let (fencing_token, before_ms) = (grant.fencing_token, grant.expires_at_ms);
+    let fencing_token = grant.fencing_token;
+    if (extend.fencing_token).is_some_and(|token| token != fencing_token)
+        && !crate::mutant!(RenewalIgnoresToken)
+    {
+        return Err(Refusal::GrantEnded { attempts: 0 });
+    }
     let options = lock.grants.options_of(fencing_token).clone();
     if options.session.is_some() {
         return Err(Refusal::SessionLock);
     }
+    let before_ms = remaining_ms(grant.expires_at_ms, now_ms);
     let can_be_long = options.mode == LockMode::Exclusive;
-    let left_ms = new_left_ms(
-        remaining_ms(before_ms, now_ms),
-        change,
-        can_be_long,
-        allows_long_leases,
-    )?;
-    let expires_at_ms = now_ms.saturating_add(left_ms);
-    if let Some((latest_ms, writer)) = lock.latest_end_ms(grant, now_ms)
-        && expires_at_ms > latest_ms
-        && expires_at_ms >= before_ms
-        // Stopping the readers of a frozen lock would not help the writer.
-        && !(writer.is_some() && t.state.freezes.is_frozen(resource))
-    {
-        return Err(Refusal::MaxHold {
-            left_ms: before_ms - now_ms,
-            extendable_ms: latest_ms.saturating_sub(before_ms),
-            writer,
-        });
-    }
+    let requested_ms = new_left_ms(before_ms, extend.change, can_be_long, allows_long_leases)?;
+    let allowed_ms = (lock.latest_end_ms(grant)).map_or(NO_EXPIRY, |end_ms| {
+        end_ms.saturating_sub(now_ms).max(before_ms)
+    });
+    crate::mutant!(WriterStopsRenewal: if options.mode == LockMode::Shared && !lock.queue.is_empty() && extend.fencing_token.is_some() {
+        return Err(Refusal::MaxHold { left_ms: before_ms, extendable_ms: 0 });
+    });
+    let left_ms = match extend.change {
+        LeaseChange::AtLeast(_)
+            if crate::mutant!(FreezeStopsRenewal) && t.state.freezes.is_frozen(resource) =>
+        {
+            before_ms
+        }
+        LeaseChange::AtLeast(_) => requested_ms.clamp(before_ms, allowed_ms),
+        _ if requested_ms <= allowed_ms => requested_ms,
+        _ => {
+            return Err(Refusal::MaxHold {
+                left_ms: before_ms,
+                extendable_ms: allowed_ms - before_ms,
+            });
+        }
+    };
     set_lease(t, resource, holder, fencing_token, &options, left_ms);
     let outcome = Outcome::Extended {
         fencing_token,
@@ -106,7 +105,7 @@ pub(super) fn set_lease(
     t.state.note(&resource.lead(keys), subject, change);
 }
 
-/// Returns the remaining time of a lease that has `left_ms`, after `change`.
+/// Returns the remaining time that `change` requests for a lease that has `left_ms`.
 pub(super) fn new_left_ms(
     left_ms: u64,
     change: LeaseChange,
@@ -118,7 +117,7 @@ pub(super) fn new_left_ms(
         LeaseChange::Add(_) if left_ms == NO_EXPIRY => return Ok(NO_EXPIRY),
         // A sum that overflows is too long, and not a lease without expiry.
         LeaseChange::Add(ms) => left_ms.saturating_add(ms).min(NO_EXPIRY - 1),
-        LeaseChange::Set(ms) => ms.max(1),
+        LeaseChange::Set(ms) | LeaseChange::AtLeast(ms) => ms.max(1),
     };
     if new_ms <= LEASE_MS_MAX {
         return Ok(new_ms);
@@ -129,7 +128,9 @@ pub(super) fn new_left_ms(
     match change {
         _ if allows_long_leases => Ok(new_ms),
         LeaseChange::Add(_) => Err(past_limit),
-        LeaseChange::Set(_) => Err(Refusal::Forbidden(Missing::LongLease)),
+        LeaseChange::Set(_) | LeaseChange::AtLeast(_) => {
+            Err(Refusal::Forbidden(Missing::LongLease))
+        }
     }
 }
 
@@ -145,6 +146,6 @@ fn extend_expired(t: &mut Transition<'_>, extend: &Extend) -> Option<Outcome> {
     t.state
         .locks
         .extend(&resource, &extend.holder, now_ms, now_ms);
-    let extended = extend_lease(t, &resource, &extend.holder, extend.change, false);
+    let extended = extend_lease(t, &resource, extend, false);
     extended.ok().map(|(outcome, _)| outcome)
 }

@@ -42,6 +42,9 @@ pub(super) enum TaggedOption {
     SetsLease,
     Outcome(JobOutcome),
     Value(LockValue),
+    /// The time of an extend is the least remaining time.
+    AtLeast,
+    FencingToken(u64),
 }
 
 impl TaggedOption {
@@ -58,7 +61,9 @@ impl TaggedOption {
             | Self::Pool(_)
             | Self::SetsLease
             | Self::Outcome(_)
-            | Self::Value(_) => CLUSTER_VERSION_5,
+            | Self::Value(_)
+            | Self::AtLeast
+            | Self::FencingToken(_) => CLUSTER_VERSION_5,
         }
     }
 }

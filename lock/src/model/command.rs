@@ -316,6 +316,8 @@ pub struct Extend {
     pub keys: LockKeys,
     /// The id of the lock's holder (`uuid` in the API).
     pub holder: Holder,
+    /// The fencing token of the grant to extend; `None` extends whichever grant the holder has.
+    pub fencing_token: Option<u64>,
     /// The change to the remaining lease.
     pub change: LeaseChange,
     /// Identifies retries of this request; `None` disables deduplication.
@@ -330,13 +332,16 @@ pub enum LeaseChange {
     Add(u64),
     /// Sets the remaining time to this many ms, at least 1, or to [`crate::limits::NO_EXPIRY`].
     Set(u64),
+    /// Raises the remaining time to this many ms, or as far as the maximum hold time allows. A
+    /// longer lease stays as it is, so a repeated request needs no deduplication.
+    AtLeast(u64),
 }
 
 impl LeaseChange {
-    /// Returns the time that is added or set, in ms.
+    /// Returns the time that is requested, in ms.
     pub fn ms(self) -> u64 {
         match self {
-            Self::Add(ms) | Self::Set(ms) => ms,
+            Self::Add(ms) | Self::Set(ms) | Self::AtLeast(ms) => ms,
         }
     }
 }

@@ -121,12 +121,6 @@ pub const PREFIX_FREEZES_PER_TENANT_MAX: usize = 128;
 pub const HOLDERS_PER_RESOURCE_MAX: usize = 2_048;
 /// Maximum lock delay after a lease expires, in ms.
 pub const LOCK_DELAY_MS_MAX: u64 = 60_000;
-/// Limit on how long a reader may hold a shared lock while a writer waits, as a multiple of the
-/// reader's lease. The resulting limit is at least [`MAX_HOLD_MS_MIN`].
-pub const MAX_HOLD_LEASES: u64 = 10;
-/// Minimum for the limit on how long a reader may hold a shared lock while a writer waits, in ms.
-/// Applies if [`MAX_HOLD_LEASES`] would give a shorter limit.
-pub const MAX_HOLD_MS_MIN: u64 = 60_000;
 /// Maximum locks held per tenant.
 pub const LOCKS_PER_TENANT_MAX: usize = 2_097_152;
 /// Maximum locks held in total. The memory of a node is sized for this.

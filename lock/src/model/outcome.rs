@@ -172,7 +172,8 @@ pub enum Refusal {
     },
     /// The wait ended because its API key is no longer valid.
     KeyRevoked {
-        /// The reason why the API key is invalid.
+        /// The reason why the API key is invalid. Unless the licence is the cause, the client may have
+        /// another credential, so its waiter keeps its position like a disconnected waiter.
         reason: RevokeReason,
         /// The acquisition attempts charged to the licence's quota for the wait.
         attempts: u32,
@@ -226,10 +227,6 @@ pub enum Refusal {
         left_ms: u64,
         /// The largest allowed extension, in ms.
         extendable_ms: u64,
-        /// The queue ticket of the waiting writer, if the extension was refused to keep that writer
-        /// from starving. This restriction is lifted if the writer stops waiting. `None` if the
-        /// extension would exceed the maximum hold time that the acquire requested.
-        writer: Option<u64>,
     },
     /// Another licence has a trust rule with this issuer and audience, or this licence has a rule
     /// that matches the same tokens.
@@ -299,7 +296,7 @@ pub enum RevokeReason {
     /// The API key has expired.
     KeyExpired,
     /// The API key had a trust rule, and was deleted or replaced. Another rule may accept the same
-    /// token, so the waiter keeps its position like a disconnected waiter.
+    /// token.
     RuleDeleted,
 }
 

@@ -243,11 +243,6 @@ impl LockTable {
         }
     }
 
-    /// Returns the waiter with this queue ticket; `None` if it no longer waits for the lock.
-    pub fn waiter(&self, resource: &Resource, ticket: u64) -> Option<WaiterView> {
-        Some(self.waiter_view(resource, self.state.locks.waiter(resource, ticket)?))
-    }
-
     /// Returns the multi-key waiter for which a free lock is reserved. Such a waiter is first in
     /// the lock's queue, but is still waiting for its other locks. Returns `None` if the lock is
     /// held or has no such waiter.

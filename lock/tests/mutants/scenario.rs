@@ -126,6 +126,7 @@ impl Scenario {
             caller: KeyId(1),
             keys: key().into(),
             holder: uuid(holder),
+            fencing_token: None,
             change: LeaseChange::Add(LEASE_MS),
             idempotency: name.map(idempotency),
         }))

@@ -168,8 +168,11 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             caller: line.caller()?,
             keys: keys(line)?,
             holder: line.holder(2)?,
+            fencing_token: Some(line.option("token", 0)?).filter(|token| *token > 0),
             change: if line.words.contains(&"set") {
                 LeaseChange::Set(line.number(3)?)
+            } else if line.words.contains(&"at-least") {
+                LeaseChange::AtLeast(line.number(3)?)
             } else {
                 LeaseChange::Add(line.number(3)?)
             },

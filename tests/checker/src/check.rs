@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub enum Check {
     /// No two clients believe that they hold one lock at the same time.
     MutualExclusion,
+    /// A valid renewal of a live grant is refused only for a reason that the guarantee lists.
+    KeptLock,
     /// A fencing token belongs to one grant.
     TokenUnique,
     /// Fencing tokens increase with time, over all locks.
@@ -84,8 +86,9 @@ pub enum Check {
 
 impl Check {
     /// All rules, in the order used in reports.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 37] = [
         Self::MutualExclusion,
+        Self::KeptLock,
         Self::TokenUnique,
         Self::TokenOrder,
         Self::QueueOrder,
@@ -131,6 +134,7 @@ impl Check {
     const fn names(self) -> (&'static str, &'static str) {
         match self {
             Self::MutualExclusion => ("M", "mutual exclusion"),
+            Self::KeptLock => ("KL", "kept lock"),
             Self::TokenUnique => ("F1", "unique tokens"),
             Self::TokenOrder => ("F2", "increasing tokens"),
             Self::QueueOrder => ("Q", "queue order"),
@@ -203,7 +207,7 @@ mod tests {
         let codes = Check::ALL.map(Check::code);
         assert_eq!(
             codes.join(" "),
-            "M F1 F2 Q L X D1 D2 H K1 K2 N P1 P2 Z R A0 A1 A2 A3 W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
+            "M KL F1 F2 Q L X D1 D2 H K1 K2 N P1 P2 Z R A0 A1 A2 A3 W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
         );
     }
 }

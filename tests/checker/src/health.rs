@@ -246,7 +246,7 @@ fn outside_contract(record: &Record) -> Option<String> {
     let acquires = matches!(record.op, Op::Acquire { .. });
     let holds = matches!(
         record.op,
-        Op::Extend { .. } | Op::SetLease { .. } | Op::Release
+        Op::Extend { .. } | Op::SetLease { .. } | Op::Renew { .. } | Op::Release
     );
     let is_known = match (status, code.as_str()) {
         (401, "unauthorized")
@@ -258,14 +258,21 @@ fn outside_contract(record: &Record) -> Option<String> {
         | (503, "restoring")
         | (409, "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock") => acquires,
         (409, "max_hold" | "session_lock") => {
-            matches!(record.op, Op::Extend { .. } | Op::SetLease { .. })
+            matches!(
+                record.op,
+                Op::Extend { .. } | Op::SetLease { .. } | Op::Renew { .. }
+            )
         }
         (404, "session_not_found") => record.session().is_some(),
         (404, "lock_not_found") | (409, "not_owner" | "force_released") => holds,
+        (409, "grant_ended") if matches!(record.op, Op::Renew { .. }) => true,
         (409, "grant_ended" | "client_expired" | "operation_stale")
         | (422, "idempotency_mismatch") => record.idempotency.is_some(),
         // An extension past the longest lease.
-        (400, "invalid_request") => matches!(record.op, Op::Extend { .. } | Op::SetLease { .. }),
+        (400, "invalid_request") => matches!(
+            record.op,
+            Op::Extend { .. } | Op::SetLease { .. } | Op::Renew { .. }
+        ),
         _ => false,
     };
     (!is_known).then(|| format!("{status} {code:?} is not a valid reply to this operation"))

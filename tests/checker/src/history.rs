@@ -71,6 +71,13 @@ pub enum Op {
         /// The new remaining time in ms, or [`NO_EXPIRY`].
         lease_ms: u64,
     },
+    /// `POST /lock/extend` with `atLeast` and `fencingToken`.
+    Renew {
+        /// The least remaining time, in ms.
+        at_least_ms: u64,
+        /// The fencing token of the grant.
+        token: u64,
+    },
     /// `POST /lock/release`.
     Release,
     /// `GET /v1/locks/{key}`, linearizable.
@@ -215,7 +222,7 @@ impl Reply {
                 waited_ms: number("waited"),
                 attempts,
             },
-            (200, Op::Extend { .. } | Op::SetLease { .. }) => Self::Extended {
+            (200, Op::Extend { .. } | Op::SetLease { .. } | Op::Renew { .. }) => Self::Extended {
                 token: number("fencingToken"),
                 expires_in_ms: number("expiresIn"),
             },

@@ -6,6 +6,7 @@ mod exactly_once;
 mod fenced_store;
 mod freezes;
 mod holder_views;
+mod kept_lock;
 mod max_hold;
 mod mutual_exclusion;
 mod one_member;
@@ -32,7 +33,7 @@ use crate::verdict::Verdict;
 /// A function that returns the log index at which an acquire joined the queue, if it is known.
 pub type EntryIndex<'a> = &'a dyn Fn(&Record) -> Option<u64>;
 
-/// Checks the rules that need no log: M, F1, F2, L, X, D1, D2, H, K1, K2, N, P1, Z, and the
+/// Checks the rules that need no log: M, KL, F1, F2, L, X, D1, D2, H, K1, K2, N, P1, Z, and the
 /// client-visible parts of W1, W3 and W4.
 ///
 /// Queue order is checked only if `entry_index` is given: a client cannot see which waiters are
@@ -68,6 +69,7 @@ pub fn check_history(
         violations,
         ..counts(history)
     };
+    kept_lock::check(&grants, records, clocks, &mut verdict);
     let frozen = periods::certain(history, clocks);
     freezes::check(&grants, history, &frozen, clocks, &mut verdict);
     shown_freezes::check(history, &frozen, &mut verdict);

@@ -117,6 +117,8 @@ fn every_field_changes_the_fingerprint() {
         r#"{"key":"a","uuid":"u","extendBy":2}"#,
         r#"{"key":"a","uuid":"u","extendBy":1,"softFail":true}"#,
         r#"{"key":"a","uuid":"u","lease":1}"#,
+        r#"{"key":"a","uuid":"u","atLeast":1}"#,
+        r#"{"key":"a","uuid":"u","atLeast":1,"fencingToken":1}"#,
         r#"{"key":"a","uuid":"u","noExpiry":true}"#,
         r#"{"keys":["a","b"],"uuid":"u","extendBy":1}"#,
     ];

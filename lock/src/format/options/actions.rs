@@ -8,14 +8,22 @@ use crate::command::{Extend, LeaseChange, Release};
 impl Options for Extend {
     #[inline]
     fn each_option(&self, mut visit: impl FnMut(TaggedOption)) {
-        if let LeaseChange::Set(_) = self.change {
-            visit(TaggedOption::SetsLease);
+        match self.change {
+            LeaseChange::Add(_) => {}
+            LeaseChange::Set(_) => visit(TaggedOption::SetsLease),
+            LeaseChange::AtLeast(_) => visit(TaggedOption::AtLeast),
+        }
+        if let Some(token) = self.fencing_token {
+            visit(TaggedOption::FencingToken(token));
         }
     }
 
     fn set_option(&mut self, option: &TaggedOption) {
-        if let TaggedOption::SetsLease = option {
-            self.change = LeaseChange::Set(self.change.ms());
+        match option {
+            TaggedOption::SetsLease => self.change = LeaseChange::Set(self.change.ms()),
+            TaggedOption::AtLeast => self.change = LeaseChange::AtLeast(self.change.ms()),
+            TaggedOption::FencingToken(token) => self.fencing_token = Some(*token),
+            _ => {}
         }
     }
 }
@@ -41,6 +49,7 @@ impl<'de> Deserialize<'de> for Extend {
             caller,
             keys,
             holder,
+            fencing_token: None,
             change: LeaseChange::Add(ms),
             idempotency,
         };

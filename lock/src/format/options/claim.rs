@@ -51,6 +51,8 @@ impl Options for ClaimOptions {
             TaggedOption::Value(value) => self.value = Some(value.clone()),
             TaggedOption::ReleaseAfterMs(_)
             | TaggedOption::SetsLease
+            | TaggedOption::AtLeast
+            | TaggedOption::FencingToken(_)
             | TaggedOption::Outcome(_) => {}
         }
     }

@@ -119,6 +119,9 @@ fn an_extend_and_a_release_have_only_their_own_options() {
     let [after, sets_lease, outcome]: [&[u8]; 3] = [&[5, 9], &[7], &[8, 1, 0]];
     assert_eq!(extend(&[]), Some(LeaseChange::Add(9)));
     assert_eq!(extend(&[sets_lease]), Some(LeaseChange::Set(9)));
+    let [at_least, token]: [&[u8]; 2] = [&[10], &[11, 42]];
+    assert_eq!(extend(&[at_least, token]), Some(LeaseChange::AtLeast(9)));
+    assert_eq!(extend(&[sets_lease, at_least]), None);
     assert_eq!(release(&[]), Some((0, false)));
     assert_eq!(release(&[after, outcome]), Some((9, true)));
     for wrong in [&[after][..], &[sets_lease, sets_lease], &[STORED[4]]] {

@@ -10,9 +10,7 @@ use super::waiter::Waiter;
 use crate::claim::{ClaimOptions, LockMode, NO_OPTIONS};
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
-use crate::limits::{
-    HOLDING_BYTES, LEASE_BYTES, LEASE_MS_MAX, NO_EXPIRY, POOL_MEMBER_BYTES, text_bytes,
-};
+use crate::limits::{HOLDING_BYTES, LEASE_BYTES, NO_EXPIRY, POOL_MEMBER_BYTES, text_bytes};
 use crate::names::{Holder, LockValue};
 
 /// Maximum number of grants to scan for an unexpired holder to report in a refusal.
@@ -303,7 +301,6 @@ impl Grants {
         let held = Holding {
             grant,
             options: options.clone(),
-            lease_ms: waiter.lease_ms,
         };
         match self {
             Self::Many(holders) => Arc::make_mut(holders).insert(held),
@@ -321,14 +318,11 @@ impl Grants {
             (Self::One(grant), _) => Holding {
                 grant: grant.clone(),
                 options: NO_OPTIONS.clone(),
-                lease_ms: grant.length_ms.into(),
             },
             (_, Some(held)) => held.clone(),
             (_, None) => return,
         };
         held.options.mode = LockMode::Shared;
-        // The lease bounds how long a reader can block a writer.
-        held.lease_ms = held.lease_ms.min(LEASE_MS_MAX);
         crate::mutant!(DowngradeDropsDelay: held.options.lock_delay_ms = 0);
         *self = Self::starting_with(held, next_ticket);
     }

@@ -8,15 +8,13 @@ use super::grant::Grant;
 use crate::claim::{ClaimOptions, LockMode};
 use crate::collections::AdaptiveMap;
 use crate::ensure::ensure;
-use crate::limits::{HOLDERS_PER_RESOURCE_MAX, MAX_HOLD_LEASES, MAX_HOLD_MS_MIN, PERMITS_MAX};
+use crate::limits::{HOLDERS_PER_RESOURCE_MAX, PERMITS_MAX};
 use crate::names::Holder;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Holding {
     pub(crate) grant: Grant,
     pub(crate) options: ClaimOptions,
-    /// The lease that the acquire requested, in ms.
-    pub(crate) lease_ms: u64,
 }
 
 impl Holding {
@@ -28,13 +26,6 @@ impl Holding {
                 .granted_ms
                 .saturating_add(self.options.max_hold_ms?),
         )
-    }
-
-    /// Returns the cluster time beyond which a reader cannot extend its lease while a writer waits.
-    /// Without this limit, readers that keep extending could starve the writer.
-    pub(super) fn reader_end_ms(&self) -> u64 {
-        let max_ms = (self.lease_ms.saturating_mul(MAX_HOLD_LEASES)).max(MAX_HOLD_MS_MIN);
-        self.grant.origin.granted_ms.saturating_add(max_ms)
     }
 }
 
@@ -118,12 +109,6 @@ impl Holders {
     pub(super) fn first_end(&self) -> Option<(u64, u64)> {
         let (first, ()) = self.ends.first()?;
         (first.0 < u64::MAX).then_some(*first)
-    }
-
-    /// Returns the latest end of a lease in cluster ms, or `u64::MAX` if a grant lasts as long as
-    /// its session.
-    pub(super) fn last_end_ms(&self) -> Option<u64> {
-        Some(self.ends.last_below(&(u64::MAX, u64::MAX))?.0)
     }
 
     pub(super) fn insert(&mut self, grant: Holding) {

@@ -7,7 +7,6 @@ use super::waiter::Waiter;
 use crate::claim::LockMode;
 use crate::collections::CowMap;
 use crate::ids::SessionId;
-use crate::limits::MAX_HOLD_MS_MIN;
 use crate::outcome::Refusal;
 use crate::session::Session;
 
@@ -119,24 +118,10 @@ impl Lock {
         }
     }
 
-    /// Returns the cluster time past which a lease cannot be extended now, if there is such a limit.
-    /// If a waiting writer causes the limit, also returns the writer's ticket.
-    pub(crate) fn latest_end_ms(&self, grant: &Grant, now_ms: u64) -> Option<(u64, Option<u64>)> {
-        let held = self.grants.holding(grant.fencing_token)?;
-        if let Some(end_ms) = held.max_hold_end_ms() {
-            crate::mutant!(MaxHoldIgnored: return None);
-            return Some((end_ms, None));
-        }
-        let writer = self.queue.at(self.queue.first_attached()?)?;
-        let is_blocked =
-            (held.options.mode, writer.mode()) == (LockMode::Shared, LockMode::Exclusive);
-        // A writer gains nothing from stopping the readers if it times out before all their grants
-        // end, or if it is blocked on another key. One that has waited for long may be renewing a
-        // short window, and must not starve.
-        let will_wait = writer.keys().is_none()
-            && Some(writer.ends_ms()) > self.grants.holders()?.last_end_ms()
-            || now_ms.saturating_sub(writer.joined_ms) >= MAX_HOLD_MS_MIN;
-        (is_blocked && will_wait).then(|| (held.reader_end_ms(), Some(writer.ticket)))
+    /// Returns the cluster time past which a lease cannot be extended, if the grant has a `maxHold`.
+    pub(crate) fn latest_end_ms(&self, grant: &Grant) -> Option<u64> {
+        crate::mutant!(MaxHoldIgnored: return None);
+        self.grants.holding(grant.fencing_token)?.max_hold_end_ms()
     }
 
     /// Seeded bug: returns `true` if this lock is a member of the waiter's pool, but not the first.

@@ -169,6 +169,7 @@ impl Log {
                 caller,
                 keys: key.into(),
                 holder,
+                fencing_token: None,
                 change: LeaseChange::Add(1 + self.random.below(5_000)),
                 idempotency,
             }),

@@ -66,7 +66,9 @@ fn check_success(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
                 "waited",
             ],
         ),
-        Op::Extend { .. } | Op::SetLease { .. } => ("extended", &["fencingToken", "expiresIn"]),
+        Op::Extend { .. } | Op::SetLease { .. } | Op::Renew { .. } => {
+            ("extended", &["fencingToken", "expiresIn"])
+        }
         Op::Release => ("released", &[]),
         Op::Read => return expect(body, "key", &json!(sent.key)),
         Op::List => return check_list(body),
@@ -127,7 +129,7 @@ fn check_failure(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
     let is_unknown = body["code"] == "outcome_unknown";
     let claim = match sent.op {
         Op::Acquire { .. } => "acquired",
-        Op::Extend { .. } | Op::SetLease { .. } => "extended",
+        Op::Extend { .. } | Op::SetLease { .. } | Op::Renew { .. } => "extended",
         Op::Release => "released",
         Op::Read | Op::List | Op::Session(_) => return Ok(()),
     };

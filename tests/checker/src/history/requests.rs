@@ -48,6 +48,10 @@ pub fn post(sent: &Sent<'_>) -> Option<(&'static str, Value)> {
             lease_ms: NO_EXPIRY,
         } => ("/lock/extend", json!({"noExpiry": true})),
         Op::SetLease { lease_ms } => ("/lock/extend", json!({"lease": lease_ms})),
+        Op::Renew { at_least_ms, token } => (
+            "/lock/extend",
+            json!({"atLeast": at_least_ms, "fencingToken": token}),
+        ),
         Op::Release => ("/lock/release", release_fields(options)),
         Op::Session(SessionOp::Open { ttl_ms }) => {
             ("/v1/sessions", json!({"ttl": ttl_ms, "owner": "simulated"}))

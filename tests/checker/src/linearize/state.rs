@@ -245,7 +245,7 @@ impl<'a> Observations<'a> {
             }),
             // A retry gets the reply of the first request.
             (
-                Op::Extend { .. } | Op::SetLease { .. } | Op::Release,
+                Op::Extend { .. } | Op::SetLease { .. } | Op::Renew { .. } | Op::Release,
                 Reply::Refused { code, .. },
             ) if !is_retried => match code.as_str() {
                 "lock_not_found" => Some(Observation::Free),

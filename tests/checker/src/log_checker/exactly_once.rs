@@ -18,7 +18,8 @@ struct Identical<'a> {
     lock: &'a str,
     uuid: &'a str,
     idempotency: Option<&'a str>,
-    /// Lease, retries and fifo of an acquire; the length of an extension; a release; or a new lease.
+    /// Lease, retries and fifo of an acquire; the length of an extension; a release; a new lease;
+    /// or a renewal.
     op: (u8, u64, u32, bool),
 }
 
@@ -34,6 +35,7 @@ impl<'a> Identical<'a> {
             Op::Extend { extend_by_ms } => (1, extend_by_ms, 0, false),
             Op::Release => (2, 0, 0, false),
             Op::SetLease { lease_ms } => (3, lease_ms, 0, false),
+            Op::Renew { at_least_ms, .. } => (4, at_least_ms, 0, false),
             Op::Read | Op::List | Op::Session(_) => return None,
         };
         Some(Self {
@@ -55,6 +57,7 @@ impl<'a> Identical<'a> {
             LoggedOp::Extend { extend_by_ms } => (1, extend_by_ms, 0, false),
             LoggedOp::Release => (2, 0, 0, false),
             LoggedOp::SetLease { lease_ms } => (3, lease_ms, 0, false),
+            LoggedOp::Renew { at_least_ms, .. } => (4, at_least_ms, 0, false),
         };
         Self {
             lock: &logged.lock,

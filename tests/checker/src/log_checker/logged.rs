@@ -26,6 +26,10 @@ pub(super) enum LoggedOp {
     SetLease {
         lease_ms: u64,
     },
+    Renew {
+        at_least_ms: u64,
+        token: Option<u64>,
+    },
     Release,
 }
 
@@ -55,6 +59,13 @@ impl LoggedOp {
             }
             (Self::Extend { extend_by_ms }, Op::Extend { extend_by_ms: by }) => extend_by_ms == *by,
             (Self::SetLease { lease_ms }, Op::SetLease { lease_ms: to }) => lease_ms == *to,
+            (
+                Self::Renew { at_least_ms, token },
+                Op::Renew {
+                    at_least_ms: ms,
+                    token: sent,
+                },
+            ) => (at_least_ms, token) == (*ms, Some(*sent)),
             (Self::Release, Op::Release) => true,
             _ => false,
         }
@@ -107,6 +118,10 @@ impl Logged {
                 let op = match e.change {
                     LeaseChange::Add(extend_by_ms) => LoggedOp::Extend { extend_by_ms },
                     LeaseChange::Set(lease_ms) => LoggedOp::SetLease { lease_ms },
+                    LeaseChange::AtLeast(at_least_ms) => LoggedOp::Renew {
+                        at_least_ms,
+                        token: e.fencing_token,
+                    },
                 };
                 (e.caller, e.keys.first(), &e.holder, &e.idempotency, op)
             }

@@ -73,10 +73,7 @@ impl Messages {
         options: &Options,
     ) -> Option<String> {
         let kind = match refusal {
-            // These messages name the waiter, and its owner label if it has one.
-            Refusal::MaxHold {
-                writer: Some(_), ..
-            } => return None,
+            // This message names the waiter, and its owner label if it has one.
             Refusal::LockHeld { current: None, .. } if message.contains("is reserved") => {
                 return None;
             }
@@ -143,11 +140,8 @@ fn is_advice(refusal: &Refusal, retry_after_s: Option<u64>) -> bool {
 /// The numbers that a message must contain.
 fn numbers(refusal: &Refusal) -> impl Iterator<Item = u64> {
     let number = match refusal {
-        Refusal::ExtendPastLimit { left_ms } => Some(*left_ms),
+        Refusal::ExtendPastLimit { left_ms } | Refusal::MaxHold { left_ms, .. } => Some(*left_ms),
         Refusal::QuotaExceeded { limit, .. } => Some(*limit),
-        Refusal::MaxHold {
-            left_ms, writer, ..
-        } => writer.or(Some(*left_ms)),
         Refusal::LimitReached(Limit::AttachmentsPerWaiter) => Some(16),
         Refusal::LimitReached(Limit::IdempotencyKeysPerWaiter) => Some(4),
         _ => None,

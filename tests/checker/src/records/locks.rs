@@ -51,8 +51,6 @@ pub struct HeldRecord {
     pub grant: GrantRecord,
     /// The requested options.
     pub terms: OptionsRecord,
-    /// The requested lease, in ms.
-    pub lease_ms: u64,
 }
 
 /// The API key that acquired a lock, and the time of the grant.

@@ -74,7 +74,12 @@ fn requested(records: &[Record]) -> HashMap<(&str, &str), Requested> {
     for (number, record, key) in per_lock {
         let (uuid, options) = (record.uuid.as_str(), &record.details.options);
         match record.op {
-            Op::Acquire { lease_ms, .. } | Op::SetLease { lease_ms } => {
+            Op::Acquire { lease_ms, .. }
+            | Op::SetLease { lease_ms }
+            | Op::Renew {
+                at_least_ms: lease_ms,
+                ..
+            } => {
                 // A read shows a lock delay as a lease. Keep-alives renew a session's lock.
                 let lease_ms = match options.session {
                     None => lease_ms.max(options.lock_delay_ms),

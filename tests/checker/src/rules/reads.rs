@@ -183,7 +183,7 @@ type Operation<'a> = (&'a str, &'a str, bool, &'a str);
 fn operation(record: &Record) -> Option<Operation<'_>> {
     let is_release = match record.op {
         Op::Release => true,
-        Op::Extend { .. } | Op::SetLease { .. } => false,
+        Op::Extend { .. } | Op::SetLease { .. } | Op::Renew { .. } => false,
         Op::Acquire { .. } | Op::Read | Op::List | Op::Session(_) => return None,
     };
     let name = record.idempotency.as_deref()?;
@@ -195,9 +195,10 @@ fn says_over(record: &Record) -> bool {
     let gone = |code: &str| code == "lock_not_found" || code == "not_owner";
     match (&record.op, &record.reply) {
         (Op::Release, Reply::Released) => true,
-        (Op::Release | Op::Extend { .. } | Op::SetLease { .. }, Reply::Refused { code, .. }) => {
-            gone(code)
-        }
+        (
+            Op::Release | Op::Extend { .. } | Op::SetLease { .. } | Op::Renew { .. },
+            Reply::Refused { code, .. },
+        ) => gone(code),
         _ => false,
     }
 }

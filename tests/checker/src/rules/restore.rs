@@ -99,7 +99,7 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
                 let is_right = says_ended(&record.reply);
                 ("keep-alive after a restore", is_right)
             }
-            Op::Extend { .. } | Op::SetLease { .. }
+            Op::Extend { .. } | Op::SetLease { .. } | Op::Renew { .. }
                 if grants.iter().any(|g| is_in_backup(g, record, restore)) =>
             {
                 let is_right = matches!(record.reply, Reply::Extended { .. });

@@ -4,6 +4,7 @@ mod beliefs;
 mod exactly_once;
 mod fenced_store;
 mod freezes;
+mod kept_lock;
 mod modes;
 mod mutual_exclusion;
 mod options;

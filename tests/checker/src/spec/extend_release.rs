@@ -42,6 +42,15 @@ impl Model {
         Ok(())
     }
 
+    fn check_token(&self, resource: &Resource, extend: &Extend) -> Result<(), Refusal> {
+        match (self.held_by(resource, &extend.holder), extend.fencing_token) {
+            (Some(held), Some(token)) if held.grant.token != token => {
+                Err(Refusal::GrantEnded { attempts: 0 })
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn check_grant(&self, resource: &Resource, holder: &Holder) -> Result<(), Refusal> {
         if self.held_by(resource, holder).is_some() {
             return Ok(());
@@ -98,6 +107,7 @@ impl Model {
         };
         let extended = self
             .check_named(&resource, &extend.holder, keys)
+            .and_then(|()| self.check_token(&resource, extend))
             .and_then(|()| {
                 self.extend_lease(
                     &resource,
@@ -140,14 +150,13 @@ impl Model {
         let left_ms = self.changed_ms(held, change, may_lease_long)?;
         let (before_ms, expires_ms) = (held.grant.expires_ms, now_ms.saturating_add(left_ms));
         // A lease can always be shortened.
-        let latest = self
-            .latest_end(resource, held)
+        let latest = (held.terms.max_hold_ms)
+            .map(|max_ms| held.grant.origin.granted_ms + max_ms)
             .filter(|_| expires_ms >= before_ms);
-        if let Some((latest_ms, writer)) = latest.filter(|(ms, _)| expires_ms > *ms) {
+        if let Some(latest_ms) = latest.filter(|ms| expires_ms > *ms) {
             return Err(Refusal::MaxHold {
                 left_ms: before_ms - now_ms,
                 extendable_ms: latest_ms.saturating_sub(before_ms),
-                writer,
             });
         }
         let terms = held.terms.clone();

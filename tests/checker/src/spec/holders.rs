@@ -7,9 +7,7 @@ use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::Refusal;
 
 use super::Model;
-use super::limits::{
-    HOLDERS_PER_RESOURCE_MAX, HOLDERS_SEARCHED_MAX, LEASE_MS_MAX, MAX_HOLD_LEASES, MAX_HOLD_MS_MIN,
-};
+use super::limits::{HOLDERS_PER_RESOURCE_MAX, HOLDERS_SEARCHED_MAX};
 use super::multi_key::locks_of;
 use crate::records::{
     GrantRecord, GrantsRecord, HeldRecord, HoldersRecord, LockRecord, OptionsRecord, TableRecord,
@@ -204,7 +202,6 @@ impl Model {
         }
         let held = HeldRecord {
             terms: waiter.terms.clone(),
-            lease_ms: waiter.lease_ms,
             grant,
         };
         holding.held.insert(token, held);
@@ -225,40 +222,10 @@ impl Model {
             return;
         };
         for held in holding.held.values_mut() {
-            if held.terms == OptionsRecord::default() {
-                held.lease_ms = held.grant.length_ms.into();
-            }
-            held.lease_ms = held.lease_ms.min(LEASE_MS_MAX);
             held.terms.mode = LockMode::Shared;
             holding.phase = (next_ticket, held.grant.token);
         }
         self.schedule(resource);
-    }
-
-    /// The latest end to which a lease can be extended now, with the ticket of the waiting writer
-    /// if that is the reason.
-    pub(super) fn latest_end(
-        &self,
-        resource: &Resource,
-        held: &HeldRecord,
-    ) -> Option<(u64, Option<u64>)> {
-        let granted_ms = held.grant.origin.granted_ms;
-        if let Some(max_ms) = held.terms.max_hold_ms {
-            return Some((granted_ms + max_ms, None));
-        }
-        if self.is_frozen(resource) {
-            return None;
-        }
-        let writer = self.waiter_at(resource, *self.connected.get(resource)?.first()?)?;
-        if held.terms.mode != LockMode::Shared || writer.terms.mode != LockMode::Exclusive {
-            return None;
-        }
-        let readers = self.holding(resource)?.held.values();
-        let mut ends = readers.map(|reader| reader.grant.expires_ms);
-        let outlasts_leases = writer.queue_count() == 1 && ends.all(|ms| ms < writer.ends_ms());
-        let has_waited = self.now_ms - writer.joined_ms >= MAX_HOLD_MS_MIN;
-        let max_ms = (MAX_HOLD_LEASES * held.lease_ms).max(MAX_HOLD_MS_MIN);
-        (outlasts_leases || has_waited).then_some((granted_ms + max_ms, Some(writer.ticket)))
     }
 
     /// The record of a resource that is held or waited for. A multi-key claim is only in the record

@@ -72,10 +72,6 @@ pub(super) const RECEIPT_MS_MAX: u64 = 10 * 60 * 1_000;
 pub(super) const RECEIPTS_MAX: usize = 65_536;
 pub(super) const RECEIPTS_PER_TENANT_MAX: usize = 16_384;
 pub(super) const LOCK_DELAY_MS_MAX: u64 = 60_000;
-/// Default maximum hold time of readers that block a writer, in leases.
-pub(super) const MAX_HOLD_LEASES: u64 = 10;
-/// Lower bound of that default.
-pub(super) const MAX_HOLD_MS_MIN: u64 = 60_000;
 pub(super) const LOCKS_PER_TENANT_MAX: usize = 2_097_152;
 pub(super) const LOCKS_MAX: usize = 4_194_304;
 pub(super) const LICENCES_MAX: usize = 16_384;

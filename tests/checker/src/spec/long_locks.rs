@@ -84,11 +84,16 @@ impl Model {
                 .checked_add(by_ms)
                 .filter(|ms| *ms != NO_EXPIRY && is_possible(*ms) && is_permitted(*ms))
                 .ok_or(too_long),
-            LeaseChange::Set(ms) if !is_possible(ms) => Err(too_long),
-            LeaseChange::Set(ms) if !is_permitted(ms) => {
+            LeaseChange::Set(ms) | LeaseChange::AtLeast(ms) if !is_possible(ms) => Err(too_long),
+            LeaseChange::Set(ms) | LeaseChange::AtLeast(ms) if !is_permitted(ms) => {
                 Err(Refusal::Forbidden(Missing::LongLease))
             }
             LeaseChange::Set(ms) => Ok(ms.max(1)),
+            LeaseChange::AtLeast(ms) => {
+                let held_ms = self.now_ms - held.grant.origin.granted_ms;
+                let rest_ms = held.terms.max_hold_ms.map(|max_ms| max_ms - held_ms);
+                Ok(rest_ms.unwrap_or(ms).min(ms).max(left_ms))
+            }
         }
     }
 

@@ -36,11 +36,20 @@ pub(crate) fn action(key: &str, uuid: &str, op: &Op, idempotency: Option<Idempot
             fifo,
             idempotency,
         }),
-        Op::Extend { extend_by_ms: ms } | Op::SetLease { lease_ms: ms } => Action::Extend(Extend {
+        Op::Extend { extend_by_ms: ms }
+        | Op::SetLease { lease_ms: ms }
+        | Op::Renew {
+            at_least_ms: ms, ..
+        } => Action::Extend(Extend {
             caller,
             keys: key.into(),
             holder,
+            fencing_token: match op {
+                Op::Renew { token, .. } => Some(*token),
+                _ => None,
+            },
             change: match op {
+                Op::Renew { .. } => LeaseChange::AtLeast(ms),
                 Op::SetLease { .. } => LeaseChange::Set(ms),
                 _ => LeaseChange::Add(ms),
             },

@@ -125,6 +125,7 @@ fn extend(name: RequestName) -> Action {
         caller: KeyId(1),
         keys: Key::new("job").unwrap().into(),
         holder: Holder::new("ann").unwrap(),
+        fencing_token: None,
         change: LeaseChange::Add(1),
         idempotency: Some(Idempotency {
             name,

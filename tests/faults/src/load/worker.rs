@@ -55,6 +55,7 @@ impl<'a> Worker<'a> {
             operation.op,
             Op::Acquire { .. }
                 | Op::Extend { .. }
+                | Op::Renew { .. }
                 | Op::Release
                 | Op::Session(SessionOp::KeepAlive)
         );
@@ -142,7 +143,7 @@ impl<'a> Worker<'a> {
             return;
         }
         if roll < 200 {
-            self.extend(&acquire);
+            self.extend(&acquire, token);
         }
         if roll < 350 {
             let read = Operation::of(&acquire.key, &acquire.uuid, Op::Read);
@@ -236,9 +237,19 @@ impl<'a> Worker<'a> {
         self.caller.load.write(&acquire.key, &acquire.uuid, token);
     }
 
-    fn extend(&mut self, acquire: &Operation) {
-        let extend_by_ms = self.rng.u64(200..1_000);
-        let extend = self.operation(acquire, Op::Extend { extend_by_ms });
+    fn extend(&mut self, acquire: &Operation, token: u64) {
+        let extend = if self.rng.bool() {
+            let extend_by_ms = self.rng.u64(200..1_000);
+            self.operation(acquire, Op::Extend { extend_by_ms })
+        } else {
+            let at_least_ms = self.rng.u64(200..2_000);
+            Operation {
+                op: Op::Renew { at_least_ms, token },
+                idempotency: None,
+                awaits: Awaits::Outcome,
+                ..acquire.clone()
+            }
+        };
         self.call(&extend);
     }
 

@@ -85,7 +85,7 @@ pub(super) enum Value {
 /// The predicted result of a body.
 pub(super) enum Expected {
     TooLarge,
-    /// It has a field of [`UNMODELLED`], or is an extend that sets the lease.
+    /// It has a field of [`UNMODELLED`], or is an extend that sets or renews the lease.
     Unknown,
     Invalid {
         is_soft: bool,
@@ -115,10 +115,10 @@ pub(super) fn expected(
         return Expected::Invalid { is_soft: false };
     };
     let is_extend = fields.iter().any(|Field(name, ..)| *name == "extendBy");
-    if pairs
-        .iter()
-        .any(|(name, _)| UNMODELLED.contains(&name.as_str()) || is_extend && name == "lease")
-    {
+    if pairs.iter().any(|(name, _)| {
+        UNMODELLED.contains(&name.as_str())
+            || is_extend && matches!(name.as_str(), "lease" | "atLeast" | "fencingToken")
+    }) {
         return Expected::Unknown;
     }
     let soft: Vec<&str> = pairs

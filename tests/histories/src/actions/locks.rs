@@ -164,16 +164,20 @@ pub(crate) fn extend(step: &mut Step<'_>) -> Action {
     } else {
         step.choices.sample(&[
             (4, 1..=5_000),
-            // Around the time for which readers can keep a writer waiting.
             (4, 55_000..=70_000),
             (1, 1..=LEASE_MS_MAX),
             (1, LEASE_MS_MAX - 1_000..=LEASE_MS_MAX),
             (1, LEASE_MS_MAX..=LEASE_MS_MAX),
         ])
     };
+    let age = step.choices.within(1..=3);
+    let token = step.table.next_fencing_token().saturating_sub(age);
     Action::Extend(Extend {
+        fencing_token: step.uses_option(25).then_some(token),
         change: if step.uses_option(35) {
             LeaseChange::Set(time_ms)
+        } else if step.uses_option(40) {
+            LeaseChange::AtLeast(time_ms)
         } else {
             LeaseChange::Add(time_ms)
         },

@@ -350,7 +350,7 @@ impl<'a> Client<'a> {
 
     async fn hold(&mut self, acquire: &ClientRequest, token: u64) {
         for _ in 0..self.rng.between(0, 3) {
-            match self.rng.between(0, 9) {
+            match self.rng.between(0, 11) {
                 0..=2 => self.write(acquire, token),
                 3..=4 => {
                     let mut read = self.same(acquire, Op::Read);
@@ -372,6 +372,7 @@ impl<'a> Client<'a> {
                     self.invoke(&mut again, SHORT_TIMEOUT).await;
                 }
                 8 => self.think().await,
+                9..=10 => self.renew(acquire, token, &[200, 1_000, 3_000]).await,
                 _ => sleep(Duration::from_millis(self.rng.between(0, 1_500))).await,
             }
         }

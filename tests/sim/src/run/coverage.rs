@@ -72,6 +72,7 @@ const SITUATIONS: &[&str] = &[
     "client read of a lock delay",
     "client read of a released lock",
     "client readers at once",
+    "client renewal of a live grant",
     "client refused by the old cluster",
     "client server-made uuid",
     "client session closed by force",

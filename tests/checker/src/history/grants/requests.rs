@@ -65,7 +65,7 @@ impl Requests {
                 after_ms: lease_ms,
                 ..Ending::of(record)
             }),
-            Op::Extend { .. } | Op::Read | Op::List | Op::Session(_) => {}
+            Op::Extend { .. } | Op::Renew { .. } | Op::Read | Op::List | Op::Session(_) => {}
         }
     }
 

@@ -120,7 +120,7 @@ impl Worker<'_> {
         match (self.rng.u8(..4), session) {
             (0, _) => drop(self.call(&Operation::of(&acquire.key, &acquire.uuid, Op::Read))),
             (1, Some(id)) => drop(self.call(&for_session(id, SessionOp::KeepAlive))),
-            (1, None) => self.extend(&acquire),
+            (1, None) => self.extend(&acquire, token),
             _ => {}
         }
         thread::sleep(Duration::from_millis(self.rng.u64(..40)));

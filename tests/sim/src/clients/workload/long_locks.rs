@@ -37,6 +37,8 @@ impl Client<'_> {
             };
             let mut extend = self.on_any_key(&held, op);
             self.invoke(&mut extend, SHORT_TIMEOUT).await;
+            self.renew(&held, token, &[30_000, 86_400_001, LONGEST_LEASE_MS])
+                .await;
             self.read_own(&held).await;
         }
         match self.rng.between(0, 4) {

@@ -129,6 +129,23 @@ impl Client<'_> {
         request
     }
 
+    /// Renews a grant for one of `leases_ms` as our clients do, without deduplication. Some
+    /// renewals name another grant, like the late copy of a request whose uuid was reused.
+    pub(super) async fn renew(&mut self, acquire: &ClientRequest, token: u64, leases_ms: &[u64]) {
+        let op = Op::Renew {
+            at_least_ms: self.rng.pick(leases_ms),
+            token: token + u64::from(self.rng.chance(100)),
+        };
+        let mut renewal = ClientRequest {
+            op,
+            idempotency: None,
+            server_uuid: false,
+            prefers_async: false,
+            ..acquire.clone()
+        };
+        self.invoke(&mut renewal, SHORT_TIMEOUT).await;
+    }
+
     pub(super) async fn read_own(&mut self, acquire: &ClientRequest) {
         let mut read = self.on_any_key(acquire, Op::Read);
         read.options = Options::default();
@@ -140,7 +157,7 @@ impl Client<'_> {
         let is_single =
             acquire.options.keys.is_empty() && acquire.options.mode == LockMode::Exclusive;
         for _ in 0..self.rng.between(0, 3) {
-            match (self.rng.between(0, 19), session) {
+            match (self.rng.between(0, 23), session) {
                 (0..3, _) => self.read_own(acquire).await,
                 (3..8, Some(session)) => self.keep_alive(session).await,
                 (3..9, _) => {
@@ -158,6 +175,7 @@ impl Client<'_> {
                     let mut set = self.on_any_key(acquire, Op::SetLease { lease_ms });
                     self.invoke(&mut set, SHORT_TIMEOUT).await;
                 }
+                (20.., _) => self.renew(acquire, token, &[200, 1_000, 2_000]).await,
                 _ => self.pause(400).await,
             }
             self.write(acquire, token);
