@@ -23,7 +23,7 @@ const Version = "0.4.0"
 const (
 	// The time in which holders can unlock while the client is being closed.
 	unlockGrace = 2 * time.Second
-	// The time limit of renewals and of a watcher's reads, which start again after it.
+	// The time limit of a watcher's reads, and of the wait for the first renewal of a late grant.
 	backgroundTimeout = 30 * time.Second
 )
 

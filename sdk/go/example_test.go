@@ -154,7 +154,7 @@ func ExampleClient_Acquire() {
 }
 
 func ExampleSession() {
-	session, err := client.NewSession(ctx, 15*time.Second)
+	session, err := client.NewSession(ctx, 30*time.Second)
 	if err != nil {
 		log.Fatal(err)
 	}

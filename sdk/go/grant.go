@@ -2,7 +2,6 @@ package evermind
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -30,13 +29,11 @@ type Grant struct {
 	waited   time.Duration
 	started  clock.Moment // Before the first request of the operation.
 	deadline clock.Moment
-	end      clock.Moment // The earliest end of the lease. It is after the deadline if the lease is long.
 }
 
-// countFrom sets the deadline and the end for a request that was sent at this moment.
+// countFrom sets the deadline for a request that was sent at this moment.
 func (g *Grant) countFrom(sent clock.Moment) {
 	g.deadline = sent.Deadline(g.waited + min(g.ExpiresIn, lease.TrustMax))
-	g.end = sent.Deadline(g.waited + g.ExpiresIn)
 }
 
 // Remaining returns the time for which the lock is guaranteed to be held, unless it is released. It
@@ -71,6 +68,8 @@ type holderBody struct {
 	Key            string `json:"key"`
 	UUID           string `json:"uuid"`
 	ExtendBy       int64  `json:"extendBy,omitempty"`
+	AtLeast        int64  `json:"atLeast,omitempty"`
+	FencingToken   int64  `json:"fencingToken,omitempty"`
 	After          int64  `json:"after,omitempty"`
 	Outcome        string `json:"outcome,omitempty"`
 	OutcomeMessage string `json:"outcomeMessage,omitempty"`
@@ -88,8 +87,7 @@ func (c *Client) Extend(ctx context.Context, key, uuid string, by time.Duration)
 	if err != nil {
 		return Grant{}, err
 	}
-	g, _, err := c.extend(ctx, holderBody{Key: qualified, UUID: uuid, ExtendBy: byMs}, 0)
-	return g, err
+	return c.extend(ctx, holderBody{Key: qualified, UUID: uuid, ExtendBy: byMs})
 }
 
 // SetLease sets the remaining lease of a [Grant], shorter or longer, within the bounds of [WithLease].
@@ -105,31 +103,22 @@ func (c *Client) SetLease(ctx context.Context, key, uuid string, remaining time.
 	if err != nil {
 		return Grant{}, err
 	}
-	g, _, err := c.extend(ctx, holderBody{Key: qualified, UUID: uuid, leaseFields: fields}, 0)
-	return g, err
+	return c.extend(ctx, holderBody{Key: qualified, UUID: uuid, leaseFields: fields})
 }
 
-// extend also returns the extension in ms that is still possible, after the refusal "max_hold". Only a
-// renewal is due at a monotonic time.
-func (c *Client) extend(ctx context.Context, request holderBody, due time.Duration) (Grant, int64, error) {
-	spec := transport.CallSpec{Path: transport.Extend, Body: encode(request), Deadline: due}
-	if due > 0 {
-		spec.Timeout = backgroundTimeout
-	}
-	reply := c.transport.Do(ctx, spec)
+func (c *Client) extend(ctx context.Context, request holderBody) (Grant, error) {
+	reply := c.transport.Do(ctx, transport.CallSpec{Path: transport.Extend, Body: encode(request)})
 	var body grantBody
 	if err := decode(ctx, &reply, &body); err != nil {
-		var refusal struct{ MaxHoldLeft int64 }
-		_ = json.Unmarshal(reply.Body, &refusal) // Other failures have no such field.
-		return Grant{}, refusal.MaxHoldLeft, err
+		return Grant{}, err
 	}
 	if body.FencingToken <= 0 || body.ExpiresIn == nil {
-		return Grant{}, 0, notUnderstood()
+		return Grant{}, notUnderstood()
 	}
 	g := Grant{Key: strings.TrimPrefix(request.Key, c.prefix), UUID: request.UUID, Token: body.FencingToken}
 	g.ExpiresIn = fromMs(*body.ExpiresIn)
 	g.countFrom(reply.Sent)
-	return g, 0, nil
+	return g, nil
 }
 
 // Release releases a [Grant], or cancels the wait of uuid. It fails with [ErrNotFound], [ErrNotOwner]

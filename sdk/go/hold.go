@@ -21,10 +21,8 @@ type hold struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	keeper  *lease.Keeper // Nil for a session's lock without a maximum hold time.
-	expiry  atomic.Int64  // The estimated end of the lease in the cluster, on the monotonic clock.
-	renewed atomic.Int64  // The monotonic time at which the last renewal began.
 
-	leaseEnd atomic.Pointer[clock.Moment] // The earliest end, by the last successful response.
+	mayBeRenewed atomic.Bool // A renewal has begun. It may take effect without a response.
 
 	ended atomic.Bool // Lost, or its release has begun.
 	loss  atomic.Pointer[error]
@@ -43,10 +41,8 @@ func (h *hold) acquire(ctx, parent context.Context) (err error) {
 	if h.grant, err = h.client.acquire(ctx, h.terms); err != nil {
 		return err
 	}
-	h.expiry.Store(int64(clock.Mono() + h.grant.ExpiresIn))
-	h.leaseEnd.Store(&h.grant.end)
 	h.keeper = &lease.Keeper{
-		Period: h.terms.lease(), Renew: h.renew, Expired: h.expire,
+		First: h.terms.lease(), Period: h.terms.renewedLease(), Renew: h.renew, Expired: h.expire,
 		Tasks: &h.client.tasks,
 	}
 	if err := h.register(parent); err != nil {
@@ -57,6 +53,7 @@ func (h *hold) acquire(ctx, parent context.Context) (err error) {
 		case <-renewed:
 		case <-h.ctx.Done():
 		case <-ctx.Done():
+		case <-time.After(backgroundTimeout):
 		}
 	}
 	return nil
@@ -75,36 +72,17 @@ func (h *hold) register(parent context.Context) error {
 	return nil
 }
 
-// renew extends the lease by the time used, so that at most one lease remains.
-func (h *hold) renew(ctx context.Context, due time.Duration) (clock.Moment, error) {
-	now := clock.Now()
-	began := now.Mono
-	h.renewed.Store(int64(began))
-	unused := max(0, time.Duration(h.expiry.Load())-began)
-	by := min(h.keeper.Period, h.leaseLimit()-time.Minute) - unused
-	request := holderBody{Key: h.terms.keys[0], UUID: h.grant.UUID, ExtendBy: max(1, by.Milliseconds())}
-	g, possible, err := h.client.extend(ctx, request, due)
-	if 0 < possible && possible < request.ExtendBy {
-		request.ExtendBy = possible
-		g, _, err = h.client.extend(ctx, request, due)
+func (h *hold) renew(ctx context.Context, interval time.Duration) lease.Renewal {
+	h.mayBeRenewed.Store(true)
+	return h.client.renew(ctx, h.grant, h.keeper.Period, interval)
+}
+
+// longestLease returns the longest lease that the client has asked for.
+func (h *hold) longestLease() time.Duration {
+	if h.mayBeRenewed.Load() {
+		return max(h.terms.lease(), h.terms.renewedLease())
 	}
-	if e, ok := err.(*Error); ok && e.Code == "max_hold" && h.keeper.IsLong() {
-		// Only the holder gets this refusal, so it confirms the lock.
-		return clock.Earlier(*h.leaseEnd.Load(), now.Deadline(lease.TrustMax)), nil
-	}
-	if err == nil && g.Token != h.grant.Token {
-		err = &Error{Code: "grant_ended", Message: "its uuid has another grant"}
-	}
-	if err == nil {
-		h.leaseEnd.Store(&g.end)
-		// The response only bounds the end. Counting from its arrival would shorten the next lease by
-		// its delay, which is seconds in a busy process.
-		expected := began + unused + fromMs(request.ExtendBy)
-		h.expiry.Store(int64(min(max(expected, began+g.ExpiresIn), clock.Mono()+g.ExpiresIn)))
-	} else if hasEnded(err) {
-		h.expire(err)
-	}
-	return g.deadline, err
+	return h.terms.lease()
 }
 
 // leaseLimit returns the longest remaining lease that the server is certain to allow.
@@ -153,8 +131,7 @@ func (h *hold) release(ctx context.Context, after time.Duration, isAsync bool) (
 	spec.Operation = c.transport.Begin(spec)
 	r := &release{
 		client: c, spec: spec, session: s, subject: h.grant.Key,
-		// A renewal may have been applied without a response.
-		expiry: max(time.Duration(h.expiry.Load()), time.Duration(h.renewed.Load())+h.terms.lease()),
+		expiry: clock.Mono() + h.longestLease(),
 		ended: func(err error) {
 			c.telemetry.emit(ctx, HookEvent{Kind: HookRelease, Key: h.grant.Key, Err: err})
 		},

@@ -14,6 +14,8 @@ const (
 	day                       = 24 * time.Hour
 	leaseMax                  = 366 * day
 	defaultLease, defaultWait = 10 * time.Second, 5 * time.Second
+	// The default lease of a renewal, an election and a session. It outlasts an interruption of 10 s.
+	holderLease = 30 * time.Second
 	// A wait until a context's deadline ends up to this much earlier, so that its refusal arrives.
 	refusalMargin = 250 * time.Millisecond
 )
@@ -22,12 +24,14 @@ const (
 type Option func(*terms) error
 
 // WithLease sets the time after which the lock expires without a renewal: 1 ms to 366 days, or
-// [Forever]. The default is 10 s. A lock of a [Session] has no lease.
+// [Forever]. By default an acquire asks for 10 s, and each renewal of a [Lock] for 30 s. The lock of a
+// crashed process stays held for that long. A lock of a [Session] has no lease.
 //
 // A lease above 24 h needs an exclusive lock, and an API key with the permission "long_lease".
 // Such a [Lock] is confirmed every minute, and is lost after 24 h without a confirmation.
 func WithLease(lease time.Duration) Option {
 	return func(t *terms) (err error) {
+		t.isLeaseFixed = true
 		t.leaseFields, err = newLeaseFields(lease)
 		return err
 	}

@@ -1,6 +1,7 @@
 package evermind
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"runtime"
@@ -18,9 +19,9 @@ import (
 type Session struct{ *session }
 
 // NewSession opens a session, and keeps it alive until [Session.Close]. Without a keep-alive the
-// session expires after ttl: 1 s to 24 h. ctx limits only the opening.
+// session expires after ttl: 1 s to 24 h, or 0 for the default of 30 s. ctx limits only the opening.
 func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (*Session, error) {
-	ttlMs, err := toMs("the ttl", ttl, time.Second, day)
+	ttlMs, err := toMs("the ttl", cmp.Or(ttl, holderLease), time.Second, day)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +46,7 @@ func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (*Session, e
 	s := &session{client: c, id: body.ID, name: body.Name, locks: map[*hold]struct{}{}, forced: map[int64]string{}}
 	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	s.keeper = lease.Keeper{
-		Period: fromMs(ttlMs), Renew: s.keepAlive, Expired: s.lose, Tasks: &c.tasks,
+		First: fromMs(ttlMs), Period: fromMs(ttlMs), Renew: s.keepAlive, Expired: s.lose, Tasks: &c.tasks,
 	}
 	c.mu.Lock()
 	if c.closed {

@@ -125,23 +125,9 @@ func (s *session) endOf(h *hold, unlisted int) error {
 	return context.Cause(s.ctx)
 }
 
-func (s *session) keepAlive(ctx context.Context, due time.Duration) (clock.Moment, error) {
+// endForcedLocks ends the locks that a keep-alive reports as released by force.
+func (s *session) endForcedLocks(body *sessionBody) {
 	c := s.client
-	spec := transport.CallSpec{Path: transport.KeepAlive, Body: s.body(), Deadline: due, Timeout: backgroundTimeout}
-	reply := c.transport.Do(ctx, spec)
-	var body sessionBody
-	if err := decode(ctx, &reply, &body); err != nil {
-		if reply.Code == "session_not_found" {
-			s.lose(err)
-		}
-		return clock.Moment{}, err
-	}
-	if body.ExpiresIn <= 0 {
-		return clock.Moment{}, notUnderstood()
-	}
-	if body.PreferOtherNode {
-		c.transport.MoveOn()
-	}
 	ended := map[*hold]error{}
 	c.mu.Lock()
 	if unlisted := s.unlisted; body.ForceReleaseCount > len(s.forced)+unlisted {
@@ -159,7 +145,6 @@ func (s *session) keepAlive(ctx context.Context, due time.Duration) (clock.Momen
 	for h, cause := range ended {
 		h.expire(cause)
 	}
-	return reply.Sent.Deadline(fromMs(body.ExpiresIn)), nil
 }
 
 func (s *session) lose(cause error) {

@@ -34,6 +34,8 @@ type terms struct {
 	session          *session
 	ownUUID          bool // The uuid is the caller's, and may have held the lock before.
 
+	isLeaseFixed     bool // Renewals ask for the lease of the acquire.
+	isElection       bool
 	waitsForDeadline bool // The wait comes from the context.
 }
 
@@ -59,6 +61,17 @@ func (t *terms) lease() time.Duration {
 	return cmp.Or(fromMs(t.Lease), defaultLease)
 }
 
+// renewedLease returns the lease that each renewal asks for.
+func (t *terms) renewedLease() time.Duration {
+	switch {
+	case t.NoExpiry:
+		return day // It changes nothing, and needs no permission.
+	case t.isLeaseFixed:
+		return t.lease()
+	}
+	return max(t.lease(), holderLease)
+}
+
 func (c *Client) newTerms(ctx context.Context, key string, options []Option) (*terms, error) {
 	t := &terms{keys: []string{key}, wait: defaultWait}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -69,6 +82,10 @@ func (c *Client) newTerms(ctx context.Context, key string, options []Option) (*t
 		if err := option(t); err != nil {
 			return nil, err
 		}
+	}
+	if t.isElection && !t.isLeaseFixed {
+		t.Lease = min(holderLease, cmp.Or(fromMs(t.MaxHold), holderLease)).Milliseconds()
+		t.isLeaseFixed = true
 	}
 	if t.isPool && (t.needsAll || t.Mode != "" || t.Limit > 0) {
 		return nil, invalid("WithAnyOf cannot be combined with WithKeys, WithShared or WithPermits")

@@ -159,7 +159,7 @@ func TestWrongArgumentsFailWithoutARequest(t *testing.T) {
 		"uuid":           lock(evermind.WithUUID("")),
 		"no function":    client.Do(ctx, "k", nil),
 		"extension":      errorOf(client.Extend(ctx, "k", "u", 0)),
-		"ttl":            errorOf(client.NewSession(ctx, 0)),
+		"ttl":            errorOf(client.NewSession(ctx, 30)),
 		"no API key":     create(evermind.Config{}),
 		"no scheme":      create(evermind.Config{APIKey: "k", Endpoints: []string{"localhost:7601"}}),
 		"password":       create(evermind.Config{APIKey: "k", Endpoints: []string{"http://ann:secret@host"}}),

@@ -1,12 +1,15 @@
 package tests
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptrace"
 	"testing"
 	"time"
+
+	"evermind.sh/evermind"
 )
 
 func TestExtendCountsFromItsFirstConnection(t *testing.T) {
@@ -22,26 +25,37 @@ func TestExtendCountsFromItsFirstConnection(t *testing.T) {
 	}
 }
 
-func TestLateResponseDoesNotShortenTheNextLease(t *testing.T) {
-	const delay = 300 * time.Millisecond
-	extensions := make(chan time.Duration, 2)
-	client := connect(t, servedBy(func(w http.ResponseWriter, r *http.Request) {
-		var body struct{ ExtendBy time.Duration }
-		if json.NewDecoder(r.Body).Decode(&body); body.ExtendBy == 0 {
-			// Half of the lease is left, so Lock waits for the first renewal.
-			io.WriteString(w, `{"acquired":true,"released":true,"fencingToken":1,"expiresIn":1800000,"waited":0}`)
-			return
+func TestRenewalAsksForAWholeLease(t *testing.T) {
+	maxHold := evermind.WithMaxHold(15 * time.Second)
+	for name, row := range map[string]struct {
+		option     evermind.Option
+		isElection bool
+		wantMs     int64
+	}{
+		"chosen lease":       {long, false, 3_600_000},
+		"no expiry":          {evermind.WithLease(evermind.Forever), false, 86_400_000},
+		"short maximum hold": {maxHold, false, 30_000},
+		"short election":     {maxHold, true, 15_000},
+	} {
+		requested := make(chan int64, 100)
+		client := connect(t, servedBy(func(w http.ResponseWriter, r *http.Request) {
+			var body struct{ AtLeast int64 }
+			if json.NewDecoder(r.Body).Decode(&body); body.AtLeast > 0 {
+				requested <- body.AtLeast
+			}
+			io.WriteString(w, `{"acquired":true,"released":true,"fencingToken":1,"expiresIn":3600000,"waited":0}`)
+		}))
+		acquire := client.Lock
+		if row.isElection {
+			acquire = func(ctx context.Context, key string, options ...evermind.Option) (*evermind.Lock, error) {
+				return client.Campaign(ctx, key, "me", options...)
+			}
 		}
-		if by := body.ExtendBy * time.Millisecond; by > 20*time.Minute {
-			time.Sleep(delay)
-		} else {
-			extensions <- by
+		lock := must(acquire(ctx, "k", row.option))
+		wallOffset.Add(int64(time.Hour))
+		if got := <-requested; got != row.wantMs {
+			t.Errorf("%s: the renewal asked for %d ms, want %d", name, got, row.wantMs)
 		}
-		io.WriteString(w, `{"fencingToken":1,"expiresIn":3600000}`)
-	}))
-	defer must(client.Lock(ctx, "k", long)).Unlock(ctx)
-	wallOffset.Add(int64(30 * time.Minute))
-	if by := <-extensions; by < delay {
-		t.Errorf("the second renewal added %v", by)
+		expect(t, lock.Unlock(ctx), nil)
 	}
 }

@@ -34,13 +34,12 @@ func Now() Moment {
 
 // Deadline returns the end of a span of cluster time that began after m. It subtracts 1 %, because
 // the cluster's clock may run that much faster (docs/concepts/time.md).
-func (m Moment) Deadline(span time.Duration) Moment {
-	span -= span / 100
+func (m Moment) Deadline(span time.Duration) Moment { return m.Add(span - span/100) }
+
+// Add returns the moment that is span after m.
+func (m Moment) Add(span time.Duration) Moment {
 	return Moment{Mono: m.Mono + span, Wall: m.Wall + span}
 }
-
-// Earlier returns the earlier time on each clock.
-func Earlier(a, b Moment) Moment { return Moment{Mono: min(a.Mono, b.Mono), Wall: min(a.Wall, b.Wall)} }
 
 // Left returns the time until m, by the clock that reaches it first. It is negative after m.
 func (m Moment) Left() time.Duration {

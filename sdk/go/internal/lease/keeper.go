@@ -2,6 +2,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,45 +22,40 @@ const (
 	confirmInterval = time.Minute
 	// Renewals start at multiples of this time, or of 1 % of the lease, so that they share batches.
 	gridMax = 100 * time.Millisecond
-	// The delay after a failed renewal.
-	renewAgain = 500 * time.Millisecond
 	// The time in which the cluster must confirm a lease that has expired on the wall clock only.
 	doubtMax = time.Second
 )
 
 // Keeper watches one deadline. It has a goroutine only during a renewal.
 type Keeper struct {
-	// Period is the length of the lease.
-	Period time.Duration
-	// Renew renews the lease by the monotonic time due, and returns the new deadline. It is nil if the
-	// deadline is fixed.
-	Renew func(ctx context.Context, due time.Duration) (clock.Moment, error)
-	// Expired is called at most once, when the deadline has passed. It must not block.
+	// First is the length of the first lease, and Period the length of each renewed lease.
+	First, Period time.Duration
+	// Renew starts a renewal with an attempt interval. It is nil if the deadline is fixed.
+	Renew func(ctx context.Context, interval time.Duration) Renewal
+	// Expired is called at most once, when the lease has or may have ended. It must not block.
 	Expired func(cause error)
 	// Tasks runs the renewals.
 	Tasks *tasks.Group
 
 	mu        sync.Mutex
 	deadline  clock.Moment
-	confirmAt clock.Moment // The next renewal of a long lease.
+	renewAt   clock.Moment
+	confirmed *Confirmation // The result of the last renewal.
 	timer     *time.Timer
 	stopped   bool
-	renewal   *renewal      // The renewal in progress.
-	failure   error         // The error of the last renewal.
-	againAt   time.Duration // The earliest monotonic time of the next renewal.
+	renewal   *task         // The renewal in progress.
 	doubted   time.Duration // The monotonic time at which only the wall clock had passed, or 0.
 }
 
-type renewal struct {
-	cancel context.CancelFunc
-	done   chan struct{}
-}
-
 // Start begins to watch the deadline. If a renewal is already due, Start returns a channel that is
-// closed when the renewal has succeeded or failed. Otherwise it returns nil.
+// closed when the renewal has ended. Otherwise it returns nil.
 func (k *Keeper) Start(deadline clock.Moment) <-chan struct{} {
 	k.mu.Lock()
-	k.setDeadline(deadline)
+	k.deadline = deadline
+	k.renewAt = deadline.Add(-k.First * 2 / 3)
+	if k.First > TrustMax {
+		k.renewAt = clock.Now().Add(confirmInterval)
+	}
 	if !k.stopped {
 		monitor.add(k)
 	}
@@ -72,16 +68,6 @@ func (k *Keeper) Start(deadline clock.Moment) <-chan struct{} {
 	}
 	return k.renewal.done
 }
-
-func (k *Keeper) setDeadline(deadline clock.Moment) {
-	k.deadline = deadline
-	if k.IsLong() {
-		k.confirmAt = clock.Now().Deadline(confirmInterval)
-	}
-}
-
-// IsLong returns true if the lease is longer than [TrustMax].
-func (k *Keeper) IsLong() bool { return k.Period > TrustMax }
 
 // Left returns the time until the deadline.
 func (k *Keeper) Left() time.Duration {
@@ -111,22 +97,25 @@ func (k *Keeper) stop() {
 // Check reports an expiry or starts a renewal if either is due, and schedules the next check.
 func (k *Keeper) Check() {
 	k.mu.Lock()
-	expired := !k.stopped && !k.advance()
-	if expired {
-		k.stop()
+	if k.stopped || k.advance() {
+		k.mu.Unlock()
+		return
 	}
-	failure := k.failure
+	cause := k.describeExpiry()
+	k.stop()
 	k.mu.Unlock()
-	switch {
-	case !expired:
-	case k.Renew == nil:
-		k.Expired(errors.New("its maximum hold time has passed"))
-	case failure == nil:
-		k.Expired(errors.New("it was not renewed in time"))
-	default:
-		// Not wrapped: the loss must not match the class of the renewal's error.
-		k.Expired(fmt.Errorf("it was not renewed in time: %v", failure))
+	k.Expired(cause)
+}
+
+func (k *Keeper) describeExpiry() error {
+	if k.Renew == nil || k.confirmed != nil && k.confirmed.ReachesMaxHold && k.confirmed.ExpiresIn <= TrustMax {
+		return errors.New("its maximum hold time has passed")
 	}
+	details := "the process did not run in time to send a renewal"
+	if k.renewal != nil && k.renewal.describe != nil {
+		details = cmp.Or(k.renewal.describe(), details)
+	}
+	return fmt.Errorf("it was not renewed before its deadline (%s)", details)
 }
 
 // advance returns false if the lease has expired.
@@ -142,7 +131,7 @@ func (k *Keeper) advance() bool {
 	case k.doubted == 0:
 		// Either the wall clock was set or the machine slept. Only the cluster can tell which.
 		k.doubted = now
-		k.renew(now + doubtMax)
+		k.renew()
 	case now-k.doubted >= doubtMax:
 		return false
 	}
@@ -151,11 +140,11 @@ func (k *Keeper) advance() bool {
 		pause = min(k.doubted+doubtMax, k.deadline.Mono) - now
 	}
 	if k.Renew != nil && k.renewal == nil {
-		if due := max(k.untilRenewal(left), k.againAt-now); due > 0 {
+		if due := k.renewAt.Left(); due > 0 {
 			grid := min(gridMax, k.Period/100)
 			pause = min(pause, (now+due+grid).Truncate(grid)-now)
 		} else {
-			k.renew(now + pause)
+			k.renew()
 		}
 	}
 	if k.timer == nil {
@@ -164,38 +153,4 @@ func (k *Keeper) advance() bool {
 		k.timer.Reset(pause)
 	}
 	return true
-}
-
-func (k *Keeper) untilRenewal(left time.Duration) time.Duration {
-	if k.IsLong() && left > 0 {
-		return k.confirmAt.Left()
-	}
-	// Two thirds of the lease leave time for more attempts, and for a node that hangs.
-	return left - k.Period*2/3
-}
-
-// renew starts a renewal, which replaces the one in progress.
-func (k *Keeper) renew(due time.Duration) {
-	if k.renewal != nil {
-		k.renewal.cancel()
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	this := &renewal{cancel: cancel, done: make(chan struct{})}
-	k.renewal = this
-	k.Tasks.Go(func() {
-		defer close(this.done)
-		defer cancel()
-		deadline, err := k.Renew(ctx, due)
-		k.mu.Lock()
-		if k.renewal == this {
-			k.renewal, k.failure = nil, err
-			if now := clock.Mono(); err != nil {
-				k.againAt = now + renewAgain
-			} else if now < k.deadline.Mono { // An expiry is final, even if no timer has seen it.
-				k.setDeadline(deadline)
-			}
-		}
-		k.mu.Unlock()
-		k.Check()
-	})
 }

@@ -22,8 +22,6 @@ type CallSpec struct {
 	WindowMax time.Duration
 	// Timeout is the time after the window at which the call fails.
 	Timeout time.Duration
-	// Deadline is the monotonic time by which a renewal must succeed, or 0. It determines the hedges.
-	Deadline time.Duration
 	// IsStale returns true if the response to a long wait has too little of its lease left. The request
 	// is then repeated, and reports the lease as it is now.
 	IsStale func(*Reply) bool
@@ -46,6 +44,8 @@ type call struct {
 	ctx                        context.Context
 	traceParent                string
 	began, waitsUntil, expires time.Duration
+
+	renewal *Renewal // Nil for other calls.
 
 	done       chan struct{}
 	ended      bool

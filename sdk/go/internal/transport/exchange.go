@@ -31,6 +31,7 @@ type exchange struct {
 
 	timer            *time.Timer
 	hedge            time.Duration // The shortest hedge delay of the calls.
+	jitter           float64       // From 0 to 1. Its renewals share it, so that they share a batch again.
 	lateAt, closesAt time.Duration
 	abandoned        int // The attempts whose calls need no reply.
 	isConnected      bool
@@ -49,6 +50,7 @@ func (l *lane) newExchange(attempts []*attempt, isBatch bool) *exchange {
 		values = context.WithoutCancel(first.ctx)
 	}
 	e.ctx, e.cancel = context.WithCancel(values)
+	e.jitter = rand.Float64()
 	l.exchanges++
 	for _, a := range attempts {
 		c := a.call
@@ -56,6 +58,9 @@ func (l *lane) newExchange(attempts []*attempt, isBatch bool) *exchange {
 		c.open, c.last = append(c.open, a), l.node
 		c.sent++
 		e.hedge = min(e.hedge, c.hedgeDelay())
+		if c.renewal != nil {
+			c.renewal.sent(e)
+		}
 	}
 	switch {
 	case l.kind != waits:
@@ -102,15 +107,8 @@ func (e *exchange) overdue() {
 		e.lateAt, e.closesAt = now+e.hedge, max(e.closesAt, now+requestMax)
 	}
 	if now >= e.lateAt || now >= e.closesAt {
-		if !e.isLate && (e.isConnected || e.lane.kind != renewals) {
-			// A NAT may have dropped the idle connections too, or a load balancer may lead them to the
-			// same node. Closing them would also abort a handshake for which a renewal is waiting.
-			e.lane.node.needsNewConn.Store(true)
-		}
-		if !e.isWait() || e.isAccepted && !e.isLate {
-			t.markSlow(e.lane.node)
-		}
-		e.isLate, e.lateAt = true, now+e.hedge
+		e.markLate()
+		e.lateAt = now + e.hedge
 		if now >= e.closesAt {
 			e.cancel()
 			return
@@ -122,6 +120,26 @@ func (e *exchange) overdue() {
 		}
 	}
 	e.timer.Reset(min(e.lateAt, e.closesAt) - now)
+}
+
+// markLate moves later requests away from the exchange's node and its idle connections.
+func (e *exchange) markLate() {
+	if !e.isLate && (e.isConnected || e.lane.kind != renewals) {
+		// A NAT may have dropped the idle connections too, or a load balancer may lead them to the
+		// same node. Closing them would also abort a handshake for which a renewal is waiting.
+		e.lane.node.needsNewConn.Store(true)
+	}
+	isSlow := true
+	if e.isWait() {
+		isSlow = e.isAccepted && !e.isLate
+	} else if e.lane.kind == renewals {
+		// The request can outlive its calls, which the node may have answered on another connection.
+		isSlow = !e.isLate || e.lane.hasQueue()
+	}
+	e.isLate = true
+	if isSlow {
+		e.lane.t.markSlow(e.lane.node)
+	}
 }
 
 // run sends the request, and passes the replies to the calls. The caller does not hold the mutex.

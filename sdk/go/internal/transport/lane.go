@@ -46,16 +46,6 @@ func (l *lane) push(a *attempt) {
 		l.ready = append(l.ready, a)
 	}
 	l.startSender()
-	if l.kind == renewals && l.exchanges > 0 {
-		// The requests that fill the lane may have more time left than this renewal.
-		time.AfterFunc(a.call.hedgeDelay(), func() {
-			l.t.mu.Lock()
-			defer l.t.mu.Unlock()
-			if a == a.call.newest && a.exchange == nil && slices.Contains(l.ready, a) {
-				l.t.markSlow(l.node)
-			}
-		})
-	}
 }
 
 func (l *lane) startSender() {

@@ -72,7 +72,12 @@ func (t *Transport) route(a *attempt) {
 	} else if a.call.isLongPoll() {
 		start = slices.Index(t.nodes, t.watched)
 	}
-	n := t.best(start, a.call.penalty)
+	var n *node
+	if a.call.renewal == nil {
+		n = t.best(start, a.call.penalty)
+	} else if n = a.call.renewal.choose(start); n == nil {
+		return
+	}
 	if n.isUnresolved() {
 		t.resolve(n.endpoint)
 	}

@@ -47,6 +47,8 @@ func (c *call) receive(a *attempt, reply *Reply) (least time.Duration, retry boo
 	isUnseen := reply.Code == "grant_ended" && c.sent > 1 && clock.Mono() < c.waitsUntil
 	isStale := reply.Code == "" && c.IsStale != nil && (a.exchange.isAccepted || a.exchange.isLate) && c.IsStale(reply)
 	switch {
+	case c.renewal != nil && (reply.repeat == noRepeat || reply.repeat == queued):
+		c.renewal.receive(a, reply)
 	case reply.repeat == queued:
 		c.queuedUntil, c.streak, c.failure = clock.Mono()+positionKept, 0, nil
 		if a == c.newest || !c.hasWaitingRequest() {
@@ -198,9 +200,7 @@ func (c *call) restart(reply *Reply) {
 // backoff returns the limit of the next retry delay. It leaves time for the retry itself.
 func (c *call) backoff() time.Duration {
 	limit := min(backoffFirst/2<<min(c.streak, 10), backoffMax)
-	if c.Deadline != 0 {
-		limit = min(limit, c.hedgeDelay()/2)
-	} else if clock.Mono() < c.queuedUntil {
+	if clock.Mono() < c.queuedUntil {
 		limit = min(limit, backoffQueued)
 	}
 	return max(backoffFirst, min(limit, (c.expires-clock.Mono())/2))

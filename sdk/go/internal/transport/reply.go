@@ -109,6 +109,19 @@ func parseReply(status int, body []byte, retryAfterSeconds int) Reply {
 	return r
 }
 
+// summary describes a failure that has a response or a cause.
+func (r *Reply) summary() string {
+	switch {
+	case r.awaitsToken():
+		return fmt.Sprintf("%s: %v", r.Code, r.Cause)
+	case r.Cause != nil:
+		return r.Cause.Error()
+	case r.foreign:
+		return fmt.Sprintf("HTTP %d", r.Status)
+	}
+	return fmt.Sprintf("HTTP %d %s", r.Status, r.Code)
+}
+
 // Unsure returns true if a call may have taken effect although it failed. A proxy may have replaced
 // the response, and 421, 429 and 503 do not rule out that an earlier request succeeded.
 func (r *Reply) Unsure() bool {

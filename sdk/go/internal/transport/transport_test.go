@@ -70,7 +70,7 @@ func TestEmptyBudgetStopsOnlyTheHedgesOfTheThirdLane(t *testing.T) {
 	transport.config.Timeout = 3 * time.Millisecond // The first hedge is due after a third.
 	go transport.Do(context.Background(), CallSpec{Path: "/v1/locks", Timeout: time.Hour})
 	<-requests
-	go transport.Do(context.Background(), CallSpec{Path: Extend, Body: []byte("{}"), Timeout: time.Hour, Deadline: 1})
+	go transport.Do(context.Background(), CallSpec{Path: Extend, Body: []byte("{}"), Timeout: time.Hour})
 	for range 3 {
 		if path := <-requests; !strings.HasSuffix(path, Extend) {
 			t.Fatalf("%s was hedged without a token", path)

@@ -1,0 +1,117 @@
+package transport
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"evermind.sh/evermind/internal/reload"
+)
+
+// startingAt returns a transport that tries the first endpoint first.
+func startingAt(t *testing.T, endpoints ...string) *Transport {
+	transport, err := New(Config{Endpoints: endpoints, APIKey: reload.Constant(""), Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(transport.Close)
+	for _, n := range transport.nodes {
+		if n.endpoint.url == endpoints[0] {
+			transport.current = n
+		}
+	}
+	return transport
+}
+
+func serve(t *testing.T, handler http.HandlerFunc) string {
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func mustRenew(t *testing.T, transport *Transport, interval time.Duration) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	spec := RenewalSpec{Path: Extend, Body: []byte("{}"), Ends: func(reply *Reply) bool { return reply.Code == "" }}
+	if renewal := transport.Renew(ctx, spec, interval); renewal.Wait().Code != "" {
+		t.Fatal(renewal.Describe())
+	}
+}
+
+func TestHandshakeInProgressBlocksOnlyItsEndpoint(t *testing.T) {
+	frozen, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer frozen.Close()
+	var requests atomic.Int64
+	recovering := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		if requests.Add(1) <= 3 {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+		io.WriteString(w, "{}")
+	})
+	transport := startingAt(t, "https://"+frozen.Addr().String(), recovering)
+	lane := transport.current.lanes[renewals]
+	began := time.Now()
+	mustRenew(t, transport, 100*time.Millisecond)
+	transport.mu.Lock()
+	defer transport.mu.Unlock()
+	if took := time.Since(began); lane.exchanges > 1+int(took/handshakePatience) {
+		t.Errorf("%d handshakes began in %v", lane.exchanges, took)
+	}
+}
+
+func TestRenewalPassesDeadIdleConnections(t *testing.T) {
+	const idle = 8
+	var arrived sync.WaitGroup
+	var dead sync.Map
+	var swallowed atomic.Int64
+	arrived.Add(idle)
+	transport := startingAt(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		if r.Method == http.MethodGet {
+			dead.Store(r.RemoteAddr, true)
+			arrived.Done()
+			arrived.Wait()
+		} else if _, isDead := dead.Load(r.RemoteAddr); isDead {
+			swallowed.Add(1)
+			<-r.Context().Done()
+		}
+		io.WriteString(w, "{}")
+	}))
+	reads := make(chan Reply)
+	for range idle {
+		go func() { reads <- transport.Do(context.Background(), CallSpec{Path: "/v1/locks", Once: true}) }()
+	}
+	for range idle {
+		<-reads
+	}
+	mustRenew(t, transport, 500*time.Millisecond)
+	if count := swallowed.Load(); count > 1 {
+		t.Errorf("%d attempts used a dead connection", count)
+	}
+}
+
+func TestRenewalsStayAtTheEndpointThatAnswered(t *testing.T) {
+	var refusals atomic.Int64
+	refusing := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		refusals.Add(1)
+		http.Error(w, `{"code":"forbidden"}`, http.StatusForbidden)
+	})
+	healthy := serve(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })
+	transport := startingAt(t, refusing, healthy)
+	for range 3 {
+		mustRenew(t, transport, time.Minute)
+	}
+	if count := refusals.Load(); count != 1 {
+		t.Errorf("the refusing endpoint got %d attempts", count)
+	}
+}
