@@ -13,12 +13,12 @@ from urllib.parse import SplitResult, urlsplit
 from evermind import _jwt
 from evermind._proxy import proxy_for
 from evermind._secrets import redact
-from evermind._setting import FileSetting
+from evermind._setting import FilePath, FileSetting, variable
 from evermind._telemetry import Telemetry
 from evermind._time import DAY, Duration, seconds
+from evermind._tls import TlsOptions
 
 Endpoints: TypeAlias = str | Iterable[str] | None
-FilePath: TypeAlias = str | os.PathLike[str] | None
 
 CONTROL = re.compile("[\0-\x1f\x7f-\x9f]")
 """The characters that the server refuses in keys, labels and messages."""
@@ -42,37 +42,20 @@ class Config:
     provider: Callable[[], object] | None = None
     """The source of the API key, if it is a function."""
 
-    def __init__(
-        self,
-        endpoints: Endpoints,
-        ca_file: FilePath,
-        ssl_context: ssl.SSLContext | None,
-        timeout: Duration,
-    ) -> None:
+    def __init__(self, endpoints: Endpoints, tls: TlsOptions, timeout: Duration) -> None:
         self.timeout = seconds("timeout", timeout, 0.001, DAY)
         if endpoints is None:
-            endpoints = _variable("EVERMIND_BASE_URL") or _DEV
+            endpoints = variable("EVERMIND_BASE_URL") or _DEV
         if isinstance(endpoints, str):
             endpoints = endpoints.replace(",", " ").split()
         self.urls = [_parse(url) for url in endpoints]
         if not self.urls:
             raise ValueError("endpoints is empty: pass a URL such as http://host:7601")
         self.proxies = {url: proxy_for(url) for url in self.urls}
-        # gevent and truststore replace the class, so `isinstance` would refuse valid contexts.
-        if ssl_context is not None and not hasattr(ssl_context, "wrap_bio"):
-            raise TypeError(f"ssl_context must be an SSLContext, not {type(ssl_context).__name__}")
-        if ssl_context and ca_file:
-            raise ValueError("ca_file and ssl_context exclude each other: use only the context")
-        self._tls: ssl.SSLContext | FileSetting[ssl.SSLContext] | None = ssl_context
-        if not ssl_context and any(url.scheme == "https" for url in self.urls):
-            ca_file = ca_file or _variable("EVERMIND_CA_FILE")
-            try:
-                self._tls = FileSetting(_load_ca, ca_file)
-            except OSError as error:
-                raise ValueError(f"cannot load the CA file {ca_file}: {error}") from error
+        self._tls = tls.load(is_needed=any(url.scheme == "https" for url in self.urls))
 
     def tls(self, refresh: bool = False) -> ssl.SSLContext | None:
-        """Return the context for `https`. `refresh` checks the CA file now."""
+        """Return the context for `https`. `refresh` checks its files now."""
         return self._tls.get(refresh) if isinstance(self._tls, FileSetting) else self._tls
 
     def api_key(self, refresh: bool = False) -> str:
@@ -86,8 +69,7 @@ class ClientConfig(Config):
     def __init__(
         self,
         endpoints: Endpoints,
-        ca_file: FilePath,
-        ssl_context: ssl.SSLContext | None,
+        tls: TlsOptions,
         timeout: Duration,
         *,
         api_key: str | Callable[[], object] | None,
@@ -98,10 +80,10 @@ class ClientConfig(Config):
         async_release: bool,
         telemetry: Telemetry,
     ) -> None:
-        super().__init__(endpoints, ca_file, ssl_context, timeout)
+        super().__init__(endpoints, tls, timeout)
         if api_key is None and not api_key_file:
-            api_key = _variable("EVERMIND_API_KEY")
-            api_key_file = _variable("EVERMIND_API_KEY_FILE")
+            api_key = variable("EVERMIND_API_KEY")
+            api_key_file = variable("EVERMIND_API_KEY_FILE")
         self._api_key: str | FileSetting[str]
         if callable(api_key):
             self.provider, self._api_key = api_key, ""
@@ -129,7 +111,7 @@ class ClientConfig(Config):
         """Return `user@host:pid`, or `None` for a token's subject or if it would be rejected."""
         if self.provider or math.isfinite(_jwt.lifetime(self.api_key())):
             return None
-        user = _variable("USER") or _variable("USERNAME") or _account_name()
+        user = variable("USER") or variable("USERNAME") or _account_name()
         owner = f"{user + '@' if user else ''}{socket.gethostname()}:{os.getpid()}"
         is_valid = len(owner) <= _OWNER_MAX and owner.isascii() and owner.isprintable()
         return owner if is_valid else None
@@ -144,10 +126,6 @@ def label(name: str, value: str, bytes_max: int = _OWNER_MAX, prefix: str = "") 
     if not value or has_control or len(whole.encode()) > bytes_max:
         raise ValueError(f"{name} must be 1 to {bytes_max} bytes without control characters")
     return whole
-
-
-def _load_ca(path: str | None, _previous: object = None) -> ssl.SSLContext:
-    return ssl.create_default_context(cafile=path)
 
 
 def _load_api_key(path: str, previous: str = "") -> str:
@@ -168,10 +146,6 @@ def _check_api_key(api_key: object) -> str:
             "which `evermind dev` prints"
         )
     return api_key
-
-
-def _variable(name: str) -> str | None:
-    return os.environ.get(name, "").strip() or None
 
 
 def _parse(text: str) -> SplitResult:

@@ -11,7 +11,7 @@ from evermind._blocking.engine import Engine
 from evermind._blocking.lock import Lock
 from evermind._blocking.runtime import ThreadRuntime
 from evermind._blocking.session import Session
-from evermind._config import ClientConfig, Config, Endpoints, FilePath
+from evermind._config import ClientConfig, Config, Endpoints
 from evermind._core import leased, plain
 from evermind._core.acquire import Acquire
 from evermind._core.session import KeptSession
@@ -21,8 +21,10 @@ from evermind._http.transport import Transport
 from evermind._options import Keys, LockOptions, Terms, candidate_terms, session_body
 from evermind._outcome import Outcome, release_fields
 from evermind._records import Event, Leader, Lease, LockInfo
+from evermind._setting import FilePath
 from evermind._telemetry import Telemetry, TelemetryEvent
 from evermind._time import RENEWED_LEASE, Duration
+from evermind._tls import TlsOptions
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -47,8 +49,12 @@ class Client:
             `EVERMIND_API_KEY`, unless there is an `api_key_file`.
         ca_file: A PEM file with the CA for `https`. Default: `EVERMIND_CA_FILE`, or else the
             system's CAs. It is read again when it changes.
-        ssl_context: The TLS settings for `https`, in place of `ca_file`, for example with a client
-            certificate. A client that has one cannot be pickled.
+        cert_file: A PEM file with a client certificate, for a gateway that requires one. Default:
+            `EVERMIND_CERT_FILE`. It is read again when it changes.
+        key_file: A PEM file with the private key of `cert_file`, without a password. Default:
+            `EVERMIND_KEY_FILE`. It is read again when it changes.
+        ssl_context: The TLS settings for `https`, in place of these three files and their
+            variables. A client that has one cannot be pickled.
         prefix: Added to every key of a call, and removed from every key of a result.
         owner: The label that other clients see, 1 to 128 bytes. Default: `user@host:pid` or,
             with a JWT or a function as `api_key`, the token's subject.
@@ -73,6 +79,8 @@ class Client:
         *,
         api_key: str | Callable[[], str] | None = None,
         ca_file: FilePath = None,
+        cert_file: FilePath = None,
+        key_file: FilePath = None,
         ssl_context: ssl.SSLContext | None = None,
         prefix: str = "",
         owner: str | None = None,
@@ -87,8 +95,7 @@ class Client:
             raise TypeError("api_key is an async function: use evermind.aio.Client")
         config = ClientConfig(
             endpoints,
-            ca_file,
-            ssl_context,
+            TlsOptions(ca_file, cert_file, key_file, ssl_context),
             timeout,
             api_key=api_key,
             api_key_file=api_key_file,
@@ -296,6 +303,8 @@ def create_api_key(
     endpoints: Endpoints = None,
     *,
     ca_file: FilePath = None,
+    cert_file: FilePath = None,
+    key_file: FilePath = None,
     ssl_context: ssl.SSLContext | None = None,
     name: str | None = None,
     permissions: Iterable[str] | None = None,
@@ -307,6 +316,8 @@ def create_api_key(
         licence_key: The licence (`evl_…`) from the cluster's operator.
         endpoints: As for `Client`.
         ca_file: As for `Client`.
+        cert_file: As for `Client`.
+        key_file: As for `Client`.
         ssl_context: As for `Client`.
         name: A display name.
         permissions: Some of `acquire`, `read`, `force`, `long_lease` and `freeze`. Default: the
@@ -316,7 +327,7 @@ def create_api_key(
     Raises:
         OutcomeUnknown: A key may have been created. The request is not repeated then.
     """
-    config = Config(endpoints, ca_file, ssl_context, timeout)
+    config = Config(endpoints, TlsOptions(ca_file, cert_file, key_file, ssl_context), timeout)
     runtime = ThreadRuntime()
     try:
         transport = Transport(runtime, config)

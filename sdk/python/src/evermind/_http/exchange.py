@@ -1,7 +1,6 @@
 """One HTTP request in flight."""
 
 import math
-import ssl
 from collections.abc import Callable
 from operator import attrgetter
 from typing import Protocol
@@ -12,6 +11,7 @@ from evermind._http.backoff import jitter
 from evermind._http.cluster import Cluster
 from evermind._http.pool import Pool
 from evermind._http.probe import Probe
+from evermind._runtime.causes import tls_hint
 from evermind._runtime.parser import Response
 from evermind._runtime.timers import Timer
 from evermind._time import now
@@ -202,10 +202,17 @@ class Exchange:
             self._lane.submit(attempt)
 
     def _is_outdated(self, outcome: Response | Exception) -> bool:
-        """Return `True` if the API key or the CA was refused, and may have changed since."""
-        config = self._lane.cluster.config
-        if isinstance(outcome, Response):
-            return outcome.status == 401 and self._lane.cluster.refuse(self._api_key)
-        if isinstance(outcome.__cause__, ssl.SSLCertVerificationError):
-            return config.tls(refresh=True) is not self._connection.target.tls
-        return False
+        """Return `True` if the API key or a certificate was refused, and may have changed since."""
+        cluster = self._lane.cluster
+        if isinstance(outcome, Exception):
+            is_refusal = bool(tls_hint(outcome))
+        elif outcome.status == 401:
+            return cluster.refuse(self._api_key)
+        else:
+            # A gateway such as nginx completes the handshake, and refuses each request.
+            is_refusal = outcome.status in (400, 403) and b"evermind-cluster" not in outcome.headers
+        used = self._connection.target.tls
+        if not (is_refusal and used) or cluster.config.tls(refresh=True) is used:
+            return False
+        self._lane.pool.clear()
+        return True

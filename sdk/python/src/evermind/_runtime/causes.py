@@ -29,7 +29,7 @@ def tls_hint(failure: BaseException | None) -> str:
         return "; hint: if the cluster does not use TLS, use http://"
     # TLS 1.2 has no alert of its own for a missing certificate.
     if refuses_certificate(cause) or _reason(cause).endswith("ALERT_HANDSHAKE_FAILURE"):
-        return "; hint: check ssl_context, because the endpoint may need a valid client certificate"
+        return "; hint: the endpoint may need a valid client certificate; see EVERMIND_CERT_FILE"
     return ""
 
 

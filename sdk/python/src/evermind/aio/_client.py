@@ -6,7 +6,7 @@ import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from evermind._config import ClientConfig, Config, Endpoints, FilePath
+from evermind._config import ClientConfig, Config, Endpoints
 from evermind._core import leased, plain
 from evermind._core.acquire import Acquire
 from evermind._core.session import KeptSession
@@ -15,8 +15,10 @@ from evermind._http.transport import Transport
 from evermind._options import Keys, LockOptions, Terms, candidate_terms, session_body
 from evermind._outcome import Outcome, release_fields
 from evermind._records import Event, Leader, Lease, LockInfo
+from evermind._setting import FilePath
 from evermind._telemetry import Telemetry, TelemetryEvent
 from evermind._time import RENEWED_LEASE, Duration
+from evermind._tls import TlsOptions
 from evermind.aio._engine import Engine
 from evermind.aio._lock import Lock
 from evermind.aio._runtime import LoopRuntime
@@ -44,6 +46,8 @@ class Client:
         *,
         api_key: str | Callable[[], str | Awaitable[str]] | None = None,
         ca_file: FilePath = None,
+        cert_file: FilePath = None,
+        key_file: FilePath = None,
         ssl_context: ssl.SSLContext | None = None,
         prefix: str = "",
         owner: str | None = None,
@@ -56,8 +60,7 @@ class Client:
     ) -> None:
         config = ClientConfig(
             endpoints,
-            ca_file,
-            ssl_context,
+            TlsOptions(ca_file, cert_file, key_file, ssl_context),
             timeout,
             api_key=api_key,
             api_key_file=api_key_file,
@@ -254,13 +257,15 @@ async def create_api_key(
     endpoints: Endpoints = None,
     *,
     ca_file: FilePath = None,
+    cert_file: FilePath = None,
+    key_file: FilePath = None,
     ssl_context: ssl.SSLContext | None = None,
     name: str | None = None,
     permissions: Iterable[str] | None = None,
     timeout: Duration = 3,
 ) -> str:
     """Create an API key, and return its secret. See `evermind.create_api_key`."""
-    config = Config(endpoints, ca_file, ssl_context, timeout)
+    config = Config(endpoints, TlsOptions(ca_file, cert_file, key_file, ssl_context), timeout)
     runtime = LoopRuntime()
     try:
         transport = Transport(runtime, config)

@@ -12,7 +12,8 @@ from tooz import coordination, utils
 import evermind
 from evermind.integrations.tooz._lock import EvermindLock, tooz_errors
 
-_OPTIONS = ("ca_file", "lock_timeout", "prefix", "timeout")
+_TLS_OPTIONS = ("ca_file", "cert_file", "key_file")
+_OPTIONS = (*_TLS_OPTIONS, "lock_timeout", "prefix", "timeout")
 
 
 class EvermindDriver(coordination.CoordinationDriver):
@@ -25,6 +26,7 @@ class EvermindDriver(coordination.CoordinationDriver):
       long if the holder dies.
     - `timeout`: the seconds that `start()`, or a call after its wait, waits for the cluster (5).
     - `ca_file`: the CA certificate, in PEM.
+    - `cert_file` and `key_file`: a client certificate and its private key, in PEM.
     - `prefix`: added to every key; at most 256 bytes.
 
     Locks renew themselves until they are released or `stop()` is called, so no heartbeat is needed.
@@ -49,11 +51,11 @@ class EvermindDriver(coordination.CoordinationDriver):
         hosts = parsed_url.netloc.rpartition("@")[2]
         if scheme == "https" and not hosts:
             raise ValueError("evermind+https:// names no node: add HOST:PORT")
-        if scheme == "http" and hosts and "ca_file" in options:
-            raise ValueError("ca_file needs TLS: use evermind+https://")
+        self._tls_files = {name: options[name] for name in _TLS_OPTIONS if name in options}
+        if scheme == "http" and hosts and self._tls_files:
+            raise ValueError(f"{min(self._tls_files)} needs TLS: use evermind+https://")
         self._endpoints = [f"{scheme}://{host}" for host in hosts.split(",")] if hosts else None
         self._api_key = parsed_url.password or parsed_url.username or None
-        self._ca_file = options.get("ca_file")
         self._prefix = options.get("prefix", "")
         self._lease = _seconds(options, "lock_timeout")
         self._timeout = _seconds(options, "timeout") or 5
@@ -67,9 +69,9 @@ class EvermindDriver(coordination.CoordinationDriver):
         client = evermind.Client(
             self._endpoints,
             api_key=self._api_key,
-            ca_file=self._ca_file,
             prefix=self._prefix,
             timeout=self._timeout,
+            **self._tls_files,
         )
         # tooz expects `start` to report a wrong address.
         try:
