@@ -85,7 +85,7 @@ public class Locks {
   }
 
   static void useSession(Evermind evermind) throws InterruptedException {
-    try (Session session = evermind.openSession(Duration.ofSeconds(15))) {
+    try (Session session = evermind.openSession()) {
       for (int shard = 0; shard < 3; shard++) {
         write(session.lock("shard-" + shard));
       }

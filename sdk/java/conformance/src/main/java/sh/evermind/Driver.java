@@ -101,7 +101,10 @@ public final class Driver {
         return null;
       }
       case "session" -> {
-        Session session = evermind.openSession(command.time("ttl"));
+        Session session =
+            command.fields().has("ttl")
+                ? evermind.openSession(command.time("ttl"))
+                : evermind.openSession();
         sessions.put(command.id(), session);
         session.onEnd(loss -> command.write("lost", Map.of()));
         return Command.remaining(session.remaining());

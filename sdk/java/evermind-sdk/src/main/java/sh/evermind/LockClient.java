@@ -17,6 +17,11 @@ import sh.evermind.events.WatchRequest;
  * methods.
  */
 public interface LockClient extends LockSource, AutoCloseable {
+  /** Like {@link #openSession(Duration)}, with a time-to-live of 30 s. */
+  default Session openSession() throws InterruptedException {
+    return openSession(Duration.ofSeconds(30));
+  }
+
   /**
    * Opens a session, which the client keeps alive until it is closed.
    *
@@ -29,7 +34,7 @@ public interface LockClient extends LockSource, AutoCloseable {
    * until the lock is lost or closed. An interrupt withdraws the candidate.
    *
    * @param request its key names the election, its owner is the value that observers see, and its
-   *     wait is ignored
+   *     wait is ignored. Its default lease is 30 s, or its {@code maxHold} if that is less.
    * @throws LockNotAcquiredException if an operator evicted the candidate
    */
   HeldLock campaign(LockRequest request) throws InterruptedException;

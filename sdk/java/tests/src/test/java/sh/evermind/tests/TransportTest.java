@@ -42,7 +42,6 @@ import sh.evermind.internal.http.Sender;
 import sh.evermind.internal.http.Transport;
 import sh.evermind.internal.lease.Core;
 import sh.evermind.internal.runtime.Durations;
-import sh.evermind.internal.runtime.Moment;
 
 /** Behaviour that needs a fake node, and that the conformance suite does not cover. */
 class TransportTest {
@@ -187,7 +186,7 @@ class TransportTest {
           () -> {
             for (int i = 0; i < 200; i++) {
               CallSpec spec = CallSpec.post(CallSpec.EXTEND, new JsonObject());
-              transport.start(spec.renewBy(Moment.now()), reply -> {});
+              transport.start(spec.renewal(Duration.ofMillis(250), reply -> true), reply -> {});
             }
           });
       until(() -> batched.get() > 200 || singles.get() >= 400);

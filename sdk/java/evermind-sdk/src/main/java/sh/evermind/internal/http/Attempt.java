@@ -22,7 +22,7 @@ final class Attempt {
   Attempt(Call call, Window window, Endpoint endpoint, boolean isFree) {
     this.call = call;
     this.window = window;
-    spec = call.spec;
+    spec = call.spec();
     lane = endpoint.lane(spec.lane());
     needsToken = !isFree && spec.lane() == Lane.Kind.OTHERS;
   }
@@ -44,6 +44,11 @@ final class Attempt {
   /** Returns true for a wait that no batch can take. It must not lose its position in the queue. */
   boolean skipsQueue() {
     return window.waits() && spec.isAlone && !needsToken;
+  }
+
+  /** A request that was repeated with a new API key reports only the wait of its repetition. */
+  boolean hasWaited(Reply reply) {
+    return !reply.time("waited").isZero() || (exchange != null && exchange.isAccepted);
   }
 
   void sentIn(Exchange request) {

@@ -9,6 +9,7 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.StringJoiner;
 import java.util.function.Consumer;
+import java.util.function.Predicate;
 import sh.evermind.internal.runtime.Moment;
 
 /** A request to the API with its time limits. */
@@ -35,8 +36,10 @@ public final class CallSpec {
   /** The time limit, or null for the client's timeout after the wait. */
   Moment deadline;
 
-  /** The time by which a renewal must succeed, or null for any other call. */
-  Moment renewBy;
+  /** The time between the unanswered attempts of a renewal, or null for any other call. */
+  Duration attemptInterval;
+
+  Predicate<Reply> endsRenewal;
 
   String traceparent;
   boolean isOnce;
@@ -92,10 +95,11 @@ public final class CallSpec {
     return alone();
   }
 
-  /** Marks a renewal, whose hedges are spread over the time until its lock would be lost. */
-  public CallSpec renewBy(Moment loss) {
-    renewBy = loss;
-    return this;
+  /** Marks a renewal, which has no number, and is repeated until a reply meets the condition. */
+  public CallSpec renewal(Duration interval, Predicate<Reply> isFinal) {
+    attemptInterval = interval;
+    endsRenewal = isFinal;
+    return until(Moment.NEVER);
   }
 
   public CallSpec until(Moment limit) {
@@ -174,6 +178,10 @@ public final class CallSpec {
     };
   }
 
+  boolean isRenewal() {
+    return attemptInterval != null;
+  }
+
   boolean isPoll() {
     return pollMax != null;
   }
@@ -187,6 +195,6 @@ public final class CallSpec {
   }
 
   boolean isNumbered() {
-    return path.startsWith("/lock/") || path.equals(OPEN_SESSION);
+    return (path.startsWith("/lock/") && !isRenewal()) || path.equals(OPEN_SESSION);
   }
 }

@@ -38,7 +38,9 @@ final class Connection {
 
   final Route route;
   private HttpStream http;
+  private SSLContext openedWith;
   private Moment used;
+  private volatile boolean isOpening;
   private volatile Socket socket;
   private volatile boolean isClosed;
 
@@ -70,8 +72,12 @@ final class Connection {
       throws IOException, HttpException {
     boolean isReusable = false;
     try {
-      if (http == null || isStale()) {
+      // A gateway may refuse the requests of a connection whose certificate has been replaced.
+      if (http == null || tls != openedWith || isStale()) {
+        isOpening = true;
         connect(tls);
+        isOpening = false;
+        openedWith = tls;
         used = Moment.now();
       }
       if (!listener.beginWrite()) {
@@ -88,6 +94,7 @@ final class Connection {
       isReusable = EXECUTOR.keepAlive(request, head, http, context) && !http.hasSurplus();
       return new Response(head, body);
     } finally {
+      isOpening = false;
       if (!isReusable) {
         http = null;
         closeSocket();
@@ -98,6 +105,11 @@ final class Connection {
   /** Returns true if the connection has been idle for long enough to be in doubt. */
   boolean needsCheck() {
     return used.plus(CHECK_AFTER).isPast();
+  }
+
+  /** Returns true during the TCP and TLS handshakes. */
+  boolean isOpening() {
+    return isOpening;
   }
 
   boolean isReusable() {

@@ -7,11 +7,14 @@ import java.util.Deque;
 import java.util.EnumMap;
 import java.util.List;
 import java.util.Map;
+import java.util.regex.Pattern;
 
 /** One address of a URL, with its lanes and the idle connections that they share. */
 final class Endpoint {
   /** The requests that all lanes together can have in flight. */
   private static final int IDLE_MAX = 24;
+
+  private static final Pattern IP_LITERAL = Pattern.compile("([\\d.]+|\\[.*])(:\\d*)?");
 
   final URI url;
 
@@ -40,6 +43,11 @@ final class Endpoint {
     List<Attempt> attempts = new ArrayList<>();
     lanes.values().forEach(lane -> attempts.addAll(lane.queue));
     return attempts;
+  }
+
+  /** An IP literal also has no route at first, until a thread has asked for its proxy. */
+  boolean needsLookup() {
+    return route == null && !IP_LITERAL.matcher(url.getRawAuthority()).matches();
   }
 
   void resolved(Route first) {

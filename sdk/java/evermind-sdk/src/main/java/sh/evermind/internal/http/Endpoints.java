@@ -8,9 +8,7 @@ import java.util.Collections;
 import java.util.Comparator;
 import java.util.HashSet;
 import java.util.List;
-import java.util.Optional;
 import java.util.Set;
-import java.util.function.Predicate;
 import sh.evermind.internal.runtime.Moment;
 
 /** The addresses of all URLs, best first. Slow nodes are last, the least recently marked first. */
@@ -46,9 +44,11 @@ final class Endpoints {
     return order.get(0);
   }
 
-  /** Returns the best endpoint that meets a condition. */
-  Optional<Endpoint> best(Predicate<Endpoint> condition) {
-    return order.stream().filter(condition).findFirst();
+  /** Returns the URL of an endpoint, with its address if the URL has several. */
+  String name(Endpoint endpoint) {
+    return of(endpoint.url).size() > 1
+        ? endpoint.url + " at " + endpoint.route.address().getAddress().getHostAddress()
+        : endpoint.url.toString();
   }
 
   /** Returns an endpoint, or the best endpoint if that is null, slow or no longer in use. */
@@ -96,15 +96,22 @@ final class Endpoints {
 
   /** Returns true if the first lookup of the endpoint's name has not ended. */
   boolean awaitsLookup(Endpoint endpoint) {
-    return endpoint.route == null && resolving.contains(endpoint.url);
+    return endpoint.needsLookup() && resolving.contains(endpoint.url);
   }
 
   /** Starts a lookup, unless one is in progress. */
   void resolve(URI url) {
     if (resolving.add(url)) {
-      boolean isInDoubt = of(url).get(0).route != null;
+      Endpoint first = of(url).get(0);
+      // The JVM also caches a failed lookup, which has marked its endpoint as slow.
+      boolean isInDoubt = first.route != null || first.isSlow;
       transport.monitor.offload(() -> lookUp(url, isInDoubt));
     }
+  }
+
+  /** Starts a lookup for each URL that has no address yet, so that a failover needs none. */
+  void resolveMissing() {
+    order.stream().filter(e -> e.route == null).forEach(e -> resolve(e.url));
   }
 
   void retire() {

@@ -27,9 +27,6 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
   /** True if the node may hold the request until a lock is free, or until there is an event. */
   final boolean mayWait;
 
-  /** The earliest time by which one of its renewals must succeed. */
-  Moment renewBy = Moment.NEVER;
-
   /** True after the head of a 202: the acquire is queued, or the releases are accepted. */
   boolean isAccepted;
 
@@ -55,11 +52,6 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
       expiry = sent.plus(first.spec.pollMax);
     } else {
       expiry = mayWait ? Moment.NEVER : sent.plus(RESPONSE_MAX);
-    }
-    for (Attempt attempt : batch.attempts) {
-      if (attempt.spec.renewBy != null) {
-        renewBy = Moment.earlier(renewBy, attempt.spec.renewBy);
-      }
     }
   }
 
@@ -97,6 +89,10 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     markSlow();
     batch.attempts.forEach(attempt -> attempt.complete(Reply.failed(Failure.UNANSWERED)));
     return Moment.NEVER;
+  }
+
+  boolean hasHandshakeYoungerThan(Duration age) {
+    return connection.isOpening() && !sent.plus(age).isPast();
   }
 
   boolean isConnected() {

@@ -81,6 +81,22 @@ public record Failure(
     return status == 429 || UNAVAILABLE.contains(code) || is("internal") || wasNeverSent();
   }
 
+  /** Returns the {@code Retry-After} of the errors to which it applies, or else zero. */
+  Duration requestedDelay() {
+    return is("restoring") || status == 429 ? retryAfter : Duration.ZERO;
+  }
+
+  /** Returns a few words for a list of endpoints. */
+  String summary() {
+    if (this == UNANSWERED) {
+      return "no response";
+    }
+    if (status > 0) {
+      return "HTTP " + status + (code.startsWith("http_") ? "" : " " + code);
+    }
+    return cause == null || awaitsToken() ? message : cause.toString();
+  }
+
   /** Returns true if the request needs a token that the provider may still return. */
   boolean awaitsToken() {
     return is("unauthorized") && status == 0;
@@ -95,7 +111,7 @@ public record Failure(
   }
 
   /** Returns true if the peer has an invalid certificate, refuses the client, or has no TLS. */
-  private boolean isUntrusted() {
+  boolean isUntrusted() {
     return is("untrusted_certificate") || NetworkErrors.tlsMismatch(cause) != null;
   }
 

@@ -1,5 +1,6 @@
 package sh.evermind.internal.http;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
@@ -16,6 +17,8 @@ final class Itinerary {
   /** The endpoints that a waiting acquire has tried since it was last heard, the latest last. */
   private final List<Endpoint> tried = new ArrayList<>();
 
+  private final Throttles throttles = new Throttles();
+
   Itinerary(Endpoints endpoints, Failures failures) {
     this.endpoints = endpoints;
     this.failures = failures;
@@ -28,13 +31,28 @@ final class Itinerary {
       tried.remove(latest.lane.endpoint);
       tried.add(latest.lane.endpoint);
     }
+    Comparator<Endpoint> order = Comparator.comparing(throttles::remaining);
     if (latest.isWait() && latest.mayWait()) {
       // A wait that was not heard marks no node as slow, so the endpoints take turns.
-      return Collections.min(endpoints.all(), Comparator.comparingInt(tried::indexOf));
+      order = order.thenComparingInt(tried::indexOf);
+    } else {
+      order =
+          order.thenComparing(
+              e -> failures.excludes(e) || open.stream().anyMatch(a -> a.lane.endpoint == e));
     }
-    return endpoints
-        .best(e -> !failures.excludes(e) && open.stream().noneMatch(a -> a.lane.endpoint == e))
-        .orElseGet(endpoints::best);
+    return Collections.min(endpoints.all(), order);
+  }
+
+  /** Records the {@code Retry-After} of a proxy, which applies only to its endpoint. */
+  void recordFailure(Endpoint endpoint, Failure failure) {
+    if (failure.isForeign()) {
+      throttles.add(endpoint, failure.requestedDelay());
+    }
+  }
+
+  /** Returns the time until the proxy of any endpoint accepts another request. */
+  Duration leastDelay() {
+    return Collections.min(endpoints.all().stream().map(throttles::remaining).toList());
   }
 
   /** Records that a waiting acquire was heard or answered. New calls follow it to that node. */

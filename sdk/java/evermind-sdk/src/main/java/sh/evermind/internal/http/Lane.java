@@ -98,6 +98,12 @@ final class Lane implements TimerGroup.Member {
     return Moment.NEVER;
   }
 
+  boolean hasHandshakeYoungerThan(Duration age) {
+    return workers.stream()
+        .anyMatch(
+            worker -> worker.exchange != null && worker.exchange.hasHandshakeYoungerThan(age));
+  }
+
   void pauseBatches() {
     batchesFrom = Moment.after(SINGLES_FOR);
   }

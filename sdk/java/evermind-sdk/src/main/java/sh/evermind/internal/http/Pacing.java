@@ -1,12 +1,10 @@
 package sh.evermind.internal.http;
 
 import static sh.evermind.internal.runtime.Durations.clamp;
-import static sh.evermind.internal.runtime.Durations.max;
 import static sh.evermind.internal.runtime.Durations.min;
 import static sh.evermind.internal.runtime.Durations.scale;
 
 import java.time.Duration;
-import java.util.concurrent.ThreadLocalRandom;
 import sh.evermind.internal.runtime.Moment;
 
 /** Decides when a call sends its next request: a hedge, the successor of a wait, or a retry. */
@@ -16,9 +14,6 @@ final class Pacing {
 
   /** A release is hedged early, because the next holder may be waiting for it. */
   private static final Duration RELEASE_HEDGE = Duration.ofMillis(400);
-
-  /** The shortest hedge delay of a renewal, so that a near deadline causes no burst of hedges. */
-  private static final Duration RENEWAL_HEDGE_MIN = Duration.ofMillis(250);
 
   /** The first ceiling of a retry delay. It is low, so that a brief failure costs little time. */
   private static final Duration BACKOFF_MIN = Duration.ofMillis(50);
@@ -70,9 +65,7 @@ final class Pacing {
 
   /** Returns the time at which an attempt that is queued in the client tries another node. */
   Moment moveAt() {
-    return spec.renewBy == null
-        ? Moment.after(hedgeDelay())
-        : renewalLateAt(Moment.now(), spec.renewBy, ThreadLocalRandom.current().nextDouble());
+    return Moment.after(hedgeDelay());
   }
 
   /**
@@ -84,9 +77,6 @@ final class Pacing {
     // Each request of a watcher counts against the server's limit on watchers.
     if (spec.isOnce || spec.isPoll()) {
       return Moment.NEVER;
-    }
-    if (spec.renewBy != null) {
-      return renewalLateAt(request.sent, request.renewBy, request.jitter);
     }
     if (!request.mayWait) {
       return request.sent.plus(hasSpare ? hedgeDelay() : scale(firstHedge, 2));
@@ -136,13 +126,11 @@ final class Pacing {
     if (isHeldOff(failure)) {
       return min(clamp(failure.retryAfter(), WAITING_MIN, HOLD_OFF_POLL), waitEnd.remaining());
     }
-    return failure.is("restoring") || failure.status() == 429
-        ? failure.retryAfter()
-        : Duration.ZERO;
+    return failure.requestedDelay();
   }
 
   /** Returns the time of the retry: with exponential backoff and full jitter. */
-  Moment retryAt(Attempt failed, Failure failure) {
+  Moment retryAt(Attempt failed, Failure failure, Duration leastDelay) {
     if (isHeldOff(failure)) {
       backoff = BACKOFF_MIN;
     } else if (failed.mayWait() && !waitEnd.isPast() && wasQueued(failed.exchange, failure)) {
@@ -155,7 +143,7 @@ final class Pacing {
     Duration ceiling = clamp(scale(spec.deadline.remaining(), 0.5), scale(BACKOFF_MIN, 4), backoff);
     backoff = min(scale(backoff, 2), BACKOFF_MAX);
     double jitter = failed.exchange == null ? 1 : failed.exchange.jitter;
-    return Moment.after(leastDelay(failure).plus(scale(ceiling, jitter)));
+    return Moment.after(leastDelay.plus(scale(ceiling, jitter)));
   }
 
   private Duration hedgeDelay() {
@@ -166,12 +154,6 @@ final class Pacing {
   private Moment waitLateAt(Exchange request, Duration silence) {
     Moment due = waitEnd.isAfter(request.sent) ? waitEnd : request.sent;
     return Moment.earlier(Moment.after(silence), due.plus(firstHedge));
-  }
-
-  /** A hedge may cost a handshake, so the renewals of a fleet must not all hedge at once. */
-  private static Moment renewalLateAt(Moment start, Moment loss, double jitter) {
-    Duration left = Duration.ofNanos(loss.nanos() - start.nanos());
-    return start.plus(max(RENEWAL_HEDGE_MIN, scale(left, (2 + jitter) / 6)));
   }
 
   private static boolean wasQueued(Exchange request, Failure failure) {

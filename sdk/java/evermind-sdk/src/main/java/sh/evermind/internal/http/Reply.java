@@ -24,10 +24,9 @@ public record Reply(Object json, Failure failure, Moment sent) {
   /** Interprets a response, or the result of an operation in a batch. */
   static Reply of(int status, Object json, Duration retryAfter, Secrets secrets) {
     Failure failure = null;
-    // No node sends a 502, so its code is that of a gateway.
-    if (status != 502
-        && json instanceof JsonObject body
-        && body.get("code") instanceof String code) {
+    if (json instanceof JsonObject body
+        && body.get("code") instanceof String code
+        && !isFromGateway(status, code)) {
       String message = body.getString("message", body.getString("detail", code));
       if (code.equals("wrong_cluster")) {
         message += "; hint: check the endpoints, or restart the client if its cluster was replaced";
@@ -51,6 +50,12 @@ public record Reply(Object json, Failure failure, Moment sent) {
       failure = Failure.NOT_UNDERSTOOD;
     }
     return new Reply(json, failure, null);
+  }
+
+  /** A gateway may have codes of its own. No node sends a 502, or a 429 with another code. */
+  private static boolean isFromGateway(int status, String code) {
+    return status == 502
+        || (status == 429 && !code.equals("rate_limited") && !code.equals("limit_reached"));
   }
 
   /**
@@ -124,20 +129,15 @@ public record Reply(Object json, Failure failure, Moment sent) {
     return sent.deadline(time("waited").plus(Durations.min(time("expiresIn"), TRUST_MAX)));
   }
 
-  /** Returns the earliest end of the lease. It is after the deadline if the lease is long. */
-  public Moment leaseEnd() {
-    return sent.deadline(time("waited").plus(time("expiresIn")));
-  }
-
   /**
-   * Returns true for a grant that was waited for, and has less than two thirds of its lease left.
-   * The allowance for clock drift grows with the wait: after ten minutes it is 6 s.
+   * Returns true for a grant that has less than two thirds of its lease left. The allowance for
+   * clock drift grows with the wait: after ten minutes it is 6 s.
    *
    * @param hasCleanUp false if a failed second read would leave the lock held, so that any time
    *     left is enough
    */
   boolean isStaleGrant(boolean hasCleanUp) {
-    if (failure != null || time("waited").isZero()) {
+    if (failure != null) {
       return false;
     }
     Duration enough = Durations.scale(Durations.min(time("expiresIn"), TRUST_MAX), 2.0 / 3);

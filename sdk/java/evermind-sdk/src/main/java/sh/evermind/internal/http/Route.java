@@ -24,7 +24,7 @@ record Route(URI url, String host, InetSocketAddress address, Proxy proxy) {
   /**
    * Looks up the addresses of a URL, or else the JVM's HTTP proxy for it. It blocks.
    *
-   * @param isInDoubt true if an address from an earlier lookup has failed
+   * @param isInDoubt true if an earlier lookup, or one of its addresses, has failed
    */
   static List<Route> resolve(URI url, boolean isInDoubt) throws IOException {
     // Unlike URI, URL accepts an underscore in a host name.

@@ -67,7 +67,10 @@ public final class Transport {
     // Two clones of this process would send the same request, and get the same session.
     Collection<ClientId> usable = spec.path.equals(CallSpec.OPEN_SESSION) ? new ArrayList<>() : ids;
     Operation operation = spec.isNumbered() ? new Operation(usable, spec) : null;
-    Call call = new Call(this, spec, operation, done);
+    Call call =
+        spec.isRenewal()
+            ? new RenewalCall(this, spec, done)
+            : new RetriedCall(this, spec, operation, done);
     call.start();
     return () -> call.abort(Failure.CANCELLED);
   }
@@ -96,7 +99,7 @@ public final class Transport {
   public void beginClose() {
     isClosing = true;
     for (Call call : calls.snapshot()) {
-      if (refuses(call.spec)) {
+      if (refuses(call.spec())) {
         call.abort(Failure.CLOSED);
       }
     }

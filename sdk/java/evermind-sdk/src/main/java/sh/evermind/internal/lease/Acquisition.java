@@ -27,6 +27,9 @@ public final class Acquisition {
 
   private static final long DEFAULT_LEASE_MS = 10_000;
 
+  /** The lease of renewals and elections, unless the caller has chosen a lease. */
+  private static final long RENEWAL_LEASE_MS = 30_000;
+
   /** The ways to keep a grant. */
   public enum Kind {
     PLAIN,
@@ -109,6 +112,10 @@ public final class Acquisition {
     if (kind == Kind.CANDIDATE) {
       // The console tells a standby by it.
       body.putIfAbsent("metadata", Map.of("election", true));
+      if (!body.has("noExpiry")) {
+        long maxHoldMs = body.getLong("maxHold", Long.MAX_VALUE);
+        body.putIfAbsent("lease", Math.min(RENEWAL_LEASE_MS, maxHoldMs));
+      }
     }
     span = core.reporter.ask(hook -> hook.acquireStarted(keys.get(0)));
     traceparent =
@@ -152,13 +159,20 @@ public final class Acquisition {
     core.plainGrants.remove(uuid);
     // The caller may have extended a plain grant, and may use its own uuid again.
     Duration plain = ownsUuid ? Durations.max(lease(), Duration.ofDays(1)) : Duration.ZERO;
-    Duration lease = kind == Kind.PLAIN ? plain : lease();
+    Duration lease = kind == Kind.PLAIN ? plain : Durations.max(lease(), renewalLease());
     return Release.start(core, () -> releaseCall(after).traced(trace), keys.get(0), lease, session);
   }
 
   @Override
   public String toString() {
     return "the lock \"" + keys.get(0) + '"';
+  }
+
+  /** Returns the remaining time that each renewal asks for. */
+  Duration renewalLease() {
+    return body.has("noExpiry")
+        ? Reply.TRUST_MAX
+        : Duration.ofMillis(body.getLong("lease", RENEWAL_LEASE_MS));
   }
 
   Moment deadline() {

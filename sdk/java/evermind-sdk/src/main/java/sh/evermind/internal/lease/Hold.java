@@ -11,6 +11,7 @@ import sh.evermind.internal.runtime.TimerGroup;
 /** A held lock that the client keeps alive, by its lease or by its session. */
 public abstract class Hold implements TimerGroup.Member {
   private static final Reply ACCEPTED = new Reply(null, null, null);
+  private static final Failure LATE_GRANT = Failure.of("lock_lost", "its grant arrived too late");
 
   public final Loss loss;
   final Acquisition acquisition;
@@ -141,9 +142,12 @@ public abstract class Hold implements TimerGroup.Member {
   /** Starts keeping the lock alive. Returns the reason if it is already lost, or else null. */
   final Failure begin() {
     core.holds.add(this, Moment.NEVER);
+    if (left().isZero()) {
+      loss.trouble = LATE_GRANT;
+    }
     core.holds.wakeBy(tick(Moment.now()));
     if (remaining().isZero()) {
-      lose(Failure.of("lock_lost", "its grant arrived too late"));
+      lose(LATE_GRANT);
       release();
       return loss.failure();
     }

@@ -76,23 +76,31 @@ public final class KeptSession implements Renewal.Target, TimerGroup.Member {
   }
 
   @Override
-  public CallSpec renewal(boolean isConfirmation) {
+  public CallSpec request() {
     return post(CallSpec.KEEP_ALIVE);
   }
 
   @Override
-  public void accept(Reply reply) {
-    if (reply.failedWith("session_not_found")) {
-      lose(reply.failure());
-      return;
+  public boolean isRenewedBy(JsonObject body) {
+    return id.equals(body.get("id"));
+  }
+
+  @Override
+  public boolean isEndedBy(Failure failure) {
+    return failure.is("session_not_found");
+  }
+
+  @Override
+  public void onRenewed(Reply reply) {
+    if (reply.body().getBoolean("preferOtherNode")) {
+      core.transport.leaveBusyNode();
     }
-    renewal.record(reply);
-    if (reply.failure() == null) {
-      if (reply.body().getBoolean("preferOtherNode")) {
-        core.transport.leaveBusyNode();
-      }
-      noteForcedReleases(reply.body());
-    }
+    noteForcedReleases(reply.body());
+  }
+
+  @Override
+  public void onEnded(Failure failure) {
+    lose(failure);
   }
 
   void lose(Failure cause) {
@@ -122,7 +130,7 @@ public final class KeptSession implements Renewal.Target, TimerGroup.Member {
     if (id == null) {
       return Reply.failed(Failure.NOT_UNDERSTOOD);
     }
-    renewal = new Renewal(core.transport, this, loss, ttl, reply);
+    renewal = new Renewal(core.transport, this, loss, reply, ttl, ttl);
     core.sessions.add(this, tick(Moment.now()));
     return loss.failure() == null ? reply : Reply.failed(loss.failure());
   }

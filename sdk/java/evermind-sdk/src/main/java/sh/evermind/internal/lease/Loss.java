@@ -18,14 +18,20 @@ import sh.evermind.internal.runtime.Reporter;
  */
 public final class Loss {
   static final Failure SESSION_CLOSED = Failure.of("lock_lost", "the session was closed");
-  static final Failure NOT_RENEWED = Failure.of("lock_lost", "it was not renewed in time");
+  static final Failure NOT_RENEWED =
+      Failure.of("lock_lost", "it was not renewed before its deadline");
+  static final Failure NOT_SENT =
+      Failure.of("lock_lost", "the process did not run in time to send a renewal");
   static final Failure MAX_HOLD = Failure.of("lock_lost", "its maxHold has passed");
 
   /** The position in the watchdog's list, which guards it, or -1. */
   int index = -1;
 
-  /** The latest failure of a renewal, which explains an expiry, or null. */
-  volatile Failure trouble;
+  /** The state of the next renewal, which explains an expiry. */
+  volatile Failure trouble = NOT_SENT;
+
+  /** True if the deadline is the end of {@code maxHold}, so that no renewal can move it. */
+  volatile boolean endsAtMaxHold;
 
   /** A text for the end of the message. */
   volatile String hint = "";
@@ -54,7 +60,7 @@ public final class Loss {
     }
     String what = key == null ? "the session has ended: " : "the lock \"" + key + "\" was lost: ";
     Failure detail = cause == NOT_RENEWED ? (session == null ? this : session).trouble : null;
-    String why = cause.message() + (detail == null ? "" : ": " + detail.message());
+    String why = cause.message() + (detail == null ? "" : " (" + detail.message() + ")");
     return new Failure(
         "lock_lost",
         what + why + hint,
@@ -120,7 +126,7 @@ public final class Loss {
       if (session != null && session.check()) {
         signal(session.cause);
       } else if (deadline.isPast()) {
-        signal(session == null ? NOT_RENEWED : MAX_HOLD);
+        signal(endsAtMaxHold ? MAX_HOLD : NOT_RENEWED);
       }
     }
     return cause != null;

@@ -1,13 +1,13 @@
 package sh.evermind.internal.lease;
 
+import static sh.evermind.internal.runtime.Durations.clamp;
 import static sh.evermind.internal.runtime.Durations.min;
 import static sh.evermind.internal.runtime.Durations.scale;
 
+import com.grack.nanojson.JsonObject;
 import java.time.Duration;
-import java.util.HashMap;
-import java.util.List;
-import java.util.Map;
 import sh.evermind.internal.http.CallSpec;
+import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.http.Transport;
 import sh.evermind.internal.runtime.Moment;
@@ -19,8 +19,10 @@ final class Renewal {
    */
   static final Duration TICK = Duration.ofMillis(200);
 
-  /** The pause after a failed renewal, so that a prompt error causes no tight loop. */
-  private static final Duration AGAIN = Duration.ofMillis(500);
+  /** The bounds of the time between unanswered attempts. */
+  private static final Duration INTERVAL_MIN = Duration.ofMillis(100);
+
+  private static final Duration INTERVAL_MAX = Duration.ofSeconds(2);
 
   /** The interval for a long lease, so that its holder learns of a forced release. */
   private static final Duration CONFIRM_INTERVAL = Duration.ofMinutes(1);
@@ -30,35 +32,50 @@ final class Renewal {
 
   /** The lock or session that is renewed. */
   interface Target {
-    /** Returns the request. A confirmation only has to show that the target still exists. */
-    CallSpec renewal(boolean isConfirmation);
+    CallSpec request();
 
-    /** Handles the reply, and calls {@link Renewal#record} unless it ends the renewal. */
-    void accept(Reply reply);
+    /** Returns true if the body of a success names this grant or session. */
+    boolean isRenewedBy(JsonObject body);
+
+    /** Returns true if the failure is the cluster's report that the target has ended. */
+    boolean isEndedBy(Failure failure);
+
+    void onRenewed(Reply reply);
+
+    void onEnded(Failure failure);
   }
 
   private final Transport transport;
   private final Target target;
   private final Loss loss;
-  private final Duration length;
+  private final Duration requested;
+  private final boolean isLong;
 
-  /** The calls in progress, with the tasks that cancel them. */
-  private final Map<CallSpec, Runnable> pending = new HashMap<>();
+  /** The lease in force: the lease of the grant, and after a renewal the requested lease. */
+  private Duration lease;
+
+  /** The task that cancels the call in progress, or null. */
+  private Runnable pending;
 
   private volatile Moment deadline;
-  private Moment leaseEnd;
-  private Moment confirmAt;
-  private Moment againAt;
+  private Moment dueAt;
   private boolean isDoubted;
-  private boolean isStopped;
 
-  Renewal(Transport transport, Target target, Loss loss, Duration length, Reply first) {
+  Renewal(
+      Transport transport,
+      Target target,
+      Loss loss,
+      Reply grant,
+      Duration granted,
+      Duration requested) {
     this.transport = transport;
     this.target = target;
     this.loss = loss;
-    this.length = length;
-    againAt = first.sent();
-    record(first);
+    this.requested = requested;
+    lease = granted;
+    isLong = granted.compareTo(Reply.TRUST_MAX) > 0;
+    moveDeadline(grant.deadline());
+    dueAt = isLong ? Moment.after(CONFIRM_INTERVAL) : deadline.plus(margin().negated());
   }
 
   /** Returns the time until the deadline. Any thread may call this. */
@@ -66,85 +83,71 @@ final class Renewal {
     return deadline.certainAt(Moment.now());
   }
 
-  boolean isLong() {
-    return length.compareTo(Reply.TRUST_MAX) > 0;
-  }
-
   Moment tick(Moment now) {
-    Duration left = deadline.certainAt(now);
-    if (left.isZero() && !isDoubted) {
-      // The wall clock was set, or the machine slept. Only the cluster can tell.
-      Moment confirmBy = Moment.earlier(deadline, now.plus(DOUBT_MAX));
-      loss.expireAt(confirmBy);
-      send(target.renewal(true).renewBy(confirmBy));
-    } else if (!left.isZero() && isDoubted) {
+    // If only the wall clock has passed the deadline, it was set, or the machine slept. Only the
+    // cluster can tell.
+    boolean wasDoubted = isDoubted;
+    isDoubted = deadline.certainAt(now).isZero();
+    if (isDoubted && !wasDoubted && deadline.isAfter(now.plus(DOUBT_MAX))) {
+      loss.expireAt(now.plus(DOUBT_MAX));
+      stop();
+    } else if (wasDoubted && !isDoubted) {
       loss.expireAt(deadline);
     }
-    isDoubted = left.isZero();
-    if (isDue(now, left) && pending.isEmpty() && !againAt.isAfter(now)) {
-      renew(target.renewal(false));
+    if (pending == null && (isDoubted || dueAt.certainAt(now).isZero())) {
+      send(isDoubted ? DOUBT_MAX : margin());
     }
-    return now.plus(min(TICK, scale(length, 0.05)));
+    return now.plus(min(TICK, scale(lease, 0.05)));
   }
 
-  void renew(CallSpec spec) {
-    send(spec.renewBy(Moment.after(remaining())));
+  /** Cancels the call in progress. */
+  void stop() {
+    if (pending != null) {
+      pending.run();
+    }
   }
 
-  /** Moves the deadline after a success, or delays the next request after a failure. */
-  void record(Reply reply) {
-    loss.trouble = reply.failure();
-    if (reply.failure() != null) {
-      againAt = Moment.after(AGAIN);
+  /** Returns the time between a punctual renewal and the deadline. */
+  private Duration margin() {
+    return scale(lease, 2.0 / 3);
+  }
+
+  /** Starts a call whose pace reaches three endpoints within this time. */
+  private void send(Duration time) {
+    Duration interval = clamp(scale(time, 1.0 / 3), INTERVAL_MIN, INTERVAL_MAX);
+    CallSpec spec = target.request().renewal(interval, this::isFinal);
+    spec.onFailure(failure -> loss.trouble = failure);
+    pending = transport.start(spec, this::onReply);
+  }
+
+  private boolean isFinal(Reply reply) {
+    Failure failure = reply.requireNumbers("expiresIn").failure();
+    return failure == null ? target.isRenewedBy(reply.body()) : target.isEndedBy(failure);
+  }
+
+  private void onReply(Reply reply) {
+    pending = null;
+    // If a reset of the client has aborted the call, the next tick starts another.
+    if (!isFinal(reply) || loss.check()) {
       return;
     }
-    leaseEnd = reply.leaseEnd();
-    moveDeadline(reply.deadline());
-  }
-
-  /** Records that a long lease, which could not be extended, was still held after this moment. */
-  void confirm(Moment sent) {
-    Moment trusted = sent.deadline(Reply.TRUST_MAX);
-    moveDeadline(
-        new Moment(
-            Moment.earlier(leaseEnd, trusted).nanos(),
-            Math.min(leaseEnd.wallMs(), trusted.wallMs())));
-  }
-
-  private boolean isDue(Moment now, Duration left) {
-    if (isLong() && !isDoubted) {
-      return confirmAt.certainAt(now).isZero();
+    if (reply.failure() != null) {
+      target.onEnded(reply.failure());
+      return;
     }
-    // The last two thirds leave time for further attempts.
-    return left.compareTo(scale(length, 2.0 / 3)) <= 0;
+    moveDeadline(reply.deadline());
+    loss.trouble = Loss.NOT_SENT;
+    lease = requested;
+    dueAt = reply.sent().plus(isLong ? CONFIRM_INTERVAL : scale(requested, 1.0 / 3));
+    target.onRenewed(reply);
   }
 
   private void moveDeadline(Moment time) {
     deadline = time;
-    confirmAt = Moment.after(CONFIRM_INTERVAL);
     // A request from before the machine slept confirms nothing.
     isDoubted &= remaining().isZero();
     if (!isDoubted) {
       loss.expireAt(deadline);
     }
-  }
-
-  void stop() {
-    isStopped = true;
-    List.copyOf(pending.values()).forEach(Runnable::run);
-  }
-
-  private void send(CallSpec spec) {
-    spec.until(deadline).onFailure(failure -> loss.trouble = failure);
-    Runnable cancel =
-        transport.start(
-            spec,
-            reply -> {
-              pending.remove(spec);
-              if (!isStopped && !loss.check()) {
-                target.accept(reply.requireNumbers("expiresIn"));
-              }
-            });
-    pending.put(spec, cancel);
   }
 }

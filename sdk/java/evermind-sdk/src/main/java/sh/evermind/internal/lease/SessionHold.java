@@ -20,6 +20,7 @@ final class SessionHold extends Hold {
     super(acquisition, grant);
     this.gaps = gaps;
     end = maxHoldEnd(grant, acquisition.started);
+    loss.endsAtMaxHold = true;
     loss.expireAt(end);
     session().holds.put(fencingToken, this);
   }
