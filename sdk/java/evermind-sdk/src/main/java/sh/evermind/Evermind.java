@@ -50,7 +50,8 @@ public final class Evermind extends Locker implements LockClient {
 
   /**
    * Creates a client from the variables {@code EVERMIND_API_KEY} or {@code EVERMIND_API_KEY_FILE},
-   * {@code EVERMIND_BASE_URL} and {@code EVERMIND_CA_FILE}. It connects with the first call.
+   * {@code EVERMIND_BASE_URL}, {@code EVERMIND_CA_FILE}, {@code EVERMIND_CERT_FILE} and {@code
+   * EVERMIND_KEY_FILE}. It connects with the first call.
    *
    * @throws IllegalArgumentException if the API key is missing, or a variable is invalid
    */
@@ -248,17 +249,30 @@ public final class Evermind extends Locker implements LockClient {
 
     /**
      * Trusts only the certificates in this PEM file, which is read again when it changes. The
-     * default is {@code EVERMIND_CA_FILE}, or else the JVM's trust store. The client certificate in
-     * {@code javax.net.ssl.keyStore} is used in either case.
+     * default is {@code EVERMIND_CA_FILE}, or else the JVM's trust store.
      */
     public Builder caFile(Path file) {
-      settings.tls = Settings.caFile(file);
+      settings.trust = Settings.caFile(file);
+      settings.sslContext = null;
       return this;
     }
 
-    /** Sets the TLS context, for example with a client certificate. It replaces a CA file. */
+    /**
+     * Sets the client certificate, for a gateway that requires one. Both files are read again when
+     * they change, and a new pair is used once it matches. The default is {@code
+     * EVERMIND_CERT_FILE} and {@code EVERMIND_KEY_FILE}, or else {@code javax.net.ssl.keyStore}.
+     *
+     * @param certFile a PEM file with the certificate, followed by its intermediates
+     * @param keyFile a PEM file with the unencrypted private key, as PKCS #8, PKCS #1 or SEC 1
+     */
+    public Builder clientCertificate(Path certFile, Path keyFile) {
+      settings.certificate = ClientCertificate.read(certFile, keyFile);
+      return this;
+    }
+
+    /** Sets the TLS context. It replaces {@link #caFile} and {@link #clientCertificate}. */
     public Builder sslContext(SSLContext context) {
-      settings.tls = Reloadable.of(Objects.requireNonNull(context, "context"));
+      settings.sslContext = Objects.requireNonNull(context, "context");
       return this;
     }
 

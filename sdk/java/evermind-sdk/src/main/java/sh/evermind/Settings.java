@@ -7,14 +7,15 @@ import java.net.URISyntaxException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.security.NoSuchAlgorithmException;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.Callable;
+import javax.net.ssl.KeyManager;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManager;
 import sh.evermind.events.Telemetry;
 import sh.evermind.internal.Arguments;
 import sh.evermind.internal.http.Reloadable;
@@ -37,7 +38,9 @@ final class Settings {
   List<String> endpoints;
   Reloadable<String> apiKey;
   Callable<String> tokenProvider;
-  Reloadable<SSLContext> tls;
+  SSLContext sslContext;
+  Reloadable<TrustManager[]> trust;
+  Reloadable<KeyManager[]> certificate;
   Duration timeout = Duration.ofSeconds(3);
   boolean checksReentry = true;
   boolean releasesAsync = true;
@@ -51,8 +54,8 @@ final class Settings {
     return urls.stream().map(url -> parseEndpoint(url.strip())).toList();
   }
 
-  /** Returns a context that trusts only the certificates in a PEM file. */
-  static Reloadable<SSLContext> caFile(Path file) {
+  /** Returns trust managers that accept only the certificates in a PEM file. */
+  static Reloadable<TrustManager[]> caFile(Path file) {
     return Reloadable.read("CA file", file, (pem, previous) -> TlsContexts.trusting(pem));
   }
 
@@ -135,17 +138,31 @@ final class Settings {
   }
 
   private Reloadable<SSLContext> resolveTls() {
-    if (tls != null) {
-      return tls;
+    if (sslContext != null) {
+      return Reloadable.of(sslContext);
     }
-    Optional<String> file = variable("EVERMIND_CA_FILE");
-    try {
-      return file.isPresent()
-          ? caFile(Path.of(file.get()))
-          : Reloadable.of(SSLContext.getDefault());
-    } catch (NoSuchAlgorithmException e) {
-      throw new IllegalStateException("the JVM has no default TLS context", e);
+    // Each change creates a context, so no TLS session of an old certificate is resumed.
+    return Reloadable.combine(resolveTrust(), resolveCertificate(), TlsContexts::create);
+  }
+
+  private Reloadable<TrustManager[]> resolveTrust() {
+    return Optional.ofNullable(trust)
+        .or(() -> variable("EVERMIND_CA_FILE").map(file -> caFile(Path.of(file))))
+        .orElse(Reloadable.of(null));
+  }
+
+  private Reloadable<KeyManager[]> resolveCertificate() {
+    if (certificate != null) {
+      return certificate;
     }
+    Optional<Path> certFile = variable("EVERMIND_CERT_FILE").map(Path::of);
+    Optional<Path> keyFile = variable("EVERMIND_KEY_FILE").map(Path::of);
+    Arguments.require(
+        certFile.isPresent() == keyFile.isPresent(),
+        "only one of EVERMIND_CERT_FILE and EVERMIND_KEY_FILE is set; hint: set both, or neither");
+    return certFile.isPresent()
+        ? ClientCertificate.read(certFile.get(), keyFile.get())
+        : Reloadable.of(null);
   }
 
   private static String parseEndpoint(String url) {

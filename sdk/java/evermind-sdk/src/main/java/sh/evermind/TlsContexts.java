@@ -12,19 +12,32 @@ import java.security.cert.CertificateFactory;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 import sh.evermind.internal.Arguments;
 
-/** Creates the TLS context for a CA file. */
+/** Creates the TLS context for a CA file and a client certificate. */
 final class TlsContexts {
   private static final String KEY_STORE = "javax.net.ssl.keyStore";
 
   private TlsContexts() {}
 
-  /**
-   * Returns a context that trusts only these certificates, and has the JVM's client certificate.
-   */
-  static SSLContext trusting(byte[] pem) {
+  /** Returns a context. For an argument that is null, it has the setting of the JVM. */
+  static SSLContext create(TrustManager[] trust, KeyManager[] keys) {
+    try {
+      if (trust == null && keys == null) {
+        return SSLContext.getDefault();
+      }
+      SSLContext context = SSLContext.getInstance("TLS");
+      context.init(keys == null ? defaultKeyManagers() : keys, trust, null);
+      return context;
+    } catch (GeneralSecurityException e) {
+      throw new IllegalStateException("the JVM failed to create a TLS context", e);
+    }
+  }
+
+  /** Returns trust managers that accept only these certificates. */
+  static TrustManager[] trusting(byte[] pem) {
     try (InputStream in = new ByteArrayInputStream(pem)) {
       KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
       store.load(null, null);
@@ -34,9 +47,7 @@ final class TlsContexts {
       Arguments.require(store.size() > 0, "it has no certificate");
       var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
       trust.init(store);
-      SSLContext context = SSLContext.getInstance("TLS");
-      context.init(defaultKeyManagers(), trust.getTrustManagers(), null);
-      return context;
+      return trust.getTrustManagers();
     } catch (IOException | GeneralSecurityException e) {
       throw new IllegalArgumentException(e.getMessage(), e);
     }

@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Optional;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.util.Assert;
 import org.springframework.util.StringUtils;
 import sh.evermind.Evermind;
 
@@ -16,6 +17,8 @@ import sh.evermind.Evermind;
  * @param apiKey API key. It overrides the API key file.
  * @param apiKeyFile Path of a file with the API key or a JWT, which is read again when it changes.
  * @param caFile Path of the trusted CA certificates (PEM). The default is the JVM's trust store.
+ * @param certFile Path of the client certificate (PEM), which is read again when it changes.
+ * @param keyFile Path of the private key (PEM) of the client certificate.
  * @param prefix Text that is prepended to every key.
  * @param owner Label that other clients see, 1 to 128 bytes. The default is user@host:pid.
  * @param timeout Time limit of a call after its wait has run out. The default is 3 s.
@@ -30,6 +33,8 @@ public record EvermindProperties(
     String apiKey,
     String apiKeyFile,
     String caFile,
+    String certFile,
+    String keyFile,
     String prefix,
     String owner,
     Duration timeout,
@@ -66,6 +71,12 @@ public record EvermindProperties(
       unlessEmpty(apiKeyFile).map(Path::of).ifPresent(builder::apiKeyFile);
     }
     unlessEmpty(caFile).map(Path::of).ifPresent(builder::caFile);
+    Assert.isTrue(
+        StringUtils.hasLength(certFile) == StringUtils.hasLength(keyFile),
+        "only one of evermind.cert-file and evermind.key-file is set; hint: set both, or neither");
+    if (StringUtils.hasLength(certFile)) {
+      builder.clientCertificate(Path.of(certFile), Path.of(keyFile));
+    }
     unlessEmpty(prefix).ifPresent(builder::prefix);
     unlessEmpty(owner).ifPresent(builder::owner);
     Optional.ofNullable(timeout).ifPresent(builder::timeout);

@@ -61,7 +61,7 @@ final class NetworkErrors {
       }
       if (CLIENT_REFUSAL.matcher(text).find()) {
         return cause.getMessage()
-            + "; hint: check the client certificate in javax.net.ssl.keyStore";
+            + "; hint: check the client certificate in EVERMIND_CERT_FILE or javax.net.ssl.keyStore";
       }
     }
     return null;

@@ -5,9 +5,11 @@ import java.io.InputStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
-import java.util.Arrays;
 import java.util.Objects;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BiFunction;
+import java.util.function.Supplier;
+import java.util.function.UnaryOperator;
 import sh.evermind.internal.runtime.Moment;
 
 /** A setting that may come from a file, which is then read again when it changes. Thread-safe. */
@@ -17,22 +19,20 @@ public final class Reloadable<T> {
 
   private static final int BYTES_MAX = 4 << 20;
 
-  private final Path file;
-  private final BiFunction<byte[], T, T> parser;
-  private byte[] content;
-  private volatile T value;
-  private volatile Moment checkAt = Moment.NEVER;
+  /** Returns the value for the present input, or throws {@link IllegalArgumentException}. */
+  private final UnaryOperator<T> update;
 
-  private Reloadable(Path file, BiFunction<byte[], T, T> parser) {
-    this.file = file;
-    this.parser = parser;
+  private volatile T value;
+  private volatile Moment checkAt = Moment.after(CHECK_INTERVAL);
+
+  private Reloadable(T first, UnaryOperator<T> update) {
+    this.update = update;
+    value = first;
   }
 
   /** Returns a constant, which may be null. */
   public static <T> Reloadable<T> of(T value) {
-    Reloadable<T> constant = new Reloadable<>(null, null);
-    constant.value = value;
-    return constant;
+    return new Reloadable<>(value, UnaryOperator.identity());
   }
 
   /**
@@ -40,11 +40,9 @@ public final class Reloadable<T> {
    * {@link IllegalArgumentException} if that fails.
    */
   public static <T> Reloadable<T> read(String name, Path file, BiFunction<byte[], T, T> parser) {
-    Reloadable<T> setting = new Reloadable<>(Objects.requireNonNull(file, "file"), parser);
+    Objects.requireNonNull(file, "file");
     try {
-      setting.load();
-      setting.checkAt = Moment.after(CHECK_INTERVAL);
-      return setting;
+      return derive(readFile(file), () -> readAgain(file), parser);
     } catch (IOException | IllegalArgumentException e) {
       // The path may be the API key itself, in the wrong variable.
       Secrets secrets = new Secrets(null, null);
@@ -53,34 +51,64 @@ public final class Reloadable<T> {
     }
   }
 
+  /**
+   * Returns a setting that follows two others. If the function throws {@link
+   * IllegalArgumentException} after a change, the previous value stays in use.
+   */
+  public static <A, B, T> Reloadable<T> combine(
+      Reloadable<A> a, Reloadable<B> b, BiFunction<A, B, T> function) {
+    record Pair<X, Y>(X first, Y second) {}
+    Supplier<Pair<A, B>> source = () -> new Pair<>(a.reload(), b.reload());
+    return derive(
+        source.get(), source, (pair, previous) -> function.apply(pair.first, pair.second));
+  }
+
   public T get() {
     return checkAt.isPast() ? reload() : value;
   }
 
   /** Checks the file now. Returns the same object as before unless the file has changed. */
   T reload() {
-    if (file == null) {
-      return value;
-    }
     checkAt = Moment.after(CHECK_INTERVAL);
     try {
-      // Opening a pipe again would block.
-      if (Files.isRegularFile(file)) {
-        load();
+      synchronized (this) {
+        value = update.apply(value);
       }
-    } catch (IOException | IllegalArgumentException e) {
+    } catch (IllegalArgumentException e) {
       // The file is being replaced, so the previous value stays in use.
     }
     return value;
   }
 
-  private synchronized void load() throws IOException {
+  /** Parses each new input of a source, which returns null while it is unavailable. */
+  private static <S, T> Reloadable<T> derive(
+      S first, Supplier<S> source, BiFunction<S, T, T> parser) {
+    var parsed = new AtomicReference<>(first);
+    return new Reloadable<>(
+        parser.apply(first, null),
+        previous -> {
+          S input = source.get();
+          if (input == null || Objects.deepEquals(input, parsed.get())) {
+            return previous;
+          }
+          T next = parser.apply(input, previous);
+          parsed.set(input);
+          return next;
+        });
+  }
+
+  private static byte[] readAgain(Path file) {
+    try {
+      // Opening a pipe again would block.
+      return Files.isRegularFile(file) ? readFile(file) : null;
+    } catch (IOException e) {
+      return null;
+    }
+  }
+
+  private static byte[] readFile(Path file) throws IOException {
     try (InputStream in = Files.newInputStream(file)) {
-      byte[] bytes = in.readNBytes(BYTES_MAX);
-      if (!Arrays.equals(bytes, content)) {
-        value = parser.apply(bytes, value);
-        content = bytes;
-      }
+      return in.readNBytes(BYTES_MAX);
     }
   }
 }

@@ -48,11 +48,12 @@ public final class Sender {
     SSLContext context = tls.get();
     String credentials = proxies.get(connection.route);
     Result result = send(connection, request, listener, key, context);
+    Failure failure = result.reply.failure();
     boolean isOutdated =
         (result.reply.status() == 401 && !Objects.equals(source.reload(), key))
             || (result.reply.status() == 407
                 && !Objects.equals(proxies.ask(connection.route, result.response), credentials))
-            || (result.reply.failedWith("untrusted_certificate") && tls.reload() != context);
+            || (failure != null && failure.isUntrusted() && tls.reload() != context);
     return isOutdated ? send(connection, request, listener, source.get(), tls.get()) : result;
   }
 
