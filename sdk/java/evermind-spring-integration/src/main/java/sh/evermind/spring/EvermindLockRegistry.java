@@ -29,15 +29,19 @@ import sh.evermind.errors.LockLostException;
 public final class EvermindLockRegistry
     implements ExpirableLockRegistry<DistributedLock>, RenewableLockRegistry<DistributedLock> {
   private final LockClient client;
+
+  /** Null for the client's default lease. */
   private final Duration ttl;
 
   /**
-   * Creates a registry whose locks have a time-to-live of 10 seconds by default.
+   * Creates a registry whose locks have the client's default lease: 10 s at first, and 30 s from
+   * the first renewal on.
    *
    * @param client the client for all requests, which the registry never closes
    */
   public EvermindLockRegistry(LockClient client) {
-    this(client, Duration.ofSeconds(10));
+    this.client = Objects.requireNonNull(client, "client");
+    this.ttl = null;
   }
 
   /**
@@ -65,7 +69,8 @@ public final class EvermindLockRegistry
   @Override
   public DistributedLock obtain(Object lockKey) {
     String key = key(lockKey);
-    return new RegistryLock(client, key, LockRequest.of(key).withLease(ttl));
+    LockRequest request = LockRequest.of(key);
+    return new RegistryLock(client, key, ttl == null ? request : request.withLease(ttl));
   }
 
   /**

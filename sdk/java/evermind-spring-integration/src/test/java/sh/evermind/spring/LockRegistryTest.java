@@ -113,6 +113,17 @@ class LockRegistryTest extends RegistryFixture {
   }
 
   @Test
+  void theDefaultLeaseGrowsAtItsFirstRenewal() throws Exception {
+    var defaults = new EvermindLockRegistry(client);
+    defaults.obtain(key).lock();
+    while (defaults.heldLock(key).remaining().toSeconds() <= 10) {
+      defaults.renewLock(key);
+      Thread.sleep(10);
+    }
+    defaults.obtain(key).unlock();
+  }
+
+  @Test
   void onlyTheHolderUnlocksOrRenews() throws Exception {
     DistributedLock lock = registry.obtain(key);
     lock.lock();
