@@ -30,7 +30,7 @@ class NameServerTest {
 
   /** A grant whose renewal is due at once, and which expires long before the cached address. */
   private static final String GRANT =
-      "{\"acquired\":true,\"fencingToken\":1,\"expiresIn\":15000,\"waited\":0,\"config\":{\"lease\":60000}}";
+      "{\"acquired\":true,\"released\":true,\"fencingToken\":1,\"expiresIn\":15000,\"waited\":0,\"config\":{\"lease\":60000}}";
 
   @Test
   void renewalFollowsTheOnlyNameToItsNewAddress(DevCluster cluster, @TempDir Path directory)
