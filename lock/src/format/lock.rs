@@ -163,7 +163,6 @@ mod tests {
         let held = Holding {
             grant,
             options: options.clone(),
-            lease_ms: many,
         };
         let waiters = WAITERS_PER_RESOURCE_MAX * (bytes(&waiter) + bytes(&Some(options)));
         let all = waiters + HOLDERS_PER_RESOURCE_MAX * bytes(&held);
