@@ -44,7 +44,12 @@ impl CertificateArgs {
         &self,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Files, Failure> {
-        let files = self.files(variable);
+        let mut files = self.files(variable);
+        // The client libraries need both variables, even for one file.
+        let [(_, certificate), (_, key)] = &mut files;
+        if key.is_none() {
+            key.clone_from(certificate);
+        }
         let mut paths = files.iter().filter_map(|(_, file)| file.as_ref());
         if let Some(path) = paths.find(|path| !path.is_file()) {
             let path = path.display();
