@@ -89,9 +89,12 @@ async fn track(
     reason: &Mutex<Option<String>>,
 ) -> Infallible {
     let mut last_freeze = String::new();
+    let mut last_error = None;
     sleep(READ_AFTER).await;
     loop {
-        match read_reason(client, request).await {
+        // A read clears the client's error, although the acquire may still obey a `Retry-After`.
+        last_error = client.last_error().or(last_error);
+        match read_reason(client, request, last_error.as_deref()).await {
             Some(Reason::Frozen(freeze)) => {
                 *reason.lock() = None;
                 if freeze != last_freeze {
@@ -107,8 +110,12 @@ async fn track(
 }
 
 /// Describes the freeze that suspends the request, or else the first holder that it waits for, or
-/// else a hold-off. Returns `None` if a lock cannot be read.
-async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<Reason> {
+/// else a hold-off, or else `last_error`. Returns `None` if a lock cannot be read.
+async fn read_reason(
+    client: &Client,
+    request: &AcquireRequest,
+    last_error: Option<&str>,
+) -> Option<Reason> {
     let keys = request.all_keys();
     let is_pool = request.any_of.is_some();
     let (mut frozen, mut first_held) = (0, None);
@@ -153,6 +160,9 @@ async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<Reason
     {
         let hold_off = "the cluster is in its hold-off, and grants no new locks; an operator can end it with `evermind cluster end-hold-off`";
         return Some(Reason::Other(hold_off.to_owned()));
+    }
+    if let Some(why) = last_error.and_then(|error| error.split("; hint: ").next()) {
+        return Some(Reason::Other(format!("a request has failed: {why}")));
     }
     let queued = "no client holds it; `evermind lock waiters` shows who is ahead";
     Some(Reason::Other(queued.to_owned()))

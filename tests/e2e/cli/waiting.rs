@@ -86,6 +86,18 @@ fn a_waiting_command_names_the_freeze() {
 }
 
 #[test]
+fn a_rate_limited_command_names_the_limit() {
+    let node = Node::with_headers("retry-after: 600\r\n", |path, _| match path {
+        "/lock/acquire" => Some((
+            429,
+            json!({ "code": "rate_limited", "message": "too fast" }),
+        )),
+        _ => Some((404, json!({ "code": "lock_not_found" }))),
+    });
+    all_say(&node.url, &["lock run k --wait 1h -- true"], "too fast");
+}
+
+#[test]
 fn a_lasting_command_outlives_a_failed_call() {
     // A node's internal error fails a call at once, as an outage does after 30 s.
     let node = Node::new(|path, _| match path {
