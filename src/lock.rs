@@ -32,8 +32,10 @@ use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
-/// The lease without `--lease`. It equals the default lease of the client libraries.
-const DEFAULT_LEASE: Duration = Duration::from_secs(10);
+/// The default lease of `lock acquire`, which is the default of the API.
+const ACQUIRE_LEASE: Duration = Duration::from_secs(10);
+/// The default lease of `lock run`, with which a job survives an interruption of 10 s.
+const RUN_LEASE: Duration = Duration::from_secs(30);
 
 /// Run a command under a lock; acquire, release and show locks
 #[derive(Debug, clap::Args)]
@@ -143,10 +145,10 @@ struct AcquireArgs {
     #[arg(help = "Acquire only one of the locks: the first free one", long_help)]
     any_of: bool,
     /// Time after which the lock expires unless it is extended: up to 366d, or `forever`. More than
-    /// 24h needs an exclusive lock and the permission `long_lease` [default: 10s, or --max-hold if
-    /// that is shorter]
+    /// 24h needs an exclusive lock and the permission `long_lease` [default: 10s for `acquire` and
+    /// 30s for `run`, or --max-hold if that is shorter]
     #[arg(long, value_parser = duration::parse_lease, value_name = "TIME")]
-    #[arg(help = "Time until the lock expires [default: 10s]", long_help)]
+    #[arg(help = "Time until expiry [default: 10s; run: 30s]", long_help)]
     lease: Option<Duration>,
     /// Maximum time to wait if the lock is held, or `forever`; 0 fails immediately [default: 5s]
     #[arg(long, value_parser = duration::parse_or_forever, value_name = "TIME")]
@@ -195,10 +197,10 @@ fn parse_object(text: &str) -> Result<Object, String> {
 }
 
 impl AcquireArgs {
-    /// Returns `--lease`, or else the time closest to the default that `min_hold` and `--max-hold`
+    /// Returns `--lease`, or else the time closest to `default` that `min_hold` and `--max-hold`
     /// allow.
-    fn lease(&self, min_hold: Option<Duration>) -> Duration {
-        let covering = DEFAULT_LEASE.max(min_hold.unwrap_or_default());
+    fn lease(&self, default: Duration, min_hold: Option<Duration>) -> Duration {
+        let covering = default.max(min_hold.unwrap_or_default());
         let derived = covering.min(self.share.max_hold.unwrap_or(Duration::MAX));
         self.lease.unwrap_or(derived)
     }
@@ -225,7 +227,7 @@ impl AcquireArgs {
         AcquireRequest {
             keys: (!self.any_of).then(|| self.keys.clone()),
             any_of: self.any_of.then(|| self.keys.clone()),
-            lease_ms: Some(duration::as_ms(self.lease(None))),
+            lease_ms: Some(duration::as_ms(self.lease(ACQUIRE_LEASE, None))),
             uuid: self.uuid.clone(),
             fifo: self.fifo,
             owner: self.owner.clone(),
@@ -394,15 +396,15 @@ mod tests {
     #[test]
     fn the_default_lease_fits_the_minimum_and_the_maximum_hold() {
         for (line, min_hold_s, lease_s) in [
-            ("acquire k", None, 10),
-            ("acquire k", Some(2), 10),
+            ("acquire k", None, 30),
+            ("acquire k", Some(2), 30),
             ("acquire k", Some(60), 60),
             ("acquire k --max-hold 5s", None, 5),
             ("acquire k --max-hold 1h", Some(60), 60),
             ("acquire k --lease 3s", Some(60), 3),
         ] {
             let lock = Cli::parse_from(line.split(' ')).lock;
-            let lease = lock.lease(min_hold_s.map(Duration::from_secs));
+            let lease = lock.lease(RUN_LEASE, min_hold_s.map(Duration::from_secs));
             assert_eq!(lease.as_secs(), lease_s, "{line}");
         }
     }

@@ -98,7 +98,7 @@ enum Command {
 #[derive(Debug, clap::Args)]
 struct Terms {
     /// Time after which the session expires without a keep-alive, 1s to 24h
-    #[arg(long, value_parser = parse_ttl, value_name = "TIME", default_value = "15s")]
+    #[arg(long, value_parser = parse_ttl, value_name = "TIME", default_value = "30s")]
     #[arg(help = "Expiry without a keep-alive", long_help)]
     ttl: Duration,
     /// Owner label shown to other clients for the session's locks; defaults to user@host:pid, or

@@ -59,7 +59,6 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         Error::Refused(problem) if problem.message.starts_with(TOKEN_REFUSED_PREFIX) => {
             (REFUSED, TOKEN_REFUSED)
         }
-        Error::Refused(problem) if problem.writer.is_some() => (NOT_HELD, WRITER_WAITS),
         Error::Refused(problem) if problem.code == Code::LockHeld && problem.freeze.is_some() => {
             (NOT_ACQUIRED, FROZEN)
         }
@@ -136,9 +135,6 @@ const MAY_BE_GRANTED: &str = "the lock may be granted even after this error, and
 const TOKEN_REFUSED: &str = "use a current token that matches a trust rule of the cluster at --url (EVERMIND_BASE_URL); `evermind licences show ID` lists the trust rules of a licence";
 
 const OUTSIDE_PREFIX: &str = "name a lock under the API key's prefix, pass that prefix as --prefix if the command has the flag, or use an API key without a prefix";
-
-const WRITER_WAITS: &str =
-    "finish and release the lock; or retry while the lease lasts, in case the writer stops waiting";
 
 const FROZEN: &str = "ask the owner of the freeze, or wait for its end with --wait; `evermind freeze list` shows the freezes";
 

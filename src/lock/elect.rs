@@ -41,7 +41,7 @@ pub(crate) struct Args {
     #[arg(help = "Value for observers [default: user@host:pid]", long_help)]
     value: Option<String>,
     /// Leader's lease: the maximum time until another candidate replaces a failed leader
-    #[arg(long, value_parser = duration::parse_length, value_name = "TIME", default_value = "10s")]
+    #[arg(long, value_parser = duration::parse_length, value_name = "TIME", default_value = "30s")]
     #[arg(help = "Time to replace a failed leader", long_help)]
     lease: Duration,
     /// Print the current leader and every leader change, without becoming a candidate

@@ -34,7 +34,7 @@ use self::job::{Job, not_begun};
 pub(crate) use self::options::JobOptions;
 pub(crate) use self::signal_reader::Signals;
 pub(crate) use self::signals::die_of;
-use super::{AcquireArgs, owner, session_id, waiting};
+use super::{AcquireArgs, RUN_LEASE, owner, session_id, waiting};
 use crate::cli::client_error::to_failure_of_acquire;
 use crate::cli::connection::Connection;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
@@ -193,7 +193,7 @@ fn check_times(args: &Args, lease: Duration) -> Result<(), Failure> {
 }
 
 pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
-    let lease = args.lock.lease(args.min_hold);
+    let lease = args.lock.lease(RUN_LEASE, args.min_hold);
     check_times(args, lease)?;
     let mut request = args.lock.request();
     request.lease_ms = Some(duration::as_ms(lease));

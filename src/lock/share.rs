@@ -8,9 +8,8 @@ use crate::cli::{duration, help};
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ShareArgs {
-    /// Acquire in shared (read) mode, alongside other shared holders. Without --max-hold or
-    /// --session, a shared lock that has been held for 10 lease periods (at least 1m) cannot be
-    /// extended while a writer waits; `lock run` then stops its command
+    /// Acquire in shared (read) mode, alongside other shared holders. A waiting writer does not
+    /// limit the time for which a reader holds the lock
     #[arg(long, conflicts_with_all = ["permits", "limit"])]
     #[arg(help_heading = help::SHARING)]
     #[arg(help = "Acquire in shared (read) mode", long_help)]

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::harness::TestCluster;
 use crate::harness::command::{Running, run};
 use crate::harness::lock_command::{lines_of, lock, lock_run};
-use crate::harness::scripted_node::{Node, renews_often};
+use crate::harness::scripted_node::{Node, renews_soon};
 use crate::permit::Permit;
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
@@ -86,13 +86,16 @@ fn commands_under_one_lock_never_overlap() {
 fn the_command_is_terminated_when_the_lock_is_lost() {
     let node = Node::new(|path, body| {
         Some(match path {
-            "/lock/acquire" => renews_often(path, body)?,
+            "/lock/acquire" => renews_soon(path, body)?,
             _ => (404, json!({ "code": "lock_not_found", "message": "gone" })),
         })
     });
     let ended = node.run(&["--lease", "1m", "--", "sleep", "600"]);
     ended.failed(LOST, "error: the lock was lost: gone");
-    assert_eq!(node.paths(), ["acquire", "extend", "release"]);
+    // A renewal has no number, so the node also records a hedged copy.
+    let mut paths = node.paths();
+    paths.dedup_by(|path, previous| path == previous && path == "extend");
+    assert_eq!(paths, ["acquire", "extend", "release"]);
 }
 
 #[test]

@@ -29,7 +29,7 @@ const TICK: Duration = Duration::from_millis(200);
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for the thread that reads signals to pass one on.
 const LATE_SIGNAL_TIMEOUT: Duration = Duration::from_millis(100);
-const NO_RESPONSE: &str = "no response in time";
+const NOT_SENT: &str = "the process did not run in time to send a renewal";
 const STOPPED: &str = "the process was stopped, or got no response, for too long";
 
 pub(super) struct Guard<'a> {
@@ -60,6 +60,7 @@ impl<'a> Guard<'a> {
     ) -> io::Result<Self> {
         let platform = Platform::select(options.posix_only);
         let timing = Timing::new(begun.length, options.grace);
+        begun.held.lease().reserve_stop_time(timing.stop_time());
         let schedule = timing.before(begun.held.lease().deadline());
         let control = JobControl::new(platform, signals);
         let start = Start {
@@ -155,7 +156,7 @@ impl<'a> Guard<'a> {
             }
             Event::Terminating => self.lose(match self.held.renewal_error() {
                 _ if self.control.was_suspended => STOPPED.to_owned(),
-                error => error.unwrap_or_else(|| NO_RESPONSE.to_owned()),
+                error => error.unwrap_or_else(|| NOT_SENT.to_owned()),
             }),
             Event::Exited(exit) => {
                 self.outcome.exit = Some(exit);

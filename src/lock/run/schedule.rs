@@ -26,6 +26,11 @@ impl Timing {
         Self { grace, margin }
     }
 
+    /// Returns the time between SIGTERM and the deadline.
+    pub(super) fn stop_time(self) -> Duration {
+        self.grace + self.margin
+    }
+
     /// Returns the schedule for a lease that is not renewed beyond `deadline`.
     pub(super) fn before(self, deadline: Moment) -> KillSchedule {
         let kill_at = deadline.minus(self.margin);

@@ -5,42 +5,23 @@ mod in_session;
 mod job;
 #[cfg(target_os = "linux")]
 mod other_user;
+mod renewals;
 #[cfg(target_os = "linux")]
 mod slow_ps;
 mod supervision;
 
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use serde_json::json;
 
-use self::job::Job;
 use crate::harness::command::run;
 use crate::harness::process::evermind;
-use crate::harness::scripted_node::{Answers, Node, extended, granted, obliging, renews_often};
-use crate::harness::until;
+use crate::harness::scripted_node::{Node, extended, granted, obliging};
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 const UNAVAILABLE: i32 = 69;
 const NOT_ACQUIRED: i32 = 75;
 const LOST: i32 = 76;
-
-/// Runs a job with a lease of 1 min until it has sent `count` extends, and asserts that it succeeds.
-/// Returns the `extendBy` of each.
-fn extensions(answers: Answers, flags: &[&str], count: usize) -> Vec<u64> {
-    let flags = flags.iter().copied().chain(["--lease", "1m"]);
-    let (job, guard) = Job::start(evermind(), answers, flags, "work a");
-    until("the extensions", EXIT_TIMEOUT, || {
-        (job.count("extend") >= count).then_some(())
-    });
-    job.stop_work();
-    let ended = guard.end(EXIT_TIMEOUT);
-    assert!(ended.status.success(), "{ended:?}");
-    let seen = job.node.seen.lock().unwrap();
-    seen.iter()
-        .filter_map(|(_, body)| body["extendBy"].as_u64())
-        .collect()
-}
 
 #[test]
 fn the_command_gets_the_lock_and_its_exit_code_is_returned() {
@@ -82,16 +63,6 @@ fn the_default_lease_follows_the_hold_times() {
         assert!(ended.status.success(), "{ended:?}");
         assert_eq!(node.seen.lock().unwrap()[0].1["lease"], lease_ms);
     }
-}
-
-#[test]
-fn the_lock_is_extended_by_the_time_that_has_passed() {
-    let extends = extensions(renews_often, &[], 3);
-    // About a third of the lease, and never more than all of it.
-    assert!(
-        extends.iter().all(|by| (12_000..=60_000).contains(by)),
-        "{extends:?}"
-    );
 }
 
 #[test]
@@ -160,7 +131,10 @@ fn a_late_grant_is_extended_before_the_command_starts() {
     });
     let ended = node.run(&["--lease", "1m", "--", "true"]);
     assert!(ended.status.success(), "{ended:?}");
-    assert_eq!(node.paths(), ["acquire", "extend", "release"]);
+    // A renewal has no number, so the node also records a hedged copy.
+    let mut paths = node.paths();
+    paths.dedup_by(|path, previous| path == previous && path == "extend");
+    assert_eq!(paths, ["acquire", "extend", "release"]);
 }
 
 #[test]
@@ -254,45 +228,6 @@ fn the_command_does_not_get_the_files_of_credentials() {
     command.env("EVERMIND_API_KEY_FILE", &file);
     command.env("EVERMIND_ADMIN_TOKEN_FILE", &file);
     assert_eq!(run(command, EXIT_TIMEOUT).stdout, "none none\n");
-}
-
-#[test]
-fn the_last_extension_uses_what_is_left_of_the_maximum_hold() {
-    let answers: Answers = |path, body| match body["extendBy"].as_u64() {
-        Some(8..) => Some((
-            409,
-            json!({ "code": "max_hold", "message": "too long", "maxHoldLeft": 7 }),
-        )),
-        _ => renews_often(path, body),
-    };
-    assert_eq!(extensions(answers, &[], 2)[1], 7);
-}
-
-/// The refusal of a reader's extend while a writer waits.
-fn writer_waits() -> (u16, serde_json::Value) {
-    let body = json!({ "code": "max_hold", "message": "a writer (bob) waits",
-        "maxHoldLeft": 0, "writer": { "ticket": 7, "owner": "bob" } });
-    (409, body)
-}
-
-#[test]
-fn a_reader_continues_if_the_writer_stops_waiting() {
-    static EXTENDS: AtomicU32 = AtomicU32::new(0);
-    let answers: Answers = |path, body| match path {
-        "/lock/extend" if EXTENDS.fetch_add(1, Ordering::Relaxed) < 2 => Some(writer_waits()),
-        _ => renews_often(path, body),
-    };
-    extensions(answers, &["--shared"], 4);
-}
-
-#[test]
-fn a_reader_that_is_terminated_names_the_writer() {
-    let node = Node::new(|path, body| match path {
-        "/lock/extend" => Some(writer_waits()),
-        _ => obliging(path, body),
-    });
-    let ended = node.run(&["--shared", "--lease", "8s", "--", "sleep", "600"]);
-    ended.failed(LOST, "the lock was lost: a writer (bob) waits");
 }
 
 /// The lock's holder may still be working.

@@ -96,12 +96,15 @@ fn a_forced_release_fails_the_command() {
 fn the_script_is_terminated_if_the_session_is_not_kept_alive() {
     let node = Node::new(|path, _| (path == "/v1/sessions").then(|| alive(6_000)));
     let ended = scripted(&node, "6s", &["sleep", "600"]).end(SOON);
-    ended.failed(LOST, "the session was lost: no response in time");
+    let why = format!(
+        "it was not renewed before its deadline ({}: no response)",
+        node.url
+    );
+    ended.failed(LOST, &format!("the session was lost: {why}"));
 }
 
-/// Each refusal ends a call of the client at once, as 30 s without a majority do.
 #[test]
-fn keep_alives_continue_after_a_call_has_given_up() {
+fn keep_alives_continue_after_an_internal_error() {
     static FIRST: OnceLock<Instant> = OnceLock::new();
     let node = Node::new(|path, _| {
         let is_down = path == KEEP_ALIVE && FIRST.get_or_init(Instant::now).elapsed().as_secs() < 1;
@@ -122,7 +125,7 @@ fn keep_alives_continue_after_a_call_has_given_up() {
     assert!(!ended.stderr.contains("lost"), "{ended:?}");
 }
 
-/// A proxy sends two requests to a frozen node. The response timeout of 12 s would come too late.
+/// A proxy sends two requests to a frozen node.
 #[test]
 fn a_keep_alive_is_repeated_at_the_same_address() {
     static SENT: AtomicU32 = AtomicU32::new(0);
@@ -141,7 +144,7 @@ fn a_keep_alive_is_repeated_at_the_same_address() {
 
 #[test]
 fn the_command_gets_the_session_and_no_operator_credentials() {
-    let node = Node::new(|_, _| Some(alive(15_000)));
+    let node = Node::new(|_, _| Some(alive(30_000)));
     let script = "echo $EVERMIND_SESSION $EVERMIND_API_KEY ${EVERMIND_ADMIN_TOKEN-none} \
         ${EVERMIND_ADMIN_TOKEN_FILE-none}";
     let mut command = evermind();

@@ -164,10 +164,10 @@ pub fn obliging(path: &str, body: &Value) -> Option<(u16, Value)> {
     })
 }
 
-/// Makes a lease of 1 min due for an extension about every second, with 35 s to spare.
-pub fn renews_often(path: &str, body: &Value) -> Option<(u16, Value)> {
+/// Makes a lease of 1 min due for its first renewal after about a second, with 35 s to spare.
+pub fn renews_soon(path: &str, body: &Value) -> Option<(u16, Value)> {
     let (status, mut answer) = obliging(path, body)?;
-    if path != "/lock/release" {
+    if path == "/lock/acquire" {
         answer["expiresIn"] = 41_500.into();
     }
     Some((status, answer))

@@ -13,7 +13,7 @@ use super::job::Job;
 use super::{EXIT_TIMEOUT, LOST};
 use crate::harness::command::Running;
 use crate::harness::process::evermind;
-use crate::harness::scripted_node::{Node, extended, obliging, renews_often};
+use crate::harness::scripted_node::{Node, extended, granted, obliging, renews_soon};
 use crate::harness::until;
 
 pub(super) fn healthy(path: &str, body: &Value) -> Option<(u16, Value)> {
@@ -25,6 +25,15 @@ pub(super) fn healthy(path: &str, body: &Value) -> Option<(u16, Value)> {
 
 pub(super) fn never_extends(path: &str, body: &Value) -> Option<(u16, Value)> {
     obliging(path, body).filter(|_| path != "/lock/extend")
+}
+
+/// Makes the first renewal due at once, and leaves a minute after each, for a busy machine.
+fn renews_generously(path: &str, body: &Value) -> Option<(u16, Value)> {
+    match path {
+        "/lock/acquire" => Some(granted(&json!({ "uuid": body["uuid"], "lease": 1 }))),
+        "/lock/extend" => Some(extended(60_000)),
+        _ => obliging(path, body),
+    }
 }
 
 /// Runs a bash script that gets the binary as `$0`, and asserts that it succeeds.
@@ -95,7 +104,7 @@ fn a_long_grace_period_ends_5_s_after_the_lock_is_gone() {
         if path != "/lock/acquire" {
             return Some((404, json!({ "code": "lock_not_found", "message": "gone" })));
         }
-        renews_often(path, body)
+        renews_soon(path, body)
     };
     Job::test(answers, "--lease 1m --grace 20s", "work a", |job, guard| {
         guard.end(EXIT_TIMEOUT).failed(LOST, "gone");
@@ -107,8 +116,8 @@ fn a_long_grace_period_ends_5_s_after_the_lock_is_gone() {
 #[test]
 fn the_lock_is_extended_until_background_processes_have_exited() {
     Job::test(
-        renews_often,
-        "--lease 1m",
+        renews_generously,
+        "--lease 6s",
         "work a & exit 7",
         |job, guard| {
             job.await_exit("command");
@@ -184,19 +193,24 @@ fn a_signal_to_the_processes_named_evermind_reaches_the_command() {
 
 #[test]
 fn a_job_whose_background_process_is_interrupted_does_not_succeed() {
-    Job::test(renews_often, "--lease 1m", "sleep 60 &", |job, guard| {
-        job.await_exit("command");
-        // The wait must have lasted for more than 1 s.
-        let before = job.count("extend");
-        until("three extensions", EXIT_TIMEOUT, || {
-            (job.count("extend") >= before + 3).then_some(())
-        });
-        killpg(Pid::from_raw(guard.pid().cast_signed()), SIGTERM).unwrap();
-        assert_eq!(
-            guard.end(EXIT_TIMEOUT).status.signal(),
-            Some(SIGTERM as i32)
-        );
-    });
+    Job::test(
+        renews_generously,
+        "--lease 6s",
+        "sleep 60 &",
+        |job, guard| {
+            job.await_exit("command");
+            // The wait must have lasted for more than 1 s.
+            let before = job.count("extend");
+            until("two extensions", EXIT_TIMEOUT, || {
+                (job.count("extend") >= before + 2).then_some(())
+            });
+            killpg(Pid::from_raw(guard.pid().cast_signed()), SIGTERM).unwrap();
+            assert_eq!(
+                guard.end(EXIT_TIMEOUT).status.signal(),
+                Some(SIGTERM as i32)
+            );
+        },
+    );
 }
 
 #[test]
