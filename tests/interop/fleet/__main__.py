@@ -2,6 +2,7 @@
 
 import json
 import math
+import resource
 import signal
 import subprocess
 import sys
@@ -11,14 +12,19 @@ from pathlib import Path
 
 from ..support.cluster import Cluster
 from ..support.entry import start_suite, to_repeat
-from ..support.process import BINARY, TIMEOUT_S, output, read_line, run, start, until
+from ..support.process import TIMEOUT_S, output, read_line, start, until
 from . import usage
 from .cpu_limit import with_cpu_limit
 from .etcd import Etcd
+from .faults import FAULTS
 
 WORKERS = Path(__file__).parent / "workers"
-# A client of etcd has three connections, and a process may have only 20,000 files.
-CLIENTS_PER_WORKER = 6000
+OPEN_FILES = 20_000
+# A client may have a connection to each of three nodes, and further handshakes in progress.
+CLIENTS_PER_WORKER = OPEN_FILES // 5
+# The lease that each library renews by default, and the time until every default lock of Evermind has it.
+DEFAULT_LEASE_S = {"evermind": 30, "etcd": 60}
+FIRST_RENEWAL_S = 4
 
 
 class Fleet:
@@ -30,7 +36,9 @@ class Fleet:
         self._workers = []
         for number in range(count):
             share = len(range(number, clients, count))
-            command = [program, f"-clients={share}", f"-lease={arguments.lease}s", f"-interval={count / arguments.rate}s"]
+            command = [program, f"-clients={share}", f"-interval={count / arguments.rate}s"]
+            if arguments.lease:
+                command.append(f"-lease={arguments.lease}s")
             self._workers.append(start(stack, command, signal.SIGKILL, env=environment, stdin=subprocess.PIPE))
         self.pids = [worker.pid for worker in self._workers]
 
@@ -38,35 +46,16 @@ class Fleet:
         for worker in self._workers:
             worker.stdin.write(b"\n")
         reports = [json.loads(read_line("a worker", worker)) for worker in self._workers]
-        counts = {name: sum(report[name] for report in reports) for name in ("held", "refused", "noRoom", "lost")}
+        counts = {name: sum(report[name] for report in reports) for name in ("held", "refused", "noRoom", "lost", "dials")}
         return {**counts, "error": max(report["error"] for report in reports)}
 
     def has_started(self):
         """Returns True once every client has started. Ends the run if a lock is lost before."""
         report = self.report()
         if report["lost"]:
-            sys.exit(f"FAILED: a lock was lost when {report['held']} had been granted\n{to_repeat(*sys.argv[1:])}")
+            problem = "a lock was lost when {held} had been granted: {error}".format(**report)
+            sys.exit(f"FAILED: {problem}\n{to_repeat(*sys.argv[1:])}")
         return report["held"] + report["refused"] == self._clients
-
-
-def kill(cluster, observe):
-    with cluster.without_leader():
-        observe()
-
-
-def stop(cluster, observe):
-    with cluster.with_frozen_leader():
-        observe()
-
-
-def restart(cluster, observe):
-    for node in cluster.nodes:
-        cluster.restart(node)
-        run(BINARY, "cluster", "wait", env=cluster.environment)
-    observe()
-
-
-FAULTS = {"kill": kill, "stop": stop, "restart": restart}
 
 
 def has_limits(arguments):
@@ -86,14 +75,20 @@ def measure(stack, program, arguments):
     fleet = Fleet(stack, program, cluster.environment, arguments)
     start_s = TIMEOUT_S + arguments.clients / arguments.rate
     until("every client has started", fleet.has_started, start_s, interval_s=1)
-    # Every lock is renewed at least once, or else it is lost.
-    observed_s = arguments.lease + 1
-    resources = usage.measure([node["pid"] for node in cluster.nodes], fleet.pids, observed_s)
+    time.sleep(FIRST_RENEWAL_S)
+    lease_s = arguments.lease or DEFAULT_LEASE_S[arguments.system]
+    holders = fleet.report()["held"]
+    resources = usage.measure([node["pid"] for node in cluster.nodes], fleet.pids, holders, lease_s)
     lost = {"none": fleet.report()["lost"]}
+    failovers = []
     for fault in arguments.fault:
-        FAULTS[fault](cluster, lambda: time.sleep(observed_s))
-        lost[fault] = fleet.report()["lost"] - sum(lost.values())
-    return {**fleet.report(), "lost": lost, **resources}
+        dials_before = fleet.report()["dials"]
+        displaced = FAULTS[fault](cluster, lease_s)
+        attempts = fleet.report()["dials"] - dials_before
+        each = round(attempts / max(1, displaced), 2)
+        failovers.append({"fault": fault, "displaced": displaced, "attempts": attempts, "attemptsPerClient": each})
+        lost[fault] = lost.get(fault, 0) + fleet.report()["lost"] - sum(lost.values())
+    return {**fleet.report(), "lost": lost, **resources, "failovers": failovers}
 
 
 def problems(report, arguments):
@@ -109,16 +104,28 @@ def problems(report, arguments):
 
 
 def describe(report):
-    return (
+    summary = (
         "{held} held, {refused} refused ({noRoom} for lack of room), lost {lost}; nodes: cores {nodeCores}, MB {nodeMb}, files {nodeFiles}; "
-        "clients: {clientCores} cores, {newConnectionsPerSecond} new connections a second {error}"
+        "clients: {clientCores} cores, {newConnectionsPerSecond} new connections a second {error}\n"
+        "  cores per 1,000 holders: {coresPer1000Holders[nodes]} for all nodes, {coresPer1000Holders[clients]} for the clients"
     ).format(**report)
+    line = "  {fault}: {displaced} clients displaced, {attempts} connection attempts, {attemptsPerClient} per client"
+    return "\n".join([summary, *(line.format(**failover) for failover in report["failovers"])])
+
+
+def raise_file_limit(clients):
+    """Raises the limit on open files, which the nodes and the workers inherit."""
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    needed = min(OPEN_FILES, 1024 + 3 * clients)
+    if most < needed:
+        sys.exit(f"this fleet needs {needed} open files, but the limit is {most}\nhint: raise `ulimit -Hn`")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
 def main():
     parser = start_suite(__doc__)
-    parser.add_argument("--clients", type=int, default=8000, help="default: %(default)s")
-    parser.add_argument("--lease", type=int, default=10, help="in seconds (default: %(default)s)")
+    parser.add_argument("--clients", type=int, default=10_000, help="default: %(default)s")
+    parser.add_argument("--lease", type=int, help="in seconds (default: the lease of the library)")
     parser.add_argument("--rate", type=int, default=400, help="clients that start each second (default: %(default)s)")
     parser.add_argument("--fault", choices=FAULTS, nargs="+", default=[], help="in this order (default: none)")
     parser.add_argument("--max-connections", type=int, help="of each node; some clients must then be turned away")
@@ -129,8 +136,10 @@ def main():
     arguments = parser.parse_args()
     if arguments.system == "etcd" and (arguments.fault or has_limits(arguments)):
         parser.error("etcd runs without --fault, --max-connections and --node-cores")
-    if min(arguments.runs, arguments.clients, arguments.lease, arguments.rate) < 1:
+    numbers = (arguments.runs, arguments.clients, arguments.lease, arguments.rate)
+    if any(number is not None and number < 1 for number in numbers):
         parser.error("--runs, --clients, --lease and --rate must be at least 1")
+    raise_file_limit(arguments.clients)
     program = WORKERS / "bin" / arguments.system
     output("go", "build", "-o", program, f"./{arguments.system}", cwd=WORKERS)
 

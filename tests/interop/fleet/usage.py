@@ -1,8 +1,11 @@
 """Reads the resources that processes use: see proc(5)."""
 
 import os
+import re
 import time
 from pathlib import Path
+
+from ..support.process import output
 
 
 def cpu_s(pid):
@@ -15,12 +18,21 @@ def memory_mb(pid):
 
 
 def connections_opened():
-    """Returns the number of TCP connections that this machine has ever opened."""
+    """Returns the number of TCP connections that this machine has ever tried to open."""
     names, values = (line.split() for line in Path("/proc/net/snmp").read_text().splitlines() if line[:4] == "Tcp:")
     return int(values[names.index("ActiveOpens")])
 
 
-def measure(nodes, workers, seconds):
+def active_clients(url, seconds):
+    """Returns the number of connections to a node that have had a response in the last `seconds`."""
+    port = url.rsplit(":", 1)[1]
+    sockets = output("ss", "-HOnti", "state", "established", f"dport = :{port}").splitlines()
+    # ss omits a value of 0.
+    silences = (re.search(r"lastrcv:(\d+)", socket) for socket in sockets)
+    return sum(not silence or int(silence[1]) <= seconds * 1000 for silence in silences)
+
+
+def measure(nodes, workers, holders, seconds):
     """Observes the processes with these ids for a while."""
     cpu_before = {pid: cpu_s(pid) for pid in nodes + workers}
     opened_before = connections_opened()
@@ -29,6 +41,10 @@ def measure(nodes, workers, seconds):
     return {
         "nodeCores": [round(cores[pid], 2) for pid in nodes],
         "clientCores": round(sum(cores[pid] for pid in workers), 2),
+        "coresPer1000Holders": {
+            name: round(sum(cores[pid] for pid in pids) * 1000 / max(1, holders), 4)
+            for name, pids in {"nodes": nodes, "clients": workers}.items()
+        },
         "nodeMb": [memory_mb(pid) for pid in nodes],
         "nodeFiles": [len(os.listdir(f"/proc/{pid}/fd")) for pid in nodes],
         "newConnectionsPerSecond": round((connections_opened() - opened_before) / seconds),

@@ -3,6 +3,7 @@ package fleet
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -10,24 +11,30 @@ import (
 	"runtime/debug"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// Hold starts a client, and acquires a lock. The channel is closed if the lock is lost.
-type Hold func(key string, lease time.Duration) (lost <-chan struct{}, err error)
+// Hold starts a client, and acquires a lock. A lease of 0 stands for the library's default. The context
+// ends if the lock is lost.
+type Hold func(key string, lease time.Duration) (context.Context, error)
+
+// Dials counts the connection attempts of all clients.
+var Dials atomic.Int64
 
 type report struct {
 	Held    int    `json:"held"` // Including the locks that were lost later.
 	Refused int    `json:"refused"`
 	NoRoom  int    `json:"noRoom"` // The refused clients whose error says that the cluster is full.
 	Lost    int    `json:"lost"`
-	Error   string `json:"error"` // The last other reason for a refusal.
+	Dials   int64  `json:"dials"`
+	Error   string `json:"error"` // The last cause of a loss, or of another refusal.
 }
 
 // Run starts the clients, and prints a line of JSON for each line of its input.
 func Run(hold Hold) {
 	clients := flag.Int("clients", 1, "the number of clients")
-	lease := flag.Duration("lease", 10*time.Second, "the lease of each lock")
+	lease := flag.Duration("lease", 0, "the lease of each lock, or 0 for the default of the library")
 	interval := flag.Duration("interval", 5*time.Millisecond, "the time between the starts of two clients")
 	flag.Parse()
 	// Collecting the heap of thousands of clients would take a fifth of their CPU time in a failover.
@@ -42,7 +49,7 @@ func Run(hold Hold) {
 		change()
 	}
 	run := func(key string) {
-		lost, err := hold(key, *lease)
+		held, err := hold(key, *lease)
 		if err != nil {
 			update(func() {
 				counts.Refused++
@@ -55,8 +62,11 @@ func Run(hold Hold) {
 			return
 		}
 		update(func() { counts.Held++ })
-		<-lost
-		update(func() { counts.Lost++ })
+		<-held.Done()
+		update(func() {
+			counts.Lost++
+			counts.Error = context.Cause(held).Error()
+		})
 	}
 	go func() {
 		ticks := time.Tick(*interval)
@@ -66,6 +76,9 @@ func Run(hold Hold) {
 		}
 	}()
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		update(func() { _ = json.NewEncoder(os.Stdout).Encode(counts) })
+		update(func() {
+			counts.Dials = Dials.Load()
+			_ = json.NewEncoder(os.Stdout).Encode(counts)
+		})
 	}
 }

@@ -19,13 +19,14 @@ const acquireMax = 8 * time.Second
 
 func main() {
 	endpoints := strings.Split(os.Getenv("ETCD_ENDPOINTS"), ",")
-	fleet.Run(func(key string, lease time.Duration) (<-chan struct{}, error) {
+	fleet.Run(func(key string, lease time.Duration) (context.Context, error) {
 		// SSL_CERT_FILE names the CA.
 		client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: &tls.Config{}, Logger: zap.NewNop()})
 		if err != nil {
 			return nil, err
 		}
 		giveUp := time.AfterFunc(acquireMax, func() { _ = client.Close() })
+		// WithTTL ignores 0.
 		session, err := concurrency.NewSession(client, concurrency.WithTTL(int(lease.Seconds())))
 		if err == nil {
 			err = concurrency.NewMutex(session, key).Lock(context.Background())
@@ -34,6 +35,6 @@ func main() {
 			return nil, err
 		}
 		giveUp.Stop()
-		return session.Done(), nil
+		return session.Ctx(), nil
 	})
 }
