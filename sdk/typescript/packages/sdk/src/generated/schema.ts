@@ -63,8 +63,9 @@ export interface paths {
         put?: never;
         /**
          * Extend a lease
-         * @description Adds `extendBy` to the current expiry of the lease, not to the time of the request. The
-         *     remaining lease may not exceed 24 h.
+         * @description Adds `extendBy` to the current expiry of the lease, not to the time of the request. To renew a
+         *     lock periodically, send `atLeast` and `fencingToken` instead. The remaining lease may not exceed
+         *     24 h.
          */
         post: operations["extendLock"];
         delete?: never;
@@ -1949,7 +1950,7 @@ export interface components {
         };
         /**
          * @description A request to change a lease. It requires `uuid`, either `key` or `keys`, and one of `extendBy`,
-         *     `lease` and `noExpiry`. The new remaining lease must not exceed 24 h, or 366 days for an
+         *     `atLeast`, `lease` and `noExpiry`. The requested lease must not exceed 24 h, or 366 days for an
          *     exclusive lock and an API key with the `long_lease` permission.
          * @example {
          *       "extendBy": 30000,
@@ -1966,9 +1967,22 @@ export interface components {
             uuid: string;
             /**
              * Format: int64
+             * @description The fencing token of the grant. If the uuid now holds another grant of the lock, the request
+             *     fails with `grant_ended` and changes nothing.
+             */
+            fencingToken?: number | null;
+            /**
+             * Format: int64
              * @description The time to add to the remaining lease, in ms. A lease without expiry does not change.
              */
             extendBy?: number | null;
+            /**
+             * Format: int64
+             * @description Instead of `extendBy`: the remaining lease becomes at least this many ms, or lasts until the
+             *     end of `maxHold` if that is earlier. A longer lease does not change. Use it to renew a lock,
+             *     because it can be repeated without an idempotency key.
+             */
+            atLeast?: number | null;
             /**
              * Format: int64
              * @description Instead of `extendBy`: the new remaining lease in ms, which may be shorter than the current
@@ -2235,7 +2249,7 @@ export interface components {
              *     - `released`: The waiter cancelled its wait with a release, or the holder released the lock.
              *     - `disconnected`: The waiter was disconnected for too long.
              *     - `evicted`: An operator evicted the waiter.
-             *     - `key_revoked`: The waiter's API key or licence became invalid.
+             *     - `key_revoked`: The waiter's licence has expired or was revoked.
              *     - `session_ended`: The waiter's session expired or was closed.
              *     - `limit_lowered`: The semaphore's limit was lowered below the requested number of permits.
              *     - `other_member`: The waiter was granted another member of its pool.
@@ -2635,7 +2649,7 @@ export interface components {
              *     - `released`: The waiter cancelled its wait with a release, or the holder released the lock.
              *     - `disconnected`: The waiter was disconnected for too long.
              *     - `evicted`: An operator evicted the waiter.
-             *     - `key_revoked`: The waiter's API key or licence became invalid.
+             *     - `key_revoked`: The waiter's licence has expired or was revoked.
              *     - `session_ended`: The waiter's session expired or was closed.
              *     - `limit_lowered`: The semaphore's limit was lowered below the requested number of permits.
              *     - `other_member`: The waiter was granted another member of its pool.
@@ -3047,12 +3061,6 @@ export interface components {
              * @description Set for `max_hold`: the largest lease extension that is still allowed, in ms.
              */
             maxHoldLeft?: number;
-            /**
-             * @description The waiting exclusive request (writer) that prevents the extension of a shared lock. Set for
-             *     `max_hold`, unless the cause is the holder's own `maxHold`. The extension becomes possible
-             *     if the writer stops waiting, so retry it while the lease lasts.
-             */
-            writer?: components["schemas"]["BlockingWaiter"];
             /**
              * @description The multi-key request for which the lock is reserved while that request waits for its other
              *     locks. Set for `lock_held` and `lock_not_found` if the lock is reserved and has no holder.
