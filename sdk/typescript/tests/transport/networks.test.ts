@@ -78,6 +78,11 @@ test.for([
   ['no_proxy', 'a, .test', 'locks.test', false],
   ['no_proxy', 'locks.test:1', 'locks.test', false],
   ['no_proxy', '0.0.0.0-0.0.0.9', '0.0.0.0', false],
+  ['no_proxy', '0.0.0.0/8', '0.0.0.0', false],
+  ['no_proxy', '::/64', '[::]', false],
+  ['no_proxy', '10.0.0.0/8,::/0,0.0.0.0/33,0.0.0.0/', '0.0.0.0', true],
+  ['no_proxy', 'fd00::/8,0.0.0.0/0', '[::]', true],
+  ['no_proxy', '0.0.0.0/0', 'locks.test', true],
   ['no_proxy', 'locks.test:2,ocks.test', 'locks.test', true],
 ] as const)('with %s=%s, %s is proxied: %s', async ([name, value, host, isProxied]) => {
   const targets = await useProxy();

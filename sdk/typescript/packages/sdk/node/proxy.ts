@@ -1,4 +1,4 @@
-import { BlockList, isIPv4 } from 'node:net';
+import { BlockList, isIP, isIPv4 } from 'node:net';
 
 import { variable } from '../src/client/environment.js';
 
@@ -49,6 +49,7 @@ function inEitherCase(name: string): string | undefined {
 /** Returns true if an entry of `NO_PROXY` covers `target`. */
 function matches(entry: string, target: URL): boolean {
   const { host, port } = addressOf(target);
+  if (entry.includes('/')) return isInSubnet(host, entry);
   const [first = '', last = ''] = entry.split('-');
   if ([first, last, host].every(isIPv4)) {
     const range = new BlockList();
@@ -58,6 +59,17 @@ function matches(entry: string, target: URL): boolean {
   const domain = `.${entry.replace(/^\*?\./, '')}`;
   const forms = [host, target.hostname, `${target.hostname}:${port}`];
   return entry === '*' || forms.some((form) => `.${form}`.endsWith(domain));
+}
+
+/** Returns true if `host` is an address in `cidr`. As in curl and Go, a name is not resolved for this. */
+function isInSubnet(host: string, cidr: string): boolean {
+  const [, network = '', bits] = /^\[?([\da-f:.]+)\]?\/(\d+)$/.exec(cidr) ?? [];
+  const version = isIP(network);
+  if (!version || isIP(host) !== version || Number(bits) > (version === 4 ? 32 : 128)) return false;
+  const family = version === 4 ? 'ipv4' : 'ipv6';
+  const subnet = new BlockList();
+  subnet.addSubnet(network, Number(bits), family);
+  return subnet.check(host, family);
 }
 
 function parse(text: string): Proxy | undefined {
