@@ -28,6 +28,9 @@ function queue(exchange: Exchange | undefined) {
 }
 
 test('over fetch, a wait has one request while it hears heartbeats, and moves after 3 s of silence', async () => {
+  // With very little jitter, the successor's own hedge would be due too.
+  using random = vi.spyOn(Math, 'random');
+  random.mockReturnValue(0.5);
   const { evermind, seen } = batching(undefined, { endpoint });
   const call = evermind.acquire({ key: 'k', wait: 300_000 });
   await vi.advanceTimersByTimeAsync(0);
