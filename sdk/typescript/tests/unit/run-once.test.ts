@@ -65,7 +65,7 @@ const suspended = (asked: Asked) =>
 
 test.for([
   [true, 300_000, { lease: 300_000 }],
-  [false, 2_000, { lease: 10_000, mode: 'shared', maxHold: 86_400_000 }],
+  [false, 2_000, { lease: 10_000, mode: 'shared' }],
   [false, 2 ** 32, { lease: 86_400_000 }],
 ] as const)('node-cron with noOverlap %s and a lease of %d asks for %o', async ([noOverlap, ttl, terms]) => {
   const { evermind, sent } = faked(suspended);

@@ -97,8 +97,7 @@ export function runCoordinator(
 function taskTerms(distributedLease: number, noOverlap = false): LockTerms {
   // A task that blocks the event loop cannot renew its lease.
   const lease = Math.min(Math.max(distributedLease, LEASE), LEASE_MAX);
-  // Without `maxHold`, a waiting writer would take a shared lock from a task that still runs.
-  return noOverlap ? { lease } : { lease, mode: 'shared', maxHold: LEASE_MAX };
+  return noOverlap ? { lease } : { lease, mode: 'shared' };
 }
 
 /** Follows one tick through the task's events: `onComplete` has no outcome, and misses a crash or a stop. */
