@@ -2,6 +2,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
+import { Agent } from 'node:http';
 import { createInterface } from 'node:readline';
 
 import { Evermind, createApiKey } from '@evermind-sh/sdk';
@@ -20,6 +21,11 @@ const CLASSES = {
   InvalidRequestError: 'invalid',
   AbortError: 'cancelled',
   RoutineError: 'routine',
+};
+
+const TRANSPORTS = {
+  agent: { agent: new Agent({ keepAlive: true }) },
+  wrapper: { fetch: (url, init) => fetch(url, init) },
 };
 
 let evermind;
@@ -59,13 +65,15 @@ function scoped({ id, fail }, call) {
 }
 
 const OPERATIONS = {
-  connect({ id, endpoints, apiKey, tokenFile, timeout, prefix, telemetry, traceparent, asyncRelease }) {
+  connect(command) {
+    const { id, endpoints, apiKey, tokenFile, timeout, prefix, telemetry, traceparent, asyncRelease } =
+      command;
     const onEvent = ({ type, key, waited, outcome }) => {
       const event = type === 'lost' ? 'loss' : type;
       write({ id, type: 'telemetry', event, key, waited, granted: outcome === 'granted' });
       throw new Error('a faulty hook');
     };
-    connection = { endpoint: endpoints, timeout };
+    connection = { endpoint: endpoints, timeout, ...TRANSPORTS[command.transport] };
     evermind = new Evermind({
       ...connection,
       apiKey: tokenFile ? () => readFile(tokenFile, 'utf8') : apiKey,

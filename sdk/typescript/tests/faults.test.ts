@@ -263,9 +263,7 @@ describe('the deadline of a lock', () => {
       if (seen.path === '/lock/release') return { status: 200, body: { released: true, message: null } };
       return { status: 200, body: { extended: true, message: null, expiresIn: 3_000, fencingToken: 7 } };
     });
-    // An extension by 1 ms only confirms that the lock is held.
-    const isExtension = ({ path, body }: Seen) =>
-      path === '/lock/extend' && (JSON.parse(body) as { extendBy: number }).extendBy > 1;
+    const isExtension = ({ path }: Seen) => path === '/lock/extend';
     await new Evermind({ apiKey, endpoint: node.url }).withLock({ key: 'k', lease: 3_000 }, () =>
       until('it was extended three times', () => node.seen.filter(isExtension).length === 3, 15_000),
     );
@@ -317,7 +315,6 @@ describe('the deadline of a lock', () => {
       },
     );
     await expect(call).rejects.toMatchObject({ name: 'LockLostError', cause: { code: 'lock_not_found' } });
-    // The confirmation and the extension that was due. Another one would follow after 500 ms.
     expect(extensions).toBeLessThanOrEqual(2);
   });
 
@@ -421,9 +418,6 @@ describe('the deadline of a lock', () => {
       expect(node.seen.map(({ path }) => path)).toEqual(['/lock/acquire', '/lock/extend']);
       expect(remaining()).toBeGreaterThan(4_000);
     });
-    // The used part of the lease: 3 s and the time of the request.
-    const { extendBy } = JSON.parse(node.seen[1]?.body ?? '') as { extendBy: number };
-    expect(extendBy).toBeGreaterThanOrEqual(3_000);
-    expect(extendBy).toBeLessThan(3_500);
+    expect(JSON.parse(node.seen[1]?.body ?? '')).toMatchObject({ atLeast: 5_000, fencingToken: 7 });
   });
 });

@@ -187,7 +187,7 @@ test('a LockLostError has the reason why the lock was not extended', async () =>
   const error: unknown = await call.catch((error: unknown) => error);
   expect(error).toBeInstanceOf(LockLostError);
   expect(error).toMatchObject({
-    message: expect.stringMatching(/was lost: no node answered: .*the cable is out/) as string,
+    message: expect.stringMatching(/was lost: .* its deadline \(http:\S+ the cable is out\)/) as string,
     cause: { code: 'unreachable' },
   });
 });

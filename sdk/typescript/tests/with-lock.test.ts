@@ -27,8 +27,8 @@ describe.concurrent('withLock', () => {
     const added: number[] = [];
     const counting: typeof fetch = async (url, init) => {
       const response = await fetch(url, init);
-      const { extendBy } = JSON.parse(init?.body as string) as { extendBy?: number };
-      if (response.ok && extendBy) added.push(extendBy);
+      const { atLeast } = JSON.parse(init?.body as string) as { atLeast?: number };
+      if (response.ok && atLeast) added.push(atLeast);
       return response;
     };
     const held = client({ fetch: counting }).withLock(

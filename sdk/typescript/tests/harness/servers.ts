@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import dns from 'node:dns';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import type { RequestListener, Server } from 'node:http';
 import { type ServerOptions, createServer as createTlsServer } from 'node:https';
@@ -7,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 
-import { onTestFinished } from 'vitest';
+import { onTestFinished, vi } from 'vitest';
 
 import { Evermind } from '@evermind-sh/sdk';
 
@@ -25,6 +26,17 @@ export async function listen(server: Server, scheme = 'http') {
   });
   const endpoint = `${scheme}://127.0.0.1:${(server.address() as AddressInfo).port}`;
   return { endpoint, sockets, evermind: new Evermind({ apiKey, endpoint }) };
+}
+
+/** Answers each DNS look-up with the current content of `addresses`. */
+export function resolveTo(addresses: string[]): void {
+  vi.spyOn(dns, 'lookup').mockImplementation((...args: unknown[]) => {
+    const done = args.at(-1) as (error: null, results: object[]) => void;
+    done(
+      null,
+      addresses.map((address) => ({ address, family: 4 })),
+    );
+  });
 }
 
 /** Starts a server with a self-signed certificate for `name`, which is in the file `cert`. */

@@ -11,7 +11,7 @@ import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import { createApiKey, Evermind } from '@evermind-sh/sdk';
 
-import { apiKey, empty, listen, listenWithTls } from '../harness/servers.ts';
+import { apiKey, empty, listen, listenWithTls, resolveTo } from '../harness/servers.ts';
 import { until } from '../harness/until.ts';
 
 const run = promisify(execFile);
@@ -21,17 +21,6 @@ afterEach(() => {
   vi.unstubAllEnvs();
   vi.restoreAllMocks();
 });
-
-/** Answers each DNS look-up with the current content of `addresses`. */
-function resolveTo(addresses: string[]): void {
-  vi.spyOn(dns, 'lookup').mockImplementation((...args: unknown[]) => {
-    const done = args.at(-1) as (error: null, results: object[]) => void;
-    done(
-      null,
-      addresses.map((address) => ({ address, family: 4 })),
-    );
-  });
-}
 
 describe('in Node', () => {
   test('calls share a connection without fetch, except one that cannot be repeated', async () => {

@@ -81,7 +81,7 @@ test('a lost session has the last error as its cause', async () => {
   const { evermind } = faked((asked) =>
     asked.path === '/v1/sessions' ? healthy(asked) : { status: 503, code: 'no_leader' },
   );
-  const { signal } = await evermind.session();
+  const { signal } = await evermind.session({ ttl: 9_000 });
   await vi.advanceTimersByTimeAsync(9_000);
   expect(signal.reason).toMatchObject({ cause: { code: 'no_leader' } });
 });
@@ -165,9 +165,10 @@ test('a renewal leaves a lane that is full of renewals with more time', async ()
     { endpoint },
   );
   // Their renewals start after about 20 s, and hang for 5 s.
-  for (const key of keysOf(4)) await after(700, evermind.lock(key, { lease: 60_000 }));
-  await vi.advanceTimersByTimeAsync(19_400);
-  await after(2_050, evermind.lock('short', { lease: 3_000 }));
+  for (const key of keysOf(4)) await after(100, evermind.lock(key, { lease: 60_000 }));
+  await vi.advanceTimersByTimeAsync(18_500);
+  // It ends before the first of them is overdue.
+  await after(1_900, evermind.lock('short', { lease: 3_000 }));
   const hosts = seen.filter(({ operations }) => operations[0]?.op === 'extend').map(({ host }) => host);
   expect(new Set(hosts.slice(0, 4)).size).toBe(1);
   expect(hosts[4]).toBeDefined();

@@ -26,7 +26,7 @@ test("the client's owner is the default, except in a session", async () => {
   await evermind.lock('b', { owner: 'bob' });
   await evermind.lock('c', { owner: null });
   await evermind.elect('d', () => 0);
-  await (await evermind.session()).lock('e');
+  await (await evermind.session({ ttl: 9_000 })).lock('e');
   expect(sent('/lock/acquire').map(({ owner }) => owner)).toEqual(['ann', 'bob', null, 'ann', undefined]);
   expect(sent('/v1/sessions')).toMatchObject([{ owner: 'ann' }]);
 });
@@ -61,7 +61,7 @@ test('a call without a routine acquires nothing', async () => {
 
 test('a lock has no time remaining once its release has begun', async () => {
   const { evermind } = faked(healthy);
-  for (const lock of [await evermind.lock('a'), await (await evermind.session()).lock('b')]) {
+  for (const lock of [await evermind.lock('a'), await (await evermind.session({ ttl: 9_000 })).lock('b')]) {
     const released = lock.release();
     expect(lock.remaining()).toBe(0);
     expect(await after(100, released)).toBe(true);
@@ -89,7 +89,7 @@ describe('close', () => {
         ? 'hang'
         : healthy(asked),
     );
-    const [lock, session] = [await evermind.lock('held'), await evermind.session()];
+    const [lock, session] = [await evermind.lock('held'), await evermind.session({ ttl: 9_000 })];
     const calls = Promise.allSettled([
       evermind.withLock('running', ({ signal }) => once(signal, 'abort')),
       evermind.elect('busy', { signal: new AbortController().signal }, () => 0),
@@ -115,7 +115,7 @@ describe('close', () => {
     const { evermind, seen } = faked(healthy);
     const never = () => new Promise(() => undefined);
     void evermind.withLock('a', never);
-    void (await evermind.session()).withLock('b', never);
+    void (await evermind.session({ ttl: 9_000 })).withLock('b', never);
     await vi.advanceTimersByTimeAsync(100);
     seen.length = 0;
     expect(await after(2_100, evermind.close())).toBeUndefined();

@@ -22,15 +22,13 @@ test.for([{ lease: DAY + 1 }, { lease: 2 ** 31 + 9 }, { lease: 2 ** 32 + 9 }, { 
   },
 );
 
-test('a refusal at maxHold confirms a long lease, but not beyond its end', async () => {
-  const refusal = { status: 409, code: 'max_hold', maxHoldLeft: 0 };
-  const { evermind, sent } = faked((asked) =>
-    asked.path === '/lock/extend' ? refusal : lasting(DAY + 3 * MINUTE)(asked),
-  );
+test('a long lease is confirmed at its maxHold, but not beyond its end', async () => {
+  const { evermind, sent } = faked((asked) => lasting(end - performance.now())(asked));
+  const end = performance.now() + DAY + 3 * MINUTE;
   const lock = await evermind.lock('k', { lease: DAY + 3 * MINUTE, maxHold: DAY + 3 * MINUTE });
   await vi.advanceTimersByTimeAsync(5.5 * MINUTE);
   expect(sent('/lock/extend')).toHaveLength(5);
-  expect(lock.remaining()).toBeCloseTo(0.99 * (DAY + 3 * MINUTE) - 5.5 * MINUTE);
+  expect(lock.remaining()).toBeCloseTo(0.99 * (DAY - 2 * MINUTE) - 0.5 * MINUTE);
 });
 
 test('a shorter lease counts from the moment of sending, whatever later renewals report', async () => {

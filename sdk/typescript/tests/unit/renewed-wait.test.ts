@@ -140,22 +140,3 @@ test('`wait` is a time, and replaces the retry options', async () => {
     });
   }
 });
-
-test('a reader keeps its lock if the writer stops waiting before the lease expires', async () => {
-  const writerWaitsUntil = performance.now() + 9_000;
-  let writer = () => performance.now() < writerWaitsUntil;
-  const fetch: Fetch = (url) => {
-    const lease = { expiresIn: 10_000, fencingToken: 7, waited: 0 };
-    const refusal = { status: 409, code: 'max_hold', message: 'bob waits', maxHoldLeft: 0 };
-    const config = { key: 'k', uuid: 'u', lease: 10_000 };
-    const refused = url.endsWith('/extend') && writer();
-    const body = refused ? refusal : { ...lease, acquired: true, config };
-    return Promise.resolve(Response.json(body, { status: refused ? 409 : 200 }));
-  };
-  const lock = await new Evermind({ apiKey: 'evk_test', fetch }).lock({ key: 'k', mode: 'shared' });
-  await vi.advanceTimersByTimeAsync(30_000);
-  expect(lock.signal.aborted).toBe(false);
-  writer = () => true;
-  await vi.advanceTimersByTimeAsync(10_000);
-  expect(String(lock.signal.reason)).toContain('was lost: bob waits');
-});

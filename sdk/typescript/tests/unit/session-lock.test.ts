@@ -6,7 +6,7 @@ describe('a lock of a session', () => {
   test('ends alone at its maxHold, and after a forced release', async () => {
     let report = {};
     const { evermind, troubles } = faked((asked) => ({ ...healthy(asked), ...report }));
-    const session = await evermind.session();
+    const session = await evermind.session({ ttl: 9_000 });
     const kept = await session.lock('kept');
     const limited = await session.lock('limited', { maxHold: 20_000 });
     const forced = await session.lock('forced');
@@ -37,7 +37,7 @@ describe('a lock of a session', () => {
     const { evermind } = faked((asked) =>
       asked.path === '/lock/acquire' && ++acquires === 1 ? 'hang' : healthy(asked),
     );
-    const lock = (await evermind.session()).lock('k', { maxHold: 20_000 });
+    const lock = (await evermind.session({ ttl: 9_000 })).lock('k', { maxHold: 20_000 });
     await vi.advanceTimersByTimeAsync(19_900);
     expect((await lock).signal.aborted).toBe(true);
   });
@@ -50,7 +50,7 @@ describe('a lock of a session', () => {
       if (asked.path === '/lock/release') confirmed.push(asked);
       return healthy(asked);
     });
-    const session = await evermind.session();
+    const session = await evermind.session({ ttl: 9_000 });
     const lock = kind === 'a release' ? await session.lock('k') : undefined;
     const stop = new AbortController();
     isCut = true;
@@ -66,7 +66,7 @@ describe('a lock of a session', () => {
   // Otherwise a delayed acquire could be granted after the release, and last as long as the session.
   test('is released under the client id of its aborted acquire', async () => {
     const { evermind, seen } = faked((asked) => (asked.path.startsWith('/lock/') ? 'hang' : healthy(asked)));
-    const session = await evermind.session();
+    const session = await evermind.session({ ttl: 9_000 });
     const stop = new AbortController();
     const keys = Array.from({ length: 24 }, (_, at) => `k${at}`);
     const calls = Promise.allSettled(
@@ -85,5 +85,5 @@ describe('a lock of a session', () => {
 
 test('closing a session takes at most 3 s, and does not reject', async () => {
   const { evermind } = faked((asked) => (asked.path.endsWith('/close') ? 'hang' : healthy(asked)));
-  expect(await after(3_010, (await evermind.session()).close())).toBe(false);
+  expect(await after(3_010, (await evermind.session({ ttl: 9_000 })).close())).toBe(false);
 });

@@ -5,8 +5,7 @@ import net from 'node:net';
 import tls from 'node:tls';
 
 import type { Endpoint } from '../src/http/endpoint.js';
-import type { Setting } from '../src/setting.js';
-import type { Authorities, Trust } from './authorities.js';
+import type { Certificates } from './certificates.js';
 import { type Proxy, addressOf, proxyFor } from './proxy.js';
 
 /** A connection that is being opened. */
@@ -15,6 +14,7 @@ export interface Dial {
   readonly socket: net.Socket;
   /** Resolves to the connection once it can carry a request. */
   readonly opened: Promise<net.Socket>;
+  isOpen: boolean;
 }
 
 /** Opens the connections to one endpoint, directly or through the environment's proxy. */
@@ -22,24 +22,27 @@ export class Dialer {
   /** Connections with the same name are interchangeable, even between clients. */
   readonly name: string;
   readonly proxy: Proxy | undefined;
+  readonly certificates: Certificates;
   readonly #url: URL;
   readonly #address: string | undefined;
-  readonly #authorities: Setting<Authorities | undefined>;
-  /** The last TLS session. Resuming it skips verification, so it ends when the CA file changes. */
-  #resumable: { session: Buffer; authorities: Authorities | undefined } | undefined;
+  /** The last TLS session. Resuming it skips verification, so other certificates need another dialer. */
+  #session: Buffer | undefined;
 
-  constructor({ url, address }: Endpoint, trust: Trust, authorities: Setting<Authorities | undefined>) {
+  constructor({ url, address }: Endpoint, certificates: Certificates) {
     this.#url = new URL(url);
     this.#address = address;
-    this.#authorities = authorities;
+    this.certificates = certificates;
     this.proxy = proxyFor(this.#url);
-    const identity = JSON.stringify([this.#url.origin, address, trust, this.proxy]);
-    this.name = createHash('sha256').update(identity).digest('hex');
+    // A gateway may refuse each request on a connection with the old client certificate.
+    const parts = [this.#url.origin, address, certificates.caSource, certificates.identity?.cert, this.proxy];
+    this.name = createHash('sha256').update(JSON.stringify(parts)).digest('hex');
   }
 
   dial(): Dial {
     const socket = this.connect();
-    return { socket, opened: this.#open(socket) };
+    const dial = { socket, opened: this.#open(socket), isOpen: false };
+    dial.opened.then(() => (dial.isOpen = true), ignore);
+    return dial;
   }
 
   /** Connects to the endpoint, or to its proxy. */
@@ -80,16 +83,15 @@ export class Dialer {
   }
 
   #secure(options: tls.ConnectionOptions): tls.TLSSocket {
-    const authorities = this.#authorities.get();
     const socket = tls.connect({
       ...options,
       servername: serverName(this.#url),
-      secureContext: authorities?.secureContext,
-      session: this.#resumable?.authorities === authorities ? this.#resumable?.session : undefined,
+      secureContext: this.certificates.secureContext,
+      session: this.#session,
     });
     return socket
-      .on('session', (session) => (this.#resumable = { session, authorities }))
-      .on('error', () => (this.#resumable = undefined));
+      .on('session', (session) => (this.#session = session))
+      .on('error', () => (this.#session = undefined));
   }
 }
 

@@ -2,12 +2,13 @@ import http from 'node:http';
 import https from 'node:https';
 import { scheduler } from 'node:timers/promises';
 
-import { variable } from '../src/client/environment.js';
+import { monotonic } from '../src/clock.js';
 import type { Endpoint } from '../src/http/endpoint.js';
 import type { Endpoints } from '../src/http/endpoints.js';
 import { type Done, type HttpRequest, type Send, type Sender, COMMON_HEADERS } from '../src/http/sender.js';
 import type { ConnectionOptions } from '../src/http/options.js';
-import { authoritiesOf } from './authorities.js';
+import { ApplicationAgent } from './agent.js';
+import { certificatesOf } from './certificates.js';
 import { Dialer } from './dialer.js';
 import { Pool, type PoolOptions } from './pool.js';
 import { addressOf } from './proxy.js';
@@ -23,19 +24,27 @@ const pools: Record<string, Pool> = {};
  * Creates a sender on `node:http` and `node:https`, with the application's `agent` or else our own. It
  * follows no redirect, and repeats no request: after a reset, the request may have taken effect.
  */
-export function overHttp({ agent, ca, caFile }: ConnectionOptions): Sender {
-  if (agent != null && typeof agent !== 'object') throw new TypeError('agent is not an http.Agent');
-  const pem = ArrayBuffer.isView(ca) ? new TextDecoder().decode(ca) : ca;
-  const trust = { ca: pem, caFile: caFile ?? variable('EVERMIND_CA_FILE') };
-  const authorities = authoritiesOf(trust);
+export function overHttp(options: ConnectionOptions): Sender {
+  if (options.agent != null && typeof options.agent !== 'object')
+    throw new TypeError('agent is not an http.Agent');
+  const agent = options.agent && ApplicationAgent.of(options.agent);
+  const certificates = certificatesOf(options);
   const dialers = new WeakMap<Endpoint, Dialer>();
 
-  function viaPool({ endpoint, once = false, isProbe = false }: HttpRequest, url: URL): PoolOptions {
+  function viaPool(request: HttpRequest, url: URL): PoolOptions {
+    const { endpoint, once = false, isProbe = false, isRenewal = false } = request;
     const pool = (pools[url.protocol] ??= new Pool(url.protocol));
-    const dialer = dialers.get(endpoint) ?? new Dialer(endpoint, trust, authorities);
+    const current = certificates.get();
+    const known = dialers.get(endpoint);
+    const dialer = known?.certificates === current ? known : new Dialer(endpoint, current);
     dialers.set(endpoint, dialer);
     pool.closeSuspects(dialer, endpoint.lateSince);
-    return { agent: pool, dialer, isExclusive: once, isProbe, dialing: {} };
+    return { agent: pool, dialer, isExclusive: once, isProbe, isRenewal, dialing: {} };
+  }
+
+  function viaAgent(request: HttpRequest): https.RequestOptions {
+    const { ca, identity } = certificates.get();
+    return { ...agent?.optionsFor(request), ca, ...identity };
   }
 
   const send: Send = (request, done) => {
@@ -51,34 +60,53 @@ export function overHttp({ agent, ca, caFile }: ConnectionOptions): Sender {
     // Node adds no length to the body of a DELETE.
     if (body !== null) headers['Content-Length'] = Buffer.byteLength(body);
     if (request.once) headers['Connection'] = 'close';
+    if (agent && endpoint.address) headers['Host'] = url.host;
     // Looked up for each request, because mocks and tracers replace the function.
     const outgoing = (url.protocol === 'https:' ? https : http).request({
       ...addressOf(url),
-      ...(pooled ?? { agent: agent as http.Agent, ca: authorities.get()?.ca }),
+      ...(pooled ?? viaAgent(request)),
       method,
       path: endpoint.url.slice(forwarder ? 0 : url.origin.length) + request.path,
       headers,
     });
+    let cancelReplacement: (() => void) | undefined;
+    agent?.watch(outgoing, endpoint, () => {
+      outgoing.destroy();
+      cancelReplacement = send(request, done);
+    });
+    if (request.isRenewal && !outgoing.reusedSocket) trackHandshake(outgoing, endpoint);
     outgoing.on('response', (response) => {
       receive(request, response, done);
     });
     outgoing.on('error', (error: NodeJS.ErrnoException & { rawPacket?: unknown }) => {
+      if (cancelReplacement) return;
       // A malformed response may repeat a secret of the request.
       delete error.rawPacket;
-      if (/CERT|UNABLE_TO/.test(error.code ?? '')) authorities.reload();
+      if (/CERT|UNABLE_TO|UNKNOWN_CA/.test(error.code ?? '')) certificates.reload();
       done(undefined, error);
     });
     if (request.isProbe) outgoing.on('socket', (socket) => socket.unref());
     outgoing.end(body ?? undefined);
     return () => {
+      cancelReplacement?.();
       pooled?.dialing.abandon?.();
       outgoing.destroy();
     };
   };
-  // An agent chooses the address itself.
-  const resolverFor = agent ? undefined : (endpoints: Endpoints) => new DnsResolver(endpoints);
+  const resolverFor =
+    agent?.isDirect === false ? undefined : (endpoints: Endpoints) => new DnsResolver(endpoints, !agent);
   // Unlike `setImmediate`, `scheduler.yield` is not replaced by fake timers.
   return { send, resolverFor, defer: (task) => scheduler.yield().then(task) };
+}
+
+/** Records that `endpoint` has a handshake in progress, until `request` is written or fails. */
+function trackHandshake(request: http.ClientRequest, endpoint: Endpoint): void {
+  const start = monotonic();
+  const end = () => {
+    if (endpoint.handshakeSince === start) endpoint.handshakeSince = -Infinity;
+  };
+  endpoint.handshakeSince = start;
+  request.on('finish', end).on('error', end);
 }
 
 function receive({ onHeard }: HttpRequest, response: http.IncomingMessage, done: Done): void {

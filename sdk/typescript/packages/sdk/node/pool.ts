@@ -20,6 +20,7 @@ export interface PoolOptions extends http.RequestOptions {
   readonly isExclusive: boolean;
   /** True if the request must not keep the process alive. */
   readonly isProbe: boolean;
+  readonly isRenewal: boolean;
   /** Set by the pool while the request has no connection. The sender calls it if it cancels the request. */
   readonly dialing: { abandon?: (() => void) | undefined };
   readonly opened?: Socket;
@@ -70,8 +71,10 @@ export class Pool extends Agent {
 
   /** Gives a request its connection only once that is open, so that a handshake can outlive the request. */
   override createSocket(request: http.ClientRequest, options: PoolOptions, done: Created): void {
-    const { dialer, dialing, isExclusive, isProbe } = options;
-    const dial = (isExclusive ? undefined : this.#takeSpare(dialer.name)) ?? dialer.dial();
+    const { dialer, dialing, isExclusive, isProbe, isRenewal } = options;
+    // The attempts of a renewal would pass dead handshakes on to each other, and never start a new one.
+    const needsOwn = isExclusive || (isRenewal && !this.#spares.get(dialer.name)?.dial.isOpen);
+    const dial = (needsOwn ? undefined : this.#takeSpare(dialer.name)) ?? dialer.dial();
     if (isProbe) dial.socket.unref();
     const finish: Created = (error, opened) => {
       if (!dialing.abandon) return;

@@ -22,13 +22,17 @@ export class DnsResolver implements Resolver {
   readonly #unresolved = new Set<string>();
   #hasStarted = false;
 
-  /** @throws TypeError if the environment names an invalid proxy. */
-  constructor(endpoints: Endpoints) {
+  /**
+   * `usesProxies` is false for an agent that ignores the environment's proxy.
+   *
+   * @throws TypeError if the environment names an invalid proxy.
+   */
+  constructor(endpoints: Endpoints, usesProxies: boolean) {
     this.#endpoints = endpoints;
     for (const endpoint of endpoints.all) {
       const url = new URL(endpoint.url);
       // A proxy resolves the name itself.
-      if (proxyFor(url) ?? isIP(addressOf(url).host)) continue;
+      if ((usesProxies && proxyFor(url)) || isIP(addressOf(url).host)) continue;
       endpoint.isResolving = true;
       this.#lookUps.set(endpoint.url, -Infinity);
       this.#unresolved.add(url.hostname);

@@ -35,8 +35,11 @@ export function deadline(sent: Moment, waited: number, expiresIn: number): Momen
 
 /** Returns the earliest moment at which `ms` have passed on the cluster's clock, which may run 1% faster. */
 export function after(start: Moment, ms: number): Moment {
-  const span = ms * (1 - DRIFT);
-  return { monotonic: start.monotonic + span, wall: start.wall + span };
+  return plus(start, ms * (1 - DRIFT));
+}
+
+export function plus(start: Moment, ms: number): Moment {
+  return { monotonic: start.monotonic + ms, wall: start.wall + ms };
 }
 
 /** Returns the earlier of two moments on each clock. */

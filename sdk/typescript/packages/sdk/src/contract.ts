@@ -209,7 +209,7 @@ export interface ElectOptions extends CallOptions {
   readonly value?: string | undefined;
   /**
    * The leader's lease in ms: the longest time until another candidate takes over from a failed
-   * leader. 1 to 86,400,000. Default: 10,000.
+   * leader. 1 to 86,400,000. Default: 30,000.
    */
   readonly lease?: number | undefined;
 }
@@ -241,7 +241,7 @@ export type ForceReleasedLock = Schemas['ForceReleasedLock'];
 /** Options of {@link Evermind.session}. */
 export interface SessionOptions
   extends Omit<Loose<Schemas['SessionRequest']>, 'softFail' | 'ttl'>, CallOptions {
-  /** Time in ms after which the session expires without a keep-alive: 1,000 to 86,400,000. Default: 15,000. */
+  /** Time in ms after which the session expires without a keep-alive: 1,000 to 86,400,000. Default: 30,000. */
   readonly ttl?: number | undefined;
 }
 /** The leases above 24 h that outlast a deleted API key. */

@@ -174,6 +174,11 @@ export function isDecision({ body, status }: EvermindError): boolean {
   return typeof body === 'object' && (status === 404 || status === 409 || status === 423);
 }
 
+/** Returns true for the 429 of a proxy, which concerns only its endpoint. */
+export function isProxyLimit({ code }: EvermindError): boolean {
+  return code === 'http_429';
+}
+
 /** Creates an error of the class for its code. */
 export function errorOf(message: string, details: ErrorDetails): EvermindError {
   const { code } = details;

@@ -2,6 +2,7 @@ import { sendable } from './checked.js';
 import { Core } from './client/core.js';
 import { type Keeper, type Routine, hold, routineOf, take, withLock } from './client/hold.js';
 import type { EvermindOptions } from './client/options.js';
+import { RENEWAL_LEASE } from './client/renewer.js';
 import { Requests } from './client/requests.js';
 import type {
   CallOptions,
@@ -55,6 +56,8 @@ export class Evermind extends Requests {
    * Runs `routine` while holding the lock, and resolves to its result. The lease is extended for as long as
    * it runs, and the lock is always released at the end. If the lock is held, the call waits for 5 s,
    * or for the option `wait`. The lock's history records whether `routine` has thrown, and the error's name.
+   *
+   * Without the option `lease`, the lock starts with a lease of 10 s, and each renewal asks for 30 s.
    *
    * The routine must stop when its `signal` is aborted: the lock is lost or about to expire, or the caller's
    * own signal was aborted. This client cannot stop the routine, and waits for it to return. Pass the
@@ -122,8 +125,14 @@ export class Evermind extends Requests {
     const routine = routineOf(second, third);
     const { value, ...options }: ElectOptions = typeof second === 'function' ? {} : second;
     // The metadata tells a standby from a stuck job.
-    const terms = { metadata: { election: true }, ...options, owner: value, wait: Infinity };
-    return hold(core, await core.persist(options.signal, () => take(core, LEASE, name, terms)), routine);
+    const terms: LockTerms = { metadata: { election: true }, ...options, owner: value, wait: Infinity };
+    const lease =
+      terms.lease ?? (terms.noExpiry ? undefined : Math.min(RENEWAL_LEASE, terms.maxHold ?? Infinity));
+    return hold(
+      core,
+      await core.persist(options.signal, () => take(core, LEASE, name, { ...terms, lease })),
+      routine,
+    );
   }
 
   /**
@@ -159,8 +168,9 @@ export class Evermind extends Requests {
    *
    * @throws an {@link EvermindError} if the session cannot be opened.
    */
-  async session({ signal, ttl = 15_000, owner, ...rest }: SessionOptions = {}): Promise<Session> {
+  async session({ signal, ttl, owner, ...rest }: SessionOptions = {}): Promise<Session> {
     const core = this.#core;
+    ttl ??= RENEWAL_LEASE;
     const body = sendable({ ttl, owner: owner === undefined ? core.owner : owner, ...rest });
     const open = () => core.transport.call({ method: 'POST', path: '/v1/sessions', body, signal });
     let reply = await open();
@@ -169,7 +179,7 @@ export class Evermind extends Requests {
     if (reply.error) throw reply.error;
     if (!hasNumbers(reply, 'expiresIn')) throw notUnderstood();
     core.transport.throwIfEnded(undefined);
-    return new Session(core, reply);
+    return new Session(core, reply, ttl);
   }
 
   /**

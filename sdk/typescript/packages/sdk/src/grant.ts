@@ -53,6 +53,8 @@ export interface Terms {
   readonly ours: boolean;
   readonly signal: AbortSignal | null | undefined;
   readonly minHold: number | undefined;
+  /** The lease in ms that renewals ask for, or Infinity for a lock without expiry. */
+  readonly renewalLease: number;
 }
 
 /** The part of the client that its grants use. */
@@ -128,11 +130,13 @@ export abstract class Grant implements HeldLock {
    *
    * @internal
    */
-  lose(cause: unknown): LockLostError {
+  lose(
+    cause: unknown,
+    why = cause instanceof Error ? cause.message : 'it was not renewed before its deadline',
+  ): LockLostError {
     if (!this.#lost) {
       const { key } = this;
-      const late = this.#session ? 'its session was not kept alive in time' : 'it was not extended in time';
-      let message = `the lock ${JSON.stringify(key)} was lost: ${cause instanceof Error ? cause.message : late}`;
+      let message = `the lock ${JSON.stringify(key)} was lost: ${why}`;
       if (!this.#session && this.lease < LEASE_SHORT) {
         message += `; hint: its lease is only ${this.lease} ms, and the default is 10000 ms`;
       }

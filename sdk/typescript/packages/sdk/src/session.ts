@@ -1,8 +1,9 @@
 import type { Core } from './client/core.js';
 import { warn } from './client/environment.js';
 import { type Keeper, type Routine, take, withLock } from './client/hold.js';
+import { Renewer } from './client/renewer.js';
 import { type SessionGrant, SessionBoundGrant, maxHoldEnd } from './client/session-lock.js';
-import { type Moment, deadline, left, moment, monotonic } from './clock.js';
+import { left, moment, monotonic } from './clock.js';
 import type {
   AcquireResponse,
   ForceReleasedLock,
@@ -13,16 +14,10 @@ import type {
   SessionResponse,
 } from './contract.js';
 import { disposeWith } from './disposable.js';
-import { EvermindError, LockLostError } from './errors.js';
+import { LockLostError } from './errors.js';
 import { Lock, type SessionLock } from './handle.js';
-import { type Reply, hasNumbers, notUnderstood } from './http/sender.js';
-import { DOUBT_MAX } from './lock.js';
-import { later } from './timers.js';
-
-/** Delay after a failed keep-alive, in ms. */
-const AGAIN = 500;
-/** The minimum interval between two keep-alives, in ms. */
-const INTERVAL_MIN = 200;
+import type { RenewalSpec } from './http/renewal.js';
+import type { Reply } from './http/sender.js';
 
 /**
  * A session, which keeps many locks alive together: `await session.lock('key')`. The client sends
@@ -49,26 +44,18 @@ export class Session implements Reliance {
   #closed: Promise<boolean> | undefined;
   readonly #end = new AbortController();
   readonly #ttl: number;
-  #deadline!: Moment;
-  /** The monotonic time at which the wall clock was first seen to be past the deadline. */
-  #doubted: number | undefined;
-  /** The earliest monotonic time of the next keep-alive. Infinity while one is in progress. */
-  #keepAfter = -Infinity;
-  /** The last error of a keep-alive since one has succeeded. */
-  #trouble: unknown;
-  #stopTicking: (() => void) | undefined;
+  readonly #renewer: Renewer;
 
   /** @internal */
-  constructor(core: Core, reply: Reply) {
-    const { id, name, expiresIn } = reply.body as SessionResponse;
+  constructor(core: Core, reply: Reply, ttl: number) {
+    const { id, name } = reply.body as SessionResponse;
     this.id = id;
     this.name = name;
-    this.#ttl = expiresIn;
+    this.#ttl = ttl;
     this.#core = core;
     core.sessions.set(id, this);
-    core.clockWatch.add(this.#tick);
-    this.#renew(reply);
-    this.#tick();
+    this.#renewer = new Renewer(core, this, reply, ttl, ttl);
+    this.#renewer.start();
   }
 
   /** Aborted with a {@link LockLostError} when the session is closed or may have expired. */
@@ -77,7 +64,7 @@ export class Session implements Reliance {
   }
 
   /** Returns the time in ms for which the session is guaranteed to last; 0 once it is lost or closed. */
-  readonly remaining = (): number => (this.signal.aborted ? 0 : left(this.#deadline));
+  readonly remaining = (): number => (this.signal.aborted ? 0 : left(this.#renewer.deadline));
 
   /**
    * Acquires a lock that lasts until it is released or the session ends. It has its own `signal` and
@@ -154,72 +141,36 @@ export class Session implements Reliance {
     return false;
   }
 
-  #renew({ sent, body }: Reply): void {
-    const { expiresIn, forceReleased = [], forceReleaseCount = 0 } = body as SessionResponse;
-    this.#deadline = deadline(sent, 0, expiresIn);
-    this.forceReleased = forceReleased;
-    this.#doubted = undefined;
-    this.#trouble = undefined;
+  /** @internal */
+  request(): RenewalSpec {
+    return {
+      method: 'POST',
+      path: '/v1/sessions/keepalive',
+      body: { session: this.id },
+      matches: (body) => body['id'] === this.id,
+      lossCodes: ['session_not_found'],
+    };
+  }
+
+  /** @internal */
+  onRenewed({ body }: Reply): void {
+    const { preferOtherNode, forceReleased, forceReleaseCount = 0 } = body as SessionResponse;
+    if (preferOtherNode) this.#core.transport.moveOn();
+    this.forceReleased = Array.isArray(forceReleased) ? forceReleased : [];
     const known = this.#forced.size + this.#unlisted;
-    for (const release of forceReleased) this.#forced.set(release.fencingToken, release);
+    for (const release of this.forceReleased) this.#forced.set(release.fencingToken, release);
     this.#unlisted = Math.max(this.#unlisted, forceReleaseCount - this.#forced.size);
     if (this.#forced.size + this.#unlisted > known) for (const lock of this.#locks) lock.check();
   }
 
-  /** Acts on the current time, and sets the timer for the next keep-alive or the deadline. */
-  readonly #tick = (): void => {
-    this.#stopTicking?.();
-    if (this.signal.aborted) return;
-    const now = monotonic();
-    const remaining = this.remaining();
-    if (remaining <= 0) this.#doubted ??= now;
-    const lostAt = Math.min(this.#deadline.monotonic, (this.#doubted ?? Infinity) + DOUBT_MAX);
-    if (lostAt <= now) {
-      this.#lose('it was not kept alive in time');
-      return;
-    }
-    // Send a keep-alive when two thirds of the ttl remain, which leaves time for retries.
-    const dueAt = Math.max(now + remaining - (this.#ttl * 2) / 3, this.#keepAfter);
-    if (dueAt <= now) void this.#keep().then(this.#tick);
-    const upcoming = [lostAt, dueAt, now + remaining].filter((time) => time > now);
-    this.#stopTicking = later(Math.min(...upcoming) - now, this.#tick);
-  };
-
-  /** Sends a keep-alive. Never rejects. */
-  async #keep(): Promise<void> {
-    this.#keepAfter = Infinity;
-    try {
-      const reply = await this.#core.transport.call({
-        method: 'POST',
-        path: '/v1/sessions/keepalive',
-        body: { session: this.id },
-        deadline: monotonic() + this.remaining(),
-        timeout: Infinity,
-        signal: this.signal,
-        onTrouble: (error) => {
-          this.#trouble = error;
-        },
-      });
-      if (reply.error) throw reply.error;
-      if (!hasNumbers(reply, 'expiresIn')) throw notUnderstood();
-      if ((reply.body as SessionResponse).preferOtherNode) this.#core.transport.moveOn();
-      this.#renew(reply);
-      this.#keepAfter = reply.sent.monotonic + INTERVAL_MIN;
-    } catch (error) {
-      this.#trouble = error;
-      this.#keepAfter = monotonic() + AGAIN;
-      if (EvermindError.is(error) && error.code === 'session_not_found') this.#lose(error.message);
-    }
-  }
-
-  #lose(why: string): void {
-    if (!this.signal.aborted) this.#core.report({ type: 'lost', error: this.#finish(why, this.#trouble) });
+  /** @internal */
+  onLost(why: string, cause: unknown): void {
+    this.#core.report({ type: 'lost', error: this.#finish(why, cause) });
   }
 
   #finish(why: string, cause?: unknown): LockLostError {
     const error = new LockLostError(`the session has ended: ${why}`, { code: 'lock_lost', cause });
-    this.#core.clockWatch.delete(this.#tick);
-    this.#stopTicking?.();
+    this.#renewer.stop();
     this.#core.sessions.delete(this.id);
     this.#end.abort(error);
     for (const lock of this.#locks) lock.check();

@@ -3,7 +3,7 @@ import { later } from '../timers.js';
 
 /** The interval between two comparisons of the clocks, and the smallest jump that counts, in ms. */
 const INTERVAL = 150;
-const JUMP_MIN = 50;
+export const JUMP_MIN = 50;
 
 /**
  * Notifies locks and sessions when the wall clock jumps against the monotonic clock. Their timers

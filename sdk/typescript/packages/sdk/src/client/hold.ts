@@ -8,6 +8,7 @@ import { uuid } from '../uuid.js';
 import { type AcquireBody, LEASE, acquire, qualify, windowOf } from './acquire.js';
 import type { Core } from './core.js';
 import { allowExit, keepRunning } from './keep-running.js';
+import { RENEWAL_LEASE } from './renewer.js';
 
 /** The server allows 128 characters, of which the unique suffix takes 37. */
 const OWN_UUID_MAX = 91;
@@ -43,6 +44,7 @@ export async function take(
   if (typeof target === 'string') body.key = target;
   else if (isKeys) body.keys = target;
   if (keeper.session !== undefined) body.session = keeper.session;
+  const renewalLease = body.noExpiry ? Infinity : (body.lease ?? Math.max(RENEWAL_LEASE, minHold ?? 0));
   if (minHold !== undefined) cover(body, minHold);
   qualify(core, body);
   const ours = adopt !== true || body.uuid == null;
@@ -57,7 +59,7 @@ export async function take(
     if (adopted !== undefined) core.adopted.delete(adopted);
     throw error;
   }
-  const lock = keeper.create(core, reply, { ours, signal, minHold });
+  const lock = keeper.create(core, reply, { ours, signal, minHold, renewalLease });
   core.holdings.set(lock, { lock, adopted, hasRoutine: false });
   try {
     core.transport.throwIfEnded(signal);

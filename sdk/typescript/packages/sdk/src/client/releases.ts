@@ -1,5 +1,5 @@
 import { type Moment, left, moment, monotonic } from '../clock.js';
-import { EvermindError, isUnsure } from '../errors.js';
+import { EvermindError, isProxyLimit, isUnsure } from '../errors.js';
 import type { CallSpec } from '../http/call-spec.js';
 import { type Reply, unanswered } from '../http/sender.js';
 import type { Transport } from '../http/transport.js';
@@ -13,6 +13,8 @@ const BACKLOG_MAX = 100_000;
 const ROUND_MAX = 1_024;
 /** The pause in ms after a round with failures. */
 const ROUND_PAUSE = 500;
+/** The longest pause in ms after a proxy's 429, because another endpoint may recover meanwhile. */
+const PROXY_PAUSE_MAX = 2_000;
 /** The least time in ms for a release whose lease is ending: enough to reach five nodes. */
 const TIMEOUT_MIN = 2_000;
 /** A call that ends this many ms after its time limit has failed because the process was frozen. */
@@ -102,7 +104,7 @@ export class Releases {
       release.onFailure = undefined;
     }
     if (isUnconfirmed(error) && this.#isNeeded(release)) {
-      this.#postpone(release, error?.status === 429 ? (error.retryAfter ?? 0) : 0);
+      this.#postpone(release, pauseAfter(error));
     } else this.#end(release, softened ? undefined : error, sent);
     return outcome;
   }
@@ -146,6 +148,11 @@ export class Releases {
     release.onEnd?.(error);
     this.#transport.releases.done();
   }
+}
+
+function pauseAfter(error: EvermindError | undefined): number {
+  if (error?.status !== 429) return 0;
+  return Math.min(error.retryAfter ?? 0, isProxyLimit(error) ? PROXY_PAUSE_MAX : Infinity);
 }
 
 /** A 401 confirms nothing, because a file or a provider may have a new API key. */

@@ -68,8 +68,8 @@ export class Requests {
   }
 
   /**
-   * Adds `extendBy` ms to the remaining lease, sets it to `lease` ms, or removes the expiry with
-   * `noExpiry`. More than 24 h, up to 366 days, requires the permission `long_lease`.
+   * Adds `extendBy` ms to the remaining lease, raises it to `atLeast` ms, sets it to `lease` ms, or removes
+   * the expiry with `noExpiry`. More than 24 h, up to 366 days, requires the permission `long_lease`.
    *
    * A shorter `lease` can take effect even if the call fails, so it overrides the `remaining()` of earlier
    * responses at once. A lock that this client renews continues with the shorter lease.
@@ -83,7 +83,7 @@ export class Requests {
     if (body.lease != null && body.lease >= 1) {
       for (const lock of this.#core.holdings.keys()) {
         const isTarget = lock.uuid === body.uuid && lock.keys.includes(firstKey(body));
-        if (isTarget && lock instanceof LeasedGrant) lock.shorten(body.lease);
+        if (isTarget && lock instanceof LeasedGrant) lock.shorten(Math.floor(body.lease));
       }
     }
     const reply = await this.#operate('/lock/extend', body, signal);

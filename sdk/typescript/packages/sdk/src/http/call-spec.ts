@@ -20,8 +20,6 @@ export interface CallSpec {
   readonly pollTimeout?: number;
   /** Shared by the polls of a watcher, which stay at the endpoint that last responded until it is slow. */
   readonly sticky?: { endpoint?: Endpoint } | undefined;
-  /** Marks a renewal, whose hedges are spread over the time until this monotonic time in ms. */
-  readonly deadline?: number;
   /** Replaces the client's `timeout`, in ms. May be Infinity. */
   readonly timeout?: number;
   /** True to never repeat a request that may have taken effect. */
@@ -40,8 +38,6 @@ export interface CallSpec {
    * the same object as `sent` if it is the body of the acceptance.
    */
   readonly onAccepted?: ((sent: Moment) => void) | undefined;
-  /** Called with the error of a failed attempt while the call continues. */
-  readonly onTrouble?: (error: EvermindError) => void;
 }
 
 /** A failed or overdue attempt that is about to be repeated. */

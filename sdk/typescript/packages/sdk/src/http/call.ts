@@ -1,7 +1,7 @@
 import { monotonic } from '../clock.js';
-import { EvermindError, isDecision } from '../errors.js';
+import { EvermindError, isDecision, isProxyLimit } from '../errors.js';
 import type { Setting } from '../setting.js';
-import { TIMER_MAX, later, onAbort, reasonOf, timeLimit } from '../timers.js';
+import { TIMER_MAX, onAbort, reasonOf, timeLimit } from '../timers.js';
 import { Attempts } from './attempts.js';
 import { type Message, isBatchable } from './batch.js';
 import type { RetryBudget } from './budget.js';
@@ -60,7 +60,6 @@ export class Call implements QueuedCall {
   #reject!: (reason: unknown) => void;
   readonly #stopTimer: () => void;
   #stopBackoff: (() => void) | undefined;
-  #stopQueueTimer: (() => void) | undefined;
   readonly #stopListening: (() => void) | null | undefined;
 
   /**
@@ -118,12 +117,13 @@ export class Call implements QueuedCall {
     const last = this.spec.sticky?.endpoint;
     if (this.#attempts.total === 0) return last && !last.isSlow && all.includes(last) ? [last] : all;
     if (this.#pinned) return [this.#pinned];
-    const usable = all.filter((one) => !one.isResolving && !this.#failures.isHopeless(one));
+    const ready = this.#failures.unthrottled(this.#route.endpoints.resolved);
+    const usable = ready.filter((one) => !this.#failures.isHopeless(one));
     const others =
       this.#wait && this.lane === 'waits'
-        ? this.#wait.next(usable.length > 0 ? usable : all)
+        ? this.#wait.next(usable.length > 0 ? usable : ready)
         : usable.filter((one) => !this.#attempts.isAt(one));
-    return others.length > 0 ? others : all;
+    return others.length > 0 ? others : ready;
   }
 
   message(): Message {
@@ -154,16 +154,9 @@ export class Call implements QueuedCall {
   onSent(exchange: Exchange): Timing {
     this.#attempts.add(exchange, this.#wait?.part);
     this.#pinned = this.#refusedToken = undefined;
-    this.#stopQueueTimer?.();
-    const { once, pollTimeout, deadline } = this.spec;
+    const { once, pollTimeout } = this.spec;
     // A poll is not hedged, because each request counts against the server's limit on watchers.
     if (once ?? pollTimeout) return { overdue: Infinity, limit: pollTimeout ?? TIMER_MAX };
-    if (deadline !== undefined) {
-      return {
-        overdue: timing.renewalHedge(deadline - monotonic(), exchange.jitter),
-        limit: timing.REQUEST_MAX,
-      };
-    }
     const { length } = this.#route.endpoints.all;
     const delay = timing.hedge(this.lane, this.#route.timeout, length === 1 || this.#attempts.size === 1);
     const hedge = length === 1 ? 2 * delay : delay;
@@ -211,7 +204,8 @@ export class Call implements QueuedCall {
       return;
     }
     endpoints.markSlow(exchange.endpoint);
-    if (this.#attempts.hasTimely || !this.#attempts.canHedge(endpoints.all)) return;
+    if (this.#attempts.hasTimely || !this.#attempts.canHedge(this.#failures.unthrottled(endpoints.all)))
+      return;
     this.#report(exchange, error, 0);
     this.#enqueue(true);
   }
@@ -341,7 +335,11 @@ export class Call implements QueuedCall {
   #retry(exchange: Exchange, error = unanswered()): void {
     const now = exchange.ended.monotonic;
     const waitsUntil = this.#expires === Infinity ? Infinity : (this.#wait?.end ?? now);
-    const requested = timing.requestedDelay(error, waitsUntil - now);
+    const throttled = this.#failures.throttledUntil(this.#route.endpoints.resolved) - now;
+    const requested = Math.max(
+      throttled,
+      isProxyLimit(error) ? 0 : timing.requestedDelay(error, waitsUntil - now),
+    );
     if (now + requested >= this.#expires) {
       if (this.#attempts.size === 0) this.#giveUp();
       return;
@@ -357,7 +355,6 @@ export class Call implements QueuedCall {
   }
 
   #report({ endpoint }: Exchange, error: EvermindError, delay: number): void {
-    this.spec.onTrouble?.(error);
     this.#route.onRetry?.({ error, endpoint: endpoint.url, path: this.spec.path.replace(/\?.*/, ''), delay });
   }
 
@@ -373,20 +370,9 @@ export class Call implements QueuedCall {
     const lane = this.#route.lanes[this.lane];
     if (time === undefined) lane.add(this, isCharged);
     else this.#stopBackoff = lane.addAt(time, this, isCharged);
-    if (this.spec.deadline !== undefined) this.#limitQueueing(this.spec.deadline, time ?? monotonic());
-  }
-
-  /** Moves a renewal on if it stays queued, because the requests ahead of it may have much more time. */
-  #limitQueueing(deadline: number, since: number): void {
-    this.#stopQueueTimer = later(since - monotonic() + timing.renewalHedge(deadline - since, 0), () => {
-      const [endpoint] = this.candidates();
-      if (endpoint) this.#route.endpoints.markSlow(endpoint);
-      this.#limitQueueing(deadline, monotonic());
-    });
   }
 
   #dequeue(): void {
-    this.#stopQueueTimer?.();
     this.#stopBackoff?.();
     this.#route.lanes[this.lane].delete(this);
   }

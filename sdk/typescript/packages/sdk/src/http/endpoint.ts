@@ -16,6 +16,8 @@ export class Endpoint {
   readonly singlesUntil: Partial<Record<LaneName, number>> = {};
   /** The wall-clock time in ms at which the last late request was sent, or a node fell silent. */
   lateSince = 0;
+  /** The monotonic time in ms since which a renewal has been opening a connection, if the sender knows. */
+  handshakeSince = -Infinity;
 
   constructor(url: string, address?: string) {
     this.url = url;

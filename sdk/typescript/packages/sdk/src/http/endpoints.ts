@@ -36,6 +36,11 @@ export class Endpoints {
     this.resolver = resolverFor?.(this);
   }
 
+  /** The endpoints that can get a request. Not empty once any request has been sent. */
+  get resolved(): Endpoint[] {
+    return this.all.filter(({ isResolving }) => !isResolving);
+  }
+
   /** Records a late or failed request. */
   markSlow(endpoint: Endpoint): void {
     endpoint.isSlow = true;

@@ -42,12 +42,12 @@ export interface Timing {
 /** A call, as the request that carries it sees it. */
 export interface CallListener {
   readonly spec: CallSpec;
-  readonly traceparent: string | undefined;
+  readonly traceparent?: string | undefined;
   /** Returns true if a request in `lane` should ask for a 202 before its outcome. */
-  prefersAsync(lane: LaneName): boolean;
+  prefersAsync?(lane: LaneName): boolean;
   onSent(exchange: Exchange): Timing;
   /** Takes the 202 or a heartbeat. Returns the time in ms until the request is overdue, if that changes. */
-  onHeard(exchange: Exchange): number | undefined;
+  onHeard?(exchange: Exchange): number | undefined;
   onOverdue(exchange: Exchange, error: EvermindError): void;
   onOutcome(exchange: Exchange, outcome: Outcome): void;
   /** The operation failed in a batch, but may succeed as a single request. */
@@ -113,8 +113,16 @@ export class Exchange {
       headers['Evermind-Operation'] = numbering.operation;
     }
     if (traceparent) headers['traceparent'] = traceparent;
-    this.#request = { endpoint, method: spec.method, path, headers, body, once: spec.once };
-    const asking = attempts.filter(({ call }) => call.prefersAsync(lane));
+    this.#request = {
+      endpoint,
+      method: spec.method,
+      path,
+      headers,
+      body,
+      once: spec.once,
+      isRenewal: lane === 'renewals',
+    };
+    const asking = attempts.filter(({ call }) => call.prefersAsync?.(lane));
     if (asking.length > 0) {
       headers['Prefer'] = 'respond-async';
       this.#request.onHeard = this.#hear.bind(this, asking);
@@ -183,7 +191,7 @@ export class Exchange {
     // The application may block the event loop. Its timers then run before the body is read.
     this.#hasGrace = true;
     for (const { call } of asking) {
-      const overdue = this.#waiting.has(call) ? call.onHeard(this) : undefined;
+      const overdue = this.#waiting.has(call) ? call.onHeard?.(this) : undefined;
       if (overdue === undefined) continue;
       this.isOverdue = false;
       clearTimeout(this.#timer);

@@ -1,4 +1,5 @@
-import { type EvermindError, errorOf, isNothingDone } from '../errors.js';
+import { monotonic } from '../clock.js';
+import { type EvermindError, errorOf, isNothingDone, isProxyLimit } from '../errors.js';
 import type { CallSpec } from './call-spec.js';
 import type { Endpoint } from './endpoint.js';
 import { type Outcome, type Reply, unanswered, wasNeverSent } from './sender.js';
@@ -48,6 +49,23 @@ export class Failures {
   isHopeless(endpoint: Endpoint): boolean {
     const outcome = this.#byEndpoint.get(endpoint);
     return outcome !== undefined && (outcome.looksPermanent || this.gone !== undefined);
+  }
+
+  /** Returns the monotonic time in ms until which proxies have asked to leave all of `endpoints` alone. */
+  throttledUntil(endpoints: readonly Endpoint[]): number {
+    const times = endpoints.map((endpoint) => {
+      const reply = this.#byEndpoint.get(endpoint)?.reply;
+      return reply?.error && isProxyLimit(reply.error)
+        ? reply.received.monotonic + (reply.error.retryAfter ?? 0)
+        : 0;
+    });
+    return Math.min(...times);
+  }
+
+  /** Returns the `endpoints` without a proxy's `Retry-After`, or else the one where it ends first. */
+  unthrottled(endpoints: readonly Endpoint[]): Endpoint[] {
+    const time = Math.max(monotonic(), this.throttledUntil(endpoints));
+    return endpoints.filter((endpoint) => this.throttledUntil([endpoint]) <= time);
   }
 
   /** Records that a node has the acquire in its queue, so that earlier errors explain nothing. */
@@ -109,7 +127,7 @@ function withDoubt(reply: Reply, cause: EvermindError): Reply {
 }
 
 /** Returns the code of a response, or what went wrong with a connection. */
-function reasonFor({ cause, code, message }: EvermindError): string {
+export function reasonFor({ cause, code, message }: EvermindError): string {
   return cause ? message.replace(/^no node answered: \S+ /, '') : code;
 }
 

@@ -23,13 +23,25 @@ export interface ConnectionOptions {
    */
   readonly caFile?: string | undefined;
   /**
-   * An `http.Agent` or `https.Agent` that opens all connections, for example with a client certificate or
-   * through a proxy. Give it `keepAlive: true`. A name then counts as one node. Only in Node, and without
-   * `fetch`. Default: an agent that uses `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` if the variable
-   * `NODE_USE_ENV_PROXY` is 1.
+   * A file with a client certificate and its chain (PEM), which is read again when it changes. Requires
+   * `keyFile`. Only in Node, and without `fetch`. Default: the variable `EVERMIND_CERT_FILE`.
+   */
+  readonly certFile?: string | undefined;
+  /**
+   * A file with the private key of `certFile` (PEM, without a passphrase). A new pair is used once both
+   * files match. Default: the variable `EVERMIND_KEY_FILE`.
+   */
+  readonly keyFile?: string | undefined;
+  /**
+   * An `http.Agent` or `https.Agent` that opens the connections, for example through a SOCKS proxy. Give
+   * it `keepAlive: true`, and no `maxSockets`. Only in Node, and without `fetch`. Default: an agent that
+   * uses `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` if the variable `NODE_USE_ENV_PROXY` is 1.
    */
   readonly agent?: object | undefined;
-  /** Sends all requests. Default: `node:http` in Node, elsewhere the global `fetch`. */
+  /**
+   * Sends all requests. It chooses the address of a name itself, so list every node in `endpoint`.
+   * Default: `node:http` in Node, elsewhere the global `fetch`.
+   */
   readonly fetch?: Fetch | undefined;
 }
 
@@ -39,6 +51,8 @@ export const CONNECTION_OPTIONS: Record<keyof ConnectionOptions, true> = {
   timeout: true,
   ca: true,
   caFile: true,
+  certFile: true,
+  keyFile: true,
   agent: true,
   fetch: true,
 };

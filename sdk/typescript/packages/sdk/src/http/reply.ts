@@ -22,9 +22,7 @@ export function read(
   const success = response.status >= 200 && response.status < 300;
   const json = response.json ?? parse(text);
   const body = prefix ? (stripKeys(json, prefix) as typeof json) : json;
-  // No node sends a 502, so its code is a gateway's.
-  const problem =
-    typeof body?.['code'] === 'string' && response.status !== 502 ? (body as Problem) : undefined;
+  const problem = isOurCode(response.status, body?.['code']) ? (body as Problem) : undefined;
   const ok = success && !problem;
   if (ok && confirms(spec, response.status, body))
     return { body, error: undefined, foreign: false, softened: false, sent, received };
@@ -57,6 +55,12 @@ export function read(
   const error = errorOf(redact(message, key), redact(details, key));
   const foreign = !problem || redirect !== undefined;
   return { body, error, foreign, softened: success && problem !== undefined, sent, received };
+}
+
+/** Returns false for a gateway's code. No node sends a 502, or a 429 with another code. */
+function isOurCode(status: number, code: unknown): boolean {
+  if (status === 429) return code === 'rate_limited' || code === 'limit_reached';
+  return typeof code === 'string' && status !== 502;
 }
 
 /** Returns false for a success that no node would send, such as a gateway's own. */

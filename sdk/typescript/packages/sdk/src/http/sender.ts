@@ -50,6 +50,8 @@ export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'bod
   readonly path: string;
   /** True if the request will not be repeated after a failure. */
   readonly once?: boolean | undefined;
+  /** True for extends and keep-alives, which must not wait for the connection of another request. */
+  readonly isRenewal?: boolean;
   /** True if no caller waits for the response, so that the process may exit. */
   readonly isProbe?: boolean;
   /** Called with the head of the response, before its body has arrived, and again for each heartbeat. */

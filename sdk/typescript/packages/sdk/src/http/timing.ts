@@ -9,12 +9,9 @@ export const QUEUED_BACKOFF_MAX = 250;
 /** The hedge delay of a release: short enough to reach five nodes in 2 s. */
 const RELEASE_HEDGE = 400;
 
-/**
- * Returns the hedge delay of a renewal with `rest` ms until its deadline. A hedge may cost a handshake,
- * so the renewals of a fleet must not all hedge at once. `jitter` is uniform over [0, 1).
- */
-export function renewalHedge(rest: number, jitter: number): number {
-  return Math.max(250, (rest / 6) * (2 + jitter));
+/** Returns the time between a renewal's unanswered attempts, which reach three endpoints in `margin` ms. */
+export function attemptInterval(margin: number): number {
+  return clamp(margin / 3, 100, 2_000);
 }
 
 /** Returns the hedge delay of any call but a renewal. */
@@ -27,7 +24,7 @@ export function backoffMax(timeout: number): number {
   return clamp(timeout / 3, 250, 2_000);
 }
 
-/** Returns the delay that the cluster has requested, for a call that can wait for another `rest` ms. */
+/** Returns the delay that a response requests, for a call that can wait for another `rest` ms. */
 export function requestedDelay({ code, status, retryAfter = 0 }: EvermindError, rest: number): number {
   // An operator may end the hold-off after a restore early.
   if (code === 'restoring') return rest > 0 ? Math.min(clamp(retryAfter, 1_000, 5_000), rest) : retryAfter;

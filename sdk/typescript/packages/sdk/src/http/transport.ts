@@ -1,5 +1,5 @@
-// The path of a call: `Transport` starts a `Call`, which queues in a `Lane`. The lane sends it
-// in an `Exchange`, alone or in a batch, through a `Sender` to the best of the `Endpoints`.
+// The path of a call: `Transport` starts a `Call` or a `Renewal`, which queues in a `Lane`. The lane
+// sends it in an `Exchange`, alone or in a batch, through a `Sender` to the best of the `Endpoints`.
 import { variable } from '../client/environment.js';
 import { monotonic } from '../clock.js';
 import { type EvermindError, errorOf } from '../errors.js';
@@ -18,6 +18,7 @@ import { Lane } from './lane.js';
 import type { ConnectionOptions } from './options.js';
 import { Call, type Route } from './call.js';
 import { Prober } from './prober.js';
+import { Renewal, type RenewalSpec } from './renewal.js';
 import type { Slot } from './slots.js';
 import { type Runner, runWaiting } from './waiting.js';
 
@@ -122,12 +123,16 @@ export class Transport implements Runner {
     }
     this.#route.endpoints.resolver?.start();
     this.#prober.measure();
-    // A renewal has no caller, although its timer inherits the context of the acquire.
-    const traceparent = spec.deadline === undefined ? this.#trace() : undefined;
-    const call = new Call(this.#route, spec, traceparent, claimSlot);
+    const call = new Call(this.#route, spec, this.#trace(), claimSlot);
     this.#calls.add(call);
     if (lane === 'releases') this.releases.add();
     return call.result;
+  }
+
+  /** Starts a renewal. Its lock or session stops it, also when the client closes. */
+  renew(spec: RenewalSpec, interval: number, onEnd: (reply: Reply) => void): Renewal {
+    this.#prober.measure();
+    return new Renewal(this.#route, spec, interval, onEnd);
   }
 
   /** Resolves after `ms`, or earlier after an abort, a close, or a call of `waker.wake`. */
@@ -198,12 +203,12 @@ export class Transport implements Runner {
 }
 
 function senderFor(options: ConnectionOptions): Sender {
-  const { fetch, agent, ca, caFile } = options;
+  const { fetch, agent, ca, caFile, certFile, keyFile } = options;
   if (fetch != null && typeof fetch !== 'function') throw new TypeError('fetch is not a function');
   if (!fetch && overHttp) return overHttp(options);
-  if (agent ?? ca ?? caFile) {
+  if (agent ?? ca ?? caFile ?? certFile ?? keyFile) {
     throw new TypeError(
-      'agent, ca and caFile have no effect on fetch; hint: set NODE_EXTRA_CA_CERTS or DENO_CERT',
+      'agent, ca, caFile, certFile and keyFile have no effect on fetch; hint: set NODE_EXTRA_CA_CERTS or DENO_CERT',
     );
   }
   return overFetch(fetch);

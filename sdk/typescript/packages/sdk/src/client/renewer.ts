@@ -1,0 +1,138 @@
+import { LEASE_MAX, type Moment, deadline, earlier, left, moment, monotonic, plus } from '../clock.js';
+import type { GrantOwner } from '../grant.js';
+import type { Renewal, RenewalSpec } from '../http/renewal.js';
+import type { Reply } from '../http/sender.js';
+import { attemptInterval } from '../http/timing.js';
+import { later } from '../timers.js';
+import { JUMP_MIN } from './clock-watch.js';
+
+/** The default in ms of a renewal's lease, an election's lease and a session's `ttl`. */
+export const RENEWAL_LEASE = 30_000;
+/** The interval in ms between two renewals of a lease above 24 h. */
+const LONG_LEASE_PERIOD = 60_000;
+/** Renewals are due at multiples of this many ms, or of 1 % of the lease, so that they share batches. */
+const GRID_MAX = 50;
+/**
+ * Time in ms for the cluster to confirm a lease whose deadline has passed on the wall clock but not
+ * on the monotonic clock (after a clock change or a system suspend).
+ */
+const DOUBT_MAX = 1_000;
+
+/** A lock or a session, as its {@link Renewer} sees it. */
+export interface Renewable {
+  /** Returns the request that renews the lease to `lease` ms. */
+  request(lease: number): RenewalSpec;
+  onRenewed(reply: Reply): void;
+  /** Must stop the renewer. */
+  onLost(why: string, cause: unknown): void;
+}
+
+/** Keeps the deadline of a lock or a session, and starts its renewals. */
+export class Renewer {
+  deadline: Moment;
+  /** The renewal in progress. */
+  renewal: Renewal | undefined;
+  readonly #owner: GrantOwner;
+  readonly #subject: Renewable;
+  /** The lease in force, and the lease that renewals ask for, in ms. */
+  #lease: number;
+  #requested: number;
+  /** The shortest lease in ms that a plain extend may set at any time. */
+  #shortened = Infinity;
+  #due: Moment;
+  /** The monotonic time at which the lease is lost, if only the wall clock has passed the deadline. */
+  #doubtEnd = Infinity;
+  #isStopped = false;
+  #stopTimer: (() => void) | undefined;
+
+  /** `reply` has granted a lease of `lease` ms. `requested` is Infinity for a lock without expiry. */
+  constructor(owner: GrantOwner, subject: Renewable, reply: Reply, lease: number, requested: number) {
+    const { waited = 0, expiresIn } = reply.body as { waited?: number; expiresIn: number };
+    const period = periodOf(lease);
+    this.#owner = owner;
+    this.#subject = subject;
+    this.#lease = lease;
+    this.#requested = requested;
+    this.deadline = deadline(reply.sent, waited, expiresIn);
+    // A long lease and an adopted lock may have more than three periods left.
+    this.#due = earlier(plus(this.deadline, -2 * period), plus(reply.received, period));
+  }
+
+  start(): void {
+    this.#owner.clockWatch.add(this.#tick);
+    this.#tick();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#stopTimer?.();
+    this.#owner.clockWatch.delete(this.#tick);
+    this.renewal?.stop();
+  }
+
+  /** Reports the loss if the monotonic clock, which cannot be set, has passed the deadline. */
+  check(): void {
+    if (Math.min(this.deadline.monotonic, this.#doubtEnd) > monotonic()) return;
+    const attempts = this.renewal?.describe() ?? '';
+    const details = attempts || 'the process did not run in time to send a renewal';
+    this.#subject.onLost(`it was not renewed before its deadline (${details})`, this.renewal?.error);
+  }
+
+  /** Relies on at most `lease` ms from now on, because a plain extend is about to set that. */
+  shorten(lease: number): void {
+    this.#shortened = Math.min(this.#shortened, lease);
+    this.#lease = Math.min(this.#lease, lease);
+    this.#requested = Math.min(this.#requested, lease);
+    this.deadline = earlier(this.deadline, deadline(moment(), 0, lease));
+    this.#due = earlier(this.#due, plus(moment(), periodOf(lease)));
+    if (this.renewal) this.#renew();
+    this.#tick();
+  }
+
+  /** Acts on the current time, and sets the timer for the next renewal or the deadline. */
+  readonly #tick = (): void => {
+    this.#stopTimer?.();
+    const now = monotonic();
+    const remaining = left(this.deadline);
+    if (remaining > 0) this.#doubtEnd = Infinity;
+    if (!this.#isStopped) this.check();
+    if (this.#isStopped) return;
+    // The wall clock has whole ms, so it often passes the deadline just before the monotonic clock.
+    if (remaining <= 0 && this.#doubtEnd === Infinity && this.deadline.monotonic - now > JUMP_MIN) {
+      this.#doubtEnd = now + DOUBT_MAX;
+      // A request from before the jump of the clock proves nothing.
+      this.#renew(DOUBT_MAX);
+    } else if (!this.renewal && left(this.#due) <= 0) this.#renew();
+    const grid = Math.min(GRID_MAX, this.#lease / 100);
+    const renewAt = this.renewal ? Infinity : Math.ceil((now + left(this.#due)) / grid) * grid;
+    const lostAt = remaining > 0 ? now + remaining : Math.min(this.deadline.monotonic, this.#doubtEnd);
+    this.#stopTimer = later(Math.max(1, Math.min(renewAt, lostAt) - now), this.#tick);
+  };
+
+  /** Starts a renewal, which would have `margin` ms until the loss if it were punctual. */
+  #renew(margin = (this.#lease * 2) / 3): void {
+    const spec = this.#subject.request(this.#requested);
+    this.renewal?.stop();
+    this.renewal = this.#owner.transport.renew(spec, attemptInterval(margin), this.#onReply.bind(this));
+  }
+
+  #onReply(reply: Reply): void {
+    const { error, sent, body } = reply;
+    if (error) {
+      this.#subject.onLost(error.message, error);
+      return;
+    }
+    const { expiresIn } = body as { expiresIn: number };
+    this.renewal = undefined;
+    this.deadline = deadline(sent, 0, Math.min(expiresIn, this.#shortened));
+    this.#lease = this.#requested;
+    this.#due = plus(sent, periodOf(this.#lease));
+    this.#subject.onRenewed(reply);
+    this.#tick();
+  }
+}
+
+/** Returns the time in ms between two renewals of a lease. */
+function periodOf(lease: number): number {
+  return lease > LEASE_MAX ? LONG_LEASE_PERIOD : lease / 3;
+}
