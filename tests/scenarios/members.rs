@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use evermind_harness::cluster::{NODES, SPARES};
 use evermind_harness::history::History;
+use evermind_harness::holders::Holders;
 use evermind_harness::load::{Load, under_load};
 use evermind_harness::{TestCluster, until};
 
@@ -49,6 +50,7 @@ fn twenty_replacements_leak_no_member_and_no_socket() {
 #[test]
 fn grow_shrink_replace_and_transfer_under_load() {
     let cluster = TestCluster::start_alone();
+    let holders = Holders::start(|| cluster.operator(&[]));
     let history = History::default();
     let ((), report) = under_load(&cluster, CLIENTS, &history, |load| {
         // The node id of each process.
@@ -93,6 +95,7 @@ fn grow_shrink_replace_and_transfer_under_load() {
         report.cycles_per_second(),
         report.failures.len()
     );
+    holders.assert_kept();
     report.assert_seamless();
     history.assert_safe();
 }

@@ -4,6 +4,7 @@ use std::fs;
 
 use evermind_harness::cluster::held_lock::HeldLock;
 use evermind_harness::cluster::{NODES, SPARES};
+use evermind_harness::holders::Holders;
 use evermind_harness::process::evermind;
 use evermind_harness::{TestCluster, until};
 
@@ -14,13 +15,15 @@ use crate::operator::{
 
 const FIVE: [u64; 5] = [1, 2, 3, 4, 5];
 
-/// Runs `procedure` under load. Afterwards the cluster is healthy, and a lock is still held.
+/// Runs `procedure` under load. Afterwards the cluster is healthy, and no lock was lost.
 fn seamless(cluster: &TestCluster, machines: &[u64], procedure: impl FnOnce(&Load)) {
     let mut held = HeldLock::acquire(cluster, 1);
+    let holders = Holders::start(|| cluster.operator(&[]));
     under_load(cluster, machines.len() as u64, |load| {
         procedure(load);
         await_healthy(cluster, machines);
     });
+    holders.assert_kept();
     held.assert_held(cluster, machines);
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use evermind_harness::TestCluster;
 use evermind_harness::cluster::NODES;
 use evermind_harness::history::History;
+use evermind_harness::holders::Holders;
 use evermind_harness::http::Request;
 use evermind_harness::load::under_load;
 use evermind_harness::process::{evermind, previous};
@@ -33,6 +34,11 @@ fn old_cluster(arguments: &[&str]) -> TestCluster {
     let cluster = TestCluster::prepare_with(arguments);
     start_previous(&cluster);
     cluster
+}
+
+/// The jobs began before the upgrade, so they run the earlier binary.
+fn old_holders(cluster: &TestCluster) -> Holders<impl Fn() -> Command> {
+    Holders::start(|| cluster.operator_as(previous(), &[]))
 }
 
 fn stop(cluster: &TestCluster, id: u64) {
@@ -91,6 +97,7 @@ fn every_feature_survives_a_rolling_upgrade_and_a_rollback() {
 
     let clients =
         std::env::var("EVERMIND_CLIENTS").map_or(8, |count| count.parse().expect("a number"));
+    let holders = old_holders(&cluster);
     let history = History::default();
     let ((), report) = under_load(&cluster, clients, &history, |load| {
         let mut switch = |id, name, binary| {
@@ -121,6 +128,7 @@ fn every_feature_survives_a_rolling_upgrade_and_a_rollback() {
         let updated = cluster.client(3).send(&update);
         assert_eq!(updated.status, 204, "{updated}");
     });
+    holders.assert_kept();
     report.assert_seamless();
     history.assert_safe();
     println!("{} cycles, 0 failures", report.cycles);
@@ -160,6 +168,7 @@ fn every_feature_survives_a_rolling_upgrade_and_a_rollback() {
 fn each_version_installs_the_snapshot_of_the_other() {
     let cluster = old_cluster(&["--log-bytes-kept", "20000", "--log-entries-kept", "1"]);
     let mut workload = Workload::new(&cluster);
+    let holders = old_holders(&cluster);
     for (follower, binary, direction) in
         [(2, evermind(), "old to new"), (3, previous(), "new to old")]
     {
@@ -189,6 +198,7 @@ fn each_version_installs_the_snapshot_of_the_other() {
         });
         println!("a snapshot was sent from {direction}");
     }
+    holders.assert_kept();
 }
 
 /// With `--auto-upgrade-after`, the leader raises the cluster version once all nodes are upgraded.

@@ -15,6 +15,7 @@ pub mod dev;
 #[cfg(target_os = "linux")]
 pub mod gone;
 pub mod history;
+pub mod holders;
 pub mod http;
 pub mod jwt;
 pub mod licence;

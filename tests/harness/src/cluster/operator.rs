@@ -77,7 +77,8 @@ impl TestCluster {
         self.operator_as(evermind(), arguments)
     }
 
-    fn operator_as(&self, mut command: Command, arguments: &[&str]) -> Command {
+    /// Like [`Self::operator`], with the binary of `command`.
+    pub fn operator_as(&self, mut command: Command, arguments: &[&str]) -> Command {
         command.args(arguments);
         if self.is_named {
             command.env("EVERMIND_CONTEXTS_FILE", self.dir().join("contexts.toml"));
