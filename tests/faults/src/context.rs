@@ -12,6 +12,7 @@ use fastrand::Rng;
 use crate::cluster::Cluster;
 use crate::load::Load;
 use crate::load::caller::Caller;
+use crate::load::holders::Outage;
 use crate::load::operation::Operation;
 use crate::tally::Tally;
 
@@ -32,6 +33,7 @@ pub(crate) struct Context<'a> {
     effects: Mutex<Vec<(&'static str, u64)>>,
     failures: Mutex<Vec<String>>,
     notes: Mutex<Vec<String>>,
+    outages: Mutex<Vec<Outage>>,
     rng: Mutex<Rng>,
 }
 
@@ -46,6 +48,7 @@ impl<'a> Context<'a> {
             effects: Mutex::default(),
             failures: Mutex::default(),
             notes: Mutex::default(),
+            outages: Mutex::default(),
             rng: Mutex::new(Rng::with_seed(seed)),
         }
     }
@@ -81,6 +84,16 @@ impl<'a> Context<'a> {
 
     pub(crate) fn effects(&self) -> Vec<(&'static str, u64)> {
         guard(&self.effects).clone()
+    }
+
+    /// Records that the injected fault has left no working majority from `since` until now. The
+    /// recovery of the cluster is not part of that time.
+    pub(crate) fn record_outage(&self, since: Instant) {
+        guard(&self.outages).push(since..Instant::now());
+    }
+
+    pub(crate) fn outages(&self) -> Vec<Outage> {
+        guard(&self.outages).clone()
     }
 
     /// Fails the row with this message unless `condition` holds.

@@ -2,6 +2,7 @@
 
 pub(crate) mod caller;
 pub(crate) mod healthy;
+pub(crate) mod holders;
 pub(crate) mod kinds;
 pub(crate) mod libraries;
 pub(crate) mod operation;
@@ -150,7 +151,7 @@ impl Load {
         cluster: &Cluster,
         setup: &Setup,
         pause: Duration,
-        drivers: Vec<Driver<'_>>,
+        drivers: &[Driver<'_>],
         task: impl FnOnce() -> R,
     ) -> R {
         thread::scope(|scope| {
@@ -173,7 +174,7 @@ impl Load {
                 }
             }
             for driver in drivers {
-                scope.spawn(move || libraries::work(&driver));
+                scope.spawn(move || libraries::work(driver));
             }
             scope.spawn(|| self.table_views.poll(cluster, || self.is_over()));
             task()

@@ -183,8 +183,13 @@ fn run_row(cli: &Cli, row: &Row, seconds: u64, dir: &Path, round: u64, report: &
 
 fn progress(outcome: &Outcome) -> String {
     let mut text = format!(
-        "== row {}: {:?} after {} s, {} faults, {} operations",
-        outcome.row, outcome.status, outcome.took_s, outcome.injected, outcome.operations
+        "== row {}: {:?} after {} s, {} faults, {} operations; holders: {}",
+        outcome.row,
+        outcome.status,
+        outcome.took_s,
+        outcome.injected,
+        outcome.operations,
+        outcome.holders
     );
     for failure in &outcome.failures {
         text.push_str("\n   ");

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use crate::load::holders::Summary;
 use crate::load::kinds::{self, Counts};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -33,6 +34,7 @@ pub(crate) struct Outcome {
     pub(crate) increments: Counts,
     /// The failed calls of the client libraries, by language and class of error.
     pub(crate) library_errors: Counts,
+    pub(crate) holders: Summary,
     /// Operations without an answer.
     pub(crate) ambiguous: u64,
     /// Ambiguous operations that the log resolves.
@@ -81,6 +83,7 @@ impl Outcome {
         kinds::add(&mut self.others, &other.others);
         kinds::add(&mut self.increments, &other.increments);
         kinds::add(&mut self.library_errors, &other.library_errors);
+        self.holders.add(&other.holders);
         self.ambiguous += other.ambiguous;
         self.resolved += other.resolved;
         self.took_effect += other.took_effect;

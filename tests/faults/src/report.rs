@@ -5,12 +5,13 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
+use crate::load::holders::Summary;
 use crate::load::kinds::{self, Counts};
 use crate::matrix::{ELSEWHERE, Row};
 use crate::outcome::{Outcome, Status};
 
 /// Columns: heading, and whether values are aligned to the right.
-const COLUMNS: [(&str, bool); 12] = [
+const COLUMNS: [(&str, bool); 13] = [
     ("row", true),
     ("fault", false),
     ("runs", true),
@@ -22,6 +23,7 @@ const COLUMNS: [(&str, bool); 12] = [
     ("undecided", true),
     ("longest gap", true),
     ("served after", true),
+    ("holders", false),
     ("result", false),
 ];
 
@@ -152,6 +154,11 @@ impl Report {
                 rows[0].why
             );
         }
+        let mut holders = Summary::default();
+        for row in &rows {
+            holders.add(&row.holders);
+        }
+        let _ = writeln!(text, "holders: {holders}");
         text + &self.kinds() + &self.summary()
     }
 
@@ -260,6 +267,7 @@ fn cells(outcome: &Outcome) -> [String; COLUMNS.len()] {
         outcome.undecided.to_string(),
         format!("{} ms", outcome.longest_gap_ms),
         format!("{} ms", outcome.served_after_ms),
+        outcome.holders.to_string(),
         status.to_owned(),
     ]
 }
@@ -296,6 +304,7 @@ mod tests {
             others: Counts::new(),
             increments: Counts::new(),
             library_errors: Counts::new(),
+            holders: Summary::default(),
             ambiguous: 1,
             resolved: 1,
             took_effect: 1,

@@ -15,6 +15,7 @@ use evermind_harness::until;
 
 use crate::cluster::Cluster;
 use crate::context::Context;
+use crate::load::holders::{Holders, Summary};
 use crate::load::{Load, Workload, kinds, redis};
 use crate::matrix::Row;
 use crate::outcome::{Outcome, Status};
@@ -34,6 +35,7 @@ struct Course {
     observed: u64,
     effects: Vec<(&'static str, u64)>,
     notes: Vec<String>,
+    holders: Summary,
     served_after: Duration,
     /// The index that every node has applied, once they agree.
     applied: Option<u64>,
@@ -100,32 +102,27 @@ fn inject(
 ) -> Course {
     cluster.start();
     let drivers = load.libraries.start(&workload.drivers, cluster, load);
+    // The negative control loses grants, which would explain the loss of any lock.
+    let mut holders = match row.setup.expect {
+        Expect::Loss => Holders::default(),
+        _ => Holders::start(cluster, load, &drivers),
+    };
+    let mut summary = Summary::default();
     let context = Context::new(cluster, load, Duration::from_secs(seconds), seed);
     let mut failures = Vec::new();
     let served_after = attempt(&mut failures, || {
-        load.run(cluster, &row.setup, workload.pause, drivers, || {
-            context.await_progress();
-            if row.setup.expect == Expect::NoRetry {
-                load.healthy.start(&load.timeline);
+        load.run(cluster, &row.setup, workload.pause, &drivers, || {
+            let served_after = holders.watch(|| inject_and_heal(row, &context));
+            let (finished, losses) = holders.finish(cluster, &context.outages());
+            summary = finished;
+            for loss in losses {
+                context.require(false, || loss);
             }
-            (row.inject)(&context);
-            load.healthy.end(&load.timeline);
-            let healed = Instant::now();
-            let served_after = context.heal();
-            context.await_progress();
-            if row.setup.expect != Expect::Loss {
-                load.healthy
-                    .observe_healed(load.timeline.at(healed), &load.timeline);
-                let of_libraries = load.libraries.await_progress(healed);
-                let of_redis = redis::await_progress(load, load.timeline.at(healed));
-                for failure in [of_libraries, of_redis].into_iter().flatten() {
-                    context.require(false, || failure);
-                }
-            }
-            load.healthy.end(&load.timeline);
             served_after
         })
     });
+    // A library would renew the locks that its callers have left behind.
+    drop(drivers);
     let applied = served_after.and_then(|_| attempt(&mut failures, || await_agreement(cluster)));
     if applied.is_some() {
         failures.extend(load.table_views.read_idle(cluster).err());
@@ -138,10 +135,36 @@ fn inject(
         observed: context.observed(),
         effects: context.effects(),
         notes: context.notes(),
+        holders: summary,
         served_after: served_after.unwrap_or_default(),
         applied,
         failures,
     }
+}
+
+/// Returns the time from the last fault until every node served.
+fn inject_and_heal(row: &Row, context: &Context<'_>) -> Duration {
+    let load = context.load;
+    context.await_progress();
+    if row.setup.expect == Expect::NoRetry {
+        load.healthy.start(&load.timeline);
+    }
+    (row.inject)(context);
+    load.healthy.end(&load.timeline);
+    let healed = Instant::now();
+    let served_after = context.heal();
+    context.await_progress();
+    if row.setup.expect != Expect::Loss {
+        load.healthy
+            .observe_healed(load.timeline.at(healed), &load.timeline);
+        let of_libraries = load.libraries.await_progress(healed);
+        let of_redis = redis::await_progress(load, load.timeline.at(healed));
+        for failure in [of_libraries, of_redis].into_iter().flatten() {
+            context.require(false, || failure);
+        }
+    }
+    load.healthy.end(&load.timeline);
+    served_after
 }
 
 fn missing_effects(context: &Context<'_>) -> Vec<String> {
@@ -269,6 +292,7 @@ fn judge(
         others: load.recorder.with(|history| kinds::others(history)),
         increments: load.libraries.increments(),
         library_errors: load.libraries.errors(),
+        holders: course.holders,
         ambiguous: verdict.ambiguous,
         resolved: verdict.resolved,
         took_effect: verdict.took_effect,

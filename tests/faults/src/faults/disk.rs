@@ -62,6 +62,7 @@ pub(crate) fn power_of_all_unsynced(context: &Context<'_>) {
 }
 
 fn cut_power(context: &Context<'_>, ids: &[u64]) {
+    let cut_at = Instant::now();
     // All at once, while the processes run.
     for id in ids {
         images(context).cut(*id);
@@ -74,6 +75,9 @@ fn cut_power(context: &Context<'_>, ids: &[u64]) {
         let real = images(context).restore(*id);
         context.record_effect("unsynced writes gone", u64::from(real));
         context.cluster.launch(*id);
+    }
+    if ids == NODES {
+        context.record_outage(cut_at);
     }
     context.cluster.await_ready();
 }

@@ -81,6 +81,9 @@ fn freeze(context: &Context<'_>, victims: fn(u64) -> Vec<u64>, disturb: impl Fn(
     check_reports(context, &victims);
 
     drop(frozen);
+    if healthy.len() < victims.len() {
+        context.record_outage(frozen_at);
+    }
     cluster.await_ready();
 }
 

@@ -26,7 +26,7 @@ type Pending = Mutex<Option<HashMap<String, Sender<Value>>>>;
 /// A running driver, which threads can share. Dropping it kills the process.
 #[derive(Debug)]
 pub(crate) struct Driver<'a> {
-    pub(super) language: String,
+    pub(crate) language: String,
     pub(super) load: &'a Load,
     child: Child,
     stdin: Mutex<ChildStdin>,
@@ -85,8 +85,13 @@ impl<'a> Driver<'a> {
     }
 
     /// Sends a command, and waits for its [result](Self::result).
-    pub(super) fn call(&self, command: Value) -> Option<Value> {
-        self.result(&self.send([command])[0])
+    pub(crate) fn call(&self, command: Value) -> Option<Value> {
+        self.try_call(command).ok()
+    }
+
+    /// Like [`Self::call`], but fails with the library's message.
+    pub(crate) fn try_call(&self, command: Value) -> Result<Value, String> {
+        self.try_result(&self.send([command])[0])
     }
 
     /// Makes the driver start all these commands at once.
@@ -115,13 +120,17 @@ impl<'a> Driver<'a> {
 
     /// Waits for the result of a call. Returns `None` after an error or the load's end.
     pub(super) fn result(&self, call: &Call) -> Option<Value> {
+        self.try_result(call).ok()
+    }
+
+    fn try_result(&self, call: &Call) -> Result<Value, String> {
         let start = Instant::now();
         while self.is_running() {
             match call.result.recv_timeout(POLL) {
-                Ok(line) if line["type"] == "ok" => return Some(line),
+                Ok(line) if line["type"] == "ok" => return Ok(line),
                 Ok(line) => {
                     self.count_error(&line);
-                    break;
+                    return Err(line["message"].as_str().unwrap_or_default().to_owned());
                 }
                 Err(RecvTimeoutError::Timeout) if start.elapsed() < RESPONSE_TIMEOUT => {}
                 Err(error) => {
@@ -131,7 +140,7 @@ impl<'a> Driver<'a> {
                 }
             }
         }
-        None
+        Err("the driver has stopped".to_owned())
     }
 
     fn count_error(&self, line: &Value) {
