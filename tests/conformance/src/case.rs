@@ -8,9 +8,11 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/cases");
+/// The values of the option `transport` of the `connect` command.
+const TRANSPORTS: [&str; 2] = ["agent", "wrapper"];
 
 /// A script for one driver process.
-#[derive(Deserialize)]
+#[derive(Deserialize, Clone)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Case {
     #[serde(skip)]
@@ -34,6 +36,9 @@ pub(crate) struct Case {
     /// The API key also has the permission `long_lease`, for leases above 24 h.
     #[serde(default)]
     pub(crate) needs_long_lease: bool,
+    /// The case also runs with each of the [`TRANSPORTS`].
+    #[serde(default)]
+    each_transport: bool,
     /// Fields of the `connect` command. `"-"` removes a field.
     #[serde(default)]
     pub(crate) connect: Map<String, Value>,
@@ -67,6 +72,12 @@ pub(crate) fn load() -> Result<Vec<Case>> {
         for (name, mut case) in cases {
             ensure!(!all.contains_key(&name), "two cases are named {name}");
             case.name.clone_from(&name);
+            for transport in TRANSPORTS.into_iter().filter(|_| case.each_transport) {
+                let mut copy = case.clone();
+                copy.name = format!("{name}-with-{transport}");
+                (copy.connect).insert("transport".to_owned(), transport.into());
+                all.insert(copy.name.clone(), copy);
+            }
             all.insert(name, case);
         }
     }

@@ -44,6 +44,12 @@ pub(crate) fn check(journal: &Journal, credentials: &[&str]) -> Result<()> {
         );
         if path == "/v1/sessions" {
             secrets.extend(request["response"]["id"].as_str());
+        } else if !request["body"]["atLeast"].is_null() {
+            ensure!(
+                request["header"].is_null() && request["body"]["fencingToken"].is_u64(),
+                "a renewal has an operation number, or no fencing token"
+            );
+            continue;
         } else if !path.starts_with("/lock/") {
             continue;
         }
