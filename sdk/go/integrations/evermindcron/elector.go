@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evermind.sh/evermind"
+	"evermind.sh/evermind/internal/bridge"
 	"github.com/go-co-op/gocron/v2"
 )
 
@@ -33,12 +34,12 @@ type Elector struct {
 var _ gocron.Elector = (*Elector)(nil)
 
 // NewElector returns a candidate in the election named key. It sends no request. The options apply
-// to the leader's lock, for example [evermind.WithLease] (default 10 s) and [evermind.WithOwner].
+// to the leader's lock, for example [evermind.WithLease] (default 30 s) and [evermind.WithOwner].
 func NewElector(client *evermind.Client, key string, options ...evermind.Option) (*Elector, error) {
 	if client == nil || key == "" {
 		return nil, fmt.Errorf("%w: an election needs a client and a key", evermind.ErrInvalid)
 	}
-	options = append([]evermind.Option{evermind.WithMetadata(map[string]bool{"election": true})}, options...)
+	options = append([]evermind.Option{bridge.AsCandidate.(evermind.Option)}, options...)
 	return &Elector{client: client, key: key, options: options, turn: make(chan struct{}, 1)}, nil
 }
 

@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"evermind.sh/evermind"
+	"evermind.sh/evermind/internal/bridge"
 	"github.com/go-co-op/gocron/v2"
 	"github.com/google/uuid"
 )
 
-// defaultLease is the same as the client's.
-const defaultLease = 10 * time.Second
+var withLeaseAtLeast = bridge.WithLeaseAtLeast.(func(time.Duration) evermind.Option)
 
 // Locker is a [gocron.Locker]. It locks the job's name, and renews the lease while the job runs. It
 // is safe for concurrent use.
@@ -37,8 +37,9 @@ var _ gocron.Locker = (*Locker)(nil)
 // A tick runs at most once if the schedulers reach it within minHold/2 of each other. Choose minHold
 // well below the job's interval: a tick is skipped while the lock is held.
 //
-// The options apply to every lock, for example [evermind.WithOwner]. The lease is always minHold or
-// 10 s, whichever is longer. Above 24 h, the API key needs the permission "long_lease".
+// The options apply to every lock, for example [evermind.WithOwner]. The lease is always the default,
+// 10 s and then 30 s from the first renewal on, or minHold if that is longer. Above 24 h, the API key
+// needs the permission "long_lease".
 func NewLocker(client *evermind.Client, minHold time.Duration, options ...evermind.Option) (*Locker, error) {
 	switch {
 	case client == nil:
@@ -47,7 +48,7 @@ func NewLocker(client *evermind.Client, minHold time.Duration, options ...evermi
 		return nil, fmt.Errorf("%w: minHold must be 1 s to 366 days, not %v; use half the job's interval", evermind.ErrInvalid, minHold)
 	}
 	// A delayed release never outlasts the lease, so the lease must cover minHold.
-	options = append(slices.Clone(options), evermind.WithLease(max(minHold, defaultLease)))
+	options = append(slices.Clone(options), withLeaseAtLeast(minHold))
 	return &Locker{client: client, minHold: minHold, options: options}, nil
 }
 

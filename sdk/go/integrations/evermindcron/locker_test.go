@@ -71,6 +71,7 @@ func TestLongJobKeepsItsLock(t *testing.T) {
 	equal(t, "runs that overlap in one scheduler", tick(a), 0)
 	equal(t, "token", holder(t, job).Token, lock.Token())
 	must(t, context.Cause(lock.Context()))
+	equal(t, "the renewed lease is longer than the first", lock.Remaining() > lease, true)
 
 	close(finish)
 	equal(t, "runs", a.runs(), 1)

@@ -121,7 +121,7 @@ func (l *Lock) Update(ctx context.Context, ler resourcelock.LeaderElectionRecord
 		}
 		return t.release(ctx)
 	}
-	// The bound leaves room below the server's 24 h for extensions whose response was lost.
+	// The bound leaves room below the server's 24 h for the latency that a renewal adds.
 	lease := time.Duration(ler.LeaseDurationSeconds) * time.Second
 	if lease < time.Second || lease > time.Hour {
 		return fmt.Errorf("%w: LeaseDuration must be 1 s to 1 h", evermind.ErrInvalid)

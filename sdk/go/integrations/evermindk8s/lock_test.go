@@ -177,7 +177,6 @@ func TestFailedRenewalIsRepeated(t *testing.T) {
 	e := newElection(t)
 	a := e.candidate("a", long, true)
 	a.inject(func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		// The client does not retry this status, so the elector must.
 		if r.URL.Path == "/lock/extend" && a.extends.Load() == 1 {
 			w.WriteHeader(http.StatusForbidden)
 			return

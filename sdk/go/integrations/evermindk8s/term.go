@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evermind.sh/evermind"
+	"evermind.sh/evermind/internal/bridge"
 )
 
 // extendsMax bounds the extensions of one renewal.
@@ -17,6 +18,8 @@ var (
 	errExpired    = fmt.Errorf("%w: the lease was not renewed in time", evermind.ErrLockLost)
 	errSlow       = errors.New("evermindk8s: the cluster responds too slowly for this LeaseDuration")
 )
+
+var renewGrant = bridge.RenewGrant.(func(*evermind.Client, context.Context, evermind.Grant, time.Duration) (evermind.Grant, error))
 
 // A term is one grant, under a uuid of its own. Only the elector renews it, so the lease of an
 // elector that is stuck expires. Other goroutines may use only token, ctx and contexts.
@@ -67,9 +70,8 @@ func (t *term) renew(ctx context.Context, lease time.Duration) (err error) {
 	}()
 	var latency time.Duration
 	for range extendsMax {
-		// A step of the wall clock can make Remaining negative. The cluster then decides.
-		sent, left := time.Now(), max(0, t.grant.Remaining())
-		if err := t.extend(ctx, max(time.Millisecond, lease+latency-left)); err != nil {
+		sent := time.Now()
+		if err := t.extend(ctx, lease+latency); err != nil {
 			return err
 		}
 		if t.isFresh(lease) {
@@ -80,11 +82,14 @@ func (t *term) renew(ctx context.Context, lease time.Duration) (err error) {
 	return errSlow
 }
 
-func (t *term) extend(ctx context.Context, by time.Duration) error {
+func (t *term) extend(ctx context.Context, atLeast time.Duration) error {
 	if t.ctx.Err() != nil {
 		return context.Cause(t.ctx)
 	}
-	grant, err := t.client.Extend(ctx, t.grant.Key, t.grant.UUID, by)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(t.ctx, func() { cancel(context.Cause(t.ctx)) })()
+	grant, err := renewGrant(t.client, ctx, t.grant, atLeast)
 	switch {
 	case errors.Is(err, evermind.ErrLockLost):
 		t.end(err)
@@ -92,8 +97,6 @@ func (t *term) extend(ctx context.Context, by time.Duration) error {
 		t.end(fmt.Errorf("%w: %w", evermind.ErrLockLost, err))
 	case err != nil:
 		return err
-	case grant.Token != t.token:
-		t.end(fmt.Errorf("%w: the fencing token has changed", evermind.ErrLockLost))
 	case t.expiry.Stop():
 		t.grant = grant
 		t.expiry.Reset(grant.Remaining())

@@ -1,0 +1,38 @@
+package evermind
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"evermind.sh/evermind/internal/bridge"
+	"evermind.sh/evermind/internal/lease"
+)
+
+func init() {
+	bridge.AsCandidate = Option(asCandidate)
+	bridge.WithLeaseAtLeast = withLeaseAtLeast
+	bridge.RenewGrant = (*Client).renewGrant
+}
+
+func withLeaseAtLeast(least time.Duration) Option {
+	return func(t *terms) (err error) {
+		t.isLeaseFixed = false
+		t.leaseFields, err = newLeaseFields(max(least, defaultLease))
+		return err
+	}
+}
+
+func (c *Client) renewGrant(ctx context.Context, g Grant, atLeast time.Duration) (Grant, error) {
+	renewal := c.renew(ctx, g, atLeast, lease.AttemptInterval(atLeast))
+	confirmed, err := renewal.Wait()
+	if err != nil {
+		if details := renewal.Describe(); details != "" && !hasEnded(err) {
+			err = fmt.Errorf("%w (%s)", err, details)
+		}
+		return Grant{}, err
+	}
+	renewed := Grant{Key: g.Key, UUID: g.UUID, Token: g.Token, ExpiresIn: confirmed.ExpiresIn}
+	renewed.countFrom(confirmed.Sent)
+	return renewed, nil
+}

@@ -1,0 +1,16 @@
+// Package bridge gives the integrations the parts of the client that are not public. Package evermind
+// sets the variables, and so their types cannot be named here. gRPC's package internal does the same.
+package bridge
+
+var (
+	// AsCandidate is the evermind.Option with the defaults of an election.
+	AsCandidate any
+
+	// WithLeaseAtLeast is a func(time.Duration) evermind.Option. The option restores the default leases
+	// of the acquire and the renewals, and raises each to the given length.
+	WithLeaseAtLeast any
+
+	// RenewGrant is a func(*evermind.Client, context.Context, evermind.Grant, time.Duration)
+	// (evermind.Grant, error). It renews a grant once, and tries until the context is done.
+	RenewGrant any
+)
