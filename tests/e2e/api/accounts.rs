@@ -124,15 +124,13 @@ fn a_wait_ends_when_its_key_or_licence_is_revoked() {
             call.join().unwrap()
         });
         assert_eq!((answer.status, &*answer.code()), (status, code), "{answer}");
-        if ends == "key" {
-            // The position is kept for a request with the next key.
-            until("the waiter has left", Duration::from_secs(30), || {
-                (holder.waiting("k") == Some(0)).then_some(())
-            });
-        }
         assert_eq!(holder.waiting("k"), Some(0));
-        let attempts = answer.number("lockAcquisitionAttempts");
-        assert_eq!(cluster.used(2, &licence), attempts, "{answer}");
+        // Without its key, a waiter keeps its position for another 3 s, or six retries.
+        let kept = if ends == "key" { 6 } else { 0 };
+        let attempts = answer.number("lockAcquisitionAttempts") + kept;
+        until("the wait is charged", Duration::from_secs(30), || {
+            (cluster.used(2, &licence) == attempts).then_some(())
+        });
         assert_eq!(try_key(&waiting).status, status);
     }
 }
