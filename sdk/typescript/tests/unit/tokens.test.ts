@@ -147,6 +147,20 @@ describe('after a 401', () => {
     expect(signal.reason).toMatchObject({ code: 'lock_lost', cause: REFUSED });
   });
 
+  test('a renewal does not wait for a provider that hangs', async () => {
+    const { evermind, provider, refused } = provided(
+      () => 'key',
+      (asked) => ({ ...healthy(asked), fencingToken: 1 }),
+    );
+    const { signal } = await evermind.lock('k', { lease: 9_000 });
+    provider.mockImplementation(hang);
+    refused.add('key');
+    await vi.advanceTimersByTimeAsync(4_000);
+    refused.clear();
+    await vi.advanceTimersByTimeAsync(20_000);
+    expect(signal.aborted).toBe(false);
+  });
+
   test('a wait continues as the same operation', async () => {
     const { evermind, provider, refused, seen } = provided(
       () => 'key0',

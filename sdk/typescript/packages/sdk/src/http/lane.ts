@@ -13,6 +13,7 @@ const CAPACITY: Record<LaneName, number> = { renewals: 4, releases: 4, calls: 16
 /** A call, as the lane that queues it sees it. */
 export interface QueuedCall extends CallListener {
   readonly isBatchable: boolean;
+  readonly isRenewal?: true;
   /** Returns false if the call has no token to send. It ends, unless the provider has failed. */
   checkToken(): boolean;
   /** Returns the endpoints that may get the next request, best first. */
@@ -101,8 +102,13 @@ export class Lane {
   readonly #flush = (): void => {
     this.#isScheduled = false;
     const { apiKey } = this.#wire;
-    if (apiKey?.whenReady) apiKey.whenReady(this.#sendQueued);
-    else this.#sendQueued();
+    if (!apiKey?.whenReady) {
+      this.#sendQueued();
+      return;
+    }
+    apiKey.whenReady(this.#sendQueued);
+    // A renewal does not wait for the provider, which may hang after the false 401 of a gateway.
+    if (this.#name === 'renewals') this.#drain(new Set([...this.#free].filter((call) => call.isRenewal)));
   };
 
   readonly #sendQueued = (): void => {

@@ -37,6 +37,7 @@ interface LastAttempt {
  */
 export class Renewal implements QueuedCall {
   readonly spec: RenewalSpec;
+  readonly isRenewal = true;
   isBatchable = true;
   /** The error of the last attempt that has failed, or else of one that is unanswered. */
   error: EvermindError | undefined;
