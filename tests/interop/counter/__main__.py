@@ -12,6 +12,7 @@ from ..support.clients import LANGUAGES, build
 from ..support.cluster import Cluster
 from ..support.database import Database
 from ..support.entry import start_suite, to_repeat
+from ..support.holders import Library, LockRun, losses, start_holders
 from ..support.process import until
 from .worker import LEASE_S, Worker
 
@@ -93,12 +94,15 @@ def control(workers, database):
 
 def run(languages, seconds, stack):
     commands = {language: build(language, "counter") for language in languages}
+    drivers = {language: build(language, "driver") for language in languages}
     database = Database(stack)
     cluster = Cluster(stack)
     environment = {**cluster.environment, **database.environment}
     # A late write needs a second process.
     names = languages if len(languages) > 1 else languages * 2
     workers = [Worker(stack, name, commands[name], environment) for name in names]
+    libraries = {name: Library(stack, driver, environment) for name, driver in drivers.items()}
+    holders = start_holders({"lock-run": LockRun(stack, environment), **libraries}, offsets_s=(0, 2, 4))
 
     started = time.monotonic()
     for turn in itertools.count():
@@ -116,13 +120,13 @@ def run(languages, seconds, stack):
 
     for worker in workers:
         print(worker.report())
-    found = problems(workers, database)
+    found = problems(workers, database) + losses(holders, cluster)
     assert not found, "; ".join(found)
     value = database.value()
     control(workers, database)
     return (
         f"{value} increments by {', '.join(languages)} in {elapsed:.0f} s, none lost; "
-        f"{cluster.kills} leaders killed, {turn} late writes rejected"
+        f"{cluster.kills} leaders killed, {turn} late writes rejected, {len(holders)} holders kept their locks"
     )
 
 
