@@ -42,6 +42,10 @@ class Machine:
             ip -n {name} address add {self.client_ip}/24 dev eth1
         """)
 
+    def route_clients(self):
+        """Lets clients that verify certificates reach the peer address through their own network."""
+        sh(f"ip route add {self.peer_ip} via {self.client_ip}")
+
     def start(self, *command):
         with open(f"{self.name}.log", "w") as log:
             enter = ["nsenter", f"--net=/run/netns/{self.name}"]

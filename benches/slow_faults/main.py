@@ -2,7 +2,8 @@
 """Runs Evermind and etcd under faults that do not end, and prints a Markdown table.
 
 `gaps` measures the longest time between two grants. It fails if Evermind stops serving where etcd
-serves, or looks healthy without granting. `alerts` fails unless the first alert points to the fault.
+serves, if it looks healthy without granting, or if a `lock run` loses its lock where either serves.
+`alerts` fails unless the first alert points to the fault.
 `recovery` lowers the load after 40 s, and fails unless Evermind then serves despite the fault.
 
 Needs root, EVERMIND_BIN, and the programs ip, tc, nft, strace, etcd and prometheus.
@@ -50,16 +51,24 @@ def cell(phase):
     return text + " †" * phase["healthy_without_grants"] + " ‡" * phase["grants_without_health"]
 
 
+def lost_locks(result):
+    if not result:
+        return ""
+    return f"{sum(len(result[phase]['losses']) for phase in PHASES)} of {result['running']['holders']}"
+
+
 def report_gaps(cases, systems, results):
     columns = [(system, phase) for phase in PHASES for system in systems]
     rows = [[*case, *(cell(results[system, case][phase]) for system, phase in columns)] for case in cases]
-    print_table(["fault", "on", *map(", ".join, columns)], rows)
+    for row, case in zip(rows, cases):
+        row.append(lost_locks(results.get(("evermind", case))))
+    print_table(["fault", "on", *map(", ".join, columns), "evermind, lost locks"], rows)
     print("\n† healthy although nothing was granted for 10 s; ‡ no node healthy for 10 s although locks were granted")
     for case in cases if "evermind" in systems else []:
         for phase in PHASES:
             own = results["evermind", case][phase]
             is_possible = any(results[system, case][phase]["serves"] for system in systems)
-            if own["healthy_without_grants"] or (is_possible and not own["serves"]):
+            if own["healthy_without_grants"] or (is_possible and (own["losses"] or not own["serves"])):
                 yield case
 
 

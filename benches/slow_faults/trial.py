@@ -9,12 +9,17 @@ import sys
 import threading
 import time
 import urllib.request
+from contextlib import ExitStack
 from pathlib import Path
 
 from machine import FAULTS, Machine, create_networks
 from systems import METRICS_TOKEN, SYSTEMS
 
-RULES = Path(__file__).resolve().parents[2] / "deploy/observe/alerts.yaml"
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.append(str(ROOT))
+from tests.interop.support.holders import LockRun, start_holders
+
+RULES = ROOT / "deploy/observe/alerts.yaml"
 # The queues of an overloaded link hide a collapse for about half a minute.
 RUNNING_S = 90
 CRASHED_S = 30
@@ -51,7 +56,15 @@ def sample(machines, interval_s, attempt):
     return successes
 
 
-def observe(grants, healthy, duration_s):
+def start_jobs(machines):
+    """Starts four `lock run` at different phases. They end with the namespaces."""
+    for machine in machines:
+        machine.route_clients()
+    return start_holders({"holder": LockRun(ExitStack(), os.environ)}, offsets_s=(0, 2.5, 5, 7.5))
+
+
+def observe(grants, healthy, holders, duration_s):
+    holders = [holder for holder in holders if not holder.loss()]
     began = time.monotonic()
     time.sleep(duration_s)
 
@@ -69,6 +82,8 @@ def observe(grants, healthy, duration_s):
         "serves": max(lengths) < GAP_S_MAX,
         "healthy_without_grants": contradicts(grants, healthy),
         "grants_without_health": contradicts(healthy, grants),
+        "holders": len(holders),
+        "losses": [holder.loss() for holder in holders if holder.loss()],
     }
 
 
@@ -129,6 +144,7 @@ def main(mode, name, fault, target):
         system.acquire(machines[0], str(number))
     if mode == "alerts":
         start_prometheus(machines)
+    holders = start_jobs(machines) if (mode, name) == ("gaps", "evermind") else []
     is_loaded = threading.Event()
     is_loaded.set()
     grants = sample(machines, 0.1, lambda machine: is_loaded.is_set() and system.acquire(machine, secrets.token_hex(250)))
@@ -142,12 +158,12 @@ def main(mode, name, fault, target):
         return first_alerts(system)
     if mode == "recovery":
         return recovery(system, machines, is_loaded)
-    running = observe(grants, healthy, RUNNING_S)
+    running = observe(grants, healthy, holders, RUNNING_S)
     # If the faulty leader was replaced, a crash of its successor would repeat the row "follower".
     if target != "leader":
         leader = next(filter(system.is_leader, machines), leader)
     leader.process.kill()
-    return {"running": running, "crashed": observe(grants, healthy, CRASHED_S)}
+    return {"running": running, "crashed": observe(grants, healthy, holders, CRASHED_S)}
 
 
 if __name__ == "__main__":
