@@ -72,6 +72,15 @@ class Cluster:
         yield
         self._start_again(node)
 
+    @contextmanager
+    def without_nodes(self):
+        """Kills all nodes, runs the block, and restarts them."""
+        for node in self.nodes:
+            os.kill(node["pid"], signal.SIGKILL)
+        until("the nodes are down", lambda: not any(map(self._is_ready, self.nodes)))
+        yield
+        self._start_again(*self.nodes)
+
     def restart(self, node):
         """Stops a node as a service manager does, and returns once it is back."""
         with open(os.pidfd_open(node["pid"])) as process:
@@ -91,9 +100,10 @@ class Cluster:
             os.kill(node["pid"], signal.SIGCONT)
         until("the frozen node follows", lambda: self._status(node).get("role") == "follower")
 
-    def _start_again(self, node):
-        node["pid"] = start(self._stack, node["command"], signal.SIGKILL, **self._options).pid
-        until("the node is back", lambda: self._is_ready(node))
+    def _start_again(self, *nodes):
+        for node in nodes:
+            node["pid"] = start(self._stack, node["command"], signal.SIGKILL, **self._options).pid
+        until("the nodes are back", lambda: all(map(self._is_ready, nodes)))
 
     def _is_ready(self, node):
         try:

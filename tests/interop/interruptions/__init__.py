@@ -1,0 +1,1 @@
+"""Interruptions between holders and their cluster."""
