@@ -80,6 +80,24 @@ test('a loss says that the process did not run', async () => {
   await expect(lock.release()).rejects.toThrow('the process did not run in time');
 });
 
+test('a response that is read after the deadline revives no lock', async () => {
+  let respond: (() => void) | undefined;
+  const { evermind } = faked(async (asked) => {
+    if (isRenewal(asked)) await new Promise<void>((resolve) => (respond = resolve));
+    return healthy(asked);
+  });
+  const lock = await evermind.lock('k');
+  await vi.advanceTimersByTimeAsync(3_500);
+  const resumed = performance.now() + 7_000;
+  using now = vi.spyOn(performance, 'now');
+  now.mockReturnValue(resumed);
+  expect(lock.remaining()).toBeLessThan(0);
+  respond?.();
+  await vi.advanceTimersByTimeAsync(1);
+  expect(lock.remaining()).toBeLessThan(0);
+  expect(lock.signal.aborted).toBe(true);
+});
+
 test('renewals leave a throttling gateway in batches', async () => {
   const { evermind, seen } = batching(
     (exchange) => {

@@ -122,6 +122,9 @@ export class Renewer {
       this.#subject.onLost(error.message, error);
       return;
     }
+    // A blocked event loop may read the response before it runs the timer, and a loss is final.
+    this.check();
+    if (this.#isStopped) return;
     const { expiresIn } = body as { expiresIn: number };
     this.renewal = undefined;
     this.deadline = deadline(sent, 0, Math.min(expiresIn, this.#shortened));
