@@ -12,6 +12,9 @@ mod queue;
 mod ticket;
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use self::batch::Turn;
 use self::lane::Lane;
@@ -35,6 +38,8 @@ pub(crate) struct Node {
     others: Arc<Lane>,
     /// The lanes share it with the requests that wait for a lock, which the wait slots bound.
     pool: Arc<Pool>,
+    /// The earliest time at which [`Node::reconnect`] has an effect.
+    reconnect_at: Mutex<Moment>,
 }
 
 impl Node {
@@ -51,6 +56,7 @@ impl Node {
             releases: Lane::new(Arc::clone(&pool), RELEASES_MAX),
             others: Lane::new(Arc::clone(&pool), OTHERS_MAX),
             pool,
+            reconnect_at: Mutex::new(Moment::now()),
         })
     }
 
@@ -65,6 +71,16 @@ impl Node {
     /// Closes the connections that have been idle since before `moment`.
     pub(crate) fn close_idle_before(&self, moment: Moment) {
         self.pool.close_idle_before(moment);
+    }
+
+    /// Closes the idle connections, at most once in each `interval`.
+    pub(crate) fn reconnect(&self, interval: Duration) {
+        let now = Moment::now();
+        let mut next = self.reconnect_at.lock();
+        if now >= *next {
+            *next = now.plus(interval);
+            self.close_idle_before(now);
+        }
     }
 
     /// Sends an attempt as soon as its lane and the retry budget allow.

@@ -26,8 +26,9 @@ type node struct {
 	// The client certificate at the time of the last request.
 	certificate atomic.Pointer[tls.Certificate]
 
-	markedAt  time.Duration // The monotonic time at which it was last marked as slow, or 0.
-	isRemoved bool
+	markedAt    time.Duration // The monotonic time at which it was last marked as slow, or 0.
+	reconnectAt time.Duration // The monotonic time from which a failing call may set needsNewConn.
+	isRemoved   bool
 }
 
 func (t *Transport) newNode(e *endpoint, address netip.Addr) *node {
@@ -124,6 +125,15 @@ func (c *call) requestsAt(n *node) (count int) {
 		}
 	}
 	return count
+}
+
+// reconnect gives a call that keeps failing at a sole node a new connection, at most once in each
+// interval. A load balancer may have tied the old connection to a broken backend.
+func (c *call) reconnect(n *node, interval time.Duration) {
+	if now := clock.Mono(); c.sent > 1 && c.t.hasSoleNode() && now >= n.reconnectAt {
+		n.reconnectAt = now + interval
+		n.needsNewConn.Store(true)
+	}
 }
 
 // markSlow moves new and queued calls away from a node.

@@ -18,6 +18,8 @@ const (
 	// The time for which the cluster keeps a queue position without a request, and the highest limit of
 	// a retry delay meanwhile.
 	positionKept, backoffQueued = 3 * time.Second, 250 * time.Millisecond
+	// The least time between new connections to a sole node that keeps failing.
+	reconnectInterval = 2 * time.Second
 )
 
 // failures is the record of a call's failed attempts.
@@ -119,6 +121,9 @@ func (c *call) fail(a *attempt, reply *Reply) (least time.Duration, retry bool) 
 		c.streak, c.queuedUntil = 0, now+positionKept
 	}
 	c.streak++
+	if reply.Status >= http.StatusInternalServerError {
+		c.reconnect(a.exchange.lane.node, reconnectInterval)
+	}
 	// Retry-After counts only if it applies to every node. Other errors concern one node.
 	switch {
 	case reply.Code == "restoring" && now < c.waitsUntil:

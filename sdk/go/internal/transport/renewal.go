@@ -161,6 +161,7 @@ func (r *Renewal) receive(a *attempt, reply *Reply) {
 	if a != c.newest {
 		return
 	}
+	c.reconnect(n, r.interval)
 	r.reason = reply
 	if slices.ContainsFunc(c.t.nodes, func(n *node) bool { return !slices.Contains(r.tried, n) }) {
 		r.attempt()

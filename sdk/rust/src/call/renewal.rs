@@ -182,6 +182,10 @@ impl<'a> Renewal<'a> {
             turn.not_before = turn.not_before.max(until);
         }
         if !attempt.is_late {
+            // A load balancer may have tied the connection to a broken backend.
+            if self.has_failed && self.nodes.route.len() == 1 {
+                node.reconnect(self.interval);
+            }
             self.nodes.route.mark_slow(node);
             self.due = self.due.min(now.plus(self.interval / 4));
             self.has_failed = true;

@@ -17,6 +17,8 @@ use crate::verdict::FailedAttempt;
 const CANDIDATE_FAILURES_MAX: u32 = 35;
 /// The longest retry delay while the cluster keeps the position of an acquire.
 const QUEUED_DELAY_MAX: Duration = Duration::from_millis(250);
+/// The least time between new connections to a sole node that keeps failing.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Call<'_> {
     pub(super) fn on_failure(
@@ -57,6 +59,15 @@ impl Call<'_> {
             failure.retry_after = self
                 .throttled
                 .add(route, &attempt.node, failure.retry_after);
+        }
+        // A load balancer may have tied the connection to a broken backend.
+        let is_server_error = match &failure.error {
+            Error::Refused(problem) => problem.status >= 500,
+            Error::Unavailable { status, .. } => *status >= 500,
+            _ => false,
+        };
+        if is_server_error && self.tries > 1 && route.len() == 1 {
+            attempt.node.reconnect(RECONNECT_INTERVAL);
         }
         route.mark_slow(&attempt.node);
         self.retry(attempt, failure)

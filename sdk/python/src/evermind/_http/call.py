@@ -16,6 +16,9 @@ from evermind._http.spec import CallSpec
 from evermind._runtime.task import Waiter
 from evermind._time import now
 
+# The least time between new connections to a sole node that keeps failing.
+_RECONNECT_INTERVAL = 2.0
+
 _is_open = attrgetter("is_open")
 
 
@@ -188,6 +191,8 @@ class Call:
         assert error
         if attempt.exchange:
             attempt.exchange.mark_slow()
+        if error.status and error.status >= 500:
+            self._router.reconnect(attempt, _RECONNECT_INTERVAL)
         self._failures.record(attempt, error)
         if self._failures.gone and self._attempts.total >= len(self._router.nodes):
             raise self._failures.gone

@@ -1,5 +1,6 @@
 """One address of the cluster."""
 
+import math
 import ssl
 from urllib.parse import SplitResult
 
@@ -12,6 +13,8 @@ class Node:
 
     is_slow = False
     is_removed = False
+    reconnect_at = -math.inf
+    """The earliest time at which a failed attempt closes the idle connections."""
     tunnel = b""
     """The `CONNECT` request, for an endpoint with TLS behind a proxy."""
 

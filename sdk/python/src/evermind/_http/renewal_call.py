@@ -42,7 +42,6 @@ class RenewalCall:
         # Three attempts must fit between a punctual renewal and the deadline.
         margin = lease * 2 / 3
         self._interval = min(max(margin / 3, _INTERVAL_MIN), _INTERVAL_MAX)
-        self._reconnect_at = now() + self._interval
         self._open: list[Attempt] = []
         self._tried: dict[Node, Attempt] = {}
         """The last attempt that has failed or was late, by its node."""
@@ -92,6 +91,7 @@ class RenewalCall:
             if attempt is self._newest:
                 pause = _shortened(self._interval / 4, attempt)
                 self._repeat_at = min(failed_at + pause, self._late_at(attempt))
+                self._router.reconnect(attempt, self._interval)
                 self._leave(attempt)
         return None
 
@@ -120,18 +120,10 @@ class RenewalCall:
         self._tried[attempt.node] = attempt
         self._newest = None
         if attempt.exchange:
-            closes_idle = attempt.is_open or self._is_stuck(attempt)
-            attempt.exchange.mark_slow(closes_idle)
-            if closes_idle:
-                self._reconnect_at = now() + self._interval
+            attempt.exchange.mark_slow(closes_idle=attempt.is_open)
         elif attempt.is_open:
             attempt.stop()
             self._open.remove(attempt)
-
-    def _is_stuck(self, attempt: Attempt) -> bool:
-        """Return `True` if a load balancer may have tied the connection to an isolated node."""
-        is_unavailable = attempt.error is not None and attempt.error.status in (421, 503, 504)
-        return is_unavailable and len(self._router.nodes) == 1 and now() >= self._reconnect_at
 
     def _ready_at(self, node: Node) -> float:
         time = self._throttled.get(node, -math.inf)

@@ -15,6 +15,7 @@ from evermind._http.spec import LANE_WIDTHS
 from evermind._proxy import port_of
 from evermind._runtime.causes import NotSent
 from evermind._runtime.resolver import Address, Resolver
+from evermind._time import now
 
 
 class Router:
@@ -47,6 +48,16 @@ class Router:
     def renewal_lane(self, node: Node) -> Lane:
         """Return the lane of a node's renewals."""
         return self._lanes[node]["renewal"]
+
+    def reconnect(self, failed: Attempt, interval: float) -> None:
+        """Close the idle connections of a sole node that keeps failing, once in each interval.
+
+        A load balancer may have tied them to a broken backend.
+        """
+        node = self.nodes[0]
+        if failed.is_repeat and len(self.nodes) == 1 and now() >= node.reconnect_at:
+            node.reconnect_at = now() + interval
+            self.renewal_lane(node).pool.clear()
 
     def prefer(self, node: Node) -> None:
         """Make later calls use a node that has answered."""

@@ -297,6 +297,8 @@ export class Call implements QueuedCall {
     const failures = this.#failures;
     failures.record(exchange.endpoint, outcome);
     endpoints.markSlow(exchange.endpoint);
+    if ((outcome.error?.status ?? 0) >= 500 && this.#attempts.total > 1)
+      endpoints.reconnect(exchange.endpoint, timing.RECONNECT_INTERVAL);
     if (this.#attempts.hasTimely) return;
     if (outcome.reply && outcome.error?.status === 401 && !outcome.looksPermanent) {
       this.#refusedToken = exchange.apiKey;

@@ -14,8 +14,10 @@ export class Endpoint {
   readonly inFlight: Record<LaneName, number> = { renewals: 0, releases: 0, calls: 0, waits: 0 };
   /** The monotonic time in ms until which a lane sends no batch, because one was refused. */
   readonly singlesUntil: Partial<Record<LaneName, number>> = {};
-  /** The wall-clock time in ms at which the last late request was sent, or a node fell silent. */
+  /** The wall-clock time in ms at which the last late request was sent, or a node fell silent or was stuck. */
   lateSince = 0;
+  /** True if the next request must avoid the idle connections. */
+  isStuck = false;
   /** The monotonic time in ms since which a renewal has been opening a connection, if the sender knows. */
   handshakeSince = -Infinity;
 

@@ -62,6 +62,14 @@ export class Endpoints {
     this.#move(endpoint, 0);
   }
 
+  /**
+   * Gives a sole endpoint that keeps failing a new connection, at most once in `interval` ms. A load
+   * balancer may have tied the old connection to a broken backend.
+   */
+  reconnect(endpoint: Endpoint, interval: number): void {
+    endpoint.isStuck ||= this.all.length === 1 && Math.abs(Date.now() - endpoint.lateSince) >= interval;
+  }
+
   #move(endpoint: Endpoint, index: number): void {
     // A look-up may have removed the endpoint.
     if (this.all[index] === endpoint || !this.all.includes(endpoint)) return;

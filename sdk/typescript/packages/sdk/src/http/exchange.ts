@@ -142,6 +142,8 @@ export class Exchange {
       overdue = Math.min(overdue, timing.overdue);
       limit = Math.min(limit, timing.limit);
     }
+    // At the time of the failure, its connection was not idle yet.
+    if (this.endpoint.isStuck) this.endpoint.lateSince = Date.now();
     this.endpoint.inFlight[this.lane] += 1;
     this.#startTimer(overdue, limit);
     try {
@@ -149,6 +151,7 @@ export class Exchange {
     } catch (cause) {
       this.#receive(undefined, cause);
     }
+    this.endpoint.isStuck = false;
   }
 
   /** Withdraws a call. Its operation stays in the batch; the last withdrawal closes the connection. */

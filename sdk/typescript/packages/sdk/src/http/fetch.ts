@@ -22,7 +22,11 @@ async function readStream(stream: ReadableStream<Uint8Array>, onHeartbeat: () =>
 export function overFetch(fetch: Fetch | undefined): Sender {
   const send: Send = ({ endpoint, path, method, headers, body, onHeard }, done) => {
     // A browser sets these headers itself. A `User-Agent` of ours would fail its CORS check.
-    if (!('isSecureContext' in globalThis)) Object.assign(headers, COMMON_HEADERS);
+    if (!('isSecureContext' in globalThis)) {
+      Object.assign(headers, COMMON_HEADERS);
+      // `fetch` cannot ask for a new connection, but it can make this request the last of the old one.
+      if (endpoint.isStuck) headers['Connection'] = 'close';
+    }
     const stop = new AbortController();
     const exchange = async (): Promise<HttpResponse> => {
       // Looked up for each request, because tests and frameworks replace it.

@@ -145,6 +145,7 @@ export class Renewal implements QueuedCall {
       last.error = error;
       last.retryAt = ended.monotonic + Math.min(requestedDelay(error, 0), this.#interval);
     }
+    if (reply && this.#attempts.total > 1) endpoints.reconnect(endpoint, this.#interval);
     const hasUntried = this.candidates().some((other) => !this.#tried.has(other));
     this.#retry(exchange, error, ended.monotonic + (hasUntried ? 0 : this.#intervalAfter(exchange) / 4));
   }

@@ -4,6 +4,8 @@ import type { LaneName } from './endpoint.js';
 
 /** The time after which a request without a response is closed. */
 export const REQUEST_MAX = 5_000;
+/** The least time in ms between new connections to a sole endpoint that keeps failing. */
+export const RECONNECT_INTERVAL = 2_000;
 /** The longest backoff of an acquire whose position the cluster is keeping. */
 export const QUEUED_BACKOFF_MAX = 250;
 /** The hedge delay of a release: short enough to reach five nodes in 2 s. */

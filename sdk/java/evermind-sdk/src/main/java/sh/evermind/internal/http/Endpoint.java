@@ -1,6 +1,7 @@
 package sh.evermind.internal.http;
 
 import java.net.URI;
+import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
@@ -8,6 +9,7 @@ import java.util.EnumMap;
 import java.util.List;
 import java.util.Map;
 import java.util.regex.Pattern;
+import sh.evermind.internal.runtime.Moment;
 
 /** One address of a URL, with its lanes and the idle connections that they share. */
 final class Endpoint {
@@ -25,6 +27,7 @@ final class Endpoint {
   private final Map<Lane.Kind, Lane> lanes = new EnumMap<>(Lane.Kind.class);
   private final Deque<Connection> idle = new ArrayDeque<>();
   private boolean isRetired;
+  private Moment reconnectAt = Moment.now();
 
   Endpoint(Transport transport, URI url, Route route) {
     this.url = url;
@@ -77,6 +80,14 @@ final class Endpoint {
   void closeIdle() {
     idle.forEach(Connection::close);
     idle.clear();
+  }
+
+  /** Closes the idle connections, at most once in each interval. */
+  void reconnect(Duration interval) {
+    if (reconnectAt.isPast()) {
+      reconnectAt = Moment.after(interval);
+      closeIdle();
+    }
   }
 
   /** Closes each connection as soon as it is idle. */

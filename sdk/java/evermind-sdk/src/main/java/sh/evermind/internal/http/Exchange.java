@@ -104,8 +104,10 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     if (!hasMarkedSlow) {
       hasMarkedSlow = true;
       transport.endpoints.markSlow(lane.endpoint);
-      if (transport.endpoints.count() == 1) {
-        // Behind a load balancer, the idle connections may lead to the same node.
+      boolean isRenewal = batch.attempts.get(0).spec.endsRenewal != null;
+      if (transport.endpoints.count() == 1 && !isRenewal) {
+        // Behind a load balancer, the idle connections may lead to the same node. Renewals close
+        // them at their own pace.
         lane.endpoint.closeIdle();
       }
     }

@@ -125,6 +125,10 @@ final class RenewalCall implements Call {
     if (attempt != latest) {
       return;
     }
+    if (retryReason != null && transport.endpoints.count() == 1) {
+      // A load balancer may have tied the connection to a broken backend.
+      attempt.lane.endpoint.reconnect(interval);
+    }
     latest = null;
     retryReason = failure.code();
     nextAt = Moment.earlier(nextAt, Moment.after(scale(interval, 0.25)));
