@@ -225,6 +225,11 @@ conformance:
 counter: _debug
     {{ with_debug }} python3 -m tests.interop.counter --seconds 25
 
+# Every client keeps its lock through an interruption of 10 s (root)
+[group("full")]
+interruptions: _debug
+    {{ with_debug }} python3 -m tests.interop.interruptions
+
 # The documentation of the crates
 [group("full")]
 rustdoc:
@@ -415,11 +420,11 @@ mutants-nightly: _debug
 [group("nightly"), script]
 fleet: _release
     {{ keep_going }}
-    {{ with_release }} python3 -m tests.interop.fleet --clients 8000
-    {{ with_release }} python3 -m tests.interop.fleet --clients 5500 --fault kill stop
-    {{ with_release }} python3 -m tests.interop.fleet --clients 5500 --fault restart
-    {{ with_release }} python3 -m tests.interop.fleet --clients 4000 --max-connections 1500 --fault kill
-    {{ with_release }} python3 -m tests.interop.fleet --clients 8000 --node-cores 0.15 --rate 100 --fault kill
+    {{ with_release }} python3 -m tests.interop.fleet --clients 10000 --fault kill stop restart
+    {{ with_release }} python3 -m tests.interop.fleet --clients 5500 --lease 10 --fault kill stop
+    {{ with_release }} python3 -m tests.interop.fleet --clients 5500 --lease 10 --fault restart
+    {{ with_release }} python3 -m tests.interop.fleet --clients 4000 --lease 10 --max-connections 1500 --fault kill
+    {{ with_release }} python3 -m tests.interop.fleet --clients 8000 --lease 10 --node-cores 0.15 --rate 100 --fault kill
 
 # Waits of ten minutes behind real proxies
 [group("nightly")]
