@@ -72,8 +72,8 @@ pub struct Session {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub force_release_count: u64,
     /// The session's grants that were force-released, up to the newest 64. Locks outside the API
-    /// key's prefix are omitted. Each grant stays in this list for the session's `ttl` or for 10
-    /// minutes, whichever is longer. Absent if empty.
+    /// key's prefix have an empty `key` and `reason`. Each grant stays in this list for the session's
+    /// `ttl` or for 10 minutes, whichever is longer. Absent if empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(max_items = 64))]
     pub force_released: Vec<ForceReleasedLock>,

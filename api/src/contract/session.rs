@@ -28,8 +28,8 @@ pub(crate) fn fingerprint(KeyId(key): KeyId, ttl_ms: u64, description: &Descript
 }
 
 /// Returns the response to a request that opens a session or keeps it alive. `report` is `None` if
-/// the session ended after the request was applied. The response omits force-released locks whose
-/// keys do not start with `prefix`, the prefix to which the caller's API key is restricted.
+/// the session ended after the request was applied. Of a force-released lock outside the `prefix`
+/// of the caller's API key, it shows only the token, so that the caller can tell it from its own.
 pub(crate) fn reply(
     id: SessionId,
     expires_in_ms: u64,
@@ -37,11 +37,14 @@ pub(crate) fn reply(
     prefix: &str,
 ) -> Session {
     let forced = report.into_iter().flat_map(|report| &report.forced);
-    let visible = forced.filter(|lock| lock.key.as_str().starts_with(prefix));
-    let force_released = |lock: &ForcedView| ForceReleasedLock {
-        key: lock.key.to_string(),
-        fencing_token: lock.fencing_token,
-        reason: lock.reason.to_string(),
+    let force_released = |lock: &ForcedView| {
+        let is_visible = lock.key.as_str().starts_with(prefix);
+        let shown = |text: String| if is_visible { text } else { String::new() };
+        ForceReleasedLock {
+            key: shown(lock.key.to_string()),
+            fencing_token: lock.fencing_token,
+            reason: shown(lock.reason.to_string()),
+        }
     };
     Session {
         id: session_text(id),
@@ -49,7 +52,7 @@ pub(crate) fn reply(
         expires_in_ms,
         prefer_other_node: false,
         force_release_count: report.map_or(0, |report| report.forced_count),
-        force_released: visible.map(force_released).collect(),
+        force_released: forced.map(force_released).collect(),
     }
 }
 

@@ -247,7 +247,9 @@ async fn a_keep_alive_reports_forced_releases_within_the_prefix() {
         );
     }
     let body = json!({ "session": session["id"] }).to_string();
-    for (api_key, shown) in [(&acme, &lost[..]), (&ci, &lost[1..])] {
+    let mut hidden = lost.clone();
+    hidden[0] = json!({ "key": "", "fencingToken": lost[0]["fencingToken"], "reason": "" });
+    for (api_key, shown) in [(&acme, lost), (&ci, hidden)] {
         let kept = server.call("POST", "/v1/sessions/keepalive", api_key, Some(&body));
         let kept = kept.await.json();
         assert_eq!(

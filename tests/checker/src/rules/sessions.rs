@@ -117,7 +117,6 @@ fn forced(
         // The list omits a grant after its `maxHold`, or once its uuid requests the lock again.
         let is_acquire = |r: &&Record| r.uuid == grant.uuid && matches!(r.op, Op::Acquire { .. });
         let is_listed = grant.options.max_hold_ms.is_none()
-            && keep_alive.details.prefix.is_empty()
             && history.records.iter().filter(is_acquire).count() == 1;
         let is_missing = is_listed && !open.forced.contains(&grant.token);
         if is_missing || open.forced_count < counted.len() as u64 {
