@@ -111,13 +111,7 @@ pub(crate) async fn authenticate_key<B: Backend>(
         Err(problem) if problem.refuses_key() => return Err(problem),
         Err(problem) => return Ok(Authentication::Deferred(problem)),
     };
-    // 2. Apply the limits of the licence, before the body is read: a request that never sends its
-    //    body counts too.
-    let note = |problem: &Problem| state.refusal_log.note(caller.licence, problem);
-    state
-        .policy
-        .check_rate(caller.licence, purpose)
-        .inspect_err(note)?;
+    // An expired key must not use up the rate of its successor.
     let now_ms = state.wall_ms();
     if caller
         .terms
@@ -126,6 +120,13 @@ pub(crate) async fn authenticate_key<B: Backend>(
     {
         return Err(Refusal::KeyExpired.into());
     }
+    // 2. Apply the limits of the licence, before the body is read: a request that never sends its
+    //    body counts too.
+    let note = |problem: &Problem| state.refusal_log.note(caller.licence, problem);
+    state
+        .policy
+        .check_rate(caller.licence, purpose)
+        .inspect_err(note)?;
     if !caller.status.is_active() {
         return Ok(Authentication::Deferred(Refusal::LicenceInactive.into()));
     }

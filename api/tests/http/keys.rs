@@ -289,3 +289,14 @@ async fn a_replacement_that_loses_its_precedence_is_reported_during_an_outage_to
         assert!(warning.contains("could not be fetched"), "{warning}");
     }
 }
+
+#[tokio::test]
+async fn an_expired_key_does_not_use_the_rate_of_its_licence() {
+    let server = Server::start(Answer::Apply).await.with_rate_limit(1);
+    let key = server.key_with(json!({"expires": "2033-05-19"})).await;
+    (server.fake.state).send_modify(|state| state.wall_ms += 3 * 86_400_000);
+    for _ in 0..20 {
+        let reply = server.lock("acquire", &key, json!({"key": "k"})).await;
+        assert_eq!(reply.error(), (401, "unauthorized"));
+    }
+}

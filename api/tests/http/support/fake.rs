@@ -69,6 +69,8 @@ pub(crate) struct State {
     pub(crate) table: LockTable,
     pub(crate) are_members_silent: bool,
     pub(crate) cluster_ms: u64,
+    /// The time that the node reads. Its log entries keep [`WALL_MS`].
+    pub(crate) wall_ms: u64,
     /// Every proposed action, except for writes to the audit log.
     pub(crate) proposed: Vec<Action>,
     pub(crate) listings: Vec<Listing>,
@@ -93,6 +95,7 @@ impl Fake {
             table: LockTable::new(),
             are_members_silent: false,
             cluster_ms: 0,
+            wall_ms: WALL_MS,
             proposed: Vec::new(),
             listings: Vec::new(),
             linearizable_reads: 0,
@@ -379,7 +382,7 @@ impl Backend for Fake {
 
     fn now_ms(&self, clock: Clock) -> u64 {
         match clock {
-            Clock::Wall => WALL_MS,
+            Clock::Wall => self.state.borrow().wall_ms,
             Clock::Cluster | Clock::Current => self.state.borrow().cluster_ms,
         }
     }
