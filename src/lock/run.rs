@@ -34,7 +34,7 @@ use self::job::{Job, not_begun};
 pub(crate) use self::options::JobOptions;
 pub(crate) use self::signal_reader::Signals;
 pub(crate) use self::signals::die_of;
-use super::{AcquireArgs, RUN_LEASE, owner, session_id, waiting};
+use super::{ACQUIRE_LEASE, AcquireArgs, RUN_LEASE, owner, session_id, waiting};
 use crate::cli::client_error::to_failure_of_acquire;
 use crate::cli::connection::Connection;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
@@ -158,6 +158,16 @@ impl Args {
             is_candidate: true,
         }
     }
+
+    /// Returns the lease from which the default grace period is derived. That period is taken from
+    /// the time that `--max-hold` gives the command, so it is shorter with that flag.
+    fn lease_for_grace(&self) -> Duration {
+        let default = match self.lock.share.max_hold {
+            Some(_) => ACQUIRE_LEASE,
+            None => RUN_LEASE,
+        };
+        self.lock.lease(default, self.min_hold)
+    }
 }
 
 fn check_times(args: &Args, lease: Duration) -> Result<(), Failure> {
@@ -229,7 +239,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
             None => None,
         };
         // A lock of a session ends at its --max-hold, even if that is shorter than the time to live.
-        let length = session.map_or(lease, |session| {
+        let length = session.map_or(args.lease_for_grace(), |session| {
             let ttl_ms = session.last_response().expires_in_ms;
             Duration::from_millis(ttl_ms.min(request.max_hold_ms.unwrap_or(ttl_ms)))
         });

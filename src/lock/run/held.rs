@@ -22,7 +22,7 @@ pub(super) enum Released {
 /// The result of the acquire, or of opening the session.
 pub(super) struct Begun {
     pub(super) held: Held,
-    /// The length of the lease, or the time to live of the session.
+    /// The lease, or the session's time to live, from which the default grace period is derived.
     pub(super) length: Duration,
     /// The environment variables to set for the command.
     pub(super) set: Vec<(&'static str, String)>,

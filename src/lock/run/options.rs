@@ -13,7 +13,8 @@ use crate::cli::help;
 pub(crate) struct JobOptions {
     /// Time between SIGTERM and SIGKILL, up to 1/3 of the lease. If the lease cannot be extended,
     /// SIGTERM comes this long before it expires. Once the lock is known to be gone, SIGKILL
-    /// follows within 5s [default: about 1/4 of the lease, up to 5s]
+    /// follows within 5s [default: about 1/4 of the lease, up to 5s; about 2s with --max-hold and
+    /// the default lease]
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     #[arg(help_heading = help::COMMAND)]
     #[arg(help = "Time between SIGTERM and SIGKILL", long_help)]
