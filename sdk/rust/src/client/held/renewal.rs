@@ -153,10 +153,8 @@ impl<R: Renew> Renewer<R> {
 /// because the allowance for clock drift grows with the wait.
 fn first_due(deadline: Moment, length: Duration) -> Moment {
     let due = deadline.minus(length.min(TRUST_MAX) * 2 / 3);
-    if length > TRUST_MAX {
-        return due.min(Moment::now().plus(CONFIRM_INTERVAL));
-    }
-    due
+    // An adopted grant may have far more time left, and its holder must still learn of a loss.
+    due.min(next_due(Moment::now(), length))
 }
 
 fn next_due(sent: Moment, length: Duration) -> Moment {
@@ -187,6 +185,7 @@ mod tests {
         let due = |waited, left| first_due(deadline(start, ms(waited), ms(left)), ms(9_000));
         assert_eq!(due(0, 9_000), start.plus(ms(2_910)));
         assert!(due(0, 2_000) <= start);
+        assert!(due(0, 3_600_000).left() <= ms(3_000));
         // The allowance for clock drift is 6 s.
         assert!(due(600_000, 9_000) < start.plus(ms(600_000)));
     }
