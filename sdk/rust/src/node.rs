@@ -73,12 +73,12 @@ impl Node {
         self.pool.close_idle_before(moment);
     }
 
-    /// Closes the idle connections, at most once in each `interval`.
-    pub(crate) fn reconnect(&self, interval: Duration) {
+    /// Closes the idle connections. All `node_count` nodes together do so about once in `interval`.
+    pub(crate) fn reconnect(&self, interval: Duration, node_count: usize) {
         let now = Moment::now();
         let mut next = self.reconnect_at.lock();
         if now >= *next {
-            *next = now.plus(interval);
+            *next = now.plus(interval * u32::try_from(node_count).unwrap_or(u32::MAX));
             self.close_idle_before(now);
         }
     }

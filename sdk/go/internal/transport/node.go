@@ -127,11 +127,11 @@ func (c *call) requestsAt(n *node) (count int) {
 	return count
 }
 
-// reconnect gives a call that keeps failing at a sole node a new connection, at most once in each
+// reconnect gives a call that keeps failing a new connection, on average at most once in each
 // interval. A load balancer may have tied the old connection to a broken backend.
 func (c *call) reconnect(n *node, interval time.Duration) {
-	if now := clock.Mono(); c.sent > 1 && c.t.hasSoleNode() && now >= n.reconnectAt {
-		n.reconnectAt = now + interval
+	if now := clock.Mono(); c.sent > 1 && now >= n.reconnectAt {
+		n.reconnectAt = now + interval*time.Duration(len(c.t.nodes))
 		n.needsNewConn.Store(true)
 	}
 }

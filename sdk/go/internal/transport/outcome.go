@@ -18,7 +18,7 @@ const (
 	// The time for which the cluster keeps a queue position without a request, and the highest limit of
 	// a retry delay meanwhile.
 	positionKept, backoffQueued = 3 * time.Second, 250 * time.Millisecond
-	// The least time between new connections to a sole node that keeps failing.
+	// The least time between new connections to nodes that keep failing.
 	reconnectInterval = 2 * time.Second
 )
 

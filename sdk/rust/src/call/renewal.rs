@@ -183,8 +183,8 @@ impl<'a> Renewal<'a> {
         }
         if !attempt.is_late {
             // A load balancer may have tied the connection to a broken backend.
-            if self.has_failed && self.nodes.route.len() == 1 {
-                node.reconnect(self.interval);
+            if self.has_failed {
+                node.reconnect(self.interval, self.nodes.route.len());
             }
             self.nodes.route.mark_slow(node);
             self.due = self.due.min(now.plus(self.interval / 4));

@@ -17,7 +17,7 @@ use crate::verdict::FailedAttempt;
 const CANDIDATE_FAILURES_MAX: u32 = 35;
 /// The longest retry delay while the cluster keeps the position of an acquire.
 const QUEUED_DELAY_MAX: Duration = Duration::from_millis(250);
-/// The least time between new connections to a sole node that keeps failing.
+/// The least time between new connections to nodes that keep failing.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Call<'_> {
@@ -66,8 +66,8 @@ impl Call<'_> {
             Error::Unavailable { status, .. } => *status >= 500,
             _ => false,
         };
-        if is_server_error && self.tries > 1 && route.len() == 1 {
-            attempt.node.reconnect(RECONNECT_INTERVAL);
+        if is_server_error && self.tries > 1 {
+            attempt.node.reconnect(RECONNECT_INTERVAL, route.len());
         }
         route.mark_slow(&attempt.node);
         self.retry(attempt, failure)

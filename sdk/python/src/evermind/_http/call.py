@@ -16,7 +16,7 @@ from evermind._http.spec import CallSpec
 from evermind._runtime.task import Waiter
 from evermind._time import now
 
-# The least time between new connections to a sole node that keeps failing.
+# The least time between new connections to nodes that keep failing.
 _RECONNECT_INTERVAL = 2.0
 
 _is_open = attrgetter("is_open")

@@ -50,13 +50,13 @@ class Router:
         return self._lanes[node]["renewal"]
 
     def reconnect(self, failed: Attempt, interval: float) -> None:
-        """Close the idle connections of a sole node that keeps failing, once in each interval.
+        """Close the idle connections of a node that keeps failing, on average once in each interval.
 
         A load balancer may have tied them to a broken backend.
         """
-        node = self.nodes[0]
-        if failed.is_repeat and len(self.nodes) == 1 and now() >= node.reconnect_at:
-            node.reconnect_at = now() + interval
+        node = failed.node
+        if failed.is_repeat and node in self._lanes and now() >= node.reconnect_at:
+            node.reconnect_at = now() + interval * len(self.nodes)
             self.renewal_lane(node).pool.clear()
 
     def prefer(self, node: Node) -> None:

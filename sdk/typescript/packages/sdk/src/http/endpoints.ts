@@ -63,11 +63,11 @@ export class Endpoints {
   }
 
   /**
-   * Gives a sole endpoint that keeps failing a new connection, at most once in `interval` ms. A load
+   * Gives an endpoint that keeps failing a new connection, on average once in `interval` ms. A load
    * balancer may have tied the old connection to a broken backend.
    */
   reconnect(endpoint: Endpoint, interval: number): void {
-    endpoint.isStuck ||= this.all.length === 1 && Math.abs(Date.now() - endpoint.lateSince) >= interval;
+    endpoint.isStuck ||= Math.abs(Date.now() - endpoint.lateSince) >= interval * this.all.length;
   }
 
   #move(endpoint: Endpoint, index: number): void {

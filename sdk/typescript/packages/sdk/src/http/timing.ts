@@ -4,7 +4,7 @@ import type { LaneName } from './endpoint.js';
 
 /** The time after which a request without a response is closed. */
 export const REQUEST_MAX = 5_000;
-/** The least time in ms between new connections to a sole endpoint that keeps failing. */
+/** The least time in ms between new connections to endpoints that keep failing. */
 export const RECONNECT_INTERVAL = 2_000;
 /** The longest backoff of an acquire whose position the cluster is keeping. */
 export const QUEUED_BACKOFF_MAX = 250;

@@ -13,6 +13,9 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
   /** A request without a response is closed after this time, which frees its place in the lane. */
   private static final Duration RESPONSE_MAX = Duration.ofSeconds(5);
 
+  /** The least time between new connections to endpoints that keep failing. */
+  private static final Duration RECONNECT_INTERVAL = Duration.ofSeconds(2);
+
   private enum Phase {
     CONNECTING,
     WRITTEN,
@@ -205,6 +208,10 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
         }
         return;
       }
+    }
+    boolean isRenewal = batch.attempts.get(0).spec.endsRenewal != null;
+    if (lane.endpoint.isSlow && !isRenewal && replies.get(0).status() >= 500) {
+      lane.endpoint.reconnect(RECONNECT_INTERVAL.multipliedBy(transport.endpoints.count()));
     }
     markSlow();
     String why = replies.get(0).failure().message();

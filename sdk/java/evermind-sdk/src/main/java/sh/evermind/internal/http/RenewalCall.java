@@ -125,9 +125,9 @@ final class RenewalCall implements Call {
     if (attempt != latest) {
       return;
     }
-    if (retryReason != null && transport.endpoints.count() == 1) {
+    if (retryReason != null) {
       // A load balancer may have tied the connection to a broken backend.
-      attempt.lane.endpoint.reconnect(interval);
+      attempt.lane.endpoint.reconnect(interval.multipliedBy(transport.endpoints.count()));
     }
     latest = null;
     retryReason = failure.code();
