@@ -29,7 +29,7 @@ const REDIS_REFUSAL: &[u8] = b"-ERR this port uses TLS: write rediss:// instead 
 
 /// A dedicated thread for the TLS handshakes of clients. When a node fails, all its clients
 /// reconnect at once; this thread limits their handshakes to one core and keeps the workers free.
-/// It has the usual priority: holders wait for these handshakes, and open more if they are slow.
+/// It has the usual priority: holders wait for these handshakes to renew their locks.
 #[derive(Clone)]
 struct Handshakes(Handle);
 
