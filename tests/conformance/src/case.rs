@@ -14,6 +14,7 @@ const TRANSPORTS: [&str; 2] = ["agent", "wrapper"];
 /// A script for one driver process.
 #[derive(Deserialize, Clone)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::struct_excessive_bools, reason = "independent options")]
 pub(crate) struct Case {
     #[serde(skip)]
     pub(crate) name: String,

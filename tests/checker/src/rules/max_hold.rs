@@ -43,15 +43,9 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
                     expires_in_ms,
                 },
                 _,
-            ) if reset.contains(&record.uuid) => (*token, *expires_in_ms),
-            (
-                Op::Renew { .. },
-                Reply::Extended {
-                    token,
-                    expires_in_ms,
-                },
-                _,
-            ) => (*token, *expires_in_ms),
+            ) if reset.contains(&record.uuid) || matches!(record.op, Op::Renew { .. }) => {
+                (*token, *expires_in_ms)
+            }
             (Op::Extend { extend_by_ms }, Reply::Extended { token, .. }, _) => {
                 let sum_ms = extended_ms.entry(*token).or_default();
                 let name = record.idempotency.as_deref();
