@@ -3288,8 +3288,8 @@ export interface components {
             forceReleaseCount?: number;
             /**
              * @description The session's grants that were force-released, up to the newest 64. Locks outside the API
-             *     key's prefix are omitted. Each grant stays in this list for the session's `ttl` or for 10
-             *     minutes, whichever is longer. Absent if empty.
+             *     key's prefix have an empty `key` and `reason`. Each grant stays in this list for the session's
+             *     `ttl` or for 10 minutes, whichever is longer. Absent if empty.
              */
             forceReleased?: components["schemas"]["ForceReleasedLock"][];
         };
