@@ -18,6 +18,7 @@ mod bursts;
 mod long_locks;
 mod options;
 mod pools;
+mod renewals;
 mod renewed_waits;
 pub(super) mod scoped_calls;
 mod sessions;
@@ -301,6 +302,7 @@ impl<'a> Client<'a> {
                 self.invoke(&mut list, Duration::from_secs(7)).await;
             }
             310..390 => self.burst().await,
+            390..470 => self.renew_beside_a_waiter().await,
             _ => self.acquire_and_hold().await,
         }
     }

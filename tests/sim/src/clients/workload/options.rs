@@ -129,23 +129,6 @@ impl Client<'_> {
         request
     }
 
-    /// Renews a grant for one of `leases_ms` as our clients do, without deduplication. Some
-    /// renewals name another grant, like the late copy of a request whose uuid was reused.
-    pub(super) async fn renew(&mut self, acquire: &ClientRequest, token: u64, leases_ms: &[u64]) {
-        let op = Op::Renew {
-            at_least_ms: self.rng.pick(leases_ms),
-            token: token + u64::from(self.rng.chance(100)),
-        };
-        let mut renewal = ClientRequest {
-            op,
-            idempotency: None,
-            server_uuid: false,
-            prefers_async: false,
-            ..acquire.clone()
-        };
-        self.invoke(&mut renewal, SHORT_TIMEOUT).await;
-    }
-
     pub(super) async fn read_own(&mut self, acquire: &ClientRequest) {
         let mut read = self.on_any_key(acquire, Op::Read);
         read.options = Options::default();
