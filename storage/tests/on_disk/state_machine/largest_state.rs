@@ -82,7 +82,7 @@ fn locks() -> usize {
             let lease = record(lock(key), (1_u8, 1_u8, grant(holder), 0_u8, false));
             shapes.push((lease, LEASE_BYTES + text_bytes(key) + counted));
         }
-        let holders = vec![(grant(&long), options(), N)];
+        let holders = vec![(grant(&long), options())];
         let grants = (2_u8, holders, N, N, Some((N, N)));
         let holding = record(lock(key), (1_u8, grants, 0_u8, false));
         shapes.push((holding, HOLDING_BYTES + text_bytes(key)));
