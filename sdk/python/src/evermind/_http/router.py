@@ -50,7 +50,7 @@ class Router:
         return self._lanes[node]["renewal"]
 
     def reconnect(self, failed: Attempt, interval: float) -> None:
-        """Close the idle connections of a node that keeps failing, on average once in each interval.
+        """Close the idle connections of a node that keeps failing, about once in each interval.
 
         A load balancer may have tied them to a broken backend.
         """
