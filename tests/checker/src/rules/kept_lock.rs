@@ -4,7 +4,7 @@
 //! The rule does not use the reference model, so it also finds a new reason that the model shares
 //! with the server.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::describe;
 use crate::check::Check;
@@ -27,10 +27,23 @@ pub(super) fn check(
     for grant in grants {
         (by_token.entry((grant.uuid, grant.token)).or_default()).push(grant);
     }
+    let acquired_with: HashSet<_> = (records.iter())
+        .filter_map(|record| match record.reply {
+            Reply::Granted { token, .. } => Some((token, &record.details.api_key)),
+            _ => None,
+        })
+        .collect();
     for record in records {
         let is_right = match (&record.op, &record.reply) {
             (Op::Renew { token, .. }, Reply::Extended { token: other, .. }) if token != other => {
                 false
+            }
+            // Another API key may have fewer rights. W3 checks that it does.
+            (Op::Renew { token, .. }, Reply::Refused { code, .. })
+                if code == "forbidden"
+                    && !acquired_with.contains(&(*token, &record.details.api_key)) =>
+            {
+                continue;
             }
             (&Op::Renew { at_least_ms, token }, _) => {
                 let own = by_token.get(&(record.uuid.as_str(), token));

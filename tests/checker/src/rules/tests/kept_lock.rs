@@ -50,3 +50,16 @@ fn only_max_hold_gives_less_than_the_requested_lease() {
 fn a_renewal_extends_no_other_grant() {
     assert!(!accepts(200, None, extended(2, 500)));
 }
+
+#[test]
+fn another_api_key_may_lack_the_permission() {
+    let renew = Op::Renew {
+        at_least_ms: 500,
+        token: 1,
+    };
+    let script = Script::new()
+        .grant("a", (0, 10), 1, 100)
+        .add(renew, "a", (50, 60), refused(403, "forbidden"))
+        .with(|details| details.api_key = Some("key_2".to_owned()));
+    passes(&script);
+}
