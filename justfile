@@ -420,6 +420,7 @@ mutants-nightly: _debug
 [group("nightly"), script]
 fleet: _release
     {{ keep_going }}
+    {{ with_release }} python3 -m tests.interop.fleet --clients 8000 --lease 10
     {{ with_release }} python3 -m tests.interop.fleet --clients 10000 --fault kill stop restart
     {{ with_release }} python3 -m tests.interop.fleet --clients 5500 --lease 10 --fault kill stop
     {{ with_release }} python3 -m tests.interop.fleet --clients 5500 --lease 10 --fault restart
