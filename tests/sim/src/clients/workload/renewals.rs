@@ -1,4 +1,4 @@
-//! Holders that renew their leases, whoever waits.
+//! Lease renewals, with and without a waiter.
 
 use std::time::Duration;
 
