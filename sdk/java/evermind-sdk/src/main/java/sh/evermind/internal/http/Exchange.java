@@ -107,7 +107,7 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     if (!hasMarkedSlow) {
       hasMarkedSlow = true;
       transport.endpoints.markSlow(lane.endpoint);
-      boolean isRenewal = batch.attempts.get(0).spec.endsRenewal != null;
+      boolean isRenewal = batch.attempts.get(0).spec.isRenewal();
       if (transport.endpoints.count() == 1 && !isRenewal) {
         // Behind a load balancer, the idle connections may lead to the same node. Renewals close
         // them at their own pace.
@@ -209,7 +209,7 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
         return;
       }
     }
-    boolean isRenewal = batch.attempts.get(0).spec.endsRenewal != null;
+    boolean isRenewal = batch.attempts.get(0).spec.isRenewal();
     if (lane.endpoint.isSlow && !isRenewal && replies.get(0).status() >= 500) {
       lane.endpoint.reconnect(RECONNECT_INTERVAL.multipliedBy(transport.endpoints.count()));
     }
