@@ -72,9 +72,9 @@ func (h *hold) register(parent context.Context) error {
 	return nil
 }
 
-func (h *hold) renew(ctx context.Context, interval time.Duration) lease.Renewal {
+func (h *hold) renew(ctx context.Context, pace lease.Pace) lease.Renewal {
 	h.mayBeRenewed.Store(true)
-	return h.client.renew(ctx, h.grant, h.keeper.Period, interval)
+	return h.client.renew(ctx, h.grant, h.keeper.Period, pace)
 }
 
 // longestLease returns the longest lease that the client has asked for.

@@ -10,7 +10,7 @@ import (
 )
 
 // renew starts a renewal that makes the remaining lease of a grant at least atLeast.
-func (c *Client) renew(ctx context.Context, g Grant, atLeast, interval time.Duration) lease.Renewal {
+func (c *Client) renew(ctx context.Context, g Grant, atLeast time.Duration, pace lease.Pace) lease.Renewal {
 	request := holderBody{Key: c.prefix + g.Key, UUID: g.UUID, AtLeast: atLeast.Milliseconds(), FencingToken: g.Token}
 	var body grantBody
 	ends := func(reply *transport.Reply) bool {
@@ -23,7 +23,7 @@ func (c *Client) renew(ctx context.Context, g Grant, atLeast, interval time.Dura
 		}
 		return false
 	}
-	renewal := c.transport.Renew(ctx, transport.RenewalSpec{Path: transport.Extend, Body: encode(request), Ends: ends}, interval)
+	renewal := c.transport.Renew(ctx, transport.RenewalSpec{Path: transport.Extend, Body: encode(request), Ends: ends}, transport.Pace(pace))
 	wait := func() (lease.Confirmation, error) {
 		reply := renewal.Wait()
 		if err := decode(ctx, &reply, nil); err != nil {
@@ -36,7 +36,7 @@ func (c *Client) renew(ctx context.Context, g Grant, atLeast, interval time.Dura
 }
 
 // keepAlive starts a renewal of the session.
-func (s *session) keepAlive(ctx context.Context, interval time.Duration) lease.Renewal {
+func (s *session) keepAlive(ctx context.Context, pace lease.Pace) lease.Renewal {
 	var body sessionBody
 	ends := func(reply *transport.Reply) bool {
 		if reply.Code != "" {
@@ -45,7 +45,7 @@ func (s *session) keepAlive(ctx context.Context, interval time.Duration) lease.R
 		body = sessionBody{}
 		return json.Unmarshal(reply.Body, &body) == nil && body.ID == s.id && body.ExpiresIn > 0
 	}
-	renewal := s.client.transport.Renew(ctx, transport.RenewalSpec{Path: transport.KeepAlive, Body: s.body(), Ends: ends}, interval)
+	renewal := s.client.transport.Renew(ctx, transport.RenewalSpec{Path: transport.KeepAlive, Body: s.body(), Ends: ends}, transport.Pace(pace))
 	wait := func() (lease.Confirmation, error) {
 		reply := renewal.Wait()
 		if err := decode(ctx, &reply, nil); err != nil {

@@ -30,8 +30,8 @@ const (
 type Keeper struct {
 	// First is the length of the first lease, and Period the length of each renewed lease.
 	First, Period time.Duration
-	// Renew starts a renewal with an attempt interval. It is nil if the deadline is fixed.
-	Renew func(ctx context.Context, interval time.Duration) Renewal
+	// Renew starts a renewal at a pace. It is nil if the deadline is fixed.
+	Renew func(ctx context.Context, pace Pace) Renewal
 	// Expired is called at most once, when the lease has or may have ended. It must not block.
 	Expired func(cause error)
 	// Tasks runs the renewals.

@@ -11,7 +11,17 @@ const (
 	// The bounds of the time between two unanswered attempts of a renewal.
 	attemptIntervalMin = 100 * time.Millisecond
 	attemptIntervalMax = 2 * time.Second
+	// The time before the deadline in which a slow handshake no longer delays the next attempt.
+	reserve = 10 * time.Second
 )
+
+// Pace spaces the attempts of a renewal.
+type Pace struct {
+	// Interval is the time between two unanswered attempts.
+	Interval time.Duration
+	// Patience is the time from the start for which an attempt with a slow handshake is awaited.
+	Patience time.Duration
+}
 
 // Renewal is a renewal in progress.
 type Renewal struct {
@@ -55,13 +65,14 @@ func (k *Keeper) renew() {
 	if k.doubted != 0 { // After a sleep, the first attempt probably gets a dead connection.
 		interval = min(interval, doubtMax/3)
 	}
+	pace := Pace{Interval: interval, Patience: k.deadline.Left() - reserve}
 	ctx, cancel := context.WithCancel(context.Background())
 	this := &task{cancel: cancel, done: make(chan struct{})}
 	k.renewal = this
 	k.Tasks.Go(func() {
 		defer close(this.done)
 		defer cancel()
-		k.await(this, k.Renew(ctx, interval))
+		k.await(this, k.Renew(ctx, pace))
 	})
 }
 

@@ -111,8 +111,9 @@ func (c *call) end(reply Reply) {
 	reply.Forgotten, reply.Unsent = c.forgotten, c.sent == 0
 	c.reply, c.ended, c.newest = reply, true, nil
 	if c.lane == renewals && reply.Code == "" {
-		// The other requests may finish. Closing them would cost the next renewal a handshake.
-		c.open = nil
+		// The other requests may finish, because closing them would cost the next renewal a handshake.
+		// Handshakes in progress are no longer needed.
+		c.open = slices.DeleteFunc(c.open, func(a *attempt) bool { return a.exchange.isConnected })
 	}
 	c.keepOpen(0)
 	close(c.done)

@@ -24,9 +24,8 @@ const (
 	idleMax = 70 * time.Second
 )
 
-// abortKey is the context key of the request's own context, whose cancellation net/http hides from
-// a dial.
-type abortKey struct{}
+// exchangeKey is the context key of the request's exchange, whose cancellation net/http hides from a dial.
+type exchangeKey struct{}
 
 // nodeKey is the context key of a request's node. The URL does not tell the addresses of a name apart.
 type nodeKey struct{}
@@ -102,8 +101,12 @@ func (n *node) dialTLS(ctx context.Context, target string, settings *tls.Config,
 func (n *node) dial(ctx context.Context, target string, config *tls.Config) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialMax)
 	defer cancel()
-	if abort, ok := ctx.Value(abortKey{}).(context.Context); ok {
-		defer context.AfterFunc(abort, func() {
+	if e, ok := ctx.Value(exchangeKey{}).(*exchange); ok {
+		defer context.AfterFunc(e.ctx, func() {
+			if e.lane.kind == renewals { // It has had its time, or another node has answered.
+				cancel()
+				return
+			}
 			select {
 			case n.spareDials <- struct{}{}:
 				<-ctx.Done()

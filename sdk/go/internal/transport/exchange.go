@@ -63,6 +63,8 @@ func (l *lane) newExchange(attempts []*attempt, isBatch bool) *exchange {
 		}
 	}
 	switch {
+	case l.kind == renewals: // See [exchange.connected].
+		e.lateAt, e.closesAt = now+e.hedge, now+dialMax
 	case l.kind != waits:
 		e.lateAt, e.closesAt = now+e.hedge, now+requestMax
 	case first.isLongPoll():

@@ -23,12 +23,22 @@ type RenewalSpec struct {
 	Ends func(*Reply) bool
 }
 
+// Pace spaces the attempts of a renewal.
+type Pace struct {
+	// Interval is the time between two unanswered attempts.
+	Interval time.Duration
+	// Patience is the time from the start for which an attempt with a slow handshake is awaited.
+	Patience time.Duration
+}
+
 // Renewal is a call that tries the nodes in turn, at an even pace, instead of hedging and backing off.
 // See "Renewals" in docs/internals/client-protocol.md.
 type Renewal struct {
 	call     *call
 	ends     func(*Reply) bool
 	interval time.Duration
+	// The monotonic time at which the patience of the pace ends.
+	patientUntil time.Duration
 
 	timer    *time.Timer
 	nextAt   time.Duration // The monotonic time of the next attempt.
@@ -38,15 +48,14 @@ type Renewal struct {
 	tried    []*node       // The least recently tried first.
 }
 
-// Renew starts a renewal whose unanswered attempts are interval apart. It continues until ctx is done.
-// The caller must call [Renewal.Wait].
-func (t *Transport) Renew(ctx context.Context, spec RenewalSpec, interval time.Duration) *Renewal {
+// Renew starts a renewal that continues until ctx is done. The caller must call [Renewal.Wait].
+func (t *Transport) Renew(ctx context.Context, spec RenewalSpec, pace Pace) *Renewal {
 	c := t.newCall(ctx, CallSpec{Path: spec.Path, Body: spec.Body, Timeout: clock.Never})
-	r := &Renewal{call: c, ends: spec.Ends, interval: interval}
+	r := &Renewal{call: c, ends: spec.Ends, interval: pace.Interval, patientUntil: c.began + pace.Patience}
 	c.renewal = r
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r.timer = time.AfterFunc(interval, func() {
+	r.timer = time.AfterFunc(pace.Interval, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if clock.Mono() >= r.nextAt { // The timer may have been reset while it waited for the mutex.
@@ -71,6 +80,11 @@ func (r *Renewal) attempt() {
 		return
 	}
 	previous := c.newest
+	if clock.Mono() < r.patientUntil && slices.Contains(c.open, previous) && !previous.exchange.isConnected {
+		// A whole fleet may be reconnecting, and more handshakes would slow down all of them.
+		r.schedule(r.patientUntil)
+		return
+	}
 	if r.queuedAt != nil {
 		r.takeTurn(r.queuedAt)
 	}

@@ -35,12 +35,12 @@ func serve(t *testing.T, handler http.HandlerFunc) string {
 	return server.URL
 }
 
-func mustRenew(t *testing.T, transport *Transport, interval time.Duration) {
+func mustRenew(t *testing.T, transport *Transport, pace Pace) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	spec := RenewalSpec{Path: Extend, Body: []byte("{}"), Ends: func(reply *Reply) bool { return reply.Code == "" }}
-	if renewal := transport.Renew(ctx, spec, interval); renewal.Wait().Code != "" {
+	if renewal := transport.Renew(ctx, spec, pace); renewal.Wait().Code != "" {
 		t.Fatal(renewal.Describe())
 	}
 }
@@ -61,11 +61,37 @@ func TestHandshakeInProgressBlocksOnlyItsEndpoint(t *testing.T) {
 	transport := startingAt(t, "https://"+frozen.Addr().String(), recovering)
 	lane := transport.current.lanes[renewals]
 	began := time.Now()
-	mustRenew(t, transport, 100*time.Millisecond)
+	mustRenew(t, transport, Pace{Interval: 100 * time.Millisecond})
 	transport.mu.Lock()
 	defer transport.mu.Unlock()
 	if took := time.Since(began); lane.exchanges > 1+int(took/handshakePatience) {
 		t.Errorf("%d handshakes began in %v", lane.exchanges, took)
+	}
+}
+
+func TestSlowHandshakeIsAwaitedUntilThePatienceEnds(t *testing.T) {
+	frozen, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer frozen.Close()
+	healthy := serve(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })
+	transport := startingAt(t, "https://"+frozen.Addr().String(), healthy)
+	pace := Pace{Interval: 100 * time.Millisecond, Patience: time.Second}
+	began := time.Now()
+	mustRenew(t, transport, pace)
+	if took := time.Since(began); took < pace.Patience || took >= dialMax {
+		t.Errorf("the renewal took %v", took)
+	}
+	// The handshake is no longer needed, so the client closes its connection.
+	conn, err := frozen.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	conn.SetDeadline(began.Add(dialMax - time.Second))
+	if _, err := io.Copy(io.Discard, conn); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -94,7 +120,7 @@ func TestRenewalPassesDeadIdleConnections(t *testing.T) {
 	for range idle {
 		<-reads
 	}
-	mustRenew(t, transport, 500*time.Millisecond)
+	mustRenew(t, transport, Pace{Interval: 500 * time.Millisecond})
 	if count := swallowed.Load(); count > 1 {
 		t.Errorf("%d attempts used a dead connection", count)
 	}
@@ -109,7 +135,7 @@ func TestRenewalsStayAtTheEndpointThatAnswered(t *testing.T) {
 	healthy := serve(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })
 	transport := startingAt(t, refusing, healthy)
 	for range 3 {
-		mustRenew(t, transport, time.Minute)
+		mustRenew(t, transport, Pace{Interval: time.Minute})
 	}
 	if count := refusals.Load(); count != 1 {
 		t.Errorf("the refusing endpoint got %d attempts", count)

@@ -116,7 +116,7 @@ func (e *exchange) newRequest(apiKey string) (*http.Request, error) {
 		method = http.MethodPost
 		set("Content-Type", "application/json")
 	}
-	ctx := context.WithValue(e.ctx, abortKey{}, e.ctx)
+	ctx := context.WithValue(e.ctx, exchangeKey{}, e)
 	ctx = context.WithValue(ctx, nodeKey{}, e.lane.node)
 	if e.lane.kind == renewals {
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: e.connected})

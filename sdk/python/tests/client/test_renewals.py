@@ -14,6 +14,7 @@ import pytest
 
 import evermind
 from evermind import aio
+from evermind._time import now
 
 from .support import TEST_TIMEOUT, both_clients, close, context_for, eventually, serving
 
@@ -136,11 +137,34 @@ def test_a_401_and_a_hanging_provider_stop_no_renewal(monkeypatch: pytest.Monkey
     asyncio.run(main())
 
 
+def test_a_slow_handshake_is_awaited_until_the_reserve(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = Node()
+
+    async def stall(reader: asyncio.StreamReader, _: asyncio.StreamWriter) -> None:
+        await reader.read()
+
+    async def main() -> None:
+        async with serving(node.serve) as first, serving(stall) as second:
+            urls = [f"http://{first}", f"https://{second}"]
+            client = aio.Client(urls, api_key="k", timeout=TEST_TIMEOUT)
+            grant = await hold(client)
+            node.spoil(None)
+            began = now()
+            reserve = grant.deadline() - began - 1
+            monkeypatch.setattr("evermind._http.renewal_call._RESERVE", reserve)
+            await renew(grant)
+            assert now() - began >= 1
+            await close(client)
+
+    asyncio.run(main())
+
+
 @both_clients
 def test_a_handshake_blocks_only_its_address_even_with_an_ssl_context(
     kind: Any, pem: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("evermind._http.lane._HANDSHAKE_PATIENCE", TEST_TIMEOUT)
+    monkeypatch.setattr("evermind._http.renewal_call._RESERVE", math.inf)
     monkeypatch.setenv("no_proxy", "*")
     node = Node()
     node.faults = dict.fromkeys(range(3))

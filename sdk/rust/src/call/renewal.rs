@@ -18,12 +18,17 @@ use crate::verdict::{Verdict, classify};
 /// A handshake is not repeated for this long, because its node may be busy with many others.
 const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(3);
 
+/// The time before the deadline in which a slow handshake no longer delays the next attempt.
+const RESERVE: Duration = Duration::from_secs(10);
+
 /// A renewal in progress. Unlike a call, it has no number, no backoff and no time limit: the holder
 /// drops it at the deadline.
 pub(crate) struct Renewal<'a> {
     nodes: &'a NodePool,
     spec: &'a CallSpec,
     interval: Duration,
+    /// The time until which an attempt with a slow handshake is awaited.
+    patient_until: Moment,
     /// The open attempts. All but the newest attempt are late.
     in_flight: Vec<Attempt>,
     turns: Turns,
@@ -36,11 +41,18 @@ pub(crate) struct Renewal<'a> {
 }
 
 impl<'a> Renewal<'a> {
-    pub(crate) fn new(nodes: &'a NodePool, spec: &'a CallSpec, interval: Duration) -> Self {
+    /// Creates a renewal whose holder stops in `left`.
+    pub(crate) fn new(
+        nodes: &'a NodePool,
+        spec: &'a CallSpec,
+        interval: Duration,
+        left: Duration,
+    ) -> Self {
         Self {
             nodes,
             spec,
             interval: interval.mul_f64(nodes.shared.renewal_jitter),
+            patient_until: Moment::now().plus(left.saturating_sub(RESERVE)),
             in_flight: Vec::new(),
             turns: Turns::default(),
             due: Moment::now(),
@@ -88,6 +100,10 @@ impl<'a> Renewal<'a> {
         let now = Moment::now();
         let route = &self.nodes.route;
         if let Some(newest) = self.in_flight.last_mut().filter(|it| !it.is_late) {
+            if now >= self.due && newest.ticket.is_connecting() {
+                // A whole fleet may be reconnecting, and more handshakes would slow down all of them.
+                self.due = self.due.max(self.patient_until);
+            }
             if now < self.due {
                 return self.due;
             }

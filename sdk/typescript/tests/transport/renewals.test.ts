@@ -87,7 +87,9 @@ test.for([
   // The attempts are 1 s apart, but both endpoints are skipped at the third.
   { paths: ['/a', '/b'], lease: 4_500, starts: [0, 1_000, 3_000, 4_000] },
   // The fourth attempt does not take the handshake of the first over.
-  { paths: [''], lease: 30_000, starts: [0, 2_000, 4_000, 6_000] },
+  { paths: [''], lease: 15_000, starts: [0, 2_000, 4_000, 6_000] },
+  // Until 10 s are left, each handshake gets the 5 s of its request.
+  { paths: ['/a', '/b'], lease: 30_000, starts: [0, 5_000, 10_000, 12_000] },
 ])('handshakes that hang start at $starts', async ({ paths, lease, starts }) => {
   const { endpoint, server, cert: caFile } = await listenWithTls('IP:127.0.0.1');
   server.removeAllListeners('request').on('request', (_, response) => {
@@ -96,7 +98,7 @@ test.for([
       config: { key: 'k', lease },
       fencingToken: 7,
       waited: 0,
-      expiresIn: 60_000,
+      expiresIn: Math.max(lease, 10_000),
     };
     response.setHeader('Connection', 'close').end(JSON.stringify(grant));
   });

@@ -113,7 +113,7 @@ class Renewal:
             self._waiter.wake()
 
     async def _renew(self, owner: Renewed) -> None:
-        self._call = self._core.transport.renewal(owner.request(), self._lease)
+        self._call = self._core.transport.renewal(owner.request(), self._lease, self.deadline)
         attempt = await self._call.run()
         # Another thread may have seen the deadline pass, and a loss is final.
         if now() >= self.deadline:

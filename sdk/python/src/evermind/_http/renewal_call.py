@@ -13,6 +13,8 @@ from evermind._time import now
 
 _INTERVAL_MIN = 0.1
 _INTERVAL_MAX = 2.0
+# The time before the deadline in which a slow handshake no longer delays the next attempt.
+_RESERVE = 10.0
 # The largest share by which a delay is shortened, so that the clients of a fleet drift apart.
 _JITTER = 0.2
 # While every node is skipped, the call checks this often whether a handshake has ended.
@@ -33,8 +35,12 @@ class RenewalCall:
     """The time at which the newest attempt was created. It may have been sent later."""
     _repeat_at = -math.inf
     """The earliest time for a node that has been tried."""
+    _awaited: Attempt | None = None
+    """The last attempt whose connection was not open when the next attempt was due."""
 
-    def __init__(self, cluster: Cluster, router: Router, spec: CallSpec, lease: float) -> None:
+    def __init__(
+        self, cluster: Cluster, router: Router, spec: CallSpec, lease: float, deadline: float
+    ) -> None:
         self.spec = spec
         self._cluster = cluster
         self._router = router
@@ -42,6 +48,7 @@ class RenewalCall:
         # Three attempts must fit between a punctual renewal and the deadline.
         margin = lease * 2 / 3
         self._interval = min(max(margin / 3, _INTERVAL_MIN), _INTERVAL_MAX)
+        self._patient_until = deadline - _RESERVE
         self._open: list[Attempt] = []
         self._tried: dict[Node, Attempt] = {}
         """The last attempt that has failed or was late, by its node."""
@@ -101,6 +108,11 @@ class RenewalCall:
             # An attempt that is still queued gets its jitter when it is sent.
             earliest = self._began + self._interval * (1 - _JITTER)
             due = earliest if now() < earliest else self._late_at(newest)
+            if now() >= due and newest.exchange and not newest.exchange.is_connected():
+                self._awaited = newest
+            if newest is self._awaited:
+                # A whole fleet may be reconnecting, and more handshakes would slow it down.
+                due = max(due, self._patient_until)
             if now() < due:
                 await self._waiter.until(due)
                 return

@@ -56,9 +56,9 @@ class Transport:
                 spec.client = operation.client
                 operation.settle()
 
-    def renewal(self, spec: CallSpec, lease: float) -> RenewalCall:
+    def renewal(self, spec: CallSpec, lease: float, deadline: float) -> RenewalCall:
         """Create a renewal. `lease` is the lease in force, which sets the pace."""
-        return RenewalCall(self._cluster, self._router, spec, lease)
+        return RenewalCall(self._cluster, self._router, spec, lease, deadline)
 
     async def pause(self, delay: float, waiter: Waiter | None = None) -> None:
         """Sleep for `delay` seconds, or until `waiter` is woken. Raise if the client is closing."""

@@ -135,8 +135,9 @@ impl<R: Renew> Renewer<R> {
         // On the heap, to keep the task of an idle lock small.
         let spec = Box::new(self.request.spec(client));
         let interval = attempt_interval(self.length, stop_time);
-        let attempts =
-            Box::pin(Renewal::new(&client.nodes, &spec, interval).run(accept, on_progress));
+        let left = self.deadline.left().saturating_sub(stop_time);
+        let renewal = Renewal::new(&client.nodes, &spec, interval, left);
+        let attempts = Box::pin(renewal.run(accept, on_progress));
         let renewed = attempts.await?;
         if renewed.prefers_other_node {
             client.nodes.move_on();

@@ -5,8 +5,12 @@ use super::*;
 use crate::call::Renewal;
 
 async fn renew(client: &Client) {
+    renew_within(client, Duration::from_secs(10)).await;
+}
+
+async fn renew_within(client: &Client, left: Duration) {
     let spec = CallSpec::batchable(BatchOp::Extend);
-    let renewal = Renewal::new(&client.nodes, &spec, Duration::from_millis(100));
+    let renewal = Renewal::new(&client.nodes, &spec, Duration::from_millis(100), left);
     let accept = |reply: &Reply| (reply.status == 200).then_some(());
     renewal.run(accept, |_, _| {}).await;
 }
@@ -27,6 +31,18 @@ async fn a_handshake_in_progress_blocks_only_its_own_endpoint() {
         _ = second_handshake => assert!(Moment::now().since(began) >= Duration::from_secs(3)),
         () = until(|| failing.seen().len() >= 5) => {}
     }
+}
+
+#[tokio::test]
+async fn a_slow_handshake_is_awaited_until_ten_seconds_are_left() {
+    let hanging = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", hanging.local_addr().unwrap());
+    let healthy = Node::computing(async |_| (200, "{}".to_owned())).await;
+    let client = Client::new([&url, &healthy.url], "k").unwrap().in_order();
+    let began = Moment::now();
+    renew_within(&client, Duration::from_secs(11)).await;
+    let took = Moment::now().since(began);
+    assert!((1..5).contains(&took.as_secs()), "{took:?}");
 }
 
 #[tokio::test]

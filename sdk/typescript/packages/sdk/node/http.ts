@@ -74,7 +74,7 @@ export function overHttp(options: ConnectionOptions): Sender {
       outgoing.destroy();
       cancelReplacement = send(request, done);
     });
-    if (request.isRenewal && !outgoing.reusedSocket) trackHandshake(outgoing, endpoint);
+    if (request.isRenewal && !outgoing.reusedSocket) trackHandshake(outgoing, request);
     outgoing.on('response', (response) => {
       receive(request, response, done);
     });
@@ -99,14 +99,17 @@ export function overHttp(options: ConnectionOptions): Sender {
   return { send, resolverFor, defer: (task) => scheduler.yield().then(task) };
 }
 
-/** Records that `endpoint` has a handshake in progress, until `request` is written or fails. */
-function trackHandshake(request: http.ClientRequest, endpoint: Endpoint): void {
+/** Records that `request` has a handshake in progress, until `outgoing` is written or fails. */
+function trackHandshake(outgoing: http.ClientRequest, request: HttpRequest): void {
+  const { endpoint } = request;
   const start = monotonic();
   const end = () => {
+    request.isConnecting = false;
     if (endpoint.handshakeSince === start) endpoint.handshakeSince = -Infinity;
   };
   endpoint.handshakeSince = start;
-  request.on('finish', end).on('error', end);
+  request.isConnecting = true;
+  outgoing.on('finish', end).on('error', end);
 }
 
 function receive({ onHeard }: HttpRequest, response: http.IncomingMessage, done: Done): void {

@@ -113,7 +113,13 @@ export class Renewer {
   #renew(margin = (this.#lease * 2) / 3): void {
     const spec = this.#subject.request(this.#requested);
     this.renewal?.stop();
-    this.renewal = this.#owner.transport.renew(spec, attemptInterval(margin), this.#onReply.bind(this));
+    const deadline = monotonic() + left(this.deadline);
+    this.renewal = this.#owner.transport.renew(
+      spec,
+      attemptInterval(margin),
+      deadline,
+      this.#onReply.bind(this),
+    );
   }
 
   #onReply(reply: Reply): void {

@@ -129,6 +129,10 @@ export class Exchange {
     }
   }
 
+  get isConnecting(): boolean {
+    return this.#request.isConnecting === true;
+  }
+
   get isBatch(): boolean {
     return this.#attempts.length > 1;
   }

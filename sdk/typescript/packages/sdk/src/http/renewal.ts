@@ -15,6 +15,9 @@ import { REQUEST_MAX, requestedDelay } from './timing.js';
 /** The time in ms for which a handshake in progress is not repeated, if there are other endpoints. */
 const HANDSHAKE_GRACE = 3_000;
 
+/** The time in ms before the deadline in which a slow handshake no longer delays the next attempt. */
+const RESERVE = 10_000;
+
 /** The request that keeps a lock or a session, and the responses that end its attempts. */
 export interface RenewalSpec extends Pick<CallSpec, 'method' | 'path' | 'body'> {
   /** Returns true if the body of a success names this grant or session. */
@@ -43,6 +46,8 @@ export class Renewal implements QueuedCall {
   error: EvermindError | undefined;
   readonly #route: Route;
   readonly #interval: number;
+  /** The monotonic time until which an attempt with a slow handshake is awaited. */
+  readonly #patientUntil: number;
   readonly #onEnd: (reply: Reply) => void;
   readonly #attempts = new Attempts(this);
   readonly #tried = new WeakMap<Endpoint, LastAttempt>();
@@ -51,11 +56,21 @@ export class Renewal implements QueuedCall {
   #stopBackoff: (() => void) | undefined;
   #stopQueueTimer: (() => void) | undefined;
 
-  /** `interval` is the time in ms between unanswered attempts. `onEnd` gets the success or the loss. */
-  constructor(route: Route, spec: RenewalSpec, interval: number, onEnd: (reply: Reply) => void) {
+  /**
+   * `interval` is the time in ms between unanswered attempts, and `deadline` the monotonic time of the
+   * loss. `onEnd` gets the success or the loss.
+   */
+  constructor(
+    route: Route,
+    spec: RenewalSpec,
+    interval: number,
+    deadline: number,
+    onEnd: (reply: Reply) => void,
+  ) {
     this.spec = spec;
     this.#route = route;
     this.#interval = interval;
+    this.#patientUntil = deadline - RESERVE;
     this.#onEnd = onEnd;
     this.#enqueue();
   }
@@ -112,7 +127,10 @@ export class Renewal implements QueuedCall {
     exchange.endpoint.lateSince = Date.now();
     if (exchange === this.#newest) delete this.#tried.get(exchange.endpoint)?.error;
     this.error ??= error;
-    this.#retry(exchange, error, Infinity);
+    // A whole fleet may be reconnecting, and more handshakes would slow down all of them.
+    const isAwaited = exchange === this.#newest && exchange.isConnecting;
+    if (isAwaited && monotonic() < this.#patientUntil) this.#enqueue(this.#patientUntil);
+    else this.#retry(exchange, error, Infinity);
   }
 
   onBatchRefused(exchange: Exchange): void {

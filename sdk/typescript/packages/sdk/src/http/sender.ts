@@ -52,6 +52,8 @@ export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'bod
   readonly once?: boolean | undefined;
   /** True for extends and keep-alives, which must not wait for the connection of another request. */
   readonly isRenewal?: boolean;
+  /** Set by the sender while the connection of a renewal is not open yet, if the sender knows. */
+  isConnecting?: boolean;
   /** True if no caller waits for the response, so that the process may exit. */
   readonly isProbe?: boolean;
   /** Called with the head of the response, before its body has arrived, and again for each heartbeat. */

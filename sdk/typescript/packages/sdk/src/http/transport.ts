@@ -130,9 +130,9 @@ export class Transport implements Runner {
   }
 
   /** Starts a renewal. Its lock or session stops it, also when the client closes. */
-  renew(spec: RenewalSpec, interval: number, onEnd: (reply: Reply) => void): Renewal {
+  renew(spec: RenewalSpec, interval: number, deadline: number, onEnd: (reply: Reply) => void): Renewal {
     this.#prober.measure();
-    return new Renewal(this.#route, spec, interval, onEnd);
+    return new Renewal(this.#route, spec, interval, deadline, onEnd);
   }
 
   /** Resolves after `ms`, or earlier after an abort, a close, or a call of `waker.wake`. */

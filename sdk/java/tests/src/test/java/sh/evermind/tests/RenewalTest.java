@@ -89,6 +89,20 @@ class RenewalTest {
   }
 
   @Test
+  void slowHandshakeIsAwaitedUntilThePatienceEnds() throws Exception {
+    try (var silent = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"))) {
+      connect("https://127.0.0.1:" + silent.getLocalPort());
+      Moment earliest = Moment.after(Duration.ofSeconds(2));
+      renew(Duration.ofMillis(500), Duration.ofSeconds(2));
+      try (Socket first = silent.accept()) {
+        assertTrue(first.getInputStream().read() >= 0);
+        silent.accept().close();
+        assertTrue(earliest.isPast());
+      }
+    }
+  }
+
+  @Test
   void attemptAfterSilenceAvoidsTheIdleConnections() throws Exception {
     connect(url, "http://127.0.0.1:1");
     CompletableFuture<Reply> first = renew(NO_HEDGE);
@@ -141,9 +155,13 @@ class RenewalTest {
   }
 
   private CompletableFuture<Reply> renew(Duration interval) {
+    return renew(interval, Duration.ZERO);
+  }
+
+  private CompletableFuture<Reply> renew(Duration interval, Duration patience) {
     CompletableFuture<Reply> done = new CompletableFuture<>();
     CallSpec spec = CallSpec.post(CallSpec.EXTEND, new JsonObject());
-    spec.renewal(interval, reply -> reply.failure() == null);
+    spec.renewal(interval, patience, reply -> reply.failure() == null);
     transport.monitor.enter(() -> transport.start(spec, done::complete));
     return done;
   }

@@ -39,6 +39,9 @@ public final class CallSpec {
   /** The time between the unanswered attempts of a renewal, or null for any other call. */
   Duration attemptInterval;
 
+  /** The time until which a renewal awaits an attempt with a slow handshake. */
+  Moment patientUntil;
+
   Predicate<Reply> endsRenewal;
 
   String traceparent;
@@ -96,8 +99,9 @@ public final class CallSpec {
   }
 
   /** Marks a renewal, which has no number, and is repeated until a reply meets the condition. */
-  public CallSpec renewal(Duration interval, Predicate<Reply> isFinal) {
+  public CallSpec renewal(Duration interval, Duration patience, Predicate<Reply> isFinal) {
     attemptInterval = interval;
+    patientUntil = Moment.after(patience);
     endsRenewal = isFinal;
     return until(Moment.NEVER);
   }

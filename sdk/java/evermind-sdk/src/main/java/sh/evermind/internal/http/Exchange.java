@@ -94,8 +94,12 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     return Moment.NEVER;
   }
 
+  boolean isOpening() {
+    return connection.isOpening();
+  }
+
   boolean hasHandshakeYoungerThan(Duration age) {
-    return connection.isOpening() && !sent.plus(age).isPast();
+    return isOpening() && !sent.plus(age).isPast();
   }
 
   boolean isConnected() {

@@ -61,7 +61,14 @@ final class RenewalCall implements Call {
   @Override
   public Moment tick(Moment now) {
     if (latest != null && !nextAt.isAfter(now)) {
-      leaveUnanswered();
+      if (latest.exchange != null
+          && latest.exchange.isOpening()
+          && spec.patientUntil.isAfter(now)) {
+        // A whole fleet may be reconnecting, and more handshakes would slow down all of them.
+        nextAt = spec.patientUntil;
+      } else {
+        leaveUnanswered();
+      }
     }
     return latest == null ? sendIfDue() : nextAt;
   }

@@ -24,6 +24,9 @@ final class Renewal {
 
   private static final Duration INTERVAL_MAX = Duration.ofSeconds(2);
 
+  /** The time before the deadline in which a slow handshake no longer delays the next attempt. */
+  private static final Duration RESERVE = Duration.ofSeconds(10);
+
   /** The interval for a long lease, so that its holder learns of a forced release. */
   private static final Duration CONFIRM_INTERVAL = Duration.ofMinutes(1);
 
@@ -115,7 +118,8 @@ final class Renewal {
   /** Starts a call whose pace reaches three endpoints within this time. */
   private void send(Duration time) {
     Duration interval = clamp(scale(time, 1.0 / 3), INTERVAL_MIN, INTERVAL_MAX);
-    CallSpec spec = target.request().renewal(interval, this::isFinal);
+    Duration patience = deadline.certainAt(Moment.now()).minus(RESERVE);
+    CallSpec spec = target.request().renewal(interval, patience, this::isFinal);
     spec.onFailure(failure -> loss.trouble = failure);
     pending = transport.start(spec, this::onReply);
   }
