@@ -6,6 +6,7 @@ mod changed_disks;
 mod churn;
 mod fault;
 mod observed;
+mod short_pauses;
 mod spare;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use self::churn::Churn;
 pub use self::churn::is_whole;
 pub use self::fault::{Fault, Kind};
 use self::observed::{Observed, Watch};
+pub use self::short_pauses::ShortPauses;
 use self::spare::Spare;
 use crate::host::Pause;
 use crate::net::HostId;
@@ -31,9 +33,9 @@ const PEACE_PER_MILLE: u64 = 120;
 
 const AT_ONCE_MAX: usize = 3;
 
-/// Duration of a node's absence. Its clients are detached after 1.6 s and keep their positions for
+/// Duration of a node's absence. Its clients are detached after 3.2 s and keep their positions for
 /// 3 s more, which must last until rule T3 applies, 2 s after the node's return.
-const AWAY_US: (u64, u64) = (1_750_000, 2_250_000);
+const AWAY_US: (u64, u64) = (3_350_000, 3_850_000);
 
 const COPY_DISKS_INTERVAL_US: u64 = 500_000;
 
@@ -49,6 +51,7 @@ pub struct Chaos {
     cuts: BTreeMap<HostId, u64>,
     /// The restart times of stopped nodes.
     starts: BTreeMap<HostId, u64>,
+    pauses: ShortPauses,
     disks: ChangedDisks,
     churn: Churn,
     admissions: Admissions,
@@ -86,6 +89,7 @@ impl Chaos {
             pause_us,
             cuts: BTreeMap::new(),
             starts: BTreeMap::new(),
+            pauses: ShortPauses::default(),
             disks: ChangedDisks::default(),
             churn: Churn::default(),
             admissions: Admissions::default(),
@@ -152,12 +156,7 @@ impl Chaos {
         for (_, fault) in over {
             self.end(world, &fault);
         }
-        for (_, fault) in &self.under_way {
-            if let Fault::Flapping(from, to, period_us) = fault {
-                let cut = (now_us / period_us).is_multiple_of(2);
-                world.net.change(*from, *to, |link| link.cut = cut);
-            }
-        }
+        self.advance(world);
         if now_us.is_multiple_of(COPY_DISKS_INTERVAL_US) && self.kinds.contains(&Kind::OldDisk) {
             self.disks.copy(world);
         }

@@ -44,6 +44,8 @@ const SLOW_US: u64 = 5_000;
 pub struct Link {
     /// True if the link drops every segment.
     pub cut: bool,
+    /// True if a firewall resets the connections that were opened in this direction, and refuses new ones.
+    pub rejects: bool,
     /// The shortest and the longest latency, in microseconds.
     pub latency_us: (u64, u64),
     /// Segment loss rate, in parts per thousand.
@@ -151,8 +153,12 @@ impl Net {
         let had_limit = link.segment_bytes_max.is_some();
         change(link);
         let is_cut = link.cut;
+        let rejects = link.rejects;
         if was_cut != is_cut || (had_limit && link.segment_bytes_max.is_none()) {
             inner.cut_or_healed(from, to, is_cut);
+        }
+        if rejects {
+            inner.reset_connections(from, to);
         }
     }
 
@@ -238,7 +244,8 @@ impl Inner {
 
     fn open(&mut self, net: &Net, from: HostId, to: HostId, port: u16) -> io::Result<SimStream> {
         let id = self.next;
-        let Some(backlog) = self.listeners.get_mut(&(to, port)) else {
+        let listener = self.listeners.get_mut(&(to, port));
+        let Some(backlog) = listener.filter(|_| !self.links[&(from, to)].rejects) else {
             return Err(io::ErrorKind::ConnectionRefused.into());
         };
         self.next += 1;
@@ -312,6 +319,15 @@ impl Inner {
         // The clients run after the nodes, so they can still read it in this step.
         if is_instant && to == CLIENTS {
             self.deliver(id, side);
+        }
+    }
+
+    fn reset_connections(&mut self, from: HostId, to: HostId) {
+        let connections = self.connections.values_mut();
+        for connection in connections.filter(|connection| connection.direction(0) == (from, to)) {
+            connection.reset(0);
+            connection.reset(1);
+            self.effects.resets += 1;
         }
     }
 

@@ -43,7 +43,42 @@ fn set_segment_size(world: &World, links: &[(HostId, HostId)], bytes_max: Option
     }
 }
 
+fn set_rejection(world: &World, links: &[(HostId, HostId)], rejects: bool) {
+    for (from, to) in links {
+        world.net.change(*from, *to, |link| link.rejects = rejects);
+    }
+}
+
+fn set_cut(world: &World, a: HostId, b: HostId, cut: bool) {
+    world.net.change(a, b, |link| link.cut = cut);
+    world.net.change(b, a, |link| link.cut = cut);
+}
+
 impl Chaos {
+    /// Continues the faults that change while they last.
+    pub(super) fn advance(&mut self, world: &mut World) {
+        let now_us = world.now_us();
+        for (_, fault) in &self.under_way {
+            match fault {
+                Fault::Flapping(from, to, period_us) => {
+                    let cut = (now_us / period_us).is_multiple_of(2);
+                    world.net.change(*from, *to, |link| link.cut = cut);
+                }
+                Fault::Cascade(id, cuts) => {
+                    for (other, at_us) in cuts {
+                        set_cut(world, *id, *other, *at_us <= now_us);
+                    }
+                }
+                Fault::ShortPauses(ids) => {
+                    for id in ids {
+                        self.pauses.tick(world, *id, &self.rng);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
     pub(super) fn begin(&mut self, world: &mut World, fault: &Fault) {
         match fault {
             Fault::Cut(links) => {
@@ -52,6 +87,9 @@ impl Chaos {
                 }
             }
             Fault::Flapping(from, to, _) => world.net.change(*from, *to, |link| link.cut = true),
+            // See `Chaos::advance`.
+            Fault::Cascade(..) | Fault::ShortPauses(_) => {}
+            Fault::Reject(links) => set_rejection(world, links, true),
             Fault::Loss(per_mille) => on_every_link(world, |link| link.loss_per_mille = *per_mille),
             Fault::Delay(us) => on_every_link(world, |link| link.latency_us = (*us / 2, *us)),
             Fault::SlowLink(from, to, us) => {
@@ -116,6 +154,17 @@ impl Chaos {
                 }
             }
             Fault::Flapping(from, to, _) => world.net.change(*from, *to, |link| link.cut = false),
+            Fault::Cascade(id, cuts) => {
+                for (other, _) in cuts {
+                    set_cut(world, *id, *other, false);
+                }
+            }
+            Fault::Reject(links) => set_rejection(world, links, false),
+            Fault::ShortPauses(ids) => {
+                for id in ids {
+                    self.pauses.end(world, *id);
+                }
+            }
             Fault::Loss(_) => on_every_link(world, |link| link.loss_per_mille = 0),
             Fault::Delay(_) => {
                 on_every_link(world, |link| link.latency_us = usual_link().latency_us);

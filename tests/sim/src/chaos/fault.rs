@@ -29,6 +29,10 @@ kinds! {
     Isolate,
     /// One node receives nothing from the others, or they receive nothing from it.
     OneWay,
+    /// The links of one node fail one after the other, as when a region is lost.
+    Cascade,
+    /// A firewall rejects the connections to one node, from one other node or from all.
+    Reject,
     /// Two nodes cannot reach each other, and both reach the others.
     Bridge,
     /// One node is cut off from the clients, in one direction or both.
@@ -47,6 +51,8 @@ kinds! {
     PowerCut,
     /// SIGSTOP of one node. Its clocks keep running.
     Stop,
+    /// One node or all pause again and again for under a second, as on overcommitted hosts.
+    ShortPauses,
     /// A machine and its clocks freeze, as in the migration of a virtual machine.
     Freeze,
     /// A machine is suspended: the clock since boot counts the time, timers do not.
@@ -86,6 +92,10 @@ kinds! {
 pub enum Fault {
     /// These links are cut, each in one direction.
     Cut(Vec<(HostId, HostId)>),
+    /// The links between this node and each other node are cut from the given time on, in microseconds.
+    Cascade(HostId, Vec<(HostId, u64)>),
+    /// The connections that are opened on these links are rejected.
+    Reject(Vec<(HostId, HostId)>),
     /// This link is cut every other period, in microseconds.
     Flapping(HostId, HostId, u64),
     /// Segment loss on every link, in parts per thousand.
@@ -104,6 +114,8 @@ pub enum Fault {
     PowerCut(Vec<HostId>),
     /// This node is suspended.
     Pause(HostId, Pause),
+    /// Each of these processes runs for 0.1 s, pauses for up to 0.9 s, and so on.
+    ShortPauses(Vec<HostId>),
     /// Each step of this node's disk is delayed by the given number of ms.
     Stall(HostId, u64),
     /// One call to this node's disk fails, after the given number of calls.
@@ -168,6 +180,19 @@ impl Fault {
                 };
                 Self::Cut(some.iter().map(direction).collect())
             }
+            Kind::Cascade => {
+                let cut_at = |other: &HostId| (*other, world.now_us() + rng.between(0, 600_000));
+                let cuts = others.iter().map(cut_at).collect();
+                return Some((Self::Cascade(one, cuts), 600_000 + long_us));
+            }
+            Kind::Reject => {
+                let some = rng.pick(&[&others[..], &others[..1]]);
+                Self::Reject(some.iter().map(|other| (*other, one)).collect())
+            }
+            Kind::ShortPauses => {
+                let ids = some_of(rng, one, &others);
+                return Some((Self::ShortPauses(ids), 2 * long_us));
+            }
             Kind::Bridge => Self::Cut(both_ways(others[0], others[1]).into()),
             Kind::Clients => match rng.between(0, 2) {
                 0 => Self::Cut(vec![(one, CLIENTS)]),
@@ -209,7 +234,11 @@ impl Fault {
             (Self::Rate(..), Self::Rate(..))
             | (Self::Loss(_), Self::Loss(_))
             | (Self::Delay(_) | Self::SlowLink(..), Self::Delay(_) | Self::SlowLink(..))
-            | (Self::Cut(_) | Self::Flapping(..), Self::Cut(_) | Self::Flapping(..)) => true,
+            | (Self::Reject(_), Self::Reject(_))
+            | (
+                Self::Cut(_) | Self::Flapping(..) | Self::Cascade(..),
+                Self::Cut(_) | Self::Flapping(..) | Self::Cascade(..),
+            ) => true,
             _ => match (self.process_of(), other.process_of()) {
                 (Some(a), Some(b)) => a.iter().any(|id| b.contains(id)),
                 _ => false,
@@ -234,6 +263,9 @@ impl Fault {
             | Self::Churn(_) => true,
             Self::Bandwidth(..)
             | Self::BlackHole(_)
+            | Self::Cascade(..)
+            | Self::Reject(_)
+            | Self::ShortPauses(_)
             | Self::SlowLink(..)
             | Self::Pause(..)
             | Self::Stall(..)
@@ -247,12 +279,14 @@ impl Fault {
     pub(super) fn harms_pair(&self, a: HostId, b: HostId) -> bool {
         let is_between = |from: HostId, to: HostId| (from, to) == (a, b) || (from, to) == (b, a);
         match self {
-            Self::Cut(links) | Self::BlackHole(links) => {
+            Self::Cut(links) | Self::BlackHole(links) | Self::Reject(links) => {
                 links.iter().any(|(from, to)| is_between(*from, *to))
             }
             Self::Flapping(from, to, _) | Self::SlowLink(from, to, _) => is_between(*from, *to),
             Self::Loss(_) | Self::Delay(_) | Self::Transfer(_) => true,
-            Self::Rate(id, _) | Self::Bandwidth(id, _) => *id == a || *id == b,
+            Self::Rate(id, _) | Self::Bandwidth(id, _) | Self::Cascade(id, _) => {
+                *id == a || *id == b
+            }
             Self::Date(..) => false,
             _ => self
                 .process_of()
@@ -271,7 +305,7 @@ impl Fault {
     /// The nodes whose process or disk the fault targets.
     fn process_of(&self) -> Option<Vec<HostId>> {
         match self {
-            Self::Kill(ids) | Self::PowerCut(ids) => Some(ids.clone()),
+            Self::Kill(ids) | Self::PowerCut(ids) | Self::ShortPauses(ids) => Some(ids.clone()),
             Self::Rot(id, _)
             | Self::OldDisk(id)
             | Self::Churn(id)

@@ -16,6 +16,8 @@ const STILL_US: u64 = 5_000;
 enum Sign {
     /// A cut link dropped more segments.
     Swallowed(u64),
+    /// More connections were reset.
+    Reset(u64),
     /// More segments were lost.
     Lost(u64),
     /// A segment arrived after this time, at which all of them are late.
@@ -56,9 +58,11 @@ impl Watch {
         let power = |id: &HostId| (*id, world.power_cuts(*id));
         let now_us = world.now_us();
         let (sign, ends) = match fault {
-            Fault::Cut(_) | Fault::Flapping(..) => {
+            Fault::Cut(_) | Fault::Flapping(..) | Fault::Cascade(..) => {
                 (Sign::Swallowed(world.net.swallowed_by_cuts()), true)
             }
+            Fault::Reject(_) => (Sign::Reset(world.net.effects().resets), true),
+            Fault::ShortPauses(ids) => (Sign::Still(ids[0], now_us), true),
             Fault::Loss(_) => (Sign::Lost(world.net.effects().lost), true),
             // Segments that were sent before have arrived by then.
             Fault::Delay(us) => (Sign::Late(now_us + us / 2, 0), true),
@@ -99,6 +103,7 @@ impl Watch {
         match &mut self.sign {
             Sign::Swallowed(before) => world.net.swallowed_by_cuts() > *before,
             Sign::Slowed(before) => world.net.slowed() > *before,
+            Sign::Reset(before) => world.net.effects().resets > *before,
             Sign::Lost(before) => world.net.effects().lost > *before,
             Sign::Late(from_us, before) => {
                 let delivered = world.net.effects().delivered;
