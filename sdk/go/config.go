@@ -19,7 +19,7 @@ import (
 )
 
 // The default time limit of a call. Hedging reaches five nodes within it.
-const defaultTimeout = 3 * time.Second
+const defaultTimeout = 5 * time.Second
 
 // Config configures a [Client]. The zero value reads the variables that "evermind dev" prints.
 type Config struct {
@@ -42,7 +42,7 @@ type Config struct {
 	// a name counts as a node, up to 16. Requests use the proxy of [http.ProxyFromEnvironment].
 	Endpoints []string
 	// Timeout is the time after its wait, or after its start if it has no wait, at which a call fails
-	// with [ErrUnavailable] or [ErrOutcomeUnknown]: 1 ms to 24 h. The default is 3 s. It includes
+	// with [ErrUnavailable] or [ErrOutcomeUnknown]: 1 ms to 24 h. The default is 5 s. It includes
 	// retries, queueing in the client and connecting. It does not apply to renewals and watchers.
 	Timeout time.Duration
 	// DisableAsyncRelease makes [Client.Do] and [Session.Do] wait for the commit of their release, as

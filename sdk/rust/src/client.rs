@@ -56,7 +56,7 @@ pub use sessions::SessionsOf;
 ///
 /// Every operation fails with [`Error::Refused`] if the cluster refuses it, and with
 /// [`Error::Unreachable`] or [`Error::Unavailable`] if it has no usable response within its
-/// [time limit](Client::with_timeout): by default 3 s, after the wait of an acquire.
+/// [time limit](Client::with_timeout): by default 5 s, after the wait of an acquire.
 ///
 /// Dropping the future of an acquire cancels it. If the client generated the uuid, it releases that
 /// uuid in the background, in case the lock was granted at the same moment.

@@ -65,7 +65,7 @@
 //! # Failures
 //!
 //! The client retries a failed request during the wait of an acquire, and then for
-//! [3 s](Client::with_timeout). Each operation has a number, in the headers `Evermind-Client` and
+//! [5 s](Client::with_timeout). Each operation has a number, in the headers `Evermind-Client` and
 //! `Evermind-Operation`, so the cluster applies a retried operation only once. A request that
 //! creates an API key or a licence, or changes a freeze, has no number. The client retries such a
 //! request only if nothing was done.

@@ -22,7 +22,7 @@ use crate::tls::{Trust, tls_config};
 use crate::transport::{Authorization, CallSpec, Reply, Transport};
 
 /// The default time limit of a call. Hedging reaches five nodes within it.
-const TIMEOUT: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// A request without a response is closed after this time, which frees its place in the lane.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time without a response after which a request is also sent to another node (hedged).

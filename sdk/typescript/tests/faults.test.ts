@@ -167,7 +167,7 @@ describe('an extension', () => {
 
 describe('giving up', () => {
   // Each takes 3 s, so they run at the same time.
-  test('happens after 3 s of failures', async ({ onTestFinished }) => {
+  test('happens after 5 s of failures', async ({ onTestFinished }) => {
     const dead = `http://127.0.0.1:${await freePort()}`;
     const unknown = await scripted(({ path }) =>
       path === '/lock/release' ? problem(404, 'lock_not_found') : problem(504, 'outcome_unknown'),
@@ -182,8 +182,8 @@ describe('giving up', () => {
       new Evermind({ apiKey, endpoint: soft.url }).acquire({ key: 'k', uuid: 'u', wait: 0, softFail: true }),
       new Evermind({ apiKey, endpoint: [dead, leaderless.url] }).release({ key: 'k', uuid: 'u' }),
     ]);
-    expect(performance.now() - start).toBeGreaterThan(2_900);
-    expect(now() - start).toBeLessThan(4_000);
+    expect(performance.now() - start).toBeGreaterThan(4_900);
+    expect(now() - start).toBeLessThan(6_000);
     expect(first).toMatchObject({
       reason: { code: 'unreachable', message: expect.stringMatching(/ECONNREFUSED/) as string },
     });

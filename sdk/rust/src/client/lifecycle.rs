@@ -184,7 +184,7 @@ impl Client {
     /// and sessions signal a loss and are released, so stop using the protected resources first.
     ///
     /// Waits for all releases, including dropped guards and cancelled acquires, for at most the
-    /// [release timeout](Client::with_release_timeout) (3 s by default), and then gives them up.
+    /// [release timeout](Client::with_release_timeout) (5 s by default), and then gives them up.
     pub async fn close(&self) {
         let timeout = self.release_timeout();
         self.closed.send_replace(Some(Moment::now().plus(timeout)));

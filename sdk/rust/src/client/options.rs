@@ -17,7 +17,7 @@ use crate::telemetry::{Hook, Telemetry};
 use crate::tls::{Trust, tls_config};
 
 impl Client {
-    /// Sets the time limit of a call (default 3 s). It counts from the end of an acquire's wait, or
+    /// Sets the time limit of a call (default 5 s). It counts from the end of an acquire's wait, or
     /// else from the start of the call, and includes retries, queueing, DNS and connecting. A call
     /// that reaches it fails with a [temporary](Error::is_temporary) error. With a limit of 0,
     /// calls fail with [`Error::Request`].

@@ -31,6 +31,8 @@ export function faked(answer: (asked: Asked) => Faked | Promise<Faked>, options?
   const troubles: Trouble[] = [];
   const evermind = new Evermind({
     apiKey: 'evk_test',
+    // Below the 5 s after which a request is closed, so that the tests can tell the two apart.
+    timeout: 3_000,
     onTrouble: (trouble) => troubles.push(trouble),
     fetch: withoutBatches(
       (url, { body, headers, signal }) =>

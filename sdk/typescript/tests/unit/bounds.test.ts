@@ -25,7 +25,7 @@ test('1,000 locks outlast two silent nodes, which get at most four requests each
 });
 
 test('a batch reaches five silent nodes as a batch, and its calls end at their time limit', async () => {
-  const { evermind, seen } = batching(undefined, { endpoint });
+  const { evermind, seen } = batching(undefined, { endpoint, timeout: 3_000 });
   const calls = Promise.allSettled(keysOf(100).map((key) => evermind.tryLock(key)));
   expect(await after(2_990, calls)).toBe('pending');
   expect(seen.map(({ operations }) => operations.length)).toEqual(Array(5).fill(100));
@@ -147,7 +147,7 @@ test('a listener that close calls may close the client too', async () => {
 });
 
 test('every waiting request is hedged, even without a token', async () => {
-  const { evermind, seen } = batching(undefined, { endpoint });
+  const { evermind, seen } = batching(undefined, { endpoint, timeout: 3_000 });
   for (const key of keysOf(120)) await after(0, evermind.lock(key, { wait: 60_000 }));
   await vi.advanceTimersByTimeAsync(1_100);
   expect(seen).toHaveLength(240);

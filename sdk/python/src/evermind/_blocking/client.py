@@ -84,7 +84,7 @@ class Client:
         ssl_context: ssl.SSLContext | None = None,
         prefix: str = "",
         owner: str | None = None,
-        timeout: Duration = 3,
+        timeout: Duration = 5,
         api_key_file: FilePath = None,
         check_reentry: bool = True,
         async_release: bool = True,
@@ -308,7 +308,7 @@ def create_api_key(
     ssl_context: ssl.SSLContext | None = None,
     name: str | None = None,
     permissions: Iterable[str] | None = None,
-    timeout: Duration = 3,
+    timeout: Duration = 5,
 ) -> str:
     """Create an API key, and return its secret, which cannot be read again.
 

@@ -51,7 +51,7 @@ class Client:
         ssl_context: ssl.SSLContext | None = None,
         prefix: str = "",
         owner: str | None = None,
-        timeout: Duration = 3,
+        timeout: Duration = 5,
         api_key_file: FilePath = None,
         check_reentry: bool = True,
         async_release: bool = True,
@@ -262,7 +262,7 @@ async def create_api_key(
     ssl_context: ssl.SSLContext | None = None,
     name: str | None = None,
     permissions: Iterable[str] | None = None,
-    timeout: Duration = 3,
+    timeout: Duration = 5,
 ) -> str:
     """Create an API key, and return its secret. See `evermind.create_api_key`."""
     config = Config(endpoints, TlsOptions(ca_file, cert_file, key_file, ssl_context), timeout)

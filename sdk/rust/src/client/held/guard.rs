@@ -173,7 +173,7 @@ impl LockGuard {
     }
 
     /// Releases the lock, and waits for the confirmation for at most the
-    /// [release timeout](Client::with_release_timeout) (3 s by default). The release continues if
+    /// [release timeout](Client::with_release_timeout) (5 s by default). The release continues if
     /// this future is dropped.
     ///
     /// # Errors

@@ -231,7 +231,7 @@ impl Session {
     /// # Errors
     ///
     /// Fails if no node confirms the close within the
-    /// [release timeout](Client::with_release_timeout) (3 s by default). The client then repeats it
+    /// [release timeout](Client::with_release_timeout) (5 s by default). The client then repeats it
     /// in the background until the session has expired.
     pub async fn close(&self) -> Result<(), Error> {
         self.lease.give_up(CLOSED);

@@ -23,7 +23,7 @@ import type { Slot } from './slots.js';
 import { type Runner, runWaiting } from './waiting.js';
 
 /** The default and the maximum of the option `timeout`, in ms. */
-const TIMEOUT = 3_000;
+const TIMEOUT = 5_000;
 const TIMEOUT_MAX = 86_400_000;
 /** The minimum interval in ms between two switches from a busy node to the next endpoint. */
 const MOVE_INTERVAL = 60_000;

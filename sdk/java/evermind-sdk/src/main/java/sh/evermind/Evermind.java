@@ -39,7 +39,7 @@ import sh.evermind.internal.lease.Outages;
  * }
  * }</pre>
  *
- * <p>A call moves to the next node if one fails or is silent. At most 3 s after its wait ({@link
+ * <p>A call moves to the next node if one fails or is silent. At most 5 s after its wait ({@link
  * Builder#timeout}) it throws an {@link EvermindException}. Each operation takes effect at most
  * once. Concurrent calls share requests.
  */
@@ -215,7 +215,7 @@ public final class Evermind extends Locker implements LockClient {
 
     /**
      * Sets the time that a call may take beyond its wait for the lock, including DNS, TLS and
-     * retries: 1 ms to 24 h. The default is 3 s. It does not limit renewals.
+     * retries: 1 ms to 24 h. The default is 5 s. It does not limit renewals.
      */
     public Builder timeout(Duration timeout) {
       settings.timeout = Arguments.upToADay("timeout", timeout, 1);

@@ -41,7 +41,7 @@ final class Settings {
   SSLContext sslContext;
   Reloadable<TrustManager[]> trust;
   Reloadable<KeyManager[]> certificate;
-  Duration timeout = Duration.ofSeconds(3);
+  Duration timeout = Duration.ofSeconds(5);
   boolean checksReentry = true;
   boolean releasesAsync = true;
   Telemetry telemetry;

@@ -21,7 +21,7 @@ import sh.evermind.Evermind;
  * @param keyFile Path of the private key (PEM) of the client certificate.
  * @param prefix Text that is prepended to every key.
  * @param owner Label that other clients see, 1 to 128 bytes. The default is user@host:pid.
- * @param timeout Time limit of a call after its wait has run out. The default is 3 s.
+ * @param timeout Time limit of a call after its wait has run out. The default is 5 s.
  * @param reentryCheck Refuse a nested acquire that would wait for itself.
  * @param asyncRelease End a scoped call once the leader has accepted its release.
  * @param health Options of the health indicator.
