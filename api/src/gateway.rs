@@ -92,13 +92,13 @@ impl<B: Backend> Gateway<B> {
     }
 
     /// Keeps a script from `SCRIPT LOAD`, and sends it to the other nodes. Takes at most 250 ms
-    /// with LAN timing.
+    /// by default.
     pub async fn share_script(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>) {
         self.state.backend.share_script(tenant, sha1, source).await;
     }
 
     /// Returns the source of a script that this node or another node has, and keeps it. Takes at
-    /// most 250 ms with LAN timing.
+    /// most 250 ms by default.
     pub async fn find_script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
         self.state.backend.find_script(tenant, sha1).await
     }

@@ -123,8 +123,8 @@ pub struct ClusterStatus {
     /// True during joint consensus, when commits need a majority of both the old and the new voters
     /// (Raft dissertation, section 4.3).
     pub joint: bool,
-    /// The timing profile of this node: `lan` or `wan`.
-    pub timing: &'static str,
+    /// The election timeout of the reporting node.
+    pub election_timeout: Duration,
     /// Time until new locks are granted again after a restore from backup; otherwise zero.
     pub hold_off: Duration,
     /// The cluster's date as of the last applied entry, in ms since 1970.

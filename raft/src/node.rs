@@ -19,7 +19,7 @@
 //! | `leader`, `reads` | elections and the leader's work; linearizable reads |
 //! | `writes` | the path of an operation |
 //! | `shared`, `consensus` | the data that tasks share; openraft's configuration |
-//! | `config` | settings, timing profiles and startup errors |
+//! | `config`, `timing` | settings and startup errors; the time limits that follow from the election timeout |
 //! | `time`, `watch`, `lock_history`, `waiting` | clocks; lock events; their history; the handle to a node without a cluster |
 //!
 //! Only the first two rows see `NodeState`. A task takes just the parts that it uses: `Replica`,
@@ -30,8 +30,8 @@
 //!   the leader has committed.
 //! - No file operation runs on the async runtime of a serving node, so a stalled disk is detected. The
 //!   node is then not ready, and does not lead.
-//! - An idle node sleeps: no loop polls for something that an event can report. Only the health check
-//!   has a timer.
+//! - An idle node sleeps: no loop polls for something that an event can report. Only the decisions
+//!   about leadership and the health reports have timers.
 
 mod config;
 mod consensus;
@@ -48,17 +48,19 @@ mod tasks;
 #[cfg(test)]
 mod testing;
 mod time;
+mod timing;
 mod waiting;
 mod watch;
 mod writes;
 
-pub use self::config::{Environment, LogKept, NodeConfig, StartError, Timing};
+pub use self::config::{Environment, LogKept, NodeConfig, StartError};
 pub use self::handle::Node;
 pub use self::handle::metrics::NodeMetrics;
 pub use self::handle::remembered::Remembered;
 pub use self::lifecycle::identity::SeedClient;
 pub use self::shared::{ScriptCache, StopReason};
 pub use self::time::clock::{Clocks, SystemClocks};
+pub use self::timing::Timing;
 pub use self::waiting::error::BootstrapError;
 pub use self::waiting::succession::SuccessionError;
 pub use self::waiting::{BootstrapRequest, Waiting};

@@ -52,11 +52,12 @@ pub use enrolment::messages::{EnrolReply, EnrolRequest, Succession, Survey, Surv
 pub(crate) use enrolment::survey::{SurveyError, Surveyed, survey, survey_all};
 pub(crate) use enrolment::{ask, serve_questions};
 pub use handler::{
-    AppendReplies, AppendRequests, ForwardReply, HandlerError, HealthReport, NotLeader,
+    AppendReplies, AppendRequests, ForwardReply, HandlerError, HealthReport, LostLeader, NotLeader,
     PeerHandler, SnapshotSink,
 };
 pub use inbound::{PeerServer, serve};
 pub use limits::*;
+pub(crate) use outbound::LinkState;
 pub use outbound::openraft_network::{PeerNetwork, PeerNetworkFactory};
 pub use outbound::{ForwardError, PeerClient, ReadIndexError, SnapshotSource};
 pub use purpose::Purpose;

@@ -24,6 +24,7 @@ pub(crate) use self::listen_address::ListenAddress;
 pub use self::local_node::LocalNode;
 use self::place::{Place, default_ip, missing};
 use self::tls_source::tls_source;
+use crate::at_least::AtLeast;
 use crate::backup::Schedule;
 use crate::cpu_limit;
 use crate::open_files::CONNECTIONS;
@@ -126,7 +127,7 @@ impl ServeConfig {
             peer_listen,
             advertise_http: settings.advertise_http,
             region: checked_region(settings.region)?,
-            timing: settings.timing.unwrap_or_default().numbers(),
+            timing: timing(settings.election_timeout)?,
             leader_preference: leader_preference(settings.leader_preference)?,
             replace_dead_after: settings.replace_dead_after.map(|after| after.0),
             auto_upgrade_after: settings.auto_upgrade_after.map(|after| after.0),
@@ -244,6 +245,19 @@ fn checked_region(label: Option<String>) -> Result<String, Failure> {
         Failure::usage("--region must be at most 64 visible ASCII characters")
             .hint("example: --region yyz"),
     )
+}
+
+fn timing(election_timeout: Option<AtLeast<1>>) -> Result<Timing, Failure> {
+    let default = Timing::DEFAULT;
+    let election_timeout = election_timeout.map_or(default.election_timeout, |timeout| timeout.0);
+    if election_timeout <= Timing::ELECTION_TIMEOUT_MAX {
+        return Ok(Timing {
+            election_timeout,
+            ..default
+        });
+    }
+    Err(Failure::usage("--election-timeout must be 1s to 5s")
+        .hint("omit it unless `evermind doctor` advises a value"))
 }
 
 fn leader_preference(number: Option<u8>) -> Result<u8, Failure> {

@@ -12,7 +12,6 @@ use clap::{ArgMatches, FromArgMatches as _};
 use evermind_api::{JobPrefix, Origin};
 use evermind_process::exit::{Failure, OTHER};
 use evermind_process::secret;
-use evermind_raft::node::Timing;
 use evermind_storage::data_dir::DataDir;
 use evermind_storage::disk::RealDisk;
 use serde::Deserialize;
@@ -83,14 +82,15 @@ pub(crate) struct Settings {
     #[arg(help_heading = REGIONS)]
     #[arg(help = "Region label of this node", long_help)]
     pub(crate) region: Option<String>,
-    /// Raft timing profile, identical on every node: `lan` for round trips below 50 ms, `wan` for
-    /// 60 to 150 ms [default: lan]
-    #[arg(long, value_enum, value_name = "PROFILE")]
+    /// Lease of the Raft leader, from 1s to 5s, identical on every node. It must exceed the round
+    /// trips between the nodes, and the pauses of their machines; `evermind doctor` says when to
+    /// raise it. A silent leader is replaced after about twice this time [default: 1s]
+    #[arg(long, value_name = "TIME")]
     #[arg(help_heading = REGIONS)]
-    #[arg(help = "Raft timing", long_help)]
-    pub(crate) timing: Option<TimingProfile>,
-    /// Leader priority, 0 to 100: leadership moves to a node with a higher value; a node with 0
-    /// becomes leader only if no other node can [default: 50]
+    #[arg(help = "Lease of the Raft leader [default: 1s]", long_help)]
+    pub(crate) election_timeout: Option<AtLeast<1>>,
+    /// Leader priority, 0 to 100: a node with a higher value campaigns first, and leadership moves
+    /// to it [default: 50]
     #[arg(long, value_name = "N")]
     #[arg(help_heading = REGIONS)]
     #[arg(help = "Leader priority, 0 to 100 [default: 50]", long_help)]
@@ -272,26 +272,6 @@ pub(crate) struct Settings {
 /// Returns the environment variable for a flag name, such as `EVERMIND_DATA_DIR` for `data-dir`.
 pub(crate) fn variable(flag: &str) -> String {
     format!("EVERMIND_{}", flag.replace('-', "_").to_uppercase())
-}
-
-/// The Raft timing profile, chosen by the round-trip time between nodes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum TimingProfile {
-    /// Nodes in one region, with round trips below 50 ms
-    #[default]
-    Lan,
-    /// Nodes in several regions, with round trips of 60 to 150 ms
-    Wan,
-}
-
-impl TimingProfile {
-    pub(crate) fn numbers(self) -> Timing {
-        match self {
-            Self::Lan => Timing::LAN,
-            Self::Wan => Timing::WAN,
-        }
-    }
 }
 
 /// The format of log lines.

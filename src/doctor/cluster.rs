@@ -58,11 +58,11 @@ pub(super) async fn check(
     findings.extend(super::backups::check(known.clone()));
     findings.extend(known.clone().filter_map(super::issuers::check));
     findings.extend(known.clone().filter_map(super::redis::refused_scripts));
-    if let Some(finding) = mixture::timings(known.clone()) {
+    if let Some(finding) = mixture::election_timeouts(known.clone()) {
         findings.push(Finding::warning(
             "timing",
             finding,
-            "restart the nodes one at a time with the same --timing",
+            "restart the nodes one at a time with the same --election-timeout",
         ));
     }
     if let Some(newest) = known.max_by_key(|info| (info.term, info.applied_index)) {

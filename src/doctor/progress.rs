@@ -125,11 +125,6 @@ fn full_disk(node: &ClusterInfo) -> Option<Finding> {
 
 fn link(member: &MemberInfo, cluster: &ClusterInfo, views: &[View]) -> Option<Finding> {
     let node = member.label();
-    let timing = if cluster.timing == Timing::WAN.profile {
-        Timing::WAN
-    } else {
-        Timing::LAN
-    };
     let message = match views::unhealthy_state(views, member.id) {
         _ if member.state == MemberState::Unreachable => {
             views::known(views).find(|own| own.id == member.id)?;
@@ -142,17 +137,35 @@ fn link(member: &MemberInfo, cluster: &ClusterInfo, views: &[View]) -> Option<Fi
         Some(MemberState::WritesStalled) => {
             format!("{node} has a leader, but its writes do not commit")
         }
-        _ => {
-            let ms = member
-                .round_trip_ms
-                .filter(|ms| Duration::from_millis(*ms) > timing.heartbeat)?;
-            format!(
-                "one in twenty heartbeats from {} to {node} takes {ms} ms or longer",
-                cluster.label_of(cluster.id)
-            )
-        }
+        _ => return slow_round_trip(member, cluster),
     };
     Some(Finding::warning("network", message, LINK_HINT))
+}
+
+/// A heartbeat follows the reply to the previous one. So the leader's lease has gaps once two round
+/// trips take longer than the election timeout.
+fn slow_round_trip(member: &MemberInfo, cluster: &ClusterInfo) -> Option<Finding> {
+    let timing = Timing {
+        election_timeout: Duration::from_millis(cluster.election_timeout_ms),
+        ..Timing::DEFAULT
+    };
+    let ms = member.round_trip_ms?;
+    let round_trip = Duration::from_millis(ms);
+    let message = format!(
+        "one in twenty heartbeats from {} to {} takes {ms} ms or longer",
+        cluster.label_of(cluster.id),
+        member.label()
+    );
+    let needed_s = (2 * ms).div_ceil(1_000);
+    let needed_s = needed_s.min(Timing::ELECTION_TIMEOUT_MAX.as_secs());
+    let hint = if Duration::from_secs(needed_s) > timing.election_timeout {
+        format!(
+            "{LINK_HINT}; if the delay cannot be removed, restart the nodes one at a time with --election-timeout {needed_s}s"
+        )
+    } else {
+        LINK_HINT.to_owned()
+    };
+    (round_trip > timing.heartbeat_interval()).then(|| Finding::warning("network", message, hint))
 }
 
 #[cfg(test)]

@@ -25,6 +25,12 @@ impl<const N: usize> Recent<N> {
         self.next = (self.next + 1) % N;
     }
 
+    /// Returns the shortest duration above zero.
+    pub fn min(&self) -> Option<Duration> {
+        let samples = self.samples.into_iter();
+        samples.filter(|sample| !sample.is_zero()).min()
+    }
+
     /// Returns the duration that `percent` % of the window do not exceed.
     pub fn percentile(&self, percent: usize) -> Duration {
         let mut samples = self.samples;

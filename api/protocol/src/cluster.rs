@@ -151,10 +151,10 @@ pub struct ClusterInfo {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub joint: bool,
-    /// The node's timing profile: `lan` or `wan`.
+    /// The node's `--election-timeout`, in ms.
     #[serde(default)]
-    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::timing, required = true))]
-    pub timing: String,
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub election_timeout_ms: u64,
     /// The remaining time in ms for which the cluster grants no locks, because it was just restored
     /// from a backup or replaces a lost cluster. 0 at all other times.
     #[serde(default)]

@@ -73,9 +73,3 @@ pub(crate) fn quota() -> Object {
     let about = "The licence's quota: acquire attempts per period. Null means unlimited.";
     nullable(integer(about, 0))
 }
-
-pub(crate) fn timing() -> Object {
-    let about = "The node's timing profile for heartbeats and elections: `lan` for low latency \
-        between nodes, `wan` for high latency.";
-    one_of(about, &["lan", "wan"])
-}

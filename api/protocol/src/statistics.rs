@@ -60,8 +60,8 @@ pub struct KeyStatistics {
     /// The intervals between a holder's consecutive requests (acquire, each extend, release).
     pub extensions: Times,
     /// The duration of a leader failover, in ms, that the lease recommendations assume. It is the
-    /// longest recent failover, or the estimate for the timing profile (`lan` or `wan`) if that is
-    /// longer. A recommended lease is at least twice this duration.
+    /// longest recent failover, or twice the election timeout if that is longer.
+    /// A recommended lease is at least twice this duration.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64, required = true))]
     pub failover: Option<u64>,

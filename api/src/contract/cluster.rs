@@ -221,7 +221,7 @@ pub(crate) fn cluster_info(
         joint: status.joint,
         healthy: status.is_healthy(),
         failure_tolerance: status.failure_tolerance(),
-        timing: status.timing.to_owned(),
+        election_timeout_ms: u64::try_from(status.election_timeout.as_millis()).unwrap_or(u64::MAX),
         disk_stalled: status.disk_stalled,
         disk_sync_ms: millis(metrics.recent_sync),
         disk_free_bytes,

@@ -42,7 +42,7 @@ metrics! {
     REPLICATION_LAG = "evermind_replication_lag_entries" Gauge ["peer"] "Number of log entries that a member is behind the leader; reported only by the leader",
     REPLICATION_LAG_TIME = "evermind_replication_lag_seconds" Gauge ["peer"] "Age of the oldest log entry that a member lacks; reported only by the leader",
     ROUND_TRIP = "evermind_peer_round_trip_seconds" Gauge ["peer"] "95th percentile of the round-trip times of the last 128 heartbeats to a member; reported only by the leader",
-    HEARTBEAT_INTERVAL = "evermind_heartbeat_interval_seconds" Gauge [] "Time between two heartbeats, which depends on the timing profile",
+    HEARTBEAT_INTERVAL = "evermind_heartbeat_interval_seconds" Gauge [] "Time between two heartbeats, which depends on the election timeout",
     WRITES_STALLED = "evermind_writes_stalled" Gauge [] "1 if this node's writes do not commit within 5 s although it had a leader; the node is then not ready",
     SCHEDULING_DELAY = "evermind_scheduling_delay_seconds" Gauge [] "Median time by which this node's timers were late in the last 13 s; it grows if the node gets too little CPU time",
     LAST_CONTACT = "evermind_peer_last_contact_seconds" Gauge ["peer"] "Time since a member last responded to the leader; reported only by the leader",

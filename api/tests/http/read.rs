@@ -155,7 +155,7 @@ async fn the_cluster() {
             }],
             "pendingNames": [], "voterSets": [[1]],
             "ancestors": ["000000ab"], "appliedIndex": 9, "globalPrefix": "Evermind", "clusterVersion": 1, "joint": false,
-            "timing": "lan", "holdOffMs": 0, "dateMs": 0, "diskStalled": false, "healthy": true, "failureTolerance": 0,
+            "electionTimeoutMs": 1000, "holdOffMs": 0, "dateMs": 0, "diskStalled": false, "healthy": true, "failureTolerance": 0,
             "diskSyncMs": 0, "diskFreeBytes": null, "schedulingDelayMs": 0,
             "failingTrustRules": 0,
             "backups": {"intervalMs": 0, "ageMs": null, "failing": false},

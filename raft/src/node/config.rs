@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::time::clock::{Clocks, SystemClocks};
 use super::waiting::Waiting;
-use crate::peer::{Connect, Listen, PeerConfig, Secret, Tcp, Wrap};
+use crate::peer::{Connect, Listen, Secret, Tcp, Wrap};
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{KeyHash, NodeId};
 use evermind_lock::names::{NodeName, TenantId};
@@ -37,7 +37,7 @@ pub struct NodeConfig {
     /// The region label of this node; may be empty.
     pub region: String,
     /// Leader priority, from 0 to 100. The leader transfers leadership to a node with a higher
-    /// priority. A node with 0 becomes leader only if no other node can.
+    /// priority, and such a node campaigns first.
     pub leader_preference: u8,
     /// Time after which this node, as leader, replaces an unresponsive voter with an up-to-date
     /// learner. `None` disables automatic replacement.
@@ -74,84 +74,6 @@ impl Default for LogKept {
             bytes: 64 << 20,
             entries: 10_000,
         }
-    }
-}
-
-/// A timing profile: all timeouts that depend on the network between the nodes. Nodes with
-/// different profiles interoperate, but may be unavailable more often.
-#[derive(Debug, Clone, Copy)]
-pub struct Timing {
-    /// The name of the timing profile: `lan` or `wan`.
-    pub profile: &'static str,
-    /// The time between two heartbeats.
-    pub heartbeat: Duration,
-    /// The shortest election timeout.
-    pub election_min: Duration,
-    /// The longest election timeout.
-    pub election_max: Duration,
-    /// Expected time from a leader failure to the next grant. Used to recommend lease lengths.
-    pub failover: Duration,
-    /// Time for which a new node must keep up with the log before it is promoted to voter.
-    pub promotion: Duration,
-    /// Time after which an unresponsive member may be replaced by a new node at the same address.
-    pub replacement_delay: Duration,
-    /// A node rejects requests with "no leader" after this long without contact with the leader
-    /// (or, if it is the leader, with a quorum). Well above the election timeout, so that a busy
-    /// machine does not reject requests that it could serve.
-    pub leader_contact_timeout: Duration,
-    /// Time without an acknowledged append after which the leader considers a node dead. Acquires
-    /// queued through that node are not granted until their clients reconnect.
-    ///
-    /// Must exceed both `leader_contact_timeout` and openraft's `quorum_loss_probe_interval`.
-    pub node_failure_timeout: Duration,
-    /// Multiplier (at least 1) for the limits on the operations that one tenant may have in
-    /// progress on a node. If commits are slow, higher limits are needed to reach the same
-    /// throughput.
-    pub write_limit_scale: usize,
-    /// Delay before a single-node cluster bootstraps. If this node belonged to a cluster and lost
-    /// its disk, its former peers can connect during the delay, which prevents the bootstrap.
-    pub listen_alone: Duration,
-    /// Timeouts of peer connections.
-    pub peers: &'static PeerConfig,
-}
-
-impl Timing {
-    /// The timeouts for nodes with round-trip times of a few milliseconds between them.
-    pub const LAN: Self = Self {
-        profile: "lan",
-        heartbeat: Duration::from_millis(175),
-        election_min: Duration::from_millis(200),
-        election_max: Duration::from_millis(350),
-        failover: Duration::from_secs(1),
-        promotion: Duration::from_secs(10),
-        replacement_delay: Duration::from_secs(30),
-        leader_contact_timeout: Duration::from_millis(1_500),
-        node_failure_timeout: Duration::from_millis(1_600),
-        write_limit_scale: 1,
-        listen_alone: Duration::from_millis(1_500),
-        peers: &PeerConfig::LAN,
-    };
-
-    /// The timeouts for nodes with round-trip times of 60 to 150 ms between them.
-    pub const WAN: Self = Self {
-        profile: "wan",
-        heartbeat: Duration::from_millis(300),
-        election_min: Duration::from_millis(600),
-        election_max: Duration::from_millis(1_200),
-        failover: Duration::from_secs(3),
-        promotion: Duration::from_secs(20),
-        replacement_delay: Duration::from_secs(30),
-        leader_contact_timeout: Duration::from_secs(5),
-        node_failure_timeout: Duration::from_millis(5_500),
-        write_limit_scale: 8,
-        listen_alone: Duration::from_millis(1_500),
-        peers: &PeerConfig::WAN,
-    };
-
-    /// Returns the minimum time from the leader's last append to an election: the leader lease
-    /// (`election_max`) plus `election_min`.
-    pub(crate) fn silence_min(self) -> Duration {
-        self.election_max + self.election_min
     }
 }
 

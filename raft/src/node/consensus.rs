@@ -9,7 +9,8 @@ use evermind_storage::types::TypeConfig;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{Config, ConfigError, EmptyNode, SnapshotPolicy};
 
-use super::config::{StartError, Timing};
+use super::config::StartError;
+use super::timing::Timing;
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -17,20 +18,19 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 pub(super) fn config(timing: Timing, entries_kept: u64) -> Result<Config, ConfigError> {
     let config = Config {
         cluster_name: "evermind".to_owned(),
-        // `leader::heartbeats` sends the heartbeats. This value sets only their timeout.
-        heartbeat_interval: millis(timing.election_min).saturating_sub(1),
-        enable_heartbeat: false,
-        enable_tick: false,
-        election_timeout_min: millis(timing.election_min),
-        election_timeout_max: millis(timing.election_max),
+        heartbeat_interval: millis(timing.heartbeat_interval()),
+        // `leader::engine` starts the elections. openraft's timer only follows a failed transfer.
+        enable_elect: false,
+        election_timeout_min: millis(timing.campaign_timeout()),
+        // This is also the leader's lease.
+        election_timeout_max: millis(timing.election_timeout),
         // A candidate that cannot win does not raise the term (Raft thesis, section 9.6).
         enable_pre_vote: Some(true),
-        // A restarted leader does not campaign at once: `leader::elections` decides whether it may.
         enable_leader_restore: Some(false),
         allow_log_reversion: Some(false),
-        // A leader without a quorum pauses its heartbeats periodically. Otherwise a one-way
-        // partition would prevent elections for ever.
-        quorum_loss_probe_interval: Some(3 * millis(timing.election_max)),
+        // It would stop the heartbeats whenever the lease has expired, and so turn each pause into an
+        // election. A leader without a quorum steps down instead.
+        quorum_loss_probe_interval: None,
         max_payload_entries: 2048,
         // `tasks::compaction` requests snapshots by the size of the log.
         snapshot_policy: SnapshotPolicy::Never,
@@ -72,49 +72,5 @@ pub(super) async fn initialize(
     match raft.initialize(members).await {
         Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
         Err(error) => Err(StartError::Consensus(error.to_string())),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::peer::PeerConfig;
-
-    #[test]
-    fn the_times_of_each_profile_fit_together() {
-        for (timing, round_trip_ms) in [(Timing::LAN, 5), (Timing::WAN, 150)] {
-            let round_trip = Duration::from_millis(round_trip_ms);
-            let name = timing.profile;
-            let config = config(timing, 10_000).unwrap_or_else(|error| panic!("{name}: {error}"));
-            // openraft's heartbeat timeout.
-            assert!(3 * timing.election_min / 4 > 2 * round_trip, "{name}");
-            assert!(
-                timing.heartbeat < timing.silence_min() / 2,
-                "{name}: one lost heartbeat elects"
-            );
-            // The longest normal election: the lease, a timeout, a pre-vote, a vote, and an entry.
-            let election = 2 * timing.election_max + 3 * round_trip;
-            assert!(
-                election < timing.leader_contact_timeout,
-                "{name}: an election refuses requests"
-            );
-            assert!(election < timing.failover, "{name}");
-            let probe = config.quorum_loss_probe_interval.map(Duration::from_millis);
-            assert!(
-                probe.is_some_and(|probe| probe < timing.leader_contact_timeout),
-                "{name}"
-            );
-            assert!(
-                timing.leader_contact_timeout < timing.node_failure_timeout,
-                "{name}: it serves clients that are skipped"
-            );
-            // To connect takes five round trips at most, and one more if a packet is lost.
-            assert!(6 * round_trip < timing.peers.dial, "{name}");
-            assert_eq!(
-                timing.peers.forward_idle,
-                PeerConfig::LAN.forward_idle,
-                "{name}"
-            );
-        }
     }
 }

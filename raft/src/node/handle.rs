@@ -24,12 +24,12 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use self::resources::Resources;
-use super::config::Timing;
 use super::consensus::Raft;
 use super::membership::peer_disks::PeerDisks;
 use super::reads::read_barrier::ReadBarrier;
 use super::shared::StopReason;
 use super::state::NodeState;
+use super::timing::Timing;
 use super::writes::acquisition::Acquisition;
 use super::writes::keep_alives::KeepAlives;
 use super::writes::write_limits::{WriteLimits, forcing_tenant};

@@ -1,11 +1,10 @@
-//! Leadership: elections, tracking the leader, transfers, and the tasks that only a leader runs.
+//! Leadership: who leads, transfers, and the tasks that only a leader runs.
+//!
+//! `engine` makes every decision about elections and step-downs, and `driver` runs it.
 
-pub(super) mod elections;
-pub(super) mod heartbeats;
+pub(super) mod driver;
+mod engine;
 mod in_progress;
 pub(super) mod leader_tasks;
-pub(super) mod leader_watch;
-pub(super) mod reachability;
 pub(super) mod rewind;
-pub(super) mod step_down;
 pub(super) mod transfer;

@@ -173,9 +173,8 @@ impl PeerHandler for Handler {
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, HandlerError>> {
         Box::pin(async {
             self.check_term(&request.vote)?;
-            // Otherwise it could win the election that is held to replace it.
-            if *self.state.leadership.unreachable.borrow() == Some(request.vote.leader_id.voted_for)
-            {
+            let refused = self.state.leadership.condition().refused_candidate;
+            if refused == Some(request.vote.leader_id.voted_for) {
                 return Err(unable("the candidate accepts no connections"));
             }
             // A new term would void the vote before its candidate has received it.
@@ -195,7 +194,7 @@ impl PeerHandler for Handler {
         Box::pin(async {
             self.check_term(request.from_leader())?;
             if *request.to_node_id() == self.state.replica.id
-                && self.state.leadership.has_stepped_down_recently()
+                && self.state.leadership.condition().declines_leadership
             {
                 tracing::warn!(
                     "declined the leadership, because this node recently committed nothing as the leader"
@@ -254,15 +253,9 @@ impl PeerHandler for Handler {
 
     fn read_index(&self, from: NodeId) -> BoxFuture<'_, Result<LogId, NotLeader>> {
         Box::pin(async move {
-            // `Reachability` takes a reply as evidence that this node can be part of a majority.
-            let mut stalled = self.state.leadership.disk_stalled.subscribe();
-            let _ = stalled.wait_for(|is_stalled| !is_stalled).await;
             let state = &self.state;
             let entry = read_log_id(&self.raft, &self.endpoint, &state.replica, &state.writer);
-            let Some(entry) = entry.await else {
-                self.state.leadership.in_doubt.notify_one();
-                return Err(self.not_leader());
-            };
+            let entry = entry.await.ok_or_else(|| self.not_leader())?;
             self.state
                 .commit_notices
                 .hurry(entry.index, |node| node == from);
@@ -299,7 +292,7 @@ impl PeerHandler for Handler {
         theirs: HealthReport,
     ) -> Result<HealthReport, HandlerError> {
         let leadership = &self.state.leadership;
-        leadership.health.record(from, theirs);
+        leadership.record(from, theirs);
         Ok(leadership.report(&self.state.replica))
     }
 

@@ -18,7 +18,7 @@ pub(super) use self::counters::Counters;
 pub(super) use self::deadline_waker::DeadlineWaker;
 pub(super) use self::leader_hint::LeaderHint;
 pub(super) use self::leader_liveness::{Append, LAG_MAX};
-pub(super) use self::leadership::{Abstention, Leadership};
+pub(super) use self::leadership::{Condition, Leadership};
 pub(super) use self::peer_directory::PeerDirectory;
 pub(super) use self::preferences::{Preferences, TransferBackoff};
 pub(super) use self::replica::{Replica, applied_index};

@@ -5,7 +5,6 @@ pub(super) mod catch_up;
 pub(super) mod checkpoints;
 pub(super) mod compaction;
 pub(super) mod disk_history;
-pub(super) mod disk_stall;
 pub(super) mod health;
 pub(super) mod history_repair;
 pub(super) mod log_failure;

@@ -56,7 +56,7 @@ pub struct PeerEndpoint {
     pub(super) append_connected: Notify,
     /// Notified after each failed attempt to connect to a peer.
     pub(crate) unreachable: Notify,
-    /// Notified when an outbound connection is lost, or cannot be opened.
+    /// Notified at the same moments, for the decisions about leadership.
     pub(crate) disconnected: Notify,
     pub(super) stats: PeerStats,
     pub(crate) commit_notices: Arc<CommitNotices>,

@@ -158,6 +158,19 @@ pub struct HealthReport {
     pub state: MemberState,
     /// True if the node would decline a leadership transfer.
     pub declines_leadership: bool,
+    /// Set while the node cannot connect to its leader, and could vote for another.
+    pub lost_leader: Option<LostLeader>,
+    /// From the leader: the time that a write of the receiver spends on the network.
+    pub commit_round_trip: Option<std::time::Duration>,
+}
+
+/// A follower's report that it cannot connect to its leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct LostLeader {
+    /// The leader's term.
+    pub term: u64,
+    /// The term and the index of the last entry in the follower's log.
+    pub last_entry: (u64, u64),
 }
 
 /// The receiver of a snapshot. Dropping it before `finish` discards the snapshot.

@@ -23,4 +23,5 @@ pub(super) use self::client::Peer;
 pub(super) use self::control::CallError;
 pub(super) use self::dial::{authenticate, dial};
 pub(crate) use self::error::ConnectionError;
+pub(crate) use self::reconnect::LinkState;
 pub(super) use self::snapshot::{SendError, send};

@@ -1,4 +1,4 @@
-//! Reports nodes that differ in version or timing profile.
+//! Reports nodes that differ in version or election timeout.
 
 use std::collections::BTreeMap;
 
@@ -31,28 +31,31 @@ pub(super) fn cluster_version(cluster: &ClusterInfo) -> String {
     )
 }
 
-/// Returns a warning that lists the nodes by timing profile, if the profiles differ.
-pub(crate) fn timings<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<String> {
+/// Returns a warning that lists the nodes by their election timeouts, if those differ.
+pub(crate) fn election_timeouts<'a>(
+    known: impl Iterator<Item = &'a ClusterInfo>,
+) -> Option<String> {
     let mut nodes = BTreeMap::<_, Vec<_>>::new();
-    for node in known.filter(|node| !node.timing.is_empty()) {
+    for node in known.filter(|node| node.election_timeout_ms > 0) {
         nodes
-            .entry(&node.timing)
+            .entry(node.election_timeout_ms)
             .or_default()
             .push(node.id.to_string());
     }
     let all = nodes
         .iter()
-        .map(|(timing, ids)| format!("{timing} (node {})", ids.join(", ")));
+        .map(|(ms, ids)| format!("{ms} ms (node {})", ids.join(", ")));
     let all = all.collect::<Vec<_>>().join("; ");
-    (nodes.len() > 1)
-        .then(|| format!("different --timing profiles can cause unnecessary elections: {all}"))
+    (nodes.len() > 1).then(|| {
+        format!("different values of --election-timeout can cause unnecessary elections: {all}")
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn node(id: u64, timing: &str, cluster_versions: [u8; 2]) -> ClusterInfo {
+    fn node(id: u64, election_timeout_ms: u64, cluster_versions: [u8; 2]) -> ClusterInfo {
         let member = |(id, cluster_version)| MemberInfo {
             id,
             max_cluster_version: cluster_version,
@@ -60,7 +63,7 @@ mod tests {
         };
         ClusterInfo {
             id,
-            timing: timing.to_owned(),
+            election_timeout_ms,
             cluster_version: 1,
             members: (1..).zip(cluster_versions).map(member).collect(),
             ..ClusterInfo::default()
@@ -70,17 +73,17 @@ mod tests {
     #[test]
     fn the_nodes_that_differ_are_named() {
         let nodes = [
-            node(1, "lan", [1, 1]),
-            node(2, "lan", [2, 1]),
-            node(3, "wan", [2, 2]),
+            node(1, 1_000, [1, 1]),
+            node(2, 1_000, [2, 1]),
+            node(3, 2_000, [2, 2]),
         ];
         assert_eq!(cluster_version(&nodes[0]), "cluster version 1");
         assert!(cluster_version(&nodes[1]).ends_with("remove node 2"));
         assert!(cluster_version(&nodes[2]).ends_with("raises it to 2"));
-        assert_eq!(timings(nodes[..2].iter()), None);
+        assert_eq!(election_timeouts(nodes[..2].iter()), None);
         assert!(
-            timings(nodes.iter())
-                .is_some_and(|text| text.ends_with("lan (node 1, 2); wan (node 3)"))
+            election_timeouts(nodes.iter())
+                .is_some_and(|text| text.ends_with("1000 ms (node 1, 2); 2000 ms (node 3)"))
         );
     }
 }

@@ -76,7 +76,7 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     let mut known = views::known(views);
     for why in hold_off(known.clone())
         .into_iter()
-        .chain(mixture::timings(known.clone()))
+        .chain(mixture::election_timeouts(known.clone()))
     {
         say!("warning: {why}");
     }

@@ -43,7 +43,6 @@ pub(super) struct SharedLog {
     memory: Mutex<Memory>,
     /// Notified whenever the queue becomes shorter or the log stops.
     pub(super) drained: Notify,
-    pub(super) queued: Notify,
     pub(super) failed: watch::Sender<Option<LogFailure>>,
     pub(super) last_synced: watch::Sender<Option<LogId>>,
     pub(super) vote_writes: watch::Sender<VoteWrite>,
@@ -66,7 +65,6 @@ impl SharedLog {
             signal: Arc::default(),
             memory: Mutex::new(memory),
             drained: Notify::new(),
-            queued: Notify::new(),
             failed: watch::channel(None).0,
             last_synced: watch::channel(last_synced).0,
             vote_writes: watch::Sender::new(VoteWrite::None),
@@ -111,7 +109,6 @@ impl SharedLog {
 
     pub(super) fn start_write(&self) {
         self.signal.notify();
-        self.queued.notify_one();
     }
 
     /// Stops accepting records. Records that are already queued are still written.

@@ -201,12 +201,6 @@ impl LogStore {
             .then_some(memory.position + memory.segment_changes)
     }
 
-    /// Waits until a write is queued; returns at once if a write was queued since the last call.
-    /// Supports one caller at a time.
-    pub async fn write_queued(&self) {
-        self.shared().queued.notified().await;
-    }
-
     /// Waits until a disk error stops the log, and returns the error. The node must then exit.
     pub async fn failed(&self) -> LogFailure {
         let mut failed = self.shared().failed.subscribe();

@@ -198,7 +198,7 @@ fn odd(path: &str, _: &Value) -> Option<(u16, Value)> {
         "/v1/cluster" => {
             json!({ "id": 1, "role": "leader", "leader": 1, "term": 2, "members": members,
             "appliedIndex": 9, "globalPrefix": "Evermind", "clusterVersion": 1, "joint": false,
-            "timing": "lan", "holdOffMs": 0 })
+            "electionTimeoutMs": 1000, "holdOffMs": 0 })
         }
         "/livez" | "/readyz" => json!({ "alive": true }),
         _ => return None,

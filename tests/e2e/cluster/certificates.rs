@@ -40,7 +40,7 @@ fn term(cluster: &TestCluster) -> u64 {
 #[test]
 fn slow_certificates_renew_themselves_without_a_failed_request_or_an_election() {
     // With the timeouts for distant nodes, a busy machine causes no election.
-    let cluster = TestCluster::prepare_named(&["--certificate-lifetime", "6s", "--timing", "wan"]);
+    let cluster = TestCluster::prepare_named(&["--certificate-lifetime", "6s"]);
     cluster.start_and_bootstrap();
     let (before, history) = (term(&cluster), History::default());
     let ((), report) = under_load(&cluster, 4, &history, |load| {
@@ -163,7 +163,7 @@ fn administer(cluster: &TestCluster, words: &[&str]) -> Ended {
 
 #[test]
 fn one_wildcard_certificate_serves_all_nodes_and_a_wrong_one_records_nothing() {
-    let cluster = TestCluster::prepare_named(&["--timing", "wan"]);
+    let cluster = TestCluster::prepare_named(&[]);
     let (ca, ca_file) = (own_ca("first"), cluster.dir().join("ca.crt"));
     fs::write(&ca_file, ca.pem()).unwrap();
     issue(&cluster, &ca, "all", "*.pods.example");

@@ -13,7 +13,6 @@ const FAILBACK_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[test]
 fn slow_the_preferred_leader_leads_again_soon_after_its_restart() {
-    // The others lead only if no other node can.
     let cluster = TestCluster::prepare_with(&["--leader-preference", "0"]);
     let start_preferred = || cluster.node(1).start_with("--leader-preference", "90");
     start_preferred();
@@ -42,7 +41,7 @@ fn slow_the_preferred_leader_leads_again_soon_after_its_restart() {
 
 #[test]
 fn slow_nodes_with_a_round_trip_of_150_ms_keep_a_leader_and_replace_a_lost_one() {
-    let cluster = TestCluster::prepare_with(&["--timing", "wan"]);
+    let cluster = TestCluster::prepare_with(&[]);
     for (id, spare) in NODES.into_iter().zip(0..) {
         let inner = format!("127.0.0.1:{}", cluster.spare_port(spare));
         let each_way = Duration::from_millis(75);
@@ -52,7 +51,6 @@ fn slow_nodes_with_a_round_trip_of_150_ms_keep_a_leader_and_replace_a_lost_one()
     cluster.bootstrap();
     let leader = cluster.leader();
     let status = cluster.status(leader).unwrap();
-    assert_eq!(status["timing"], "wan");
 
     // Many heartbeats and grants later, no election has started.
     for round in 0..20 {
@@ -69,20 +67,24 @@ fn slow_nodes_with_a_round_trip_of_150_ms_keep_a_leader_and_replace_a_lost_one()
     cluster.client(next).take("k", "u", 60_000);
 }
 
-/// Nodes with different profiles work together while an operator changes it.
+/// Nodes with different election timeouts work together while an operator changes them.
 #[test]
-fn slow_a_rolling_restart_changes_the_timing_under_load() {
-    let cluster = TestCluster::start_with(&["--timing", "lan"]);
+fn slow_a_rolling_restart_changes_the_election_timeout_under_load() {
+    let cluster = TestCluster::start_with(&[]);
     let history = History::default();
     let ((), report) = under_load(&cluster, 8, &history, |load| {
-        for profile in ["wan", "lan"] {
+        for seconds in [3, 1] {
             for id in NODES {
                 load.await_cycles(50);
                 let status = cluster.terminate(id, Duration::from_secs(10));
                 assert!(status.is_some_and(|status| status.success()), "{status:?}");
-                cluster.node(id).start_with("--timing", profile);
+                let timeout = format!("{seconds}s");
+                cluster.node(id).start_with("--election-timeout", &timeout);
                 cluster.await_ready();
-                assert_eq!(cluster.status(id).unwrap()["timing"], profile);
+                assert_eq!(
+                    cluster.status(id).unwrap()["electionTimeoutMs"],
+                    seconds * 1_000
+                );
             }
         }
     });

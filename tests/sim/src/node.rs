@@ -93,7 +93,7 @@ pub struct Machine {
     pub log_kept: LogKept,
     /// The work budget of one log entry.
     pub apply_budget: ApplyBudget,
-    /// The node's timing profile.
+    /// The node's timing.
     pub timing: Timing,
     /// The node's leader priority.
     pub leader_preference: u8,
@@ -124,7 +124,7 @@ impl Zone {
 pub const TIMING: Timing = Timing {
     promotion: Duration::from_millis(700),
     replacement_delay: Duration::from_secs(2),
-    ..Timing::LAN
+    ..Timing::DEFAULT
 };
 
 struct Dialer {

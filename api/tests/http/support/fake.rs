@@ -368,7 +368,7 @@ impl Backend for Fake {
             global_prefix: "Evermind".into(),
             cluster_version: 1,
             joint: false,
-            timing: "lan",
+            election_timeout: Duration::from_secs(1),
             hold_off: Duration::ZERO,
             date_ms: 0,
             ancestors: vec![0xab],

@@ -93,7 +93,8 @@ impl Node {
         let metrics = metrics.borrow_watched();
         // The leader hint outlasts an election timeout, and is stale just after a suspension.
         let silence = metrics.last_quorum_acked.map(|acked| acked.elapsed());
-        let has_quorum = silence.is_some_and(|silence| silence < self.inner.timing.election_min)
+        let silence_max = self.inner.timing.election_timeout / 2;
+        let has_quorum = silence.is_some_and(|silence| silence < silence_max)
             || metrics
                 .membership_config
                 .membership()

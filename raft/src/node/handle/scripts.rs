@@ -15,7 +15,7 @@ impl Node {
     }
 
     /// Keeps a loaded script, and sends it to the connected peers, unless this node did so in the
-    /// last 10 s. Waits for them for at most 250 ms with LAN timing.
+    /// last 10 s. Waits for them for at most 250 ms by default.
     pub async fn share_script(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>) {
         let scripts = self.scripts();
         scripts.keep(tenant, sha1, Arc::clone(&source), true);
@@ -25,7 +25,7 @@ impl Node {
     }
 
     /// Returns the source of a script that this node or a connected peer has, and keeps it. Waits
-    /// for the peers for at most 250 ms with LAN timing.
+    /// for the peers for at most 250 ms by default.
     pub async fn find_script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
         let scripts = self.scripts();
         let local = || scripts.get(tenant, sha1);

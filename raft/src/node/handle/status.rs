@@ -70,7 +70,7 @@ impl Node {
         self.inner.state.replica.applied_index()
     }
 
-    /// Asks a member for the state in which it sees itself. Takes up to 2 s with LAN timing.
+    /// Asks a member for the state in which it sees itself. Takes up to two election timeouts.
     pub async fn probe(&self, node: NodeId) -> MemberState {
         let state = &self.inner.state;
         let own = state.leadership.report(&state.replica);
@@ -174,7 +174,7 @@ impl Node {
             global_prefix,
             cluster_version,
             joint: membership.membership().get_joint_config().len() > 1,
-            timing: self.inner.timing.profile,
+            election_timeout: self.inner.timing.election_timeout,
             hold_off: Duration::from_millis(hold_off_ms),
             date_ms: self.read_local(LockTable::wall_ms),
             disk_stalled,

@@ -1,5 +1,7 @@
 //! Leadership transfers that an operator or a shutdown requests.
 
+use std::sync::atomic::Ordering;
+
 use evermind_lock::command::NodeId;
 
 use super::Node;
@@ -11,7 +13,9 @@ impl Node {
     /// Keeps this node from starting any further election, because it is about to stop. Otherwise a
     /// leader whose successor is slow to take over is elected again.
     pub fn stop_campaigning(&self) {
-        self.inner.state.leadership.stopping.send_replace(true);
+        let leadership = &self.inner.state.leadership;
+        leadership.is_stopping.store(true, Ordering::Relaxed);
+        leadership.alarm.notify_one();
     }
 
     /// If this node is the leader, transfers leadership to the voter with the longest log (voters

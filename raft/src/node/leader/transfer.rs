@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::node::consensus::Raft;
 use crate::node::shared::{Leadership, PeerDirectory, Preferences};
 
-/// Bounds the wait for the next leader. It exceeds the longest election timeout of both profiles.
+/// Bounds the wait for the next leader. It outlasts an election with the default timing.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// A successor must acknowledge a heartbeat within this time, because a transfer to a failed node
 /// would interrupt writes.

@@ -7,18 +7,15 @@ use evermind_lock::names::NodeName;
 use evermind_storage::state_machine::SnapshotStore;
 
 use crate::node::handle::Inner;
-use crate::node::leader::elections::Elections;
+use crate::node::leader::driver::{self, Observer};
 use crate::node::leader::leader_tasks::{Bootstrap, LeaderTasks};
-use crate::node::leader::reachability::Reachability;
-use crate::node::leader::step_down::StepDown;
-use crate::node::leader::{heartbeats, leader_watch, rewind};
+use crate::node::leader::rewind;
 use crate::node::membership::seeds::Seeds;
 use crate::node::membership::{members, own_name};
-use crate::node::tasks::health::HealthMonitor;
+use crate::node::tasks::health::HealthReporter;
 use crate::node::tasks::history_repair::HistoryRepair;
 use crate::node::tasks::{
-    self, backoff, catch_up, checkpoints, compaction, disk_history, disk_stall, log_failure,
-    snapshot_repair,
+    self, backoff, catch_up, checkpoints, compaction, disk_history, log_failure, snapshot_repair,
 };
 use crate::node::writes::proposer;
 use crate::node::writes::writer::ProposerQueue;
@@ -35,67 +32,44 @@ pub(super) fn spawn_consensus_tasks(
     let directory = || Arc::clone(&node.state.directory);
     let raft = || node.raft.clone();
     let peers = || node.peers.clone();
-    let endpoint = || Arc::clone(node.peers.endpoint());
     let timing = terms.timing;
 
     let writer = Arc::clone(&node.state.writer);
     background.spawn(proposer::run(writer, raft(), peers(), queue));
     let members = members::run(replica(), leadership(), directory(), raft(), peers(), terms);
     background.spawn(members);
-    let elections = Elections {
-        replica: replica(),
-        leadership: leadership(),
-        endpoint: endpoint(),
-        raft: raft(),
-        timing,
-    };
-    background.spawn(elections.run(node.resources.log.watch_vote_writes()));
     let leader_tasks = LeaderTasks::new(
         replica(),
         directory(),
         raft(),
         bootstrap,
-        timing.node_failure_timeout,
+        timing.node_failure_timeout(),
     );
     background.spawn(leader_tasks.run(leadership().leader.subscribe()));
-    background.spawn(heartbeats::run(raft(), timing.heartbeat));
-    let step_down = StepDown {
-        leadership: leadership(),
-        directory: directory(),
-        endpoint: endpoint(),
-        raft: raft(),
-        timing,
-    };
-    background.spawn(step_down.run());
-    let health = HealthMonitor {
+    let health = HealthReporter {
         replica: replica(),
         leadership: leadership(),
-        writer: Arc::clone(&node.state.writer),
         raft: raft(),
         peers: peers(),
+        timing,
     };
     background.spawn(health.run());
     let rewind = rewind::run(replica(), leadership(), directory(), raft(), peers());
     background.spawn(rewind);
     background.spawn(backoff::run(raft(), peers()));
-    let reachability = Reachability {
-        id: node.state.replica.id,
+    let peer_disks = Arc::clone(&node.peer_disks);
+    let observer = Observer {
+        replica: replica(),
         leadership: leadership(),
         directory: directory(),
+        writer: Arc::clone(&node.state.writer),
         raft: raft(),
         peers: peers(),
+        log: node.resources.log.clone(),
+        pending_peers_write: Box::new(move || peer_disks.pending_write()),
         timing,
     };
-    background.spawn(reachability.run());
-    background.spawn(leader_watch::run(
-        replica(),
-        leadership(),
-        directory(),
-        Arc::clone(&node.state.shutdown),
-        raft(),
-        peers(),
-        timing,
-    ));
+    background.spawn(driver::run(observer, Arc::clone(&node.state.shutdown)));
 }
 
 pub(super) fn spawn_member_tasks(
@@ -137,9 +111,6 @@ pub(super) fn spawn_storage_tasks(node: &Inner, snapshots: Arc<SnapshotStore>, b
     let raft = || node.raft.clone();
     let log = || node.resources.log.clone();
 
-    let leadership = Arc::clone(&state.leadership);
-    let peer_disks = Arc::clone(&node.peer_disks);
-    background.spawn(disk_stall::run(leadership, log(), peer_disks));
     background.spawn(log_failure::run(Arc::clone(&state.shutdown), log()));
     let compaction = compaction::run(applied(), raft(), log(), Arc::clone(&snapshots), bytes_kept);
     background.spawn(compaction);

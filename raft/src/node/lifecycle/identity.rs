@@ -11,14 +11,15 @@ use evermind_lock::table::TableView;
 use evermind_storage::data_dir::{DataDir, DiskHistory, Enrolment};
 use evermind_storage::entry::LogIdRecord;
 
-use crate::node::config::{Environment, NodeConfig, StartError, Timing};
+use crate::node::config::{Environment, NodeConfig, StartError};
 use crate::node::membership::admission::NoMembers;
 use crate::node::membership::enrolment;
+use crate::node::timing::Timing;
 use crate::node::waiting::succession::{self, SuccessionError};
 use crate::peer::{self, AddressBook, Connect, PeerEndpoint, Secret, Survey, Wrap, survey_all};
 
 /// Asks seeds (`host:port`) about their clusters, before a node has started. A call asks every IP
-/// address of every seed, and takes at most three dial timeouts: 3 s with [`Timing::LAN`].
+/// address of every seed, and takes at most three dial timeouts: 6 s by default.
 pub struct SeedClient(PeerEndpoint);
 
 impl SeedClient {
@@ -41,7 +42,7 @@ impl SeedClient {
         };
         let nobody = Arc::<NoMembers>::default();
         let mut endpoint = PeerEndpoint::new(identity, AddressBook::default(), nobody);
-        endpoint.config = timing.peers.clone();
+        endpoint.config = timing.peers();
         endpoint.connector = connector;
         endpoint.wrap = security;
         Self(endpoint)
@@ -143,7 +144,7 @@ pub(super) fn in_environment(
     environment: &Environment,
     timing: Timing,
 ) -> PeerEndpoint {
-    endpoint.config = timing.peers.clone();
+    endpoint.config = timing.peers();
     endpoint.connector = Arc::clone(&environment.connector);
     endpoint.wrap = Arc::clone(&config.peer_security);
     endpoint.leader_preference = config.leader_preference;

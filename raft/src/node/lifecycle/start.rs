@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::background;
 use super::identity::{check_certificate, enrol, first_addresses, identity, in_environment, info};
 use super::storage::{Storage, open_dir};
-use crate::node::config::{Environment, LogKept, NodeConfig, StartError, Timing};
+use crate::node::config::{Environment, LogKept, NodeConfig, StartError};
 use crate::node::consensus::{self, Raft, initialize};
 use crate::node::handle::resources::{BackgroundTasks, Resources};
 use crate::node::handle::{Inner, Node};
@@ -34,6 +34,7 @@ use crate::node::reads::read_barrier::ReadBarrier;
 use crate::node::shared::StopReason;
 use crate::node::state::{NodeState, log_point};
 use crate::node::tasks::checkpoints::SharedCheckpoints;
+use crate::node::timing::Timing;
 use crate::node::writes::keep_alives::KeepAlives;
 use crate::node::writes::write_limits::WriteLimits;
 use crate::node::writes::writer::ProposerQueue;
@@ -142,7 +143,7 @@ impl Node {
         let checkpoints = start_checkpoints(&state, storage.checkpointer, &environment);
         let inner = Arc::new(Inner {
             keep_alives: KeepAlives::start(Arc::clone(&state.writer)),
-            write_limits: WriteLimits::new(timing.write_limit_scale),
+            write_limits: WriteLimits::new(Arc::clone(&state.leadership.health.is_distant)),
             state,
             raft,
             peers,
@@ -207,7 +208,7 @@ fn node_state(
         addresses,
         history,
     );
-    state.replica.statistics.expect_failover(timing.failover);
+    state.replica.statistics.expect_failover(timing.failover());
     let planned = dir.plan().into_iter().flat_map(|plan| &plan.members);
     state
         .directory

@@ -31,7 +31,8 @@ use tokio::time::Instant;
 use self::coordinator::Committed;
 use self::newcomer::Newcomer;
 use super::admission::NoMembers;
-use crate::node::config::{Environment, NodeConfig, StartError, Timing};
+use crate::node::config::{Environment, NodeConfig, StartError};
+use crate::node::timing::Timing;
 use crate::peer::{PeerEndpoint, serve_questions};
 
 /// Waits until the data directory belongs to a cluster. Returns the addresses of the other members,

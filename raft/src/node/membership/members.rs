@@ -20,12 +20,13 @@ use self::plan::{Step, View};
 use self::probation::Probation;
 use self::progress::Progress;
 use crate::api::{LAG_MAX, MemberState, SILENCE_MAX};
-use crate::node::config::{NodeConfig, Timing};
+use crate::node::config::NodeConfig;
 use crate::node::consensus::Raft;
 use crate::node::leader::transfer::transfer;
 use crate::node::shared::{LeaderHint, Leadership, PeerDirectory, Replica, TransferBackoff};
+use crate::node::timing::Timing;
 use crate::node::writes::proposer::propose;
-use crate::peer::PeerClient;
+use crate::peer::{LinkState, PeerClient};
 
 /// The pause between two rounds of a membership change, so that a step that must wait does not
 /// spin.
@@ -289,12 +290,12 @@ impl Leader<'_> {
         let timing = self.terms.timing;
         let leading = self.since.elapsed();
         // This node may have been the one that was cut off, so the other first gets time to reconnect.
-        if leading < 2 * timing.leader_contact_timeout {
+        if leading < timing.contact_timeout() {
             return leading;
         }
         // All members ping each other at the keep-alive interval.
         let heard = self.peers.last_heard(node).unwrap_or(self.started);
-        leading.max(heard.elapsed().saturating_sub(timing.peers.keepalive))
+        leading.max(heard.elapsed().saturating_sub(timing.peers().keepalive))
     }
 
     fn look(&self, progress: &mut Progress) -> View {
@@ -307,8 +308,7 @@ impl Leader<'_> {
             (followed(&metrics, self.leadership), membership)
         };
         let timing = self.terms.timing;
-        let silence_max = timing.heartbeat + timing.election_min;
-        progress.observe(now, &followed, |node| self.unheard_for(node), silence_max);
+        progress.observe(now, &followed, |node| self.unheard_for(node));
         let membership = membership.membership();
         let (members, busy, cluster_version) = self.replica.read(|table| {
             let members: BTreeMap<_, _> = table.members().map(|m| (m.node, m.clone())).collect();
@@ -326,7 +326,7 @@ impl Leader<'_> {
             .map(|time| progress.silent_for(time));
         let mut dead = dead.unwrap_or_default();
         // A member that still answers pings is only slow.
-        dead.retain(|node| !self.peers.is_connected(*node));
+        dead.retain(|node| self.peers.link_state(*node) != LinkState::Connected);
         View {
             me,
             members,

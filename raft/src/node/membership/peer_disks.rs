@@ -30,7 +30,6 @@ pub(crate) struct PeerDisks {
     writing: Arc<tokio::sync::Mutex<()>>,
     /// Notified after each peer handshake, and when a peer reports a newer durable log entry.
     pub(crate) news: Notify,
-    pub(crate) write_began: Notify,
 }
 
 struct Known {
@@ -61,7 +60,6 @@ impl PeerDisks {
             saved: Arc::default(),
             writing: Arc::default(),
             news: Notify::new(),
-            write_began: Notify::new(),
         })
     }
 
@@ -151,7 +149,6 @@ impl PeerDisks {
         };
         let (disk, dir) = (Arc::clone(&self.disk), self.dir.clone());
         let saved = Arc::clone(&self.saved);
-        self.write_began.notify_one();
         offload(&*self.executor, "save-peers", move || {
             // A peer cannot connect until its start is on disk.
             if has_new_start {

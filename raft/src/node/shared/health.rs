@@ -1,16 +1,23 @@
 //! The measurements and reports from which the health of the members follows.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use evermind_lock::command::NodeId;
 use evermind_storage::recent::Recent;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::entry_ages::EntryAges;
 use crate::api::MemberState;
 use crate::peer::HealthReport;
+
+/// A commit whose round trips take this long crosses regions. The shortest of many round trips in
+/// one rack stays below it, even under load.
+const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(25);
 
 #[derive(Default)]
 pub(crate) struct Health {
@@ -18,43 +25,48 @@ pub(crate) struct Health {
     pub(crate) caught_up: watch::Sender<bool>,
     /// The highest sequence number among this node's own operations that were applied.
     pub(crate) last_own_write: AtomicU64,
-    /// The sequence number of an operation that has waited for 5 s, with or without a leader; or 0.
-    pub(crate) overdue_write: AtomicU64,
-    /// True while this node's pending writes do not commit: see `tasks::health`.
-    pub(crate) writes_stalled: AtomicBool,
+    /// True if this node's writes cross a long distance: see [`Self::set_commit_round_trip`].
+    pub(crate) is_distant: Arc<AtomicBool>,
     /// The times by which recent timers were late.
     pub(crate) scheduling_delays: Mutex<Recent<31>>,
     pub(crate) entry_ages: Mutex<EntryAges>,
     pub(super) reports_sent: Mutex<u64>,
-    reports: Mutex<BTreeMap<NodeId, HealthReport>>,
+    reports: Mutex<BTreeMap<NodeId, (HealthReport, Instant)>>,
 }
 
 impl Health {
-    /// Returns `true` until an overdue operation, or a later one, is applied. So a series of leaders
-    /// that are lost before they commit does not make the node ready.
-    pub(crate) fn has_overdue_write(&self) -> bool {
-        self.overdue_write.load(Ordering::Relaxed) > self.last_own_write.load(Ordering::Relaxed)
+    /// Takes the time that this node's writes spend on the network, without any queue.
+    pub(crate) fn set_commit_round_trip(&self, round_trip: Duration) {
+        let is_distant = round_trip >= DISTANT_ROUND_TRIP;
+        self.is_distant.store(is_distant, Ordering::Relaxed);
     }
 
     /// Keeps a peer's report, unless a newer one has arrived.
-    pub(crate) fn record(&self, node: NodeId, report: HealthReport) {
-        let mut reports = self.reports.lock();
-        let known = reports.entry(node).or_insert(report);
-        if known.sequence < report.sequence {
-            *known = report;
+    pub(super) fn record(&self, node: NodeId, report: HealthReport) {
+        if let Some(round_trip) = report.commit_round_trip {
+            self.set_commit_round_trip(round_trip);
         }
+        let mut reports = self.reports.lock();
+        let is_newest = |(known, _): &(HealthReport, _)| known.sequence < report.sequence;
+        if reports.get(&node).is_none_or(is_newest) {
+            reports.insert(node, (report, Instant::now()));
+        }
+    }
+
+    /// Returns a peer's last report, if that has arrived within `age_max`.
+    pub(crate) fn recent_report(&self, node: NodeId, age_max: Duration) -> Option<HealthReport> {
+        let (report, received) = *self.reports.lock().get(&node)?;
+        (received.elapsed() < age_max).then_some(report)
     }
 
     /// Returns the state that a peer has last reported about itself.
     pub(crate) fn reported(&self, node: NodeId) -> Option<MemberState> {
-        Some(self.reports.lock().get(&node)?.state)
+        Some(self.recent_report(node, Duration::MAX)?.state)
     }
 
     pub(crate) fn declines_leadership(&self, node: NodeId) -> bool {
-        self.reports
-            .lock()
-            .get(&node)
-            .is_some_and(|report| report.declines_leadership)
+        let report = self.recent_report(node, Duration::MAX);
+        report.is_some_and(|report| report.declines_leadership)
     }
 
     pub(crate) fn retain(&self, is_member: impl Fn(NodeId) -> bool) {

@@ -1,6 +1,6 @@
 //! This node's view of the leader, and the conditions that keep it from serving or leading.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use evermind_lock::command::NodeId;
 use tokio::sync::{Notify, watch};
@@ -11,17 +11,21 @@ use super::leader_hint::LeaderHint;
 use super::leader_liveness::LeaderLiveness;
 use super::replica::Replica;
 use crate::api::MemberState;
-use crate::peer::HealthReport;
+use crate::peer::{HealthReport, LostLeader};
 
-/// Keeps a leader that committed nothing from being elected again. It ends, because that node may be
-/// the only one that can be elected.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Abstention {
-    /// Until then, the node does not campaign. It has the longest log, and would win.
-    pub(crate) until: Instant,
-    /// Until then, the node lets the others campaign first, and declines transfers. Otherwise two
-    /// such nodes could pass the leadership back and forth.
-    pub(crate) last_resort_until: Instant,
+/// The findings of `leader::engine` about this node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Condition {
+    pub(crate) is_disk_stalled: bool,
+    /// True while there is a leader, but this node's pending writes do not commit.
+    pub(crate) are_writes_stalled: bool,
+    /// The sequence number of an operation that has waited for 5 s, with or without a leader; or 0.
+    pub(crate) overdue_write: u64,
+    /// True if this node has recently stepped down because it committed nothing.
+    pub(crate) declines_leadership: bool,
+    pub(crate) lost_leader: Option<LostLeader>,
+    /// A node that gets no pre-vote from this one.
+    pub(crate) refused_candidate: Option<NodeId>,
 }
 
 #[derive(Default)]
@@ -30,16 +34,11 @@ pub(crate) struct Leadership {
     /// Number of leader changes since the node started.
     pub(crate) changes: AtomicU64,
     pub(crate) liveness: LeaderLiveness,
-    /// A leader whose heartbeats arrive, but which this node cannot connect to.
-    pub(crate) unreachable: watch::Sender<Option<NodeId>>,
-    /// Notified when a peer asks this follower for the leader, perhaps because it cannot reach it.
-    pub(crate) in_doubt: Notify,
-    /// True while a write to the data directory is stalled: see `tasks::disk_stall`.
-    pub(crate) disk_stalled: watch::Sender<bool>,
+    pub(crate) condition: watch::Sender<Condition>,
     /// True once this node is about to stop.
-    pub(crate) stopping: watch::Sender<bool>,
-    /// Set when this node has stepped down because it committed nothing.
-    pub(crate) abstention: watch::Sender<Option<Abstention>>,
+    pub(crate) is_stopping: AtomicBool,
+    /// Wakes `leader::driver` before its next tick.
+    pub(crate) alarm: Notify,
     pub(crate) health: Health,
 }
 
@@ -48,25 +47,27 @@ impl Leadership {
         *self.leader.borrow()
     }
 
-    pub(crate) fn is_disk_stalled(&self) -> bool {
-        *self.disk_stalled.borrow()
+    pub(crate) fn condition(&self) -> Condition {
+        *self.condition.borrow()
     }
 
-    pub(crate) fn has_stepped_down_recently(&self) -> bool {
-        self.abstention
-            .borrow()
-            .is_some_and(|abstention| Instant::now() < abstention.last_resort_until)
+    pub(crate) fn is_disk_stalled(&self) -> bool {
+        self.condition().is_disk_stalled
     }
 
     /// Returns this node's state, as far as the node itself can tell. It is ready if it is healthy.
     pub(crate) fn own_state(&self) -> MemberState {
         let health = &self.health;
+        let condition = self.condition();
+        // It stays overdue until it, or a later one, is applied. So a series of leaders that are lost
+        // before they commit does not make the node ready.
+        let is_overdue = condition.overdue_write > health.last_own_write.load(Ordering::Relaxed);
         match self.leader() {
-            _ if self.is_disk_stalled() => MemberState::DiskStalled,
+            _ if condition.is_disk_stalled => MemberState::DiskStalled,
             LeaderHint::None => MemberState::NoLeader,
             LeaderHint::NotServing { .. } => MemberState::Lagging,
-            _ if health.writes_stalled.load(Ordering::Relaxed) => MemberState::WritesStalled,
-            _ if health.has_overdue_write() => MemberState::NoLeader,
+            _ if condition.are_writes_stalled => MemberState::WritesStalled,
+            _ if is_overdue => MemberState::NoLeader,
             _ if !*health.caught_up.borrow() => MemberState::Starting,
             LeaderHint::Remote { leader, .. }
                 if health.reported(leader) == Some(MemberState::WritesStalled) =>
@@ -82,10 +83,21 @@ impl Leadership {
         // Under the lock, so that a higher number never has an older state.
         let mut sent = self.health.reports_sent.lock();
         *sent += 1;
+        let condition = self.condition();
         HealthReport {
             sequence: (replica.incarnation, *sent),
             state: self.own_state(),
-            declines_leadership: self.has_stepped_down_recently(),
+            declines_leadership: condition.declines_leadership,
+            lost_leader: condition.lost_leader,
+            commit_round_trip: None,
+        }
+    }
+
+    /// Takes a peer's report.
+    pub(crate) fn record(&self, node: NodeId, report: HealthReport) {
+        self.health.record(node, report);
+        if report.lost_leader.is_some() {
+            self.alarm.notify_one();
         }
     }
 

@@ -1,8 +1,8 @@
 //! Leader priorities.
 //!
-//! Raft can elect any node with a complete log. A node with priority 0 lets the others campaign
-//! first: see `leader::elections`. The leader transfers leadership to a node with a
-//! higher priority: see `membership::members`.
+//! Raft can elect any node with a complete log. The node with the highest priority campaigns
+//! first: see `leader::engine`. The leader transfers leadership to a node with a higher priority:
+//! see `membership::members`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -130,7 +130,7 @@ mod tests {
             pool: FairShare::new(limits::QUEUED_KEEP_ALIVES),
             is_busy: Arc::default(),
         };
-        let write_limits = WriteLimits::new(1);
+        let write_limits = WriteLimits::new(std::sync::Arc::default());
         let caller = KeyId(1);
         let id = SessionId([1; 16]);
         let step = SessionStep::KeepAlive;

@@ -8,12 +8,17 @@
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use evermind_admission::limits::{ACQUIRES, FORCED_CHANGES, KEEP_ALIVES, RELEASES};
 use evermind_admission::{KeyedSemaphore, Permit, Refusal, SemaphoreLimit};
 use evermind_lock::command::{Action, Conditional, SessionStep};
 use evermind_lock::names::TenantId;
+
+/// The factor by which the limits rise if commits cross regions. The same throughput then needs more
+/// operations in flight. In one rack they would only queue ahead of other tenants.
+const DISTANT_SCALE: usize = 8;
 
 /// A class of operations, and the index of its semaphore in [`WriteLimits`].
 #[derive(Clone, Copy)]
@@ -26,7 +31,13 @@ enum Class {
 
 /// The concurrency limits of all tenants on this node.
 #[derive(Clone)]
-pub(crate) struct WriteLimits(Arc<[KeyedSemaphore; 4]>);
+pub(crate) struct WriteLimits(Arc<Shared>);
+
+struct Shared {
+    /// Their capacities are for distant commits.
+    semaphores: [KeyedSemaphore; 4],
+    is_distant: Arc<AtomicBool>,
+}
 
 /// The limit that one operation must pass, and the number of units that the operation takes.
 #[derive(Clone)]
@@ -48,13 +59,16 @@ pub(crate) struct Admitted {
 }
 
 impl WriteLimits {
-    /// Creates the limits, with each capacity multiplied by `scale`.
-    pub(crate) fn new(scale: usize) -> Self {
+    /// Creates the limits. They are higher while `is_distant` is true.
+    pub(crate) fn new(is_distant: Arc<AtomicBool>) -> Self {
         let semaphores = [ACQUIRES, RELEASES, KEEP_ALIVES, FORCED_CHANGES].map(|limit| {
-            let capacity = limit.capacity * scale;
+            let capacity = limit.capacity * DISTANT_SCALE;
             KeyedSemaphore::new(SemaphoreLimit { capacity, ..limit })
         });
-        Self(Arc::new(semaphores))
+        Self(Arc::new(Shared {
+            semaphores,
+            is_distant,
+        }))
     }
 
     pub(crate) fn for_acquire(&self, tenant: &TenantId, key_count: u32) -> ConcurrencyLimit {
@@ -88,6 +102,11 @@ impl WriteLimits {
     }
 
     fn limit(&self, tenant: &TenantId, class: Class, units: usize) -> ConcurrencyLimit {
+        let units = if self.0.is_distant.load(Ordering::Relaxed) {
+            units
+        } else {
+            units * DISTANT_SCALE
+        };
         ConcurrencyLimit {
             limits: self.clone(),
             tenant: tenant.clone(),
@@ -136,6 +155,6 @@ impl ConcurrencyLimit {
     }
 
     fn semaphore(&self) -> &KeyedSemaphore {
-        &self.limits.0[self.class as usize]
+        &self.limits.0.semaphores[self.class as usize]
     }
 }

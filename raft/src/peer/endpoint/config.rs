@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-/// Timeouts and intervals of peer connections. The default is [`PeerConfig::LAN`].
+/// Timeouts and intervals of peer connections.
 #[derive(Debug, Clone)]
 pub struct PeerConfig {
-    /// Timeout for connecting to one IP address and completing the handshake. Also the longest wait
-    /// for a DNS look-up, which continues in the background.
+    /// Timeout of a request that needs no disk, and of opening a TCP connection. Also the longest
+    /// wait for a DNS look-up, which continues in the background.
+    pub round_trip: Duration,
+    /// Timeout for connecting to one IP address and completing the handshake.
     pub dial: Duration,
     /// Handshake timeout on the accepting side, and on the dialing side after a failed attempt.
     pub handshake: Duration,
@@ -23,7 +25,7 @@ pub struct PeerConfig {
     pub idle: Duration,
     /// Idle timeout of connections that forward commands to the leader. Must exceed `keepalive`.
     /// The leader also rejects a command that was in transit for longer than this. Command
-    /// deduplication relies on that bound, so the value is 8 s for both LAN and WAN.
+    /// deduplication relies on that bound, so the value is always 8 s.
     pub forward_idle: Duration,
     /// A connection is closed when a write makes no progress for this long.
     pub write: Duration,
@@ -39,36 +41,30 @@ pub struct PeerConfig {
 }
 
 impl PeerConfig {
-    /// Timeouts for round trips of a few milliseconds.
-    pub const LAN: Self = Self {
-        dial: Duration::from_secs(1),
-        handshake: Duration::from_secs(3),
-        redial_min: Duration::from_millis(20),
-        redial_max: Duration::from_millis(500),
-        stall: Duration::from_secs(1),
-        keepalive: Duration::from_secs(5),
-        idle: Duration::from_secs(30),
-        forward_idle: Duration::from_secs(8),
-        write: Duration::from_secs(10),
-        append_idle: Duration::from_secs(5),
-        vote: Duration::from_secs(10),
-        snapshot_idle: Duration::from_mins(1),
-        read_index: Duration::from_secs(1),
-    };
-
-    /// Timeouts for round trips of 60 to 150 ms.
-    pub const WAN: Self = Self {
-        dial: Duration::from_secs(3),
-        handshake: Duration::from_secs(6),
-        stall: Duration::from_secs(3),
-        append_idle: Duration::from_secs(10),
-        read_index: Duration::from_secs(3),
-        ..Self::LAN
-    };
+    /// Returns the timeouts for a cluster whose round trips, including the pauses of its machines,
+    /// take less than `round_trip`. That is the election timeout.
+    pub fn new(round_trip: Duration) -> Self {
+        Self {
+            round_trip,
+            dial: 2 * round_trip,
+            handshake: 5 * round_trip,
+            redial_min: Duration::from_millis(20),
+            redial_max: Duration::from_millis(500),
+            stall: 2 * round_trip,
+            keepalive: Duration::from_secs(5),
+            idle: Duration::from_secs(30),
+            forward_idle: Duration::from_secs(8),
+            write: Duration::from_secs(10),
+            append_idle: 5 * round_trip,
+            vote: Duration::from_secs(10),
+            snapshot_idle: Duration::from_mins(1),
+            read_index: 2 * round_trip,
+        }
+    }
 }
 
 impl Default for PeerConfig {
     fn default() -> Self {
-        Self::LAN
+        Self::new(Duration::from_secs(1))
     }
 }

@@ -40,6 +40,13 @@ impl Links {
         Some(self.0.lock().get(&node)?.round_trips.percentile(95))
     }
 
+    /// Returns the shortest of those round trips, which has met no queue; zero if there is none.
+    pub(crate) fn shortest_round_trip(&self, node: NodeId) -> Duration {
+        let links = self.0.lock();
+        let shortest = links.get(&node).and_then(|link| link.round_trips.min());
+        shortest.unwrap_or_default()
+    }
+
     /// Returns the window for entries to `node`. It outlives terms and connections.
     pub(in crate::peer) fn append_window(&self, node: NodeId) -> Arc<AppendWindow> {
         Arc::clone(&self.0.lock().entry(node).or_default().append_window)

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::append::Appends;
 use super::control::Control;
 use super::forward::{ForwardError, Forwards};
-use super::reconnect::Reconnecting;
+use super::reconnect::{LinkState, Reconnecting};
 use crate::peer::codec::messages::{Call, Reply};
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::handler::HealthReport;
@@ -148,7 +148,7 @@ impl PeerClient {
         node: NodeId,
         own: HealthReport,
     ) -> Option<HealthReport> {
-        let within = self.endpoint().config.stall;
+        let within = self.endpoint().config.round_trip;
         let connection = self.known_peer(node)?.control.ready(within).await.ok()?;
         match connection.call(Call::Health(own), within).await {
             Ok(Reply::Health(theirs)) => Some(theirs),
@@ -170,20 +170,12 @@ impl PeerClient {
         connections.collect()
     }
 
-    /// Returns `true` if the connections are up on which reads and writes are sent to `node`.
-    pub(crate) fn is_connected(&self, node: NodeId) -> bool {
-        let peers = self.0.peers.lock();
-        peers.get(&node).is_some_and(|peer| {
-            peer.control.current().is_some() && peer.forward.current().is_some()
+    /// Returns the state of the connections on which reads and writes are sent to `node`.
+    pub(crate) fn link_state(&self, node: NodeId) -> LinkState {
+        let peer = self.known_peer(node);
+        peer.map_or(LinkState::Down, |peer| {
+            peer.control.link_state().max(peer.forward.link_state())
         })
-    }
-
-    /// Sends a request without effect, so that an idle connection that is broken closes soon.
-    pub(crate) fn probe(&self, node: NodeId) {
-        let peers = self.0.peers.lock();
-        if let Some(connection) = peers.get(&node).and_then(|peer| peer.control.current()) {
-            connection.tell(Call::ReadIndex);
-        }
     }
 
     pub(crate) fn connect(&self, node: NodeId) {

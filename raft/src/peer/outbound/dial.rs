@@ -117,7 +117,7 @@ fn step_limit(endpoint: &PeerEndpoint, purpose: Purpose) -> Duration {
         endpoint.config.handshake
     } else {
         // TCP repeats a lost SYN ever more rarely, so a new attempt is quicker than a longer wait.
-        endpoint.config.dial
+        endpoint.config.round_trip
     }
 }
 

@@ -36,3 +36,14 @@ pub(crate) enum ConnectionError {
     #[error("nothing received for {0:?}")]
     Silent(Duration),
 }
+
+impl ConnectionError {
+    /// Returns `true` if the peer's machine has answered the attempt to connect with a reset.
+    pub(super) fn is_refusal(&self) -> bool {
+        match self {
+            Self::Connect(error) => error.kind() == io::ErrorKind::ConnectionRefused,
+            Self::Resolved { error, .. } => error.is_refusal(),
+            _ => false,
+        }
+    }
+}

@@ -112,16 +112,17 @@ impl<S: SnapshotSource> PeerNetwork<S> {
     }
 
     /// Sends a heartbeat. Its timeout grows on a slow link, where the peer would otherwise seem dead.
-    async fn heartbeat(&mut self, call: Call, option: &RPCOption) -> RpcResult<Reply> {
+    async fn heartbeat(&mut self, call: Call) -> RpcResult<Reply> {
         let endpoint = self.client.endpoint();
         let grown = (2 * self.round_trip).min(endpoint.config.append_idle);
-        let within = round_trip_max(option).max(grown);
+        let limit = endpoint.config.round_trip;
+        let within = limit.max(grown);
         let began = Instant::now();
         let reply = self.call(call, RPCTypes::AppendEntries, within).await;
         if matches!(reply, Ok(_) | Err(RPCError::Timeout(_))) {
             self.round_trip = began.elapsed();
             let links = &endpoint.links;
-            links.record_round_trip(self.target, self.round_trip, round_trip_max(option));
+            links.record_round_trip(self.target, self.round_trip, limit);
         }
         reply
     }
@@ -194,12 +195,6 @@ impl<S: SnapshotSource> PeerNetwork<S> {
     }
 }
 
-/// Returns the timeout of a request that needs no disk. openraft suggests the shortest election
-/// timeout, but can use a reply for as long as a leader's lease lasts, which is up to twice that.
-fn round_trip_max(option: &RPCOption) -> Duration {
-    2 * option.hard_ttl()
-}
-
 /// Rejects a reply whose term is implausibly far above the request's term `asked`, so that a faulty
 /// peer cannot overflow the term.
 fn check_reply_vote(vote: Vote, asked: u64) -> RpcResult<Vote> {
@@ -220,10 +215,10 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<AppendResult<TypeConfig>> {
         let call = Call::Append(append_body(&rpc));
-        let Reply::Append(outcome) = self.heartbeat(call, &option).await? else {
+        let Reply::Append(outcome) = self.heartbeat(call).await? else {
             return Err(unexpected_reply());
         };
         let rejection = match (outcome, rpc.prev_log_id) {
@@ -302,11 +297,11 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         let asked = rpc.vote;
-        self.ballot(Call::PreVote(rpc.into()), asked, round_trip_max(&option))
-            .await
+        let within = self.client.endpoint().config.round_trip;
+        self.ballot(Call::PreVote(rpc.into()), asked, within).await
     }
 
     async fn full_snapshot(
@@ -334,13 +329,11 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         let call = Call::from(req);
-        match self
-            .call(call, RPCTypes::TransferLeader, round_trip_max(&option))
-            .await?
-        {
+        let within = self.client.endpoint().config.round_trip;
+        match self.call(call, RPCTypes::TransferLeader, within).await? {
             Reply::TransferLeader(outcome) => Ok(outcome.into()),
             _ => Err(unexpected_reply()),
         }

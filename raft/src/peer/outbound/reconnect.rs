@@ -21,12 +21,21 @@ const START_TOGETHER: Duration = Duration::from_secs(3);
 
 const UNREACHABLE: &str = "unreachable";
 
+/// The state of a connection, from the best to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LinkState {
+    Connected,
+    Down,
+    /// The peer's machine has refused the last attempt: no process listens, or a firewall rejects it.
+    Refused,
+}
+
 enum State<P> {
     /// A connection attempt is in progress, at startup or after a stable connection was lost.
     Connecting,
     Up(Arc<P>),
     /// The last connection attempt failed for this reason, and will be retried.
-    Down(Arc<str>),
+    Down(Arc<str>, LinkState),
 }
 
 pub(in crate::peer) struct Reconnecting<P: OutboundProtocol> {
@@ -46,7 +55,15 @@ impl<P: OutboundProtocol> Reconnecting<P> {
     pub(in crate::peer) fn current(&self) -> Option<Arc<P>> {
         match &*self.state.borrow() {
             State::Up(protocol) => Some(protocol.clone()),
-            State::Connecting | State::Down(_) => None,
+            State::Connecting | State::Down(..) => None,
+        }
+    }
+
+    pub(super) fn link_state(&self) -> LinkState {
+        match &*self.state.borrow() {
+            State::Up(_) => LinkState::Connected,
+            State::Connecting => LinkState::Down,
+            State::Down(_, link) => *link,
         }
     }
 
@@ -61,7 +78,7 @@ impl<P: OutboundProtocol> Reconnecting<P> {
         match timeout(within, attempted).await {
             Ok(Ok(state)) => match &*state {
                 State::Up(protocol) => Ok(protocol.clone()),
-                State::Down(reason) => Err(reason.clone()),
+                State::Down(reason, _) => Err(reason.clone()),
                 State::Connecting => Err("connecting".into()),
             },
             Ok(Err(_)) => Err("this node is stopping".into()),
@@ -80,7 +97,7 @@ async fn run<P: OutboundProtocol>(
     let mut limit = config.dial;
     let started = Instant::now();
     loop {
-        let reason: Arc<str> = match connect::<P>(&endpoint, node, limit).await {
+        let error = match connect::<P>(&endpoint, node, limit).await {
             Ok(connection) => {
                 let since = Instant::now();
                 tracing::debug!(node, purpose = %P::PURPOSE, "connected to peer");
@@ -98,13 +115,13 @@ async fn run<P: OutboundProtocol>(
                     pause = config.redial_min;
                     limit = config.dial;
                     state.send_replace(State::Connecting);
-                    endpoint.disconnected.notify_one();
                     continue;
                 }
-                error.to_string().into()
+                error
             }
-            Err(error) => error.to_string().into(),
+            Err(error) => error,
         };
+        let reason: Arc<str> = error.to_string().into();
         if started.elapsed() >= START_TOGETHER && endpoint.log_throttle.allow(node, UNREACHABLE) {
             let name = endpoint
                 .admission
@@ -112,7 +129,12 @@ async fn run<P: OutboundProtocol>(
                 .map(tracing::field::display);
             tracing::warn!(node, name, %reason, "cannot reach peer");
         }
-        state.send_replace(State::Down(reason));
+        let link = if error.is_refusal() {
+            LinkState::Refused
+        } else {
+            LinkState::Down
+        };
+        state.send_replace(State::Down(reason, link));
         endpoint.unreachable.notify_one();
         endpoint.disconnected.notify_one();
         // A slow or lossy link may need longer for the round trips of a handshake.

@@ -16,7 +16,7 @@ use crate::peer::script::Script;
 
 impl PeerClient {
     /// Sends a loaded script to the connected peers. Returns when they have it, or after a quarter
-    /// of [`PeerConfig::stall`](super::super::PeerConfig::stall).
+    /// of [`PeerConfig::round_trip`](super::super::PeerConfig::round_trip).
     pub async fn share_script(&self, tenant: &TenantId, source: &[u8]) {
         let call = || {
             let script = Script {
@@ -34,7 +34,7 @@ impl PeerClient {
     }
 
     /// Asks the connected peers for a script, and returns the first answer that has this SHA-1.
-    /// Gives up after a quarter of [`PeerConfig::stall`](super::super::PeerConfig::stall). A peer
+    /// Gives up after a quarter of [`PeerConfig::round_trip`](super::super::PeerConfig::round_trip). A peer
     /// is asked only if `is_missing` still returns `true` when the tenant's turn has come.
     pub async fn find_script(
         &self,
@@ -65,6 +65,6 @@ impl PeerClient {
     /// Returns a time for several round trips. A frozen peer costs this much only until its
     /// connection has stalled.
     fn script_wait_max(&self) -> Duration {
-        self.endpoint().config.stall / 4
+        self.endpoint().config.round_trip / 4
     }
 }

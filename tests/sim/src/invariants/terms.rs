@@ -10,7 +10,7 @@ pub(super) struct TermsBounded {
     settled: Option<u64>,
 }
 
-/// No fault causes elections this often: the shortest timeout is 200 ms.
+/// No fault causes elections this often: a node campaigns at most twice a second.
 const ELECTION_US: u64 = 100_000;
 
 /// There are no more elections this long after the last fault.

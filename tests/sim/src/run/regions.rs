@@ -1,10 +1,11 @@
 //! One seed of a cluster over three regions, with clients in the first one.
 //!
 //! A run has four parts, all of them under load: a period without faults, in which no election may
-//! start; the loss of the preferred region, and its return; a change of the timing profile, node by
+//! start; the loss of the preferred region, and its return; a change of the election timeout, node by
 //! node; and the checker's verdict.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use evermind_checker::history::{Op, Reply};
 use evermind_raft::node::Timing;
@@ -73,7 +74,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
             .change(from, to, |link| link.latency_us = LOCAL_US);
     }
     for (id, place) in &mut world.places {
-        place.timing = Timing::WAN;
+        place.timing = Timing::DEFAULT;
         place.leader_preference = if *id == HOME { 90 } else { 50 };
     }
     // An election takes longer than in one region.
@@ -110,8 +111,8 @@ impl Run {
         self.home_leads("after the start")?;
         self.quiet(quiet_us)?;
         self.lose_home()?;
-        for timing in [Timing::LAN, Timing::WAN] {
-            self.change_timing(timing)?;
+        for seconds in [2, 1] {
+            self.change_election_timeout(Duration::from_secs(seconds))?;
         }
         self.home_leads("after the rolling restarts")?;
         self.world.stop_clients();
@@ -197,21 +198,22 @@ impl Run {
         self.home_leads("after its return")
     }
 
-    /// Restarts one node after the other with another timing profile.
-    fn change_timing(&mut self, timing: Timing) -> Result<(), String> {
+    /// Restarts one node after the other with another election timeout.
+    fn change_election_timeout(&mut self, timeout: Duration) -> Result<(), String> {
         for id in NODES {
             self.world.kill(id);
-            self.world.places.get_mut(&id).expect("a node").timing = timing;
+            let place = self.world.places.get_mut(&id).expect("a node");
+            place.timing.election_timeout = timeout;
             self.steps(self.rng.between(10_000, 2 * SECOND_US))?;
             self.world.start(id);
             let started_us = self.world.now_us();
-            let what = format!("node {id} is back with the profile {}", timing.profile);
+            let what = format!("node {id} is back with the election timeout {timeout:?}");
             self.until(&what, READY_US, |world| {
                 let is_ready = world.places.values().all(Place::is_ready);
                 is_ready && world.has_granted_since(started_us)
             })?;
         }
-        self.reach("the timing profile was changed");
+        self.reach("the election timeout was changed");
         Ok(())
     }
 

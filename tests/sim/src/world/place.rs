@@ -22,7 +22,7 @@ pub struct Place {
     pub process: Process,
     /// The id of the machine's node. It changes when the machine rejoins with a new disk.
     pub node: u64,
-    /// The timing profile of the next process.
+    /// The timing of the next process.
     pub timing: Timing,
     /// The node's leader priority.
     pub leader_preference: u8,

@@ -16,7 +16,7 @@ fn node(id: u64, leads: bool, term: u64, applied_index: u64) -> (u64, u64, Clust
         global_prefix: String::new(),
         cluster_version: 1,
         joint: false,
-        timing: "lan",
+        election_timeout: std::time::Duration::from_secs(1),
         hold_off: std::time::Duration::ZERO,
         date_ms: 0,
         ancestors: Vec::new(),

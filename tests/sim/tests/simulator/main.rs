@@ -5,10 +5,12 @@
 #![allow(clippy::unwrap_used)]
 
 mod clock;
+mod cluster;
 mod delayed_openings;
 mod disk;
 mod host;
 mod invariants;
+mod leadership;
 mod net;
 mod net_peer_missing;
 mod rerun_hint;

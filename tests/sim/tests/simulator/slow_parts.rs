@@ -1,85 +1,12 @@
 //! Disks and links that become slow, and stay slow.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use evermind_raft::api::{ClusterStatus, MemberState};
-use evermind_sim::clients::directed::prober;
-use evermind_sim::net::{HostId, Link};
+use evermind_raft::api::MemberState;
+use evermind_sim::net::Link;
 use evermind_sim::node::NODES;
-use evermind_sim::rng::Rng;
-use evermind_sim::trace::Trace;
-use evermind_sim::world::World;
 
-use crate::rerun_hint::RerunHint;
-
-/// A cluster of three nodes, each of which is asked for a lock once a second.
-struct Cluster {
-    world: World,
-    leader: HostId,
-    followers: Vec<HostId>,
-    grants: Arc<AtomicU64>,
-    _rerun_hint: RerunHint,
-}
-
-impl Cluster {
-    fn start() -> Self {
-        let mut world = World::new(&Rng::new(1), Trace::new(None));
-        let grants = Arc::new(AtomicU64::new(0));
-        let counter = Arc::downgrade(&grants);
-        world.add_client(|clients| prober::work(clients, counter));
-        world.form_cluster(NODES[0]);
-        while world.now_us() < world.bootstrapped_us || !world.is_whole() {
-            assert!(world.now_us() < 30_000_000, "the cluster does not start");
-            world.tick();
-        }
-        let leader = world.leader().unwrap();
-        Self {
-            followers: world.others(leader),
-            world,
-            leader,
-            grants,
-            _rerun_hint: RerunHint,
-        }
-    }
-
-    /// Runs until `is_done`, for at most `seconds`. Returns `false` at that limit.
-    fn within(&mut self, seconds: u64, mut is_done: impl FnMut(&Self) -> bool) -> bool {
-        (0..seconds * 20).any(|_| {
-            (0..50).for_each(|_| self.world.tick());
-            is_done(self)
-        })
-    }
-
-    fn grants_within(&mut self, seconds: u64) -> bool {
-        self.grants.store(0, Ordering::Relaxed);
-        self.within(seconds, |cluster| {
-            cluster.grants.load(Ordering::Relaxed) > 0
-        })
-    }
-
-    fn status(&self, id: HostId) -> ClusterStatus {
-        let node = self.world.node(id).unwrap();
-        self.world.places[&id].host.enter(|| node.status()).unwrap()
-    }
-
-    fn is_ready(&self, id: HostId) -> bool {
-        self.world.node(id).unwrap().is_ready()
-    }
-
-    fn slow_disk(&self, id: HostId, sync_ms: u64) {
-        self.world.places[&id]
-            .disk
-            .set_pace(|pace| pace.stall_ms = sync_ms);
-    }
-
-    fn change_links(&self, id: HostId, change: impl Fn(&mut Link)) {
-        for other in self.world.others(id) {
-            self.world.net.change(id, other, &change);
-            self.world.net.change(other, id, &change);
-        }
-    }
-}
+use crate::cluster::Cluster;
 
 fn black_hole(link: &mut Link) {
     link.segment_bytes_max = Some(600);
@@ -177,13 +104,16 @@ fn losing_contact_with_the_leader_is_no_leader_change() {
 }
 
 #[test]
-fn round_trips_of_200_ms_do_not_stop_the_cluster() {
+fn round_trips_of_450_ms_cause_no_election_and_allow_a_failover() {
     let mut cluster = Cluster::start();
+    let term = cluster.status(cluster.leader).term;
     for id in NODES {
-        cluster.change_links(id, |link| link.latency_us = (95_000, 105_000));
+        cluster.change_links(id, |link| link.latency_us = (220_000, 230_000));
     }
-    cluster.world.kill(cluster.leader);
-    assert!((0..3).all(|_| cluster.grants_within(20)));
+    assert!((0..10).all(|_| cluster.grants_within(2)));
+    assert_eq!(cluster.status(cluster.leader).term, term);
+    cluster.world.power_off(cluster.leader);
+    assert!((0..3).all(|_| cluster.grants_within(6)));
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn replies(requests: &[EnrolRequest]) -> (Vec<bool>, Enrolment) {
         environment: &Environment::default(),
         endpoint: &PeerEndpoint::new(testing::identity(), AddressBook::default(), nobody.clone()),
         nobody: &nobody,
-        alone_from: Instant::now() + crate::node::Timing::LAN.listen_alone,
+        alone_from: Instant::now() + crate::node::Timing::DEFAULT.listen_alone,
         dir: Mutex::new(&mut dir),
         failure: Mutex::default(),
         has_failed: Notify::new(),

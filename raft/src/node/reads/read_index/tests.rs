@@ -22,9 +22,9 @@ use openraft::{EmptyNode, OptionalSend, RaftMetrics};
 use tokio::sync::{mpsc, oneshot};
 
 use super::confirmed;
-use crate::node::config::Timing;
 use crate::node::consensus::{Raft, config, initialize};
 use crate::node::testing;
+use crate::node::timing::Timing;
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 type Append = AppendEntriesRequest<TypeConfig>;
@@ -116,9 +116,8 @@ async fn replies_that_were_sent_before_a_read_do_not_confirm_it() {
         replies,
     };
     let timing = Timing {
-        election_min: LONG,
-        election_max: 2 * LONG,
-        ..Timing::LAN
+        election_timeout: 2 * LONG,
+        ..Timing::DEFAULT
     };
     let config = Arc::new(config(timing, 100).unwrap());
     let raft = Raft::build(
@@ -200,7 +199,7 @@ async fn a_cluster_is_initialized_only_once_its_first_entry_is_on_disk() {
         is_slow: Arc::default(),
         replies: mpsc::unbounded_channel().0,
     };
-    let config = Arc::new(config(Timing::LAN, 100).unwrap());
+    let config = Arc::new(config(Timing::DEFAULT, 100).unwrap());
     let state_machine = testing::state_machine(dir.path());
     let raft = Raft::build(1, config, followers, log.clone(), state_machine);
     let raft = raft.await.unwrap();

@@ -39,7 +39,7 @@ fn resource() -> Resource {
 }
 
 fn limit() -> ConcurrencyLimit {
-    WriteLimits::new(1).for_acquire(&resource().tenant, 1)
+    WriteLimits::new(std::sync::Arc::default()).for_acquire(&resource().tenant, 1)
 }
 
 fn queued() -> Decision {

@@ -80,7 +80,7 @@ fn decide(writer: &Writer, sequences: &[u64], outcome: &Outcome) {
 #[tokio::test(start_paused = true)]
 async fn another_tenant_overtakes_a_backlog_which_advances_as_acquires_are_queued() {
     let (writer, _queue) = testing::writer();
-    let limits = WriteLimits::new(1);
+    let limits = WriteLimits::new(std::sync::Arc::default());
     let mut flood: Vec<_> = (0..10).map(|_| start(&writer, &limits, "noisy")).collect();
     assert_eq!(send(&writer), [1, 2, 3, 4]);
     let _other = start(&writer, &limits, "quiet");
@@ -94,7 +94,7 @@ async fn another_tenant_overtakes_a_backlog_which_advances_as_acquires_are_queue
 
 #[test]
 fn releases_and_keep_alives_have_their_own_room() {
-    let limits = WriteLimits::new(1);
+    let limits = WriteLimits::new(std::sync::Arc::default());
     let noisy = tenant("noisy");
     let session = |step| {
         let caller = KeyId(1);
@@ -114,7 +114,7 @@ fn releases_and_keep_alives_have_their_own_room() {
 #[tokio::test(start_paused = true)]
 async fn a_disconnect_frees_no_room_until_its_entry_is_applied_or_overdue() {
     let (writer, _queue) = testing::writer();
-    let limits = WriteLimits::new(1);
+    let limits = WriteLimits::new(std::sync::Arc::default());
     let room = || {
         let limit = limits.for_acquire(&tenant("noisy"), 64);
         let permits: Vec<_> = from_fn(|| limit.try_enter()).collect();
@@ -135,7 +135,7 @@ async fn a_disconnect_frees_no_room_until_its_entry_is_applied_or_overdue() {
 #[tokio::test(start_paused = true)]
 async fn waiters_that_disconnect_together_leave_their_queues_in_turn() {
     let (writer, _queue) = testing::writer();
-    let limits = WriteLimits::new(1);
+    let limits = WriteLimits::new(std::sync::Arc::default());
     let wait = |_| {
         let acquisition = start(&writer, &limits, "noisy");
         decide(&writer, &send(&writer), &Outcome::Queued);
@@ -158,7 +158,7 @@ async fn a_request_that_is_not_admitted_in_time_fails_without_effect() {
     ];
     for (leader, error) in errors {
         let (writer, _queue) = testing::writer();
-        let limits = WriteLimits::new(1);
+        let limits = WriteLimits::new(std::sync::Arc::default());
         writer.leader.send_replace(leader);
         let began = Instant::now();
         let mut flood: Vec<_> = (0..5).map(|_| start(&writer, &limits, "noisy")).collect();

@@ -16,8 +16,8 @@ use crate::node::shared::LeaderHint;
 use crate::node::writes::operations::{Answer, AnswerReceiver, Operations};
 use crate::node::writes::write_limits::{Admitted, ConcurrencyLimit};
 
-/// The longest wait of an operation for a leader. It exceeds the expected failover time of both
-/// profiles, so that an election delays requests and does not fail them.
+/// The longest wait of an operation for a leader. It outlasts a failover with the default
+/// timing, so that an election delays requests and does not fail them.
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Extra time to wait for a result after a request's own timeout for waiting on the lock. The

@@ -1,0 +1,125 @@
+//! The state machine that decides about leadership. It has no I/O, clock or randomness.
+//!
+//! | question | module |
+//! | --- | --- |
+//! | When does a leader step down? | `step_down` |
+//! | When does a node campaign? | `campaign` |
+//! | When are its disk or its writes stalled? | `stalls` |
+//! | When does it serve clients? | this module |
+//!
+//! # Running time
+//! A node that was paused must not blame the others for its own absence. The limits that change
+//! the leader therefore count *running time*, to which one step adds at most two ticks. The limits
+//! that only stop this node from serving count real time.
+
+mod campaign;
+mod observation;
+mod stalls;
+mod step_down;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use self::campaign::Campaigns;
+pub(super) use self::observation::{Following, Leading, Observation, Peer, Role, Writes};
+use self::stalls::Stalls;
+use self::step_down::StepDown;
+pub(super) use self::step_down::StepDownReason;
+use crate::node::shared::{Condition, LAG_MAX, LeaderHint};
+use crate::node::timing::Timing;
+
+/// The result of one step.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Decision {
+    /// The leader through which this node serves clients.
+    pub(super) leader: LeaderHint,
+    pub(super) condition: Condition,
+    /// True if this leader may campaign again after a transfer that fails. Only openraft's own timer
+    /// can start that election.
+    pub(super) may_resume: bool,
+    pub(super) action: Option<Action>,
+}
+
+/// A request to consensus.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Asks for pre-votes, and starts an election if a quorum grants them (Raft thesis, section 9.6).
+    Campaign,
+    /// Starts an election that overrides the leader's lease, as after a transfer (section 4.2.3).
+    TakeOver,
+    /// Stops leading, and transfers the leadership to the best other voter.
+    StepDown(StepDownReason),
+}
+
+pub(super) struct Engine {
+    timing: Timing,
+    stalls: Stalls,
+    step_down: StepDown,
+    campaigns: Campaigns,
+}
+
+impl Engine {
+    pub(super) fn new(timing: Timing) -> Self {
+        Self {
+            timing,
+            stalls: Stalls::default(),
+            step_down: StepDown::new(timing),
+            campaigns: Campaigns::new(timing),
+        }
+    }
+
+    /// Takes the node's situation, `elapsed` after the previous step.
+    pub(super) fn step(&mut self, now: &Observation, elapsed: Duration) -> Decision {
+        let running = elapsed.min(2 * self.timing.tick_interval());
+        let is_disk_stalled = self.stalls.observe_disk(now.pending_syncs, running);
+        let reason = self.step_down.step(now, is_disk_stalled, running);
+        let standing = self.step_down.standing();
+        let is_fit = !is_disk_stalled && !now.is_stopping;
+        let campaign = self.campaigns.step(now, is_fit, standing, running);
+
+        let leader = self.leader(now, is_disk_stalled);
+        let writes = (self.stalls).observe_writes(&now.writes, leader, running, elapsed);
+        let condition = Condition {
+            is_disk_stalled,
+            are_writes_stalled: writes.are_stalled,
+            overdue_write: writes.overdue,
+            declines_leadership: standing.is_last_resort,
+            lost_leader: self.campaigns.lost_leader(now).filter(|_| is_fit),
+            refused_candidate: self.campaigns.refused_candidate(),
+        };
+        Decision {
+            leader,
+            condition,
+            may_resume: matches!(now.role, Role::Leader(_)) && is_fit && !standing.abstains,
+            action: reason.map(Action::StepDown).or(campaign),
+        }
+    }
+
+    /// Returns the leader through which this node serves. openraft alone would report a dead leader
+    /// until another is elected, and a leader without a quorum for ever (Raft thesis, section 6.2).
+    fn leader(&self, now: &Observation, is_disk_stalled: bool) -> LeaderHint {
+        let term = now.term;
+        let timeout = self.timing.contact_timeout();
+        match &now.role {
+            Role::Leader(leading)
+                if leading.quorum_silence < timeout
+                    && !is_disk_stalled
+                    && !self.step_down.has_stepped_down() =>
+            {
+                LeaderHint::Local { term }
+            }
+            Role::Follower(following) if self.campaigns.lost_leader(now).is_none() => {
+                let leader = following.leader;
+                if following.silence < timeout && following.lag < LAG_MAX && !is_disk_stalled {
+                    LeaderHint::Remote { leader, term }
+                } else if following.last_heard < timeout {
+                    LeaderHint::NotServing { leader, term }
+                } else {
+                    LeaderHint::None
+                }
+            }
+            Role::Leader(_) | Role::Follower(_) | Role::Leaderless => LeaderHint::None,
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Decides when a node campaigns.
+//!
+//! - **A silent leader** may only be paused. Its followers ask for pre-votes after
+//!   [`Timing::leader_timeout`].
+//! - **A leader that refuses connections** has crashed, and one that accepts none is behind a
+//!   firewall. Its followers have *lost* it, and report that to each other. Once a quorum has lost
+//!   the leader, one of them takes over at once. So one follower's firewall deposes nobody.
+//!
+//! The voters take turns instead of drawing random timeouts, which split the vote too often between
+//! regions. A node that is stopping, or has a stalled disk, never campaigns.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use evermind_lock::command::NodeId;
+use evermind_storage::log::VoteWrite;
+
+use super::step_down::Standing;
+use super::{Action, Observation, Peer, Role};
+use crate::node::timing::Timing;
+use crate::peer::{LinkState, LostLeader};
+
+/// All durations are in running time.
+pub(super) struct Campaigns {
+    timing: Timing,
+    vote: (u64, VoteWrite),
+    /// The time since the leader's last append, or since the vote changed.
+    silence: Duration,
+    since_campaign: Duration,
+    /// True if this follower has had a connection to its leader. An older refusal means nothing: a node
+    /// that has just started can be elected before the others have connected again.
+    was_connected: bool,
+    /// The time for which this follower has had no connection to its leader.
+    disconnected_for: Duration,
+    /// The time for which a quorum has reported the loss of the leader.
+    outvoted_for: Option<Duration>,
+    /// The leader that this node has last lost, and the time since its last append.
+    lost: Option<(NodeId, Duration)>,
+}
+
+impl Campaigns {
+    pub(super) fn new(timing: Timing) -> Self {
+        Self {
+            timing,
+            vote: (0, VoteWrite::None),
+            silence: Duration::ZERO,
+            since_campaign: Duration::MAX,
+            was_connected: false,
+            disconnected_for: Duration::ZERO,
+            outvoted_for: None,
+            lost: None,
+        }
+    }
+
+    pub(super) fn step(
+        &mut self,
+        now: &Observation,
+        is_fit: bool,
+        standing: Standing,
+        running: Duration,
+    ) -> Option<Action> {
+        self.advance(now, running);
+        let is_busy = now.vote_write == VoteWrite::Pending
+            || self.since_campaign < self.campaign_timeout(now);
+        if !is_fit || standing.abstains || is_busy {
+            return None;
+        }
+        let after = |turn: usize| {
+            let turn = turn + usize::from(standing.is_last_resort) * now.peers.len();
+            self.timing.campaign_spacing() * u32::try_from(turn).unwrap_or(u32::MAX)
+        };
+        let patience = match now.role {
+            Role::Leader(_) => return None,
+            Role::Follower(_) => self.timing.leader_timeout().max(self.backoff(now)),
+            Role::Leaderless => self.backoff(now),
+        };
+        let action = if self.outvoted_for >= Some(after(turn_to_take_over(now))) {
+            Action::TakeOver
+        } else if self.silence >= patience + after(turn_to_campaign(now)) {
+            Action::Campaign
+        } else {
+            return None;
+        };
+        self.since_campaign = Duration::ZERO;
+        Some(action)
+    }
+
+    /// Returns this node's report if it has lost the leader.
+    pub(super) fn lost_leader(&self, now: &Observation) -> Option<LostLeader> {
+        let Role::Follower(following) = &now.role else {
+            return None;
+        };
+        let is_lost = (self.was_connected && following.link == LinkState::Refused)
+            || self.disconnected_for >= self.timing.leader_timeout();
+        is_lost.then_some(LostLeader {
+            term: now.term,
+            last_entry: now.last_entry,
+        })
+    }
+
+    /// Returns a lost leader that still runs. It must not win the election that is held to replace it.
+    pub(super) fn refused_candidate(&self) -> Option<NodeId> {
+        self.lost.map(|(leader, _)| leader)
+    }
+
+    fn advance(&mut self, now: &Observation, running: Duration) {
+        self.since_campaign = self.since_campaign.saturating_add(running);
+        self.silence += running;
+        self.disconnected_for += running;
+        let vote = (now.term, now.vote_write);
+        if std::mem::replace(&mut self.vote, vote) != vote {
+            self.silence = Duration::ZERO;
+            self.was_connected = false;
+            self.disconnected_for = Duration::ZERO;
+        }
+        self.lost = (self.lost).map(|(leader, silence)| (leader, silence + running));
+        if let Role::Follower(following) = &now.role {
+            self.silence = self.silence.min(following.silence);
+            if following.link == LinkState::Connected {
+                self.was_connected = true;
+                self.disconnected_for = Duration::ZERO;
+            }
+            if self.lost_leader(now).is_some() {
+                self.lost = Some((following.leader, following.silence));
+            }
+        } else {
+            self.disconnected_for = Duration::ZERO;
+        }
+        self.lost = self.lost.filter(|(leader, silence)| {
+            let is_down = |peer: &Peer| peer.link != LinkState::Connected;
+            now.peers.get(leader).is_some_and(is_down) && *silence < self.timing.contact_timeout()
+        });
+
+        let mut witnesses = now.peers_where(|peer| loss_reported_by(peer, now).is_some());
+        witnesses.insert(now.id);
+        let is_outvoted = self.lost_leader(now).is_some() && now.is_quorum(&witnesses);
+        evermind_lock::mutant!(OneWitnessDeposes: let is_outvoted = self.lost_leader(now).is_some());
+        let outvoted_for = self.outvoted_for.map_or(Duration::ZERO, |t| t + running);
+        self.outvoted_for = is_outvoted.then_some(outvoted_for);
+    }
+
+    /// Returns the time that a campaign gets. The jitter separates voters that claim the same turn,
+    /// because they cannot connect to each other.
+    fn campaign_timeout(&self, now: &Observation) -> Duration {
+        let timeout = self.timing.campaign_timeout();
+        timeout + timeout * u32::from(now.jitter) / 256
+    }
+
+    /// Returns the time that an undecided election gets after this node's vote. The other disks are
+    /// probably as slow as this one: without this, the rows "syncs of 0.8 s" elect no leader. One
+    /// term without a commit may be a split vote, but more show that the time is too short.
+    fn backoff(&self, now: &Observation) -> Duration {
+        if now.term <= now.applied_term {
+            return Duration::ZERO;
+        }
+        let sync = match now.vote_write {
+            VoteWrite::Synced { duration, .. } => duration,
+            VoteWrite::None | VoteWrite::Pending => return Duration::ZERO,
+        };
+        let factor = match now.term - now.applied_term - 1 {
+            0 | 1 => 0,
+            failed_terms => 1 << (failed_terms - 2).min(8),
+        };
+        let backoff = 2 * sync + factor * self.timing.campaign_timeout();
+        self.campaign_timeout(now) + backoff.min(self.timing.contact_timeout())
+    }
+}
+
+fn loss_reported_by(peer: &Peer, now: &Observation) -> Option<LostLeader> {
+    let lost = peer.report?.lost_leader?;
+    (lost.term == now.term).then_some(lost)
+}
+
+/// Returns the number of connected voters, other than the leader, that go `first`.
+fn voters_ahead(now: &Observation, first: impl Fn(NodeId, &Peer) -> bool) -> usize {
+    let is_leader = |node| matches!(&now.role, Role::Follower(of) if of.leader == node);
+    let is_ahead = |(node, peer): &(&NodeId, &Peer)| {
+        peer.link == LinkState::Connected && !is_leader(**node) && first(**node, peer)
+    };
+    now.peers.iter().filter(is_ahead).count()
+}
+
+/// Orders the voters by their leader preference, and then by their id.
+fn turn_to_campaign(now: &Observation) -> usize {
+    let own = (now.leader_preference, Reverse(now.id));
+    voters_ahead(now, |node, peer| {
+        (peer.leader_preference, Reverse(node)) > own
+    })
+}
+
+/// Puts the longest log first, because a takeover has no pre-vote that would test it. A voter whose
+/// report is still missing may have that log.
+fn turn_to_take_over(now: &Observation) -> usize {
+    let own = (now.last_entry, now.leader_preference, Reverse(now.id));
+    voters_ahead(now, |node, peer| {
+        loss_reported_by(peer, now)
+            .is_none_or(|lost| (lost.last_entry, peer.leader_preference, Reverse(node)) > own)
+    })
+}

@@ -1,0 +1,168 @@
+//! Decides when a leader steps down.
+//!
+//! | reason | after | condition |
+//! | --- | --- | --- |
+//! | its disk is stalled | 3 s | there is another voter |
+//! | no quorum acknowledges its heartbeats | 3 election timeouts | none |
+//! | it commits nothing | 3 election timeouts, and up to 12 after short terms | the other voters form a quorum |
+//!
+//! A leader that steps down accepts no writes and sends no heartbeats, so the others elect a leader
+//! even if its chosen successor cannot take over. Raft itself also ends a term when a leader sees a
+//! higher one. Transfers to a healthy successor are no step-downs: see `leader::transfer`.
+
+use std::time::Duration;
+
+use super::{Leading, Observation, Peer, Role};
+use crate::api::MemberState;
+use crate::node::timing::Timing;
+
+/// A term that lasts this long shows that its leader is not too slow.
+const STABLE_AFTER: Duration = Duration::from_mins(1);
+
+/// If all nodes are slow, no other leader is better. So every node doubles its limit on a stall
+/// with each term that has not lasted, this often.
+const DOUBLINGS_MAX: u32 = 2;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StepDownReason {
+    /// A leader can commit with the disks of its followers alone. But it cannot record a follower's
+    /// restart or a vote, and the cluster would stop at the next such event.
+    DiskStalled,
+    /// A follower that still hears the leader refuses to vote, although a quorum may need its vote.
+    NoQuorum,
+    /// Heartbeats are small and have their own connection, so they can pass a link that entries cannot.
+    NoProgress,
+}
+
+/// The limits on a node that has stepped down because it committed nothing. They end, because that
+/// node may be the only one that can be elected.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Standing {
+    /// The node does not campaign. It has the longest log, and would win again: without this, the
+    /// row "MTU black hole on the leader" of the slow faults stops.
+    pub(super) abstains: bool,
+    /// The node campaigns last, and declines transfers. Otherwise two such nodes of five could pass
+    /// the leadership back and forth.
+    pub(super) is_last_resort: bool,
+}
+
+/// All durations are in running time.
+pub(super) struct StepDown {
+    timing: Timing,
+    /// The newest term with a known leader.
+    term: Option<Term>,
+    /// The time since this node last stepped down for [`StepDownReason::NoProgress`].
+    since_no_progress: Duration,
+}
+
+#[derive(Default)]
+struct Term {
+    number: u64,
+    age: Duration,
+    doublings: u32,
+    quorum_silence: Duration,
+    progress: Option<(u64, u64)>,
+    stalled_for: Duration,
+    has_stepped_down: bool,
+}
+
+impl StepDown {
+    pub(super) fn new(timing: Timing) -> Self {
+        Self {
+            timing,
+            term: None,
+            since_no_progress: Duration::MAX,
+        }
+    }
+
+    /// Returns a reason if this node must step down now, which happens once in a term.
+    pub(super) fn step(
+        &mut self,
+        now: &Observation,
+        is_disk_stalled: bool,
+        running: Duration,
+    ) -> Option<StepDownReason> {
+        self.since_no_progress = self.since_no_progress.saturating_add(running);
+        self.follow_terms(now, running);
+        let Role::Leader(leading) = &now.role else {
+            return None;
+        };
+        let term = self.term.as_mut().filter(|term| !term.has_stepped_down)?;
+        term.observe(leading, running);
+        let timeout = self.timing.contact_timeout();
+        let reason = if now.peers.is_empty() {
+            return None;
+        } else if is_disk_stalled {
+            StepDownReason::DiskStalled
+        } else if term.quorum_silence >= timeout {
+            StepDownReason::NoQuorum
+        } else if term.commits_nothing(now, timeout) {
+            self.since_no_progress = Duration::ZERO;
+            StepDownReason::NoProgress
+        } else {
+            return None;
+        };
+        term.has_stepped_down = true;
+        Some(reason)
+    }
+
+    /// Returns `true` if this node has stepped down in the newest term that had a leader.
+    pub(super) fn has_stepped_down(&self) -> bool {
+        self.term.as_ref().is_some_and(|term| term.has_stepped_down)
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        Standing {
+            abstains: self.since_no_progress < 3 * self.timing.leader_timeout(),
+            is_last_resort: self.since_no_progress < STABLE_AFTER,
+        }
+    }
+
+    fn follow_terms(&mut self, now: &Observation, running: Duration) {
+        if let Some(term) = &mut self.term {
+            term.age += running;
+        }
+        let is_new = self.term.as_ref().is_none_or(|term| term.number < now.term);
+        if is_new && !matches!(now.role, Role::Leaderless) {
+            let short = self.term.take().filter(|term| term.age < STABLE_AFTER);
+            self.term = Some(Term {
+                number: now.term,
+                doublings: short.map_or(0, |term| DOUBLINGS_MAX.min(term.doublings + 1)),
+                ..Term::default()
+            });
+        }
+    }
+}
+
+impl Term {
+    fn observe(&mut self, leading: &Leading, running: Duration) {
+        self.quorum_silence = leading.quorum_silence.min(self.quorum_silence + running);
+        let is_stalled = leading.progress.is_some() && leading.progress == self.progress;
+        self.stalled_for = if is_stalled {
+            self.stalled_for + running
+        } else {
+            Duration::ZERO
+        };
+        self.progress = leading.progress;
+    }
+
+    /// Returns `true` if nothing commits, and the other voters could continue without this leader.
+    fn commits_nothing(&self, now: &Observation, timeout: Duration) -> bool {
+        let limit = if self.age < STABLE_AFTER {
+            timeout * (1 << self.doublings)
+        } else {
+            timeout
+        };
+        let others_are_quorum = |accept: fn(Option<MemberState>) -> bool| {
+            let state = |peer: &Peer| peer.report.map(|report| report.state);
+            now.is_quorum(&now.peers_where(|peer| peer.silence < timeout && accept(state(peer))))
+        };
+        // Commands that never reach this leader leave no entry pending.
+        let is_unreached = self.progress.is_none()
+            && self.age >= limit
+            && others_are_quorum(|state| state == Some(MemberState::WritesStalled));
+        let is_stuck = self.stalled_for >= limit || is_unreached;
+        evermind_lock::mutant!(StuckLeaderStays: let is_stuck = false);
+        is_stuck && others_are_quorum(|state| state != Some(MemberState::DiskStalled))
+    }
+}
