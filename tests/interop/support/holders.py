@@ -54,15 +54,16 @@ class Holder:
 
 
 class LockRun:
-    """Runs one `evermind lock run` for each lock."""
+    """Runs one `evermind lock run` for each lock, with the default lease unless `lease_s` is given."""
 
-    def __init__(self, stack, environment):
+    def __init__(self, stack, environment, lease_s=None):
+        self._flags = [f"--lease={lease_s}s"] if lease_s else []
         self._stack = stack
         self._environment = environment
         self._processes = []
 
     def hold(self, key):
-        command = [BINARY, "lock", "run", key, f"--wait={WAIT_S}s", "--", "sh", "-c", JOB]
+        command = [BINARY, "lock", "run", key, f"--wait={WAIT_S}s", *self._flags, "--", "sh", "-c", JOB]
         pipes = {"stdin": subprocess.PIPE, "stderr": subprocess.PIPE}
         process = start(self._stack, command, signal.SIGKILL, env=self._environment, **pipes)
         self._processes.append(process)
@@ -150,7 +151,7 @@ def sleep_until(moment):
 
 
 def start_holders(clients, offsets_s):
-    """Starts holders of each named client at each offset, and returns them once all have the lease of 30 s."""
+    """Starts holders of each named client at each offset, and returns them once all have renewed their first lease."""
     began = time.monotonic()
     holders = []
     for phase, offset_s in enumerate(offsets_s):
