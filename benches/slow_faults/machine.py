@@ -1,9 +1,15 @@
 """Machines as network namespaces, and the faults that can be applied to them."""
 
+import random
 import signal
 import subprocess
 import threading
 import time
+
+from relay import Relay
+
+# The nodes and TCP adapt to the first route for this long.
+ROUTE_CHANGE_S = 5
 
 
 def sh(script):
@@ -30,6 +36,7 @@ class Machine:
         self.peer_ip = f"10.1.0.{number}"
         self.client_ip = f"10.2.0.{number}"
         self.process = None
+        self.peers = []
         # Jumbo frames, sent one by one, so that the bridge sees the packets that a cable would carry.
         sh(f"""
             ip netns add {name}
@@ -50,6 +57,13 @@ class Machine:
         with open(f"{self.name}.log", "w") as log:
             enter = ["nsenter", f"--net=/run/netns/{self.name}"]
             self.process = subprocess.Popen([*enter, *command], stdout=log, stderr=log)
+
+
+def create_machines():
+    machines = [Machine(number) for number in (1, 2, 3)]
+    for machine in machines:
+        machine.peers = [peer for peer in machines if peer is not machine]
+    return machines
 
 
 def slow_disk(machines, delay_ms):
@@ -89,9 +103,47 @@ def starve(machines):
         time.sleep(0.033)
 
 
+def pause(machines):
+    """Stops each process for up to 0.9 s after every 0.1 s, as an overcommitted host does."""
+
+    def repeat(machine):
+        # Both systems get the same pauses.
+        lengths = random.Random(machine.name)
+        while machine.process.poll() is None:
+            machine.process.send_signal(signal.SIGSTOP)
+            time.sleep(lengths.uniform(0, 0.9))
+            machine.process.send_signal(signal.SIGCONT)
+            time.sleep(0.1)
+
+    for machine in machines:
+        threading.Thread(target=repeat, args=[machine], daemon=True).start()
+
+
+def links_of(machines):
+    return [(machine, peer) for machine in machines for peer in machine.peers]
+
+
+def delay(machines, round_trip_ms):
+    relay = Relay([machines[0], *machines[0].peers])
+    relay.delay(links_of(machines), round_trip_ms)
+    return relay
+
+
+def change_route(machines):
+    """Replaces a route of 10 ms with a route of 150 ms. Packets are lost for 0.4 s in between."""
+    relay = delay(machines, 10)
+
+    def change():
+        relay.cut(links_of(machines))
+        time.sleep(0.4)
+        relay.delay(links_of(machines), 150)
+
+    threading.Timer(ROUTE_CHANGE_S, change).start()
+
+
 NETWORK_ALERTS = {"EvermindSlowLink", "EvermindNodeBehind", "EvermindWritesStalled"}
 
-# Each fault, and the alerts that point to its cause.
+# Each fault, and the alerts that point to its cause. `None` leaves the fault out of the mode `alerts`.
 FAULTS = {
     "none": (lambda machines: None, set()),
     "disk-200ms": (lambda machines: slow_disk(machines, 200), {"EvermindVerySlowDisk"}),
@@ -102,4 +154,8 @@ FAULTS = {
     "loss-10%": (lambda machines: drop(machines, "ip protocol tcp numgen random mod 10 0"), {"EvermindSlowLink"}),
     "mtu": (lambda machines: drop(machines, "ip length > 1500"), NETWORK_ALERTS - {"EvermindSlowLink"}),
     "cpu": (starve, {"EvermindCpuStarved"}),
+    # A cluster must serve through these faults, and no alert is specified for them.
+    "pauses": (pause, None),
+    "rtt-450ms": (lambda machines: delay(machines, 450), None),
+    "route-change": (change_route, None),
 }

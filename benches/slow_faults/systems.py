@@ -10,6 +10,8 @@ import secrets
 import ssl
 import subprocess
 
+from load import until
+
 TIMEOUT_S = 10
 METADATA = "m" * 1000
 # The nodes take these numbers in turn, as in tests/harness/src/worker_threads.rs.
@@ -20,8 +22,9 @@ METRICS_TOKEN = secrets.token_hex(24)
 class System:
     headers = {}
 
-    def __init__(self, machines):
+    def __init__(self, machines, server_flags):
         self.machines = machines
+        self.server_flags = server_flags
         self.idle = collections.defaultdict(list)
 
     def request(self, machine, path, body=None):
@@ -41,11 +44,19 @@ class System:
         self.idle[machine].append(connection)
         return json.loads(content) if response.status == 200 else {}
 
+    def leader(self):
+        return until(lambda: next(filter(self.is_leader, self.machines), None), 30)
+
+    def highest_term(self, machines):
+        term = until(lambda: max(map(self.term, machines)), 30)
+        assert term, "no node reports its term"
+        return term
+
 
 class Evermind(System):
     def start(self):
         self.binary = os.environ["EVERMIND_BIN"]
-        for name in [name for name in os.environ if name.startswith("EVERMIND_") and name != "EVERMIND_TIMING"]:
+        for name in [name for name in os.environ if name.startswith("EVERMIND_")]:
             del os.environ[name]
         os.environ["EVERMIND_CONTEXTS_FILE"] = os.path.abspath("contexts.toml")
         # The certificates name only the addresses in the network of the peers.
@@ -55,7 +66,7 @@ class Evermind(System):
         self.command("init", *(machine.peer_ip for machine in self.machines), "--out", "node.toml")
         for machine, workers in zip(self.machines, itertools.cycle(WORKER_THREADS)):
             flags = ["--config", "node.toml", "--data-dir", machine.name, "--metrics-token", METRICS_TOKEN]
-            machine.start(self.binary, "serve", "--worker-threads", workers, *flags)
+            machine.start(self.binary, "serve", "--worker-threads", workers, *flags, *self.server_flags)
         self.command("cluster", "bootstrap")
         script = self.command("context", "env") + '\nprintf %s "$EVERMIND_API_KEY"'
         key = subprocess.check_output(["sh", "-c", script], text=True)
@@ -69,6 +80,9 @@ class Evermind(System):
 
     def is_leader(self, machine):
         return self.request(machine, "/v1/cluster").get("role") == "leader"
+
+    def term(self, machine):
+        return self.request(machine, "/v1/cluster").get("term", 0)
 
     def is_healthy(self, machine):
         return bool(self.request(machine, "/readyz"))
@@ -102,6 +116,9 @@ class Etcd(System):
     def is_leader(self, machine):
         status = self.request(machine, "/v3/maintenance/status", {})
         return bool(status) and status.get("leader") == status["header"]["member_id"]
+
+    def term(self, machine):
+        return int(self.request(machine, "/v3/maintenance/status", {}).get("raftTerm", 0))
 
     def is_healthy(self, machine):
         return self.request(machine, "/health").get("health") == "true"

@@ -9,22 +9,15 @@ import sys
 import threading
 import time
 import urllib.request
-from contextlib import ExitStack
 from pathlib import Path
 
-from machine import FAULTS, Machine, create_networks
+from clients import ROOT, start_jobs
+from load import GAP_S_MAX, sample, until
+from machine import FAULTS, create_machines, create_networks
 from systems import METRICS_TOKEN, SYSTEMS
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.append(str(ROOT))
-from tests.interop.support.holders import LockRun, start_holders
-
 RULES = ROOT / "deploy/observe/alerts.yaml"
-# The queues of an overloaded link hide a collapse for about half a minute.
-RUNNING_S = 90
 CRASHED_S = 30
-# A cluster with a longer gap between two grants counts as stopped.
-GAP_S_MAX = 15
 # A health check may take this long to notice a change.
 GRACE_S = 10
 ALERT_TIMEOUT_S = 200
@@ -32,39 +25,8 @@ OVERLOAD_S = 40
 RECOVERY_TIMEOUT_S = 150
 
 
-def until(find, limit_s):
-    deadline = time.monotonic() + limit_s
-    while not (found := find()) and time.monotonic() < deadline:
-        time.sleep(0.5)
-    return found
-
-
-def sample(machines, interval_s, attempt):
-    """Tries the machines in turn, without waiting for responses. Returns the growing list of times of success."""
-    successes = []
-
-    def one(machine):
-        if attempt(machine):
-            successes.append(time.monotonic())
-
-    def repeat():
-        for machine in itertools.islice(itertools.cycle(machines), int(2 * ALERT_TIMEOUT_S / interval_s)):
-            threading.Thread(target=one, args=[machine], daemon=True).start()
-            time.sleep(interval_s)
-
-    threading.Thread(target=repeat, daemon=True).start()
-    return successes
-
-
-def start_jobs(machines):
-    """Starts four `lock run` at different phases. They end with the namespaces."""
-    for machine in machines:
-        machine.route_clients()
-    return start_holders({"holder": LockRun(ExitStack(), os.environ)}, offsets_s=(0, 2.5, 5, 7.5))
-
-
 def observe(grants, healthy, holders, duration_s):
-    holders = [holder for holder in holders if not holder.loss()]
+    """Removes the holders that lost their lock from `holders`, so that each loss counts in one phase."""
     began = time.monotonic()
     time.sleep(duration_s)
 
@@ -76,14 +38,17 @@ def observe(grants, healthy, holders, duration_s):
         return any(start + GRACE_S < at < end - 2 for start, end in gaps(times) for at in others)
 
     lengths = [end - start for start, end in gaps(grants)]
+    holder_count = len(holders)
+    lost = [holder for holder in holders if holder.loss()]
+    holders[:] = [holder for holder in holders if holder not in lost]
     return {
         "gap_s": round(max(lengths), 2),
         "grants": len(lengths) - 1,
         "serves": max(lengths) < GAP_S_MAX,
         "healthy_without_grants": contradicts(grants, healthy),
         "grants_without_health": contradicts(healthy, grants),
-        "holders": len(holders),
-        "losses": [holder.loss() for holder in holders if holder.loss()],
+        "holders": holder_count,
+        "losses": [holder.loss() for holder in lost],
     }
 
 
@@ -133,15 +98,20 @@ def recovery(system, machines, is_loaded):
     return {"after_s": round(grants[9] - began) if has_recovered else None}
 
 
-def main(mode, name, fault, target):
-    create_networks()
-    machines = [Machine(number) for number in (1, 2, 3)]
-    system = SYSTEMS[name](machines)
+def start(system):
     system.start()
-    assert until(lambda: all(map(system.is_healthy, machines)), 60), "the cluster does not start"
+    assert until(lambda: all(map(system.is_healthy, system.machines)), 60), "the cluster does not start"
     # A debug build checks its whole table after each entry, until the table has 64 records.
     for number in range(64):
-        system.acquire(machines[0], str(number))
+        system.acquire(system.machines[0], str(number))
+
+
+def main(mode, name, case, options):
+    create_networks()
+    machines = create_machines()
+    system = SYSTEMS[name](machines, options["server_flags"])
+    start(system)
+    fault, target = case
     if mode == "alerts":
         start_prometheus(machines)
     holders = start_jobs(machines) if (mode, name) == ("gaps", "evermind") else []
@@ -150,15 +120,17 @@ def main(mode, name, fault, target):
     grants = sample(machines, 0.1, lambda machine: is_loaded.is_set() and system.acquire(machine, secrets.token_hex(250)))
     healthy = sample(machines, 0.33, system.is_healthy)
     assert until(lambda: len(grants) > 20, 30), "the cluster grants nothing before the fault"
-    leader = until(lambda: next(filter(system.is_leader, machines), None), 30)
+    leader = system.leader()
     follower = next(machine for machine in machines if machine is not leader)
+    term = system.highest_term(machines)
     apply, _ = FAULTS[fault]
     apply({"leader": [leader], "follower": [follower], "all": machines}[target])
     if mode == "alerts":
         return first_alerts(system)
     if mode == "recovery":
         return recovery(system, machines, is_loaded)
-    running = observe(grants, healthy, holders, RUNNING_S)
+    running = observe(grants, healthy, holders, options["running_s"])
+    running["elections"] = system.highest_term(machines) - term
     # If the faulty leader was replaced, a crash of its successor would repeat the row "follower".
     if target != "leader":
         leader = next(filter(system.is_leader, machines), leader)
@@ -168,4 +140,4 @@ def main(mode, name, fault, target):
 
 if __name__ == "__main__":
     assert os.getpid() == 1, "run main.py instead"
-    print(json.dumps(main(*sys.argv[1:])))
+    print(json.dumps(main(*json.loads(sys.argv[1]))))

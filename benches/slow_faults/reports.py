@@ -1,0 +1,66 @@
+"""Prints the results of each mode as Markdown tables. Each report returns the cases that failed."""
+
+from machine import FAULTS
+
+PHASES = ["running", "crashed"]
+# One election can be chance.
+EXTRA_ELECTIONS_MAX = 1
+
+
+def print_table(header, rows):
+    for row in [header, ["---"] * len(header), *rows]:
+        print("|", " | ".join(row), "|")
+
+
+def cell(phase):
+    text = f"{phase['gap_s']:.1f}" if phase["serves"] else "stops"
+    return text + " †" * phase["healthy_without_grants"] + " ‡" * phase["grants_without_health"]
+
+
+def lost_locks(result):
+    if not result:
+        return ""
+    return f"{sum(len(result[phase]['losses']) for phase in PHASES)} of {result['running']['holders']}"
+
+
+def has_extra_elections(own, etcd):
+    extra = own["running"]["elections"] - etcd["running"]["elections"]
+    return etcd["running"]["serves"] and extra > EXTRA_ELECTIONS_MAX
+
+
+def report_gaps(cases, systems, results):
+    columns = [(system, phase) for phase in PHASES for system in systems]
+    rows = [[*case, *(cell(results[system, case][phase]) for system, phase in columns)] for case in cases]
+    for row, case in zip(rows, cases):
+        row += [str(results[system, case]["running"]["elections"]) for system in systems]
+        row.append(lost_locks(results.get(("evermind", case))))
+    elections = [f"{system}, elections" for system in systems]
+    print_table(["fault", "on", *map(", ".join, columns), *elections, "evermind, lost locks"], rows)
+    print("\n† healthy although nothing was granted for 10 s; ‡ no node healthy for 10 s although locks were granted")
+    for case in cases if "evermind" in systems else []:
+        if "etcd" in systems and has_extra_elections(results["evermind", case], results["etcd", case]):
+            yield case
+        for phase in PHASES:
+            own = results["evermind", case][phase]
+            is_possible = any(results[system, case][phase]["serves"] for system in systems)
+            if own["healthy_without_grants"] or (is_possible and (own["losses"] or not own["serves"])):
+                yield case
+
+
+def report_alerts(cases, _systems, results):
+    rows = []
+    for case in cases:
+        result = results["evermind", case]
+        alerts = set(result["alerts"])
+        _, expected = FAULTS[case[0]]
+        rows.append([*case, ", ".join(result["alerts"]) or "none", str(result["after_s"]), "; ".join(result["doctor"])])
+        if not alerts <= expected or (expected and not alerts):
+            yield case
+    print_table(["fault", "on", "first alert", "after (s)", "doctor"], rows)
+
+
+def report_recovery(cases, systems, results):
+    times = {case: [results[system, case]["after_s"] for system in systems] for case in cases}
+    rows = [[*case, *("stops" if after_s is None else str(after_s) for after_s in times[case])] for case in cases]
+    print_table(["fault", "on", *(f"{system}, ten grants after (s)" for system in systems)], rows)
+    return [case for case in cases if "evermind" in systems and results["evermind", case]["after_s"] is None]
