@@ -349,13 +349,14 @@ load: _dist
 soak: _dist
     {{ at_full_size }} cargo test --locked --test e2e soak:: -- --nocapture
 
-# Disks, links and CPUs that stay slow: the gaps beside etcd, and the first alert (root)
+# Slow disks, links and CPUs, and failovers: the gaps beside etcd, and the first alert (root)
 [group("nightly"), script]
 slow-faults: _release
     {{ keep_going }}
     {{ with_release }} benches/slow_faults/main.py gaps
     {{ with_release }} benches/slow_faults/main.py recovery --faults link-128kbit
     {{ with_release }} benches/slow_faults/main.py alerts
+    {{ with_release }} benches/slow_faults/main.py failovers
 
 # The Rust client with OpenTelemetry
 [group("nightly")]

@@ -5,6 +5,7 @@ import signal
 import subprocess
 import threading
 import time
+from pathlib import Path
 
 from relay import Relay
 
@@ -36,6 +37,7 @@ class Machine:
         self.peer_ip = f"10.1.0.{number}"
         self.client_ip = f"10.2.0.{number}"
         self.process = None
+        self.command = None
         self.peers = []
         # Jumbo frames, sent one by one, so that the bridge sees the packets that a cable would carry.
         sh(f"""
@@ -54,9 +56,16 @@ class Machine:
         sh(f"ip route add {self.peer_ip} via {self.client_ip}")
 
     def start(self, *command):
-        with open(f"{self.name}.log", "w") as log:
+        self.command = command
+        with open(f"{self.name}.log", "a") as log:
             enter = ["nsenter", f"--net=/run/netns/{self.name}"]
             self.process = subprocess.Popen([*enter, *command], stdout=log, stderr=log)
+
+    def is_retransmitting(self):
+        """Returns true while an open or opening TCP connection waits for a retransmission."""
+        rows = [line.split() for line in Path(f"/proc/{self.process.pid}/net/tcp").read_text().splitlines()[1:]]
+        # The states 1 and 2 are ESTABLISHED and SYN_SENT.
+        return any(int(row[3], 16) in (1, 2) and int(row[6], 16) for row in rows)
 
 
 def create_machines():

@@ -7,6 +7,8 @@ The jobs have a lease of 10 s. It also counts the new terms before the leader is
 Evermind has more than one election more than etcd where etcd serves.
 `alerts` fails unless the first alert points to the fault. It leaves out pauses and long round trips.
 `recovery` lowers the load after 40 s, and fails unless Evermind then serves despite the fault.
+`failovers` kills, stops or cuts off the leader 20 times, and measures the time without a grant. It fails
+if a call of the command line fails, a job loses its lock, or a queue of waiters changes its order.
 
 Needs root, EVERMIND_BIN, /dev/net/tun, and the programs ip, tc, nft, strace, etcd and prometheus.
 """
@@ -23,6 +25,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import reports
+from failovers import KINDS
 from load import TRIAL_S_MAX
 from machine import FAULTS, ROUTE_CHANGE_S
 from systems import SYSTEMS
@@ -30,18 +33,22 @@ from systems import SYSTEMS
 TARGETS = ["leader", "follower", "all"]
 # The queues of an overloaded link hide a collapse for about half a minute.
 RUNNING_S = 90
+COUNT = 20
+# More failovers could outlast the loops of a trial.
+COUNT_MAX = 100
 TRIAL = Path(__file__).resolve().with_name("trial.py")
 REPORTS = {
     "gaps": reports.report_gaps,
     "alerts": reports.report_alerts,
     "recovery": reports.report_recovery,
+    "failovers": reports.report_failovers,
 }
 
 
 def trial(args, system, case):
     """The namespaces end all processes of a trial. Its files are in memory, so only the fault slows a disk."""
     isolate = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    options = {"running_s": args.running_s, "server_flags": shlex.split(args.server_flags)}
+    options = {"running_s": args.running_s, "count": args.count, "server_flags": shlex.split(args.server_flags)}
     command = [*isolate, sys.executable, "-B", TRIAL, json.dumps([args.mode, system, case, options])]
     with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
         try:
@@ -57,7 +64,10 @@ def trial(args, system, case):
 
 
 def print_failure(args, case):
-    flags = [f"--faults={case[0]}", f"--targets={case[1]}"]
+    names = ["kinds"] if args.mode == "failovers" else ["faults", "targets"]
+    flags = [f"--{name}={value}" for name, value in zip(names, case)]
+    if args.count != COUNT:
+        flags.append(f"--count={args.count}")
     if args.running_s != RUNNING_S:
         flags.append(f"--running-s={args.running_s}")
     if args.server_flags:
@@ -66,6 +76,8 @@ def print_failure(args, case):
 
 
 def select_cases(args):
+    if args.mode == "failovers":
+        return [(kind,) for kind in args.kinds]
     faults = [fault for fault in args.faults if args.mode != "alerts" or FAULTS[fault][1] is not None]
     return [(fault, on) for fault in faults for on in (["all"] if fault == "none" else args.targets)]
 
@@ -77,12 +89,16 @@ def main():
     parser.add_argument("--targets", nargs="+", choices=TARGETS, default=TARGETS)
     parser.add_argument("--systems", nargs="+", choices=SYSTEMS, default=list(SYSTEMS))
     parser.add_argument("--running-s", type=int, default=RUNNING_S, help="seconds before `gaps` kills the leader")
+    parser.add_argument("--kinds", nargs="+", choices=KINDS, default=list(KINDS), help="kinds of failover")
+    parser.add_argument("--count", type=int, default=COUNT, help="number of failovers of each kind")
     parser.add_argument("--server-flags", default="", help="for `evermind serve`: --server-flags='--election-timeout 2s'")
     parser.add_argument("--jobs", type=int, default=6, help="number of clusters that run at the same time")
     parser.add_argument("--logs", type=Path, help="existing directory that receives the logs of the nodes")
     args = parser.parse_args()
     if not ROUTE_CHANGE_S < args.running_s <= TRIAL_S_MAX // 2:
         parser.error(f"--running-s must be from {ROUTE_CHANGE_S + 1} to {TRIAL_S_MAX // 2}")
+    if not 1 <= args.count <= COUNT_MAX:
+        parser.error(f"--count must be from 1 to {COUNT_MAX}")
     os.environ["EVERMIND_BIN"] = os.path.abspath(os.environ.get("EVERMIND_BIN") or parser.error("set EVERMIND_BIN"))
     systems = ["evermind"] if args.mode == "alerts" else args.systems
     cases = select_cases(args) or parser.error("no alert is specified for these faults")

@@ -1,5 +1,8 @@
 """Prints the results of each mode as Markdown tables. Each report returns the cases that failed."""
 
+import statistics
+
+from load import GAP_S_MAX
 from machine import FAULTS
 
 PHASES = ["running", "crashed"]
@@ -64,3 +67,32 @@ def report_recovery(cases, systems, results):
     rows = [[*case, *("stops" if after_s is None else str(after_s) for after_s in times[case])] for case in cases]
     print_table(["fault", "on", *(f"{system}, ten grants after (s)" for system in systems)], rows)
     return [case for case in cases if "evermind" in systems and results["evermind", case]["after_s"] is None]
+
+
+def seconds(gap_s):
+    return f"{gap_s:.2f}" if gap_s < GAP_S_MAX else "stops"
+
+
+def client_cells(result):
+    return [f"{len(result['failed_calls'])} of {result['calls']}", f"{len(result['losses'])} of {result['holders']}"]
+
+
+def has_harmed_clients(result):
+    return max(result["gaps_s"]) >= GAP_S_MAX or result["failed_calls"] or result["losses"]
+
+
+def report_failovers(cases, systems, results):
+    rows = []
+    for case in cases:
+        for system in systems:
+            result = results[system, case]
+            gaps_s = result["gaps_s"]
+            times = [seconds(statistics.median(gaps_s)), seconds(max(gaps_s))]
+            checks = ["", "", ""]
+            if system == "evermind":
+                checks = [*client_cells(result), f"{len(result['queue_errors'])} of {len(gaps_s)}"]
+                if has_harmed_clients(result) or result["queue_errors"]:
+                    yield case
+            rows.append([*case, system, str(len(gaps_s)), *times, str(result["elections"]), *checks])
+    header = ["leader", "system", "failovers", "median (s)", "worst (s)", "elections"]
+    print_table([*header, "failed calls", "lost locks", "queues out of order"], rows)

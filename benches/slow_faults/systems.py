@@ -44,6 +44,12 @@ class System:
         self.idle[machine].append(connection)
         return json.loads(content) if response.status == 200 else {}
 
+    def close_idle(self):
+        """A node may have closed these connections, and each would then cost a probe."""
+        idle, self.idle = self.idle, collections.defaultdict(list)
+        for connection in itertools.chain(*idle.values()):
+            connection.close()
+
     def leader(self):
         return until(lambda: next(filter(self.is_leader, self.machines), None), 30)
 

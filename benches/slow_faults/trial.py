@@ -12,6 +12,7 @@ import urllib.request
 from pathlib import Path
 
 from clients import ROOT, start_jobs
+from failovers import run_failovers
 from load import GAP_S_MAX, sample, until
 from machine import FAULTS, create_machines, create_networks
 from systems import METRICS_TOKEN, SYSTEMS
@@ -111,6 +112,8 @@ def main(mode, name, case, options):
     machines = create_machines()
     system = SYSTEMS[name](machines, options["server_flags"])
     start(system)
+    if mode == "failovers":
+        return run_failovers(system, name, *case, options["count"])
     fault, target = case
     if mode == "alerts":
         start_prometheus(machines)
