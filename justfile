@@ -349,7 +349,7 @@ load: _dist
 soak: _dist
     {{ at_full_size }} cargo test --locked --test e2e soak:: -- --nocapture
 
-# Slow disks, links and CPUs, and failovers: the gaps beside etcd, and the first alert (root)
+# Slow disks, links and CPUs, failovers and regions: the gaps beside etcd, and the first alert (root)
 [group("nightly"), script]
 slow-faults: _release
     {{ keep_going }}
@@ -357,6 +357,7 @@ slow-faults: _release
     {{ with_release }} benches/slow_faults/main.py recovery --faults link-128kbit
     {{ with_release }} benches/slow_faults/main.py alerts
     {{ with_release }} benches/slow_faults/main.py failovers
+    {{ with_release }} benches/slow_faults/main.py regions
 
 # The Rust client with OpenTelemetry
 [group("nightly")]

@@ -9,6 +9,9 @@ Evermind has more than one election more than etcd where etcd serves.
 `recovery` lowers the load after 40 s, and fails unless Evermind then serves despite the fault.
 `failovers` kills, stops or cuts off the leader 20 times, and measures the time without a grant. It fails
 if a call of the command line fails, a job loses its lock, or a queue of waiters changes its order.
+`regions` runs Evermind with round trips of 30, 80 and 150 ms. It measures latency and throughput at each
+node, and the time without a grant when the leader's region is lost. It fails if that loss fails a call
+or costs a job its lock, or if the load causes an election.
 
 Needs root, EVERMIND_BIN, /dev/net/tun, and the programs ip, tc, nft, strace, etcd and prometheus.
 """
@@ -42,6 +45,7 @@ REPORTS = {
     "alerts": reports.report_alerts,
     "recovery": reports.report_recovery,
     "failovers": reports.report_failovers,
+    "regions": reports.report_regions,
 }
 
 
@@ -76,6 +80,8 @@ def print_failure(args, case):
 
 
 def select_cases(args):
+    if args.mode == "regions":
+        return [()]
     if args.mode == "failovers":
         return [(kind,) for kind in args.kinds]
     faults = [fault for fault in args.faults if args.mode != "alerts" or FAULTS[fault][1] is not None]
@@ -100,7 +106,7 @@ def main():
     if not 1 <= args.count <= COUNT_MAX:
         parser.error(f"--count must be from 1 to {COUNT_MAX}")
     os.environ["EVERMIND_BIN"] = os.path.abspath(os.environ.get("EVERMIND_BIN") or parser.error("set EVERMIND_BIN"))
-    systems = ["evermind"] if args.mode == "alerts" else args.systems
+    systems = ["evermind"] if args.mode in ("alerts", "regions") else args.systems
     cases = select_cases(args) or parser.error("no alert is specified for these faults")
     runs = [(system, case) for case in cases for system in systems]
     with ThreadPoolExecutor(args.jobs) as pool:

@@ -96,3 +96,20 @@ def report_failovers(cases, systems, results):
             rows.append([*case, system, str(len(gaps_s)), *times, str(result["elections"]), *checks])
     header = ["leader", "system", "failovers", "median (s)", "worst (s)", "elections"]
     print_table([*header, "failed calls", "lost locks", "queues out of order"], rows)
+
+
+def report_regions(cases, _systems, results):
+    result = results["evermind", cases[0]]
+    rows = []
+    for number, (node, gap_s) in enumerate(zip(result["nodes"], result["gaps_s"]), 1):
+        figures = [f"{node[name]:,.0f}" for name in ("median_ms", "p99_ms", "grants_per_s")]
+        shares = [f"{100 * node[name]:.1f} %" for name in ("refused_share", "idle_share", "late_share")]
+        rows.append([str(number), *figures, *shares, seconds(gap_s)])
+    header = ["node", "median (ms)", "p99 (ms)", "grants a second", "refused", "idle CPU", "late packets"]
+    print_table([*header, "lost as leader, gap (s)"], rows)
+    print("\nRound trips: 30 ms between the nodes 1 and 2, 80 ms between 1 and 3, and 150 ms between 2 and 3.")
+    print("Node 1 leads while latency and throughput are measured. Without idle CPU time, the machine limits the throughput.")
+    print("A late packet spent over 10 ms too long in the relay.\n")
+    print_table(["failed calls", "lost locks", "elections under load"], [[*client_cells(result), str(result["elections"])]])
+    # After an election, the figures are no longer those of a cluster that node 1 leads.
+    return cases if has_harmed_clients(result) or result["elections"] else []

@@ -15,6 +15,7 @@ from clients import ROOT, start_jobs
 from failovers import run_failovers
 from load import GAP_S_MAX, sample, until
 from machine import FAULTS, create_machines, create_networks
+from regions import connect_regions, run_regions
 from systems import METRICS_TOKEN, SYSTEMS
 
 RULES = ROOT / "deploy/observe/alerts.yaml"
@@ -111,7 +112,10 @@ def main(mode, name, case, options):
     create_networks()
     machines = create_machines()
     system = SYSTEMS[name](machines, options["server_flags"])
+    relay = connect_regions(machines) if mode == "regions" else None
     start(system)
+    if mode == "regions":
+        return run_regions(system, relay)
     if mode == "failovers":
         return run_failovers(system, name, *case, options["count"])
     fault, target = case
