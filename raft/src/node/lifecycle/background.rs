@@ -51,7 +51,6 @@ pub(super) fn spawn_consensus_tasks(
         leadership: leadership(),
         raft: raft(),
         peers: peers(),
-        timing,
     };
     background.spawn(health.run());
     let rewind = rewind::run(replica(), leadership(), directory(), raft(), peers());

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::node::consensus::Raft;
 use crate::node::shared::{LeaderHint, Leadership, Replica};
-use crate::node::timing::Timing;
 use crate::peer::{HealthReport, PeerClient};
 
 /// No multiple of the 100 ms period of a CPU quota, or the timer would never meet the throttling.
@@ -23,15 +22,12 @@ pub(crate) struct HealthReporter {
     pub(crate) leadership: Arc<Leadership>,
     pub(crate) raft: Raft,
     pub(crate) peers: PeerClient,
-    pub(crate) timing: Timing,
 }
 
 impl HealthReporter {
-    /// Runs until the node stops. The leader contacts all members at each interval, so that it also
-    /// hears from those that cannot connect to it. A follower reports its changes to the leader.
-    ///
-    /// While a node has lost the leader, all that know of it contact all members. That also tests
-    /// their own connections to the leader, which may be broken while they are idle.
+    /// Runs until the node stops, and reports at each interval and at each change. The leader contacts
+    /// all members, so that it also hears from those that cannot connect to it. A follower contacts
+    /// its leader, which also tests that connection. Once it has lost the leader, it tells all members.
     pub(crate) async fn run(self) {
         let health = &self.leadership.health;
         let mut leader = self.leadership.leader.subscribe();
@@ -39,7 +35,6 @@ impl HealthReporter {
         let mut caught_up = health.caught_up.subscribe();
         let mut exchanges = FuturesUnordered::new();
         let mut report_at = Instant::now() + REPORT_INTERVAL;
-        let mut reported = None;
         let mut had_lost_leader = false;
         loop {
             tokio::select! {
@@ -57,25 +52,17 @@ impl HealthReporter {
             others.retain(|node| *node != self.replica.id);
             health.retain(|node| others.contains(&node));
             let hint = self.leadership.leader();
-            let state = (hint, self.leadership.own_state());
-            let has_changed = reported.replace(state) != Some(state);
             let has_lost_leader = self.leadership.condition().lost_leader.is_some();
-            let is_in_doubt = std::mem::replace(&mut had_lost_leader, has_lost_leader)
-                || has_lost_leader
-                || others.iter().any(|node| self.has_lost_leader(*node));
+            // A report that has become untrue must be replaced too.
+            let concerns_all =
+                std::mem::replace(&mut had_lost_leader, has_lost_leader) || has_lost_leader;
             if matches!(hint, LeaderHint::Local { .. }) {
                 health.set_commit_round_trip(self.commit_round_trip(self.replica.id));
-            } else if !is_in_doubt {
-                others.retain(|node| has_changed && hint.heard(self.replica.id) == Some(*node));
+            } else if !concerns_all {
+                others.retain(|node| hint.heard(self.replica.id) == Some(*node));
             }
             exchanges.extend(others.into_iter().map(|node| self.exchange(node)));
         }
-    }
-
-    fn has_lost_leader(&self, node: NodeId) -> bool {
-        let health = &self.leadership.health;
-        let report = health.recent_report(node, self.timing.election_timeout);
-        report.is_some_and(|report| report.lost_leader.is_some())
     }
 
     async fn exchange(&self, node: NodeId) {
