@@ -28,7 +28,7 @@ pub use marks::{Mark, SET_ASIDE_DIR};
 pub use member_file::{BootstrapPlan, LocalMember, PlannedMember};
 pub use restored::{IN_PLACE_DIR, NO_DATA};
 
-const LOG_DIR: &str = "log";
+const LOG_DIR: &str = "wal";
 const SNAPSHOT_DIR: &str = "snapshot";
 const TABLE_DIR: &str = "table";
 /// The subdirectories that must exist. The checkpoint directory is optional: it can be rebuilt.
@@ -72,7 +72,7 @@ impl Enrolment {
 /// | `history` | the history of locks |
 /// | `issuers/` | the signing keys of token issuers; the API owns it |
 /// | `lock` | empty; locked while the directory is in use |
-/// | `log/` | the Raft log |
+/// | `wal/` | the Raft log |
 /// | `table/` | the checkpoint of the lock table |
 /// | `snapshot/` | the newest snapshot |
 /// | `removed`, `superseded` | empty; see [`Mark`] |

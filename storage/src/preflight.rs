@@ -8,8 +8,9 @@
 //!
 //! An entry is never applied under the rules of another version, so such data is always refused.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use crate::codec::Unsupported;
 use crate::data_dir::{DataDir, DataDirError};
 use crate::disk::Disk;
 use crate::{log, state_machine};
@@ -20,10 +21,20 @@ use crate::{log, state_machine};
 /// # Errors
 /// [`DataDirError::Unsupported`], with the file that shows the version.
 pub fn check(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
-    let found = state_machine::find_unsupported(disk, &DataDir::snapshot_dir(path))
+    let found = find_former_log(disk, path)
+        .or_else(|| state_machine::find_unsupported(disk, &DataDir::snapshot_dir(path)))
         .or_else(|| log::find_unsupported(disk, &DataDir::log_dir(path)));
     match found {
         Some((path, reason)) => Err(DataDirError::Unsupported { path, reason }),
         None => Ok(()),
     }
+}
+
+/// Recognises the directory `log` of a build before 0.4.0, whose log would otherwise count as lost.
+fn find_former_log(disk: &dyn Disk, path: &Path) -> Option<(PathBuf, Unsupported)> {
+    let former = path.join("log");
+    let is_former = disk.exists(&former).ok()?
+        && disk.exists(&DataDir::snapshot_dir(path)).ok()?
+        && !disk.exists(&DataDir::log_dir(path)).ok()?;
+    is_former.then_some((former, Unsupported::TooOld))
 }

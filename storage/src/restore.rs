@@ -22,6 +22,7 @@ use crate::data_dir::{ClusterId, DataDir, DataDirError};
 use crate::disk::{Disk, DryRunDisk, RealDisk};
 use crate::entry::{LogIdRecord, MembershipRecord, StoredMembershipRecord};
 use crate::log::{LogOpenError, LogOptions, LogStore};
+use crate::preflight;
 use crate::state_machine::{
     LogExtent, NoopObserver, SledTables, StateMachine, StateMachineOptions, StateMeta,
     StateOpenError, write_restored,
@@ -128,6 +129,7 @@ pub struct NewCluster {
 pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError> {
     let disk: Arc<dyn Disk> = Arc::new(DryRunDisk);
     let no_data = || RestoreError::NoData { path: path.into() };
+    preflight::check(&*disk, path)?;
     // Not `DataDir::open`: that creates what is missing.
     let cluster = DataDir::cluster_of(&*disk, path)?.ok_or_else(no_data)?;
     let dir = DataDir::open(&*disk, path, 0, 0, None)?;

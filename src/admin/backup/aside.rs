@@ -135,7 +135,7 @@ mod tests {
 
     use super::*;
 
-    const FILES: [&str; 3] = ["log/1", "snapshot/1", NODE_FILE];
+    const FILES: [&str; 3] = ["wal/1", "snapshot/1", NODE_FILE];
 
     fn fill(dir: &Path, text: &str) {
         for file in FILES.map(|name| dir.join(name)) {

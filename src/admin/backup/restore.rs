@@ -161,7 +161,7 @@ pub(super) fn in_place(dir: &Path, terms: &Terms, action: &str) -> Result<ExitCo
             DataDir::cluster_of(&DryRunDisk, dir).map_err(|error| failed(&error.into()))?;
         cluster.ok_or_else(|| failed(&RestoreError::NoData { path: dir.into() }))?;
     }
-    let _lock = lock(dir, FileOwner::to_keep(&dir.join("log")))?;
+    let _lock = lock(dir, FileOwner::to_keep(&dir.join("wal")))?;
     aside::settle(dir)?;
     let old = terms.successor(read(dir, dir)?)?;
     let (new, mut report) = plan(&old)?;

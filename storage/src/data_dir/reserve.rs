@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::DataDir;
 use crate::disk::{Disk, write_all_at};
 
 /// The space that one write of a small file gets, including the blocks of its directory.
@@ -13,7 +14,7 @@ const FREE_BYTES_MIN: u64 = 4 << 20;
 
 /// As a temporary file of the log, it is deleted at each start, which also needs space.
 fn path(data_dir: &Path) -> PathBuf {
-    data_dir.join("log/reserve.tmp")
+    DataDir::log_dir(data_dir).join("reserve.tmp")
 }
 
 /// Brings the reserve to its full size, if the disk is known to have room.

@@ -19,7 +19,8 @@ pub(super) const FRESH: &str = "fresh.tmp";
 /// Temporary file name used to rewrite the last segment when the log is opened.
 pub(super) const REWRITTEN: &str = "rewritten.tmp";
 
-const SUFFIX: &str = ".log";
+/// Not `.log`, which jobs that clean up text logs would match.
+const SUFFIX: &str = ".wal";
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 /// Bytes of zeros written between syncs while a new segment is preallocated. Frequent syncs keep a
 /// concurrent `fdatasync` of the log from waiting for the whole new file.

@@ -24,7 +24,7 @@ struct Stores(fn(&Path) -> LogStore);
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Stores {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
-        let log = self.0(&dir.path().join("log"));
+        let log = self.0(&dir.path().join("wal"));
         let snapshot_dir = dir.path().join("snapshot");
         std::fs::create_dir(&snapshot_dir).unwrap();
         // The suite applies entries that it never appended.
@@ -71,7 +71,7 @@ async fn passes_with_small_segments_and_a_tiny_cache() {
 #[tokio::test(start_paused = true)]
 async fn passes_on_a_simulated_disk() {
     let stores = Stores(|_| {
-        let (dir, disk) = (Path::new("/data/log"), Arc::new(SimDisk::default()));
+        let (dir, disk) = (Path::new("/data/wal"), Arc::new(SimDisk::default()));
         let options = LogOptions {
             segment_bytes: 1 << 20,
             ..LogOptions::default()

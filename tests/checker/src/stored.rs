@@ -121,7 +121,7 @@ impl StoredNode<'_> {
     /// # Errors
     /// If the node would not start, or its table is newer than the committed log.
     pub fn open(&self, committed: &Committed) -> Result<TableState, StoredError> {
-        let segments = archive::segments(&*self.disk, &self.dir.join("log"))?;
+        let segments = archive::segments(&*self.disk, &self.dir.join("wal"))?;
         let reach = archive::read(&*self.disk, &segments, |_| {})?;
         let last = reach.last.map(Into::into);
         let (_synced, watched) = watch::channel(last);

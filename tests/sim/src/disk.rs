@@ -236,8 +236,8 @@ impl HostDisk {
         let disk = self.now();
         let path = disk.files().into_iter().rfind(|path| match part {
             Part::Log => {
-                path.starts_with(Path::new(DATA_DIR).join("log"))
-                    && path.extension().is_some_and(|end| end == "log")
+                path.starts_with(Path::new(DATA_DIR).join("wal"))
+                    && path.extension().is_some_and(|end| end == "wal")
             }
             _ => path.starts_with(Path::new(DATA_DIR).join("snapshot")),
         })?;
@@ -279,8 +279,8 @@ impl HostDisk {
         let disk = self.now();
         let (seen, archive) = (disk.clone(), Arc::clone(&self.archive));
         disk.on_call(move |call| {
-            let is_segment = call.path.extension().is_some_and(|end| end == "log")
-                && call.path.starts_with(Path::new(DATA_DIR).join("log"));
+            let is_segment = call.path.extension().is_some_and(|end| end == "wal")
+                && call.path.starts_with(Path::new(DATA_DIR).join("wal"));
             if call.op == Op::Remove && is_segment && seen.files().contains(&call.path) {
                 let name = call.path.file_name().unwrap_or_default();
                 let bytes = seen.contents(&call.path);

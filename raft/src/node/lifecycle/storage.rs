@@ -158,6 +158,6 @@ fn has_segments(disk: &dyn Disk, log: &Path) -> bool {
     disk.list(log).map_or(true, |names| {
         names
             .iter()
-            .any(|name| Path::new(name).extension().is_some_and(|end| end == "log"))
+            .any(|name| Path::new(name).extension().is_some_and(|end| end == "wal"))
     })
 }

@@ -58,7 +58,7 @@ fn child() {
 #[test]
 fn acknowledged_data_survives_kill_9() {
     let dir = tempfile::tempdir().unwrap();
-    let dir = dir.path().join("log");
+    let dir = dir.path().join("wal");
     let mut rng = Rng(1);
     let end = Instant::now() + Duration::from_secs(4);
     let mut kills = 0;

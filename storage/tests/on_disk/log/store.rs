@@ -20,7 +20,7 @@ fn count(disk: &SimDisk, op: Op) -> Arc<AtomicU64> {
     let count = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&count);
     disk.on_call(move |call| {
-        if call.op == op && call.path.extension().is_some_and(|suffix| suffix == "log") {
+        if call.op == op && call.path.extension().is_some_and(|suffix| suffix == "wal") {
             counted.fetch_add(1, Ordering::Relaxed);
         }
     });
@@ -291,7 +291,7 @@ fn a_stalled_sync_delays_the_callback_and_not_the_append() {
     let (go_on, goes_on) = mpsc::channel::<()>();
     let goes_on = std::sync::Mutex::new(goes_on);
     disk.on_call(move |call| {
-        let segment = call.path.extension().is_some_and(|suffix| suffix == "log");
+        let segment = call.path.extension().is_some_and(|suffix| suffix == "wal");
         if segment && call.op == Op::SyncData {
             stalled.send(()).unwrap();
             // An error means that the test has finished, which lifts the stall.

@@ -14,7 +14,7 @@ use openraft::type_config::TypeConfigExt;
 use tokio::sync::oneshot;
 
 pub(crate) fn dir() -> PathBuf {
-    PathBuf::from("/data/log")
+    PathBuf::from("/data/wal")
 }
 
 /// Segments of sixteen sectors, frames of up to six, and a cache of a few entries.
@@ -101,7 +101,7 @@ pub(crate) async fn entries(log: &mut LogStore) -> std::io::Result<Vec<Entry>> {
 
 /// Returns the segments on a disk, oldest first.
 pub(crate) fn segments(disk: &SimDisk) -> Vec<PathBuf> {
-    let is_segment = |path: &PathBuf| path.extension().is_some_and(|suffix| suffix == "log");
+    let is_segment = |path: &PathBuf| path.extension().is_some_and(|suffix| suffix == "wal");
     disk.files().into_iter().filter(is_segment).collect()
 }
 

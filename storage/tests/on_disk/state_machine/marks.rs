@@ -58,7 +58,7 @@ fn a_removed_node_ends_up_empty_with_one_copy_aside_whenever_the_power_fails() {
         assert_eq!((dir.enrolment(), dir.disk_id()), (Enrolment::None, 3));
         let aside = Path::new(DIR).join(SET_ASIDE_DIR);
         assert_eq!(DataDir::cluster_of(&disk, &aside).unwrap(), Some([2; 16]));
-        for sub in ["log", "snapshot"] {
+        for sub in ["wal", "snapshot"] {
             assert_eq!(disk.list(&aside.join(sub)).unwrap(), ["2"], "call {call}");
             assert!(disk.list(&dir.path().join(sub)).unwrap().is_empty());
         }

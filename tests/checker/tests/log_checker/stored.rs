@@ -27,7 +27,7 @@ const NODE: &str = "/node";
 const ARCHIVE: &str = "/archive";
 
 fn log_dir() -> PathBuf {
-    Path::new(NODE).join("log")
+    Path::new(NODE).join("wal")
 }
 
 /// Segments of a few entries each.

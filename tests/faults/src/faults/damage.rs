@@ -31,7 +31,7 @@ pub(crate) fn flips(context: &Context<'_>) {
         let victim = context.random_node();
         let data = cluster.node(victim).data_dir.clone();
         cluster.kill(victim);
-        let segment = last_segment(&data.join("log"));
+        let segment = last_segment(&data.join("wal"));
         // Not in the last batch: there it could be a torn write.
         for _ in 0..FLIPS_EACH {
             let at = context.random_below(written_bytes(&segment) / 2);
@@ -89,7 +89,7 @@ pub(crate) fn truncated(context: &Context<'_>) {
         context.await_progress();
         let victim = context.random_node();
         cluster.kill(victim);
-        let segment = last_segment(&cluster.node(victim).data_dir.join("log"));
+        let segment = last_segment(&cluster.node(victim).data_dir.join("wal"));
         let whole = fs::read(&segment).expect("a segment");
         let written = written_bytes(&segment);
         let file = File::options()

@@ -142,7 +142,7 @@ pub(crate) fn torn(context: &Context<'_>) {
         // written but not synced when the node is killed.
         let rule = "fdatasync,fsync:delay_enter=2000000";
         let trace = Trace::attach(cluster.node(victim).pid(), rule, cluster.dir());
-        let log = cluster.node(victim).data_dir.join("log");
+        let log = cluster.node(victim).data_dir.join("wal");
         let segment = last_segment(&log);
         let grows = |from: u64| {
             until_or(Duration::from_secs(5), || {
@@ -174,7 +174,7 @@ pub(crate) fn last_segment(log: &Path) -> PathBuf {
     let entries = fs::read_dir(log).expect("a log directory").flatten();
     let segments = entries.map(|entry| entry.path());
     let last = segments
-        .filter(|path| path.extension().is_some_and(|e| e == "log"))
+        .filter(|path| path.extension().is_some_and(|e| e == "wal"))
         .max();
     last.expect("a log has a segment")
 }

@@ -104,7 +104,7 @@ fn logs(cluster: &Cluster) -> Result<Vec<NodeLog>, Violation> {
     let mut logs = Vec::new();
     for id in cluster.ids() {
         let dir = data_dir(cluster, id);
-        let (log_dir, kept) = (dir.join("log"), archive::dir(dir));
+        let (log_dir, kept) = (dir.join("wal"), archive::dir(dir));
         let log = NodeLog::read(id, &RealDisk, &[&log_dir, &kept]);
         logs.push(log.map_err(|error| unreadable(id, &error))?);
     }

@@ -69,12 +69,12 @@ pub(crate) fn dir(data_dir: &Path) -> PathBuf {
 /// the last segment.
 fn link(data_dir: &Path) {
     let archive = dir(data_dir);
-    let Ok(entries) = fs::read_dir(data_dir.join("log")) else {
+    let Ok(entries) = fs::read_dir(data_dir.join("wal")) else {
         return;
     };
     for entry in entries.flatten() {
         let path = entry.path();
-        if path.extension().is_none_or(|suffix| suffix != "log") {
+        if path.extension().is_none_or(|suffix| suffix != "wal") {
             continue;
         }
         let kept = archive.join(entry.file_name());

@@ -174,7 +174,7 @@ fn committed(world: &World, applied: u64) -> Result<(Committed, FinalState), Vio
         let place = &world.places[&id].disk;
         let disk = place.now().fork();
         unpack(&disk, &place.archive());
-        let log_dir = Path::new(DATA_DIR).join("log");
+        let log_dir = Path::new(DATA_DIR).join("wal");
         let log = NodeLog::read(id, &disk, &[&log_dir, Path::new(ARCHIVE_DIR)])
             .map_err(|error| unreadable(id, &error))?;
         logs.push(log);
@@ -183,7 +183,7 @@ fn committed(world: &World, applied: u64) -> Result<(Committed, FinalState), Vio
     for (node, disk, archive) in &world.retired {
         let disk = disk.fork();
         unpack(&disk, archive);
-        let log_dir = Path::new(DATA_DIR).join("log");
+        let log_dir = Path::new(DATA_DIR).join("wal");
         let log = NodeLog::read(*node, &disk, &[&log_dir, Path::new(ARCHIVE_DIR)])
             .map_err(|error| unreadable(*node, &error))?;
         logs.push(log.known_committed());

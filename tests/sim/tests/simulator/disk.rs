@@ -15,14 +15,14 @@ use tokio::time::{Instant, sleep};
 const SECTOR_BYTES: usize = 512;
 
 fn in_log(name: &str) -> PathBuf {
-    Path::new(DATA_DIR).join("log").join(name)
+    Path::new(DATA_DIR).join("wal").join(name)
 }
 
 /// A disk with an empty log folder, which is synced and survives every fault.
 fn disk(seed: u64) -> HostDisk {
     let disk = HostDisk::new(Rng::new(seed));
     let now = disk.now();
-    let log = Path::new(DATA_DIR).join("log");
+    let log = Path::new(DATA_DIR).join("wal");
     now.create_dir_all(&log).unwrap();
     for dir in log.ancestors() {
         now.sync_dir(dir).unwrap();
@@ -39,7 +39,7 @@ fn write(disk: &HostDisk, name: &str, bytes: &[u8]) -> Arc<dyn DiskFile> {
 fn sync(disk: &HostDisk, file: &dyn DiskFile) {
     file.sync_data().unwrap();
     disk.now()
-        .sync_dir(&Path::new(DATA_DIR).join("log"))
+        .sync_dir(&Path::new(DATA_DIR).join("wal"))
         .unwrap();
 }
 
@@ -116,18 +116,18 @@ async fn a_step_runs_at_each_signal_and_takes_disk_time_until_it_breaks() {
 fn damage_flips_one_bit_in_a_written_sector_of_the_newest_segment() {
     for seed in 0..50 {
         let disk = disk(seed);
-        write(&disk, "00000001.log", &[0xff; SECTOR_BYTES]);
+        write(&disk, "00000001.wal", &[0xff; SECTOR_BYTES]);
         // Four sectors: written, one byte of a torn write, empty, written.
         let mut bytes = vec![0; 4 * SECTOR_BYTES];
         bytes[..SECTOR_BYTES].fill(0x55);
         bytes[SECTOR_BYTES + 9] = 1;
         bytes[3 * SECTOR_BYTES..].fill(0xaa);
-        write(&disk, "00000002.log", &bytes);
+        write(&disk, "00000002.wal", &bytes);
         write(&disk, "vote", &[0xff; SECTOR_BYTES]);
 
         let damage = disk.damage(Part::Log).unwrap();
         assert!(disk.has(&damage));
-        let after = disk.now().contents(&in_log("00000002.log"));
+        let after = disk.now().contents(&in_log("00000002.wal"));
         assert_eq!(after.len(), bytes.len());
         let changed: Vec<usize> = (0..bytes.len())
             .filter(|at| after[*at] != bytes[*at])
@@ -140,7 +140,7 @@ fn damage_flips_one_bit_in_a_written_sector_of_the_newest_segment() {
             "seed {seed}: at {at}"
         );
         let untouched = [0xff; SECTOR_BYTES];
-        for other in ["00000001.log", "vote"] {
+        for other in ["00000001.wal", "vote"] {
             assert_eq!(
                 disk.now().contents(&in_log(other)),
                 untouched,
@@ -156,7 +156,7 @@ fn an_empty_disk_cannot_be_damaged() {
     assert!(disk.damage(Part::Log).is_none());
     write(&disk, "vote", &[0xff; SECTOR_BYTES]);
     assert!(disk.damage(Part::Log).is_none());
-    write(&disk, "00000001.log", &[0; 4 * SECTOR_BYTES]);
+    write(&disk, "00000001.wal", &[0; 4 * SECTOR_BYTES]);
     assert!(disk.damage(Part::Log).is_none());
 }
 
@@ -164,35 +164,35 @@ fn an_empty_disk_cannot_be_damaged() {
 fn removed_segments_are_archived() {
     let disk = disk(1);
     let remove = |name: &str| disk.now().remove(&in_log(name)).unwrap();
-    write(&disk, "00000001.log", b"first");
-    write(&disk, "00000002.log", b"second");
+    write(&disk, "00000001.wal", b"first");
+    write(&disk, "00000002.wal", b"second");
     write(&disk, "vote", b"not a segment");
     assert!(disk.archive().is_empty());
-    remove("00000001.log");
+    remove("00000001.wal");
     remove("vote");
-    assert!(disk.now().remove(&in_log("00000009.log")).is_err());
+    assert!(disk.now().remove(&in_log("00000009.wal")).is_err());
     let names: Vec<String> = disk.archive().into_keys().collect();
-    assert_eq!(names, ["00000001.log"]);
+    assert_eq!(names, ["00000001.wal"]);
     // The archive survives a kill and a power cut.
     disk.killed();
-    remove("00000002.log");
+    remove("00000002.wal");
     disk.power_cut();
-    write(&disk, "00000003.log", b"third");
-    remove("00000003.log");
+    write(&disk, "00000003.wal", b"third");
+    remove("00000003.wal");
     let archive = disk.archive();
-    assert_eq!(archive["00000001.log"], b"first");
-    assert_eq!(archive["00000002.log"], b"second");
-    assert_eq!(archive["00000003.log"], b"third");
+    assert_eq!(archive["00000001.wal"], b"first");
+    assert_eq!(archive["00000002.wal"], b"second");
+    assert_eq!(archive["00000003.wal"], b"third");
 }
 
 #[test]
 fn a_kill_loses_nothing_and_ends_every_handle() {
     let disk = disk(1);
-    let file = write(&disk, "00000001.log", b"not synced");
+    let file = write(&disk, "00000001.wal", b"not synced");
     disk.killed();
-    assert_eq!(disk.now().contents(&in_log("00000001.log")), b"not synced");
+    assert_eq!(disk.now().contents(&in_log("00000001.wal")), b"not synced");
     assert!(write_all_at(&*file, b"too late", 0).is_err());
-    assert_eq!(disk.now().contents(&in_log("00000001.log")), b"not synced");
+    assert_eq!(disk.now().contents(&in_log("00000001.wal")), b"not synced");
 }
 
 #[test]
@@ -200,11 +200,11 @@ fn a_power_cut_keeps_synced_data_and_some_unsynced_data() {
     let (mut kept, mut lost) = (0, 0);
     for seed in 0..64 {
         let disk = disk(seed);
-        let file = write(&disk, "00000001.log", &[1; SECTOR_BYTES]);
+        let file = write(&disk, "00000001.wal", &[1; SECTOR_BYTES]);
         sync(&disk, &*file);
         write_all_at(&*file, &[2; SECTOR_BYTES], SECTOR_BYTES as u64).unwrap();
         disk.power_cut();
-        let bytes = disk.now().contents(&in_log("00000001.log"));
+        let bytes = disk.now().contents(&in_log("00000001.wal"));
         assert_eq!(bytes[..SECTOR_BYTES], [1; SECTOR_BYTES], "seed {seed}");
         if bytes[SECTOR_BYTES..] == [2; SECTOR_BYTES] {
             kept += 1;
@@ -241,17 +241,17 @@ fn a_replaced_disk_can_be_restored() {
     let disk = disk(1);
     let table = Path::new(DATA_DIR).join("table");
     let rows = vec![(b"lock".to_vec(), b"held".to_vec())];
-    write(&disk, "00000001.log", b"first");
+    write(&disk, "00000001.wal", b"first");
     disk.tables().restore(&table, rows.clone());
     let own = disk.copy();
     disk.replace(empty);
     assert!(disk.now().files().is_empty());
     assert!(disk.tables().save(&table).is_empty());
     disk.restore(own);
-    assert_eq!(disk.now().contents(&in_log("00000001.log")), b"first");
+    assert_eq!(disk.now().contents(&in_log("00000001.wal")), b"first");
     assert_eq!(disk.tables().save(&table), rows);
-    disk.now().remove(&in_log("00000001.log")).unwrap();
-    assert_eq!(disk.archive()["00000001.log"], b"first");
+    disk.now().remove(&in_log("00000001.wal")).unwrap();
+    assert_eq!(disk.archive()["00000001.wal"], b"first");
 }
 
 #[test]

@@ -102,7 +102,7 @@ async fn replies_that_were_sent_before_a_read_do_not_confirm_it() {
     let dir = tempfile::tempdir().unwrap();
     let (disk, executor) = (Arc::new(RealDisk), Arc::new(ThreadExecutor));
     let log = LogStore::open(
-        &dir.path().join("log"),
+        &dir.path().join("wal"),
         disk,
         executor,
         LogOptions::default(),
@@ -193,7 +193,7 @@ async fn a_cluster_is_initialized_only_once_its_first_entry_is_on_disk() {
     let dir = tempfile::tempdir().unwrap();
     let held = Arc::new(testing::HeldExecutor::default());
     let (disk, options) = (Arc::new(RealDisk), LogOptions::default());
-    let log = LogStore::open(&dir.path().join("log"), disk, held.clone(), options).unwrap();
+    let log = LogStore::open(&dir.path().join("wal"), disk, held.clone(), options).unwrap();
     let followers = Followers {
         target: 0,
         is_slow: Arc::default(),
