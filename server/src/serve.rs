@@ -2,6 +2,7 @@
 
 mod interfaces;
 mod listeners;
+mod lost_files;
 mod own_address;
 mod reload;
 mod start;
@@ -18,12 +19,13 @@ use evermind_api::{Access, App, Gauges, Limits, SavedKeys};
 use evermind_process::exit::{Failure, NODE_UNFIT};
 use evermind_process::runtime::{disable_core_dumps, raise_open_file_limit, run_with_workers};
 use evermind_process::say;
-use evermind_raft::node::{LogKept, StopReason, Waiting};
+use evermind_raft::node::{LogKept, Node, StopReason, Waiting};
 use evermind_raft::peer::Connect;
 use futures_util::FutureExt as _;
 use nix::sys::stat::{Mode, umask};
 
 use self::listeners::Listeners;
+use self::lost_files::Fault;
 use self::reload::Reloader;
 use self::start::Start;
 use crate::at_least::AtLeast;
@@ -251,16 +253,8 @@ async fn serve(
     let mut servers = listeners.spawn(app, gateway, closed);
     tokio::select! {
         () = signals.next() => {}
-        reason = node.stopped() => {
-            if !reason.restarts() {
-                return Err(stopped(&reason, &config.data_dir));
-            }
-            // The new process image would not see a signal that has already arrived.
-            if signals.next().now_or_never().is_some() {
-                return Ok(Ended::Stopped);
-            }
-            tracing::warn!(%reason, "restarting");
-            return Ok(Ended::Restarts);
+        fault = lost_files::fault(&node) => {
+            return end_after(fault, &node, &config.data_dir, &mut signals).await;
         }
         Some(ended) = servers.join_next() => {
             let why = ended.map_or_else(|error| error.to_string(), |()| "unexpected exit".to_owned());
@@ -289,6 +283,24 @@ async fn serve(
         () = signals.next() => tracing::warn!("stopped immediately on the second signal"),
     }
     Ok(Ended::Stopped)
+}
+
+async fn end_after(
+    fault: Fault,
+    node: &Node,
+    data_dir: &Path,
+    signals: &mut shutdown::StopSignals,
+) -> Result<Ended, Failure> {
+    match fault {
+        Fault::LostFile(path) => Err(lost_files::stop(node, &path, data_dir, signals).await),
+        Fault::Other(reason) if !reason.restarts() => Err(stopped(&reason, data_dir)),
+        // The new process image would not see a signal that has already arrived.
+        Fault::Other(_) if signals.next().now_or_never().is_some() => Ok(Ended::Stopped),
+        Fault::Other(reason) => {
+            tracing::warn!(%reason, "restarting");
+            Ok(Ended::Restarts)
+        }
+    }
 }
 
 fn stopped(reason: &StopReason, data_dir: &Path) -> Failure {

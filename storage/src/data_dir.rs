@@ -77,6 +77,7 @@ impl Enrolment {
 /// | `snapshot/` | the newest snapshot |
 /// | `removed`, `superseded` | empty; see [`Mark`] |
 /// | `aside-removed/` | the data from before the node's last removal |
+/// | `rescued.backup` | the state of a node that lost files while it ran; see [`crate::rescue`] |
 ///
 /// The node file is created last, after all directories are on disk, so a directory without it was
 /// never used. A lost node file is never recreated.
@@ -155,6 +156,14 @@ impl DataDir {
     pub fn name_of(disk: &dyn Disk, path: &Path) -> Result<Option<NodeName>, DataDirError> {
         let member = LocalMember::read(disk, path, Self::cluster_of(disk, path)?)?;
         Ok(member.map(|member| member.name))
+    }
+
+    /// Returns a file or subdirectory that is missing from the data directory at `path`, and
+    /// without which [`DataDir::open`] would refuse the directory. Blocks.
+    pub(crate) fn missing_part(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
+        let names = REQUIRED_DIRS.into_iter().chain([NodeFile::NAME]);
+        let mut parts = names.map(|name| path.join(name));
+        parts.find(|part| matches!(disk.exists(part), Ok(false)))
     }
 
     /// Durably makes an empty directory part of a cluster. `enrolment` is

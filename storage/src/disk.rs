@@ -58,6 +58,11 @@ pub trait DiskFile: Send + Sync + 'static {
     /// is unknown, and the call must not be repeated: the kernel may report success for data that
     /// it dropped.
     fn sync_data(&self) -> io::Result<()>;
+    /// Returns `false` if `path` names no file, or another file than this one. The default returns
+    /// `true`, which is correct if no other process can change the disk.
+    fn is_at(&self, _path: &Path) -> io::Result<bool> {
+        Ok(true)
+    }
 }
 
 /// Fills `buf` from byte `offset`. Fails on an I/O error, or with `UnexpectedEof` at end of file.

@@ -13,6 +13,7 @@ pub mod history_file;
 pub mod log;
 pub mod preflight;
 pub mod recent;
+pub mod rescue;
 pub mod restore;
 pub mod state_machine;
 #[cfg(feature = "testing")]

@@ -12,6 +12,7 @@ mod followers;
 mod init;
 mod isolated_nodes;
 mod logouts;
+mod lost_files;
 #[cfg(target_os = "linux")]
 mod machine_sizes;
 mod members;

@@ -31,6 +31,8 @@ pub(super) struct NodeFile {
 }
 
 impl NodeFile {
+    pub(super) const NAME: &str = FILE.name;
+
     pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, DataDirError> {
         FILE.read(disk, dir)
     }

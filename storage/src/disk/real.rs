@@ -121,6 +121,15 @@ impl DiskFile for RealFile {
         RECENT_SYNC_TIMES.lock().record(elapsed);
         synced
     }
+
+    fn is_at(&self, path: &Path) -> io::Result<bool> {
+        let open = self.0.metadata()?;
+        match fs::metadata(path) {
+            Ok(named) => Ok((named.dev(), named.ino()) == (open.dev(), open.ino())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
 }
 
 #[cfg(test)]

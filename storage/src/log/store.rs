@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use openraft::OptionalSend;
@@ -191,6 +191,22 @@ impl LogStore {
         };
         let segments = memory.segments.iter();
         segments.map(|segment| segment.bytes).sum::<u64>() + spare
+    }
+
+    /// Returns the path of a segment that another process has deleted, moved or replaced. Writes to
+    /// such a segment still succeed, but the next start would not find them. Blocks.
+    pub(crate) fn lost_segment(&self) -> Option<PathBuf> {
+        let segments = self.shared().lock().segments.clone();
+        let lost = segments.into_iter().find(|segment| {
+            // The writer forgets a purged segment before it deletes the file.
+            let is_needed = || {
+                let memory = self.shared().lock();
+                let mut needed = memory.segments.iter();
+                needed.any(|other| other.number == segment.number)
+            };
+            matches!(segment.file.is_at(&segment.path), Ok(false)) && is_needed()
+        });
+        lost.map(|segment| segment.path)
     }
 
     /// Returns an id for the oldest write that is not yet on disk, or `None` if there is none. The

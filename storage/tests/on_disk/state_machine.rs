@@ -9,6 +9,7 @@ mod largest_state;
 mod marks;
 mod open;
 mod power;
+mod rescue;
 mod snapshot;
 mod support;
 mod versions;

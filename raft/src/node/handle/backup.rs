@@ -1,7 +1,11 @@
 //! Backups of the whole lock table.
 
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use evermind_storage::blocking::offload;
+use evermind_storage::rescue;
 use evermind_storage::state_machine::{BackupOrigin, BackupStream};
 
 use super::Node;
@@ -14,14 +18,40 @@ impl Node {
     /// # Errors
     /// [`NodeError::NoLeader`] if no leader confirmed the linearizable read within 5 s.
     pub async fn backup(&self) -> Result<BackupStream, NodeError> {
+        self.inner.read_barrier.wait().await?;
+        Ok(self.local_backup())
+    }
+
+    /// Returns a file or directory that the next start needs, and that was deleted, moved or
+    /// replaced. The caller must then [stop](Self::shutdown) and [rescue](Self::rescue) the node.
+    pub async fn lost_file(&self) -> Option<PathBuf> {
+        let resources = &self.inner.resources;
+        let disk = Arc::clone(&resources.disk);
+        let dir = resources.dir.path().to_owned();
+        let log = resources.log.clone();
+        let find = move || rescue::find_lost(&*disk, &dir, &log);
+        offload(&*self.inner.executor, "find-lost", find).await
+    }
+
+    /// Saves this node's lock table as a backup at [`rescue::path`]. Needs no leader, and works
+    /// after [`Node::shutdown`]. Fails on an I/O error.
+    pub async fn rescue(&self) -> io::Result<()> {
+        let resources = &self.inner.resources;
+        let disk = Arc::clone(&resources.disk);
+        let dir = resources.dir.path().to_owned();
+        let backup = self.local_backup();
+        let save = move || rescue::save(&*disk, &dir, backup);
+        offload(&*self.inner.executor, "rescue", save).await
+    }
+
+    fn local_backup(&self) -> BackupStream {
         let inner = &self.inner;
-        inner.read_barrier.wait().await?;
         let origin = BackupOrigin {
             cluster: inner.peers.endpoint().identity.cluster.unwrap_or_default(),
             wall_ms: self.wall_ms(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let executor = Arc::clone(&inner.executor);
-        Ok(inner.state.replica.table.backup(origin, executor))
+        inner.state.replica.table.backup(origin, executor)
     }
 }

@@ -18,7 +18,7 @@ use super::format::{BACKUP, SnapshotError, SnapshotReader, SnapshotWriter};
 use crate::blocking::{BlockingExecutor, ThreadExecutor, offload};
 use crate::codec::{self, Unsupported};
 use crate::data_dir::ClusterId;
-use crate::disk::{DiskFile, MemoryFile, RealDisk, read_exact_at};
+use crate::disk::{DiskFile, MemoryFile, RealDisk, read_exact_at, write_all_at};
 use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::{StateMachineHandle, StateView};
@@ -114,6 +114,18 @@ impl BackupStream {
         let (bytes, rest) = encoded.await;
         self.rest = rest;
         Some(bytes)
+    }
+
+    /// Writes the remaining chunks to `file` without a throttle, and syncs it. Blocks.
+    pub(crate) fn write_to(mut self, file: &dyn DiskFile) -> io::Result<()> {
+        let mut offset = 0;
+        while let Some(rest) = self.rest.take() {
+            let (bytes, rest) = rest.encode();
+            write_all_at(file, &bytes, offset)?;
+            offset += bytes.len() as u64;
+            self.rest = rest;
+        }
+        file.sync_data()
     }
 }
 

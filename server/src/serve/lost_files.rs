@@ -1,0 +1,82 @@
+//! Stops a node whose files were deleted, moved or replaced, and saves its state first.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use evermind_process::exit::{Failure, NODE_UNFIT};
+use evermind_raft::node::{Node, StopReason};
+use evermind_storage::rescue;
+use tokio::time::{sleep, timeout};
+
+use crate::shutdown::{self, StopSignals};
+
+/// The interval at which the files are checked. inotify would miss a new mount, a renamed parent
+/// directory, and a change through another client of a network file system.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Bounds the check after a fatal error, because a hanging disk must not prevent the exit.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two attempts to save the state, in which an operator can repair the directory.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The cause for which a running node must stop.
+pub(super) enum Fault {
+    /// The path was deleted, moved or replaced.
+    LostFile(PathBuf),
+    Other(StopReason),
+}
+
+/// Waits until the node has lost a file, or has a fatal error.
+pub(super) async fn fault(node: &Node) -> Fault {
+    let watch = async {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if let Some(path) = node.lost_file().await {
+                return path;
+            }
+        }
+    };
+    let reason = tokio::select! {
+        path = watch => return Fault::LostFile(path),
+        reason = node.stopped() => reason,
+    };
+    // A write to a deleted directory can fail before the next check.
+    match timeout(CHECK_TIMEOUT, node.lost_file()).await {
+        Ok(Some(path)) => Fault::LostFile(path),
+        Ok(None) | Err(_) => Fault::Other(reason),
+    }
+}
+
+/// Stops the node, saves its state, and returns the error to report. If the state cannot be saved,
+/// tries again until a signal arrives, because an exit would discard what may be the last copy.
+pub(super) async fn stop(
+    node: &Node,
+    lost: &Path,
+    data_dir: &Path,
+    signals: &mut StopSignals,
+) -> Failure {
+    let fault = format!("{} was deleted, moved or replaced", lost.display());
+    let backup = rescue::path(data_dir);
+    let backup = backup.display();
+    // The node stops first, so that it acknowledges nothing that the backup lacks.
+    let _ = timeout(shutdown::TIMEOUT, node.shutdown()).await;
+    while let Err(error) = node.rescue().await {
+        tracing::error!(
+            %error,
+            "{fault}, and the node cannot save its state in {backup}; hint: make that directory \
+             writable, and stop this process only if the other nodes have a leader"
+        );
+        if timeout(RETRY_INTERVAL, signals.next()).await.is_ok() {
+            let message = format!("the node has stopped without saving its state: {fault}");
+            let hint = "if the other nodes have a leader, start this node with an empty \
+                --data-dir; otherwise restore a backup";
+            return Failure::new(message).hint(hint).code(NODE_UNFIT);
+        }
+    }
+    let hint = format!(
+        "the node has saved its state in {backup}: copy that file to a safe place. If the other \
+         nodes have a leader, start this node with an empty --data-dir. If every node has lost its \
+         files, restore the newest of these backups with `evermind backup restore`"
+    );
+    let failure = Failure::new(format!("the node has stopped: {fault}"));
+    failure.hint(hint).code(NODE_UNFIT)
+}

@@ -1,0 +1,76 @@
+//! Data directories that have lost files.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use evermind_storage::blocking::ThreadExecutor;
+use evermind_storage::data_dir::DataDir;
+use evermind_storage::disk::RealDisk;
+use evermind_storage::log::{LogOptions, LogStore};
+use evermind_storage::rescue;
+use evermind_storage::state_machine::{BackupFile, BackupOrigin};
+
+use super::support::{Log, Node, Place};
+
+const CLUSTER: [u8; 16] = [7; 16];
+const SEGMENT: &str = "wal/0000000000000001.wal";
+
+fn save(node: &Node, dir: &Path, cluster: [u8; 16]) {
+    let origin = BackupOrigin {
+        cluster,
+        wall_ms: 1_790_000_000_000,
+        version: "0.1.0".to_owned(),
+    };
+    let backup = node
+        .machine
+        .handle()
+        .backup(origin, Arc::new(ThreadExecutor));
+    rescue::save(&RealDisk, dir, backup).unwrap();
+}
+
+#[tokio::test]
+async fn a_file_that_the_next_start_needs_is_missed() {
+    type Accident = fn(&Path);
+    let delete: Accident = |path| fs::remove_file(path).unwrap();
+    let delete_all: Accident = |path| fs::remove_dir_all(path).unwrap();
+    let replace: Accident = |path| {
+        let copy = path.with_extension("copy");
+        fs::copy(path, &copy).unwrap();
+        fs::rename(copy, path).unwrap();
+    };
+    for (accident, victim, lost) in [
+        (delete, SEGMENT, SEGMENT),
+        (replace, SEGMENT, SEGMENT),
+        (delete, "node", "node"),
+        (delete_all, "snapshot", "snapshot"),
+        (delete_all, "", "wal"),
+    ] {
+        let temporary = tempfile::tempdir().unwrap();
+        let path = temporary.path().join("data");
+        let dir = DataDir::open(&RealDisk, &path, 1, 1, None).unwrap();
+        let options = LogOptions {
+            segment_bytes: 8 << 10,
+            ..LogOptions::default()
+        };
+        let executor = Arc::new(ThreadExecutor);
+        let log = LogStore::open(&dir.log(), Arc::new(RealDisk), executor, options).unwrap();
+        // No file is created in the background from here on.
+        log.shutdown().await;
+        assert_eq!(rescue::find_lost(&RealDisk, &path, &log), None);
+        accident(&path.join(victim));
+        let found = rescue::find_lost(&RealDisk, &path, &log);
+        assert_eq!(found, Some(path.join(lost)));
+    }
+}
+
+#[tokio::test]
+async fn the_state_is_saved_although_the_directory_is_gone() {
+    let place = Place::without_sled();
+    let mut node = place.start(0, 0).unwrap();
+    node.apply(Log::new(5).take(300)).await;
+    let dir = place.path.join("deleted");
+    save(&node, &dir, CLUSTER);
+    let backup = BackupFile::open(&rescue::path(&dir)).unwrap();
+    assert_eq!(backup.load().unwrap().view(), node.state());
+}

@@ -1,0 +1,52 @@
+//! Files that are deleted under a running node.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use crate::harness::TestCluster;
+use crate::harness::command::run;
+use crate::harness::restore::{command, node, start};
+
+const SOON: Duration = Duration::from_secs(30);
+const NODE_UNFIT: i32 = 78;
+
+/// Returns a stopped node that has lost files while it held the lock `k`, and that lock's token.
+fn after(accident: impl FnOnce(&TestCluster, &Path)) -> (TestCluster, u64) {
+    let cluster = TestCluster::start_alone();
+    let token = cluster.client(1).take("k", "u", 600_000).token();
+    accident(&cluster, &cluster.node(1).data_dir);
+    let status = cluster.node(1).exit(SOON).expect("the node stops");
+    let log = cluster.node(1).log_text();
+    assert_eq!(status.code(), Some(NODE_UNFIT), "{log}");
+    assert!(log.contains("was deleted, moved or replaced"), "{log}");
+    assert!(!log.contains("no acknowledged data is lost"), "{log}");
+    (cluster, token)
+}
+
+/// Starts a node on a restored directory, and checks that it has the lock `k`.
+fn assert_held(cluster: &TestCluster, data_dir: &Path, token: u64) {
+    let restored = node(cluster, 4, data_dir, 0);
+    assert_eq!(start(cluster, &restored).get("/v1/locks/k").token(), token);
+}
+
+#[test]
+fn a_node_whose_directory_is_gone_exits_only_after_it_has_saved_a_backup() {
+    let (cluster, token) = after(|cluster, dir| {
+        // A directory with the name of the backup makes every attempt fail, even for root.
+        let obstacle = dir.with_extension("replacement");
+        fs::create_dir_all(obstacle.join("rescued.backup")).unwrap();
+        fs::rename(dir, dir.with_extension("moved")).unwrap();
+        fs::rename(obstacle, dir).unwrap();
+        assert!(cluster.log_says(1, "cannot save its state", SOON));
+        assert!(cluster.node(1).is_running());
+        fs::remove_dir_all(dir).unwrap();
+    });
+    let data_dir = cluster.dir().join("restored");
+    let mut restore = command("backup restore --from");
+    restore.arg(cluster.node(1).data_dir.join("rescued.backup"));
+    restore.arg("--data-dir").arg(&data_dir);
+    let ended = run(restore, SOON);
+    assert!(ended.status.success(), "{ended:?}");
+    assert_held(&cluster, &data_dir, token);
+}
