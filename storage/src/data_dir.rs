@@ -22,7 +22,7 @@ use crate::disk::{Disk, parent_dir};
 use crate::entry::LogIdRecord;
 
 pub use disk_history::{Contradiction, DiskHistory, PeerHistories};
-pub use error::{DataDirError, JOIN_THE_NEWER_CLUSTER, REPLACE_OR_RESTORE};
+pub use error::{DataDirError, IF_EVERY_LOG_IS_LOST, JOIN_THE_NEWER_CLUSTER, REPLACE_OR_RESTORE};
 pub use lock::DirLock;
 pub use marks::{Mark, SET_ASIDE_DIR};
 pub use member_file::{BootstrapPlan, LocalMember, PlannedMember};

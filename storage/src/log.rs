@@ -51,6 +51,7 @@ mod shared;
 mod store;
 mod writer;
 
+pub use directory::has_segments;
 pub use error::{DiskError, LogFailure, LogOpenError};
 pub(crate) use preflight::find_unsupported;
 pub use reader::LogReader;

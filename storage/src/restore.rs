@@ -3,6 +3,8 @@
 //! The other nodes then join it. Restoring each node separately would give them different cluster
 //! ids and fencing tokens.
 
+mod without_log;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,13 +23,15 @@ use crate::blocking::{BlockingExecutor, ThreadExecutor};
 use crate::data_dir::{ClusterId, DataDir, DataDirError};
 use crate::disk::{Disk, DryRunDisk, RealDisk};
 use crate::entry::{LogIdRecord, MembershipRecord, StoredMembershipRecord};
-use crate::log::{LogOpenError, LogOptions, LogStore};
+use crate::log::{LogOpenError, LogOptions, LogStore, has_segments};
 use crate::preflight;
 use crate::state_machine::{
     LogExtent, NoopObserver, SledTables, StateMachine, StateMachineOptions, StateMeta,
     StateOpenError, write_restored,
 };
 use crate::types::Vote;
+
+pub use without_log::read_without_log;
 
 /// Lower bound on the default duration of the pause in grants after a restore, in ms.
 ///
@@ -71,6 +75,18 @@ pub enum RestoreError {
     /// The directory has never belonged to a cluster member.
     #[error("{path} contains no cluster data")]
     NoData {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The node has run before, but its log has no segments.
+    #[error("the log is missing: {path} has no segment files")]
+    LogMissing {
+        /// The directory of the log.
+        path: PathBuf,
+    },
+    /// The directory has no usable checkpoint, snapshot or rescued backup.
+    #[error("{path} contains no intact checkpoint or snapshot")]
+    NoCheckpoint {
         /// The directory.
         path: PathBuf,
     },
@@ -133,6 +149,9 @@ pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError>
     // Not `DataDir::open`: that creates what is missing.
     let cluster = DataDir::cluster_of(&*disk, path)?.ok_or_else(no_data)?;
     let dir = DataDir::open(&*disk, path, 0, 0, None)?;
+    if !dir.is_fresh() && !has_segments(&*disk, &dir.log()) {
+        return Err(RestoreError::LogMissing { path: dir.log() });
+    }
     let executor = Arc::new(ThreadExecutor);
     let options = LogOptions::default();
     let mut log = LogStore::open(&dir.log(), Arc::clone(&disk), executor.clone(), options)?;

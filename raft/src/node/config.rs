@@ -12,7 +12,7 @@ use evermind_lock::command::{KeyHash, NodeId};
 use evermind_lock::names::{NodeName, TenantId};
 use evermind_lock::table::ApplyBudget;
 use evermind_storage::blocking::BlockingExecutor;
-use evermind_storage::data_dir::{DataDirError, REPLACE_OR_RESTORE};
+use evermind_storage::data_dir::{DataDirError, IF_EVERY_LOG_IS_LOST, REPLACE_OR_RESTORE};
 use evermind_storage::disk::Disk;
 use evermind_storage::log::{LogOpenError, LogOptions};
 use evermind_storage::restore::RestoreError;
@@ -194,7 +194,9 @@ impl StartError {
             ),
             Self::TooOld(_) => Some("start the node with a newer version of the binary".to_owned()),
             Self::DataDir(error) => error.hint(),
-            Self::LogMissing { .. } => Some(REPLACE_OR_RESTORE.to_owned()),
+            Self::LogMissing { .. } => Some(format!(
+                "{IF_EVERY_LOG_IS_LOST}. Otherwise {REPLACE_OR_RESTORE}"
+            )),
             Self::Log(error) => error.hint(),
             Self::StateMachine(error) => error.hint(),
             Self::Consensus(_) => None,

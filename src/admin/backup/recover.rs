@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use evermind_process::exit::Failure;
 use evermind_storage::restore::OldState;
 
-use super::restore::{in_place, read_only};
+use super::restore::{Log, in_place, read_only};
 use super::summary::date;
 use super::terms::Terms;
 use crate::cli::{output, plural};
@@ -32,13 +32,23 @@ pub(crate) struct Args {
     #[arg(long, value_names = ["DIR", "DIR"], num_args = 2, conflicts_with_all = ["data_dir", "accept_data_loss"])]
     #[arg(help = "Show which directory has the more recent log", long_help)]
     compare: Option<Vec<PathBuf>>,
+    /// Ignore a missing or damaged log, and use the newest checkpoint or snapshot. As with a
+    /// backup, later changes are lost
+    #[arg(long)]
+    #[arg(help = "Use the checkpoint, and ignore the log", long_help)]
+    without_log: bool,
     #[command(flatten)]
     terms: Terms,
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    let log = if args.without_log {
+        Log::Ignored
+    } else {
+        Log::Replayed
+    };
     if let Some([one, other]) = args.compare.as_deref() {
-        return compare(one, other);
+        return compare(one, other, log);
     }
     let Some(dir) = &args.data_dir else {
         return Err(Failure::usage("--data-dir is required"));
@@ -49,13 +59,13 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
              those nodes can be restarted, do that instead",
         ));
     }
-    in_place(dir, &args.terms, "recover-cluster")
+    in_place(dir, log, &args.terms, "recover-cluster")
 }
 
-fn compare(one: &Path, other: &Path) -> Result<ExitCode, Failure> {
+fn compare(one: &Path, other: &Path, log: Log) -> Result<ExitCode, Failure> {
     let mut states = Vec::new();
     for dir in [one, other] {
-        let state = read_only(dir)?;
+        let state = read_only(dir, log)?;
         output::line(&format!("{}: {}", dir.display(), describe(&state)))?;
         states.push((state.cluster, state.last));
     }

@@ -7,7 +7,7 @@ use evermind_lock::lineage::Lineage;
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::{FileOwner, foreign_link};
 use evermind_process::runtime::single_threaded;
-use evermind_storage::data_dir::{DataDir, DirLock, IN_PLACE_DIR, NO_DATA};
+use evermind_storage::data_dir::{DataDir, DataDirError, DirLock, IN_PLACE_DIR, NO_DATA};
 use evermind_storage::disk::DryRunDisk;
 use evermind_storage::log::LogOpenError;
 use evermind_storage::restore::{self, OldState, RestoreError};
@@ -49,7 +49,12 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let Some(from) = &args.from else {
-        return in_place(&args.data_dir, &args.terms, "restore-in-place");
+        return in_place(
+            &args.data_dir,
+            Log::Replayed,
+            &args.terms,
+            "restore-in-place",
+        );
     };
     let backup = open(from)?;
     let table = backup.load().map_err(|error| damaged(from, &error))?;
@@ -126,33 +131,50 @@ fn not_given(dir: &Path, error: &std::io::Error) -> Failure {
     .hint("run `chown -R` on the directory to make the node's user its owner")
 }
 
+/// The treatment of the log when a data directory is read.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Log {
+    Replayed,
+    Ignored,
+}
+
 /// Reads the data directory of a stopped node without modifying it.
-pub(super) fn read_only(dir: &Path) -> Result<OldState, Failure> {
+pub(super) fn read_only(dir: &Path, log: Log) -> Result<OldState, Failure> {
     let _lock = DirLock::take_for_reading(dir).map_err(|error| failed(&error.into()))?;
-    read(dir, &std::env::temp_dir())
+    read(dir, log, &std::env::temp_dir())
 }
 
 /// Reads a data directory, using a scratch directory under `temp`.
-fn read(dir: &Path, temp: &Path) -> Result<OldState, Failure> {
+fn read(dir: &Path, log: Log, temp: &Path) -> Result<OldState, Failure> {
     let scratch = tempfile::tempdir_in(temp).map_err(|error| {
         Failure::new(format!("cannot create a temporary directory: {error}")).hint(
             "free some space; for --preview and --compare, set TMPDIR to a writable directory",
         )
     })?;
-    let old = single_threaded()?.block_on(restore::read(dir, scratch.path()));
+    let old = match log {
+        Log::Replayed => single_threaded()?.block_on(restore::read(dir, scratch.path())),
+        Log::Ignored => restore::read_without_log(dir, scratch.path()),
+    };
     old.map_err(|error| failed(&error))
 }
 
 /// Creates a new cluster from a stopped node's data directory. `action` is the name under which the
 /// audit log records this operation.
-pub(super) fn in_place(dir: &Path, terms: &Terms, action: &str) -> Result<ExitCode, Failure> {
+pub(super) fn in_place(
+    dir: &Path,
+    log: Log,
+    terms: &Terms,
+    action: &str,
+) -> Result<ExitCode, Failure> {
     let plan = |old: &OldState| {
         let made_ms = old.table.wall_ms();
         let new = terms.new_cluster(&old.table, made_ms)?;
         Ok::<_, Failure>((new, Report::new(old, &new, made_ms, dir)))
     };
     if terms.preview {
-        return plan(&terms.successor(read_only(dir)?)?)?.1.print(terms);
+        return plan(&terms.successor(read_only(dir, log)?)?)?
+            .1
+            .print(terms);
     }
     // Check first, because locking would create a missing directory.
     let work = dir.join(IN_PLACE_DIR);
@@ -161,9 +183,9 @@ pub(super) fn in_place(dir: &Path, terms: &Terms, action: &str) -> Result<ExitCo
             DataDir::cluster_of(&DryRunDisk, dir).map_err(|error| failed(&error.into()))?;
         cluster.ok_or_else(|| failed(&RestoreError::NoData { path: dir.into() }))?;
     }
-    let _lock = lock(dir, FileOwner::to_keep(&dir.join("wal")))?;
+    let _lock = lock(dir, FileOwner::to_keep(&dir.join("snapshot")))?;
     aside::settle(dir)?;
-    let old = terms.successor(read(dir, dir)?)?;
+    let old = terms.successor(read(dir, log, dir)?)?;
     let (new, mut report) = plan(&old)?;
     let event = report.event(action);
     report.kept = Some(aside::replace(dir, |empty| {
@@ -179,7 +201,14 @@ pub(super) fn failed(error: &RestoreError) -> Failure {
     let hint = match error {
         // A node's own hint is to replace it, but this directory may be the last copy of the data.
         RestoreError::Log(LogOpenError::Damaged { .. })
-        | RestoreError::State(LogVanished { .. } | StateVanished { .. }) => Some(
+        | RestoreError::LogMissing { .. }
+        | RestoreError::DataDir(DataDirError::Incomplete { .. })
+        | RestoreError::State(LogVanished { .. }) => Some(
+            "no data was changed. Keep this directory, and use another node's directory; if no node has \
+             an intact log, use a backup or `evermind cluster recover --without-log`"
+                .to_owned(),
+        ),
+        RestoreError::NoCheckpoint { .. } | RestoreError::State(StateVanished { .. }) => Some(
             "no data was changed. Keep this directory, and use another node's directory or a backup"
                 .to_owned(),
         ),
@@ -218,7 +247,10 @@ mod tests {
             path: PathBuf::new(),
             source: std::io::Error::other("failed"),
         };
-        for error in [damaged.into(), vanished.into(), io] {
+        let incomplete = DataDirError::Incomplete {
+            path: PathBuf::new(),
+        };
+        for error in [damaged.into(), vanished.into(), incomplete.into(), io] {
             let hint = failed(&error).hint.unwrap();
             assert!(!hint.contains("empty"), "{error}: {hint}");
         }

@@ -11,6 +11,11 @@ use crate::codec::Unsupported;
 pub const REPLACE_OR_RESTORE: &str = "replace the node: start it with an empty --data-dir; or restore the data directory exactly \
     as it was at its last shutdown, never from an older copy";
 
+/// The advice that precedes [`REPLACE_OR_RESTORE`] when the log is missing, because the directory
+/// may have the last copy of the state.
+pub const IF_EVERY_LOG_IS_LOST: &str = "if every node has lost its log, keep the data directory, and see \
+    `evermind cluster recover --without-log`";
+
 /// The advice shown to the operator when a newer cluster has replaced the cluster of a node.
 pub const JOIN_THE_NEWER_CLUSTER: &str = "the data is kept, and must not serve again: to join the newer cluster, move the contents of the \
     data directory away and start the node. Only if the newer cluster was a mistake and is stopped \
@@ -138,10 +143,15 @@ impl DataDirError {
                 ));
             }
             Self::Unsupported { reason, .. } => reason.hint(),
-            Self::Orphaned { .. } | Self::Incomplete { .. } => {
+            Self::Orphaned { .. } => {
                 return Some(format!(
                     "part of this node's data is missing, possibly including its Raft votes: \
                      {REPLACE_OR_RESTORE}"
+                ));
+            }
+            Self::Incomplete { .. } => {
+                return Some(format!(
+                    "{IF_EVERY_LOG_IS_LOST}. Otherwise {REPLACE_OR_RESTORE}"
                 ));
             }
             Self::UnfinishedRestore { .. } => {

@@ -58,6 +58,11 @@ pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Files, LogOpenError> {
     Ok(files)
 }
 
+/// Returns `true` if the directory `dir` contains a segment, or cannot be listed. Blocks.
+pub fn has_segments(disk: &dyn Disk, dir: &Path) -> bool {
+    list(disk, dir).map_or(true, |files| !files.segments.is_empty())
+}
+
 impl Files {
     pub(super) fn remove_leftovers(&self, disk: &dyn Disk) -> Result<(), LogOpenError> {
         for path in &self.leftovers {

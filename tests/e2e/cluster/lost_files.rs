@@ -50,3 +50,30 @@ fn a_node_whose_directory_is_gone_exits_only_after_it_has_saved_a_backup() {
     assert!(ended.status.success(), "{ended:?}");
     assert_held(&cluster, &data_dir, token);
 }
+
+#[test]
+fn a_deleted_log_stops_the_node_and_its_checkpoint_is_recovered_on_request() {
+    let (cluster, token) = after(|_, dir| {
+        fs::remove_file(dir.join("wal/0000000000000001.wal")).unwrap();
+    });
+    let data_dir = &cluster.node(1).data_dir;
+    fs::remove_file(data_dir.join("rescued.backup")).unwrap();
+    cluster.node(1).start();
+    let status = cluster.node(1).exit(SOON).expect("the start is refused");
+    assert_eq!(status.code(), Some(NODE_UNFIT));
+    assert!(cluster.log_says(1, "recover --without-log", Duration::ZERO));
+
+    let recover = |flags: &[&str]| {
+        let mut recover = command("cluster recover --accept-data-loss --json --data-dir");
+        recover.arg(data_dir).args(flags);
+        run(recover, SOON)
+    };
+    recover(&[]).failed(1, "--without-log");
+    let report = recover(&["--without-log"]).json();
+    assert!(
+        report["firstFencingToken"].as_u64() > Some(token),
+        "{report}"
+    );
+    assert!(report["holdOff"].as_u64() >= Some(600_000), "{report}");
+    assert_held(&cluster, data_dir, token);
+}

@@ -1,6 +1,5 @@
 //! Opens the storage of a node, and checks that the node may run on it.
 
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
@@ -8,9 +7,8 @@ use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::Event;
 use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DataDir, DirLock, Mark, SET_ASIDE_DIR};
-use evermind_storage::disk::Disk;
 use evermind_storage::entry::LogIdRecord;
-use evermind_storage::log::LogStore;
+use evermind_storage::log::{LogStore, has_segments};
 use evermind_storage::state_machine::{
     Applied, Checkpointer, LogExtent, Observer, Progress, StateMachine, StateMachineOptions,
 };
@@ -151,13 +149,4 @@ impl Storage {
             observer,
         })
     }
-}
-
-/// Returns `true` if the directory contains a log segment, or cannot be listed.
-fn has_segments(disk: &dyn Disk, log: &Path) -> bool {
-    disk.list(log).map_or(true, |names| {
-        names
-            .iter()
-            .any(|name| Path::new(name).extension().is_some_and(|end| end == "wal"))
-    })
 }

@@ -5,10 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use evermind_storage::blocking::ThreadExecutor;
-use evermind_storage::data_dir::DataDir;
+use evermind_storage::data_dir::{DataDir, Enrolment};
 use evermind_storage::disk::RealDisk;
 use evermind_storage::log::{LogOptions, LogStore};
 use evermind_storage::rescue;
+use evermind_storage::restore::{self, RestoreError};
 use evermind_storage::state_machine::{BackupFile, BackupOrigin};
 
 use super::support::{Log, Node, Place};
@@ -73,4 +74,39 @@ async fn the_state_is_saved_although_the_directory_is_gone() {
     save(&node, &dir, CLUSTER);
     let backup = BackupFile::open(&rescue::path(&dir)).unwrap();
     assert_eq!(backup.load().unwrap().view(), node.state());
+}
+
+#[tokio::test]
+async fn without_a_log_the_newest_state_is_read_only_on_request() {
+    let place = Place::real();
+    let path = &place.path;
+    let mut dir = DataDir::open(&RealDisk, path, 1, 1, None).unwrap();
+    dir.enrol(&RealDisk, 1, Enrolment::Member(CLUSTER)).unwrap();
+    dir.mark_initialized(&RealDisk).unwrap();
+    let read = || {
+        let scratch = tempfile::tempdir().unwrap();
+        restore::read_without_log(path, scratch.path()).map(|old| old.last.index)
+    };
+    assert!(matches!(read(), Err(RestoreError::NoCheckpoint { .. })));
+
+    let mut node = place.start(0, 0).unwrap();
+    let mut log = Log::new(5);
+    node.apply(log.take(100)).await;
+    node.build_snapshot().await;
+    assert_eq!(read().unwrap(), 100, "the snapshot");
+    save(&node, path, CLUSTER);
+    node.apply(log.take(100)).await;
+    node.checkpointer.step().unwrap();
+    assert_eq!(read().unwrap(), 200, "the checkpoint");
+    node.apply(log.take(100)).await;
+    save(&node, path, [8; 16]);
+    assert_eq!(read().unwrap(), 200, "not the backup of another cluster");
+    save(&node, path, CLUSTER);
+    assert_eq!(read().unwrap(), 300, "the rescued backup");
+
+    let scratch = tempfile::tempdir().unwrap();
+    let refused = restore::read(path, scratch.path()).await;
+    assert!(matches!(refused, Err(RestoreError::LogMissing { .. })));
+    fs::remove_dir(dir.log()).unwrap();
+    assert_eq!(read().unwrap(), 300, "without the directory of the log");
 }

@@ -1,0 +1,70 @@
+//! Reads the state of a stopped node whose log is missing or damaged.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use evermind_lock::table::{ApplyBudget, LockTable};
+use tokio::sync::watch;
+
+use super::{OldState, RestoreError, copy_checkpoint};
+use crate::blocking::ThreadExecutor;
+use crate::data_dir::{ClusterId, DataDir};
+use crate::disk::DryRunDisk;
+use crate::entry::LogIdRecord;
+use crate::state_machine::{
+    BackupFile, LogExtent, NoopObserver, SledTables, StateMachine, StateMachineOptions,
+};
+use crate::{preflight, rescue};
+
+/// The end of a log that no checkpoint or snapshot is ahead of.
+const ENDLESS: LogIdRecord = LogIdRecord {
+    term: u64::MAX,
+    index: u64::MAX,
+};
+
+/// Works like [`read`](super::read), but ignores the log. Returns the newest intact one of the
+/// checkpoint, the snapshot and the [rescued backup](rescue). Like a backup, that state may lack
+/// acknowledged changes. Blocks.
+///
+/// # Errors
+/// If `path` has no cluster data or no intact state, or on an I/O error.
+pub fn read_without_log(path: &Path, scratch: &Path) -> Result<OldState, RestoreError> {
+    let cluster = DataDir::cluster_of(&DryRunDisk, path)?;
+    let cluster = cluster.ok_or_else(|| RestoreError::NoData { path: path.into() })?;
+    preflight::check(&DryRunDisk, path)?;
+    let (machine, _checkpoint) = StateMachine::open(StateMachineOptions {
+        disk: Arc::new(DryRunDisk),
+        executor: Arc::new(ThreadExecutor),
+        tables: Arc::new(SledTables),
+        table_dir: copy_checkpoint(&DataDir::table_dir(path), scratch),
+        snapshot_dir: DataDir::snapshot_dir(path),
+        log: LogExtent {
+            last: Some(ENDLESS.into()),
+            purged: None,
+        },
+        synced: watch::channel(None).1,
+        observer: Arc::new(NoopObserver),
+        apply_budget: ApplyBudget::default(),
+    })?;
+    let handle = machine.handle();
+    let stored = handle.progress().last_applied.map(|last| OldState {
+        cluster,
+        last: last.into(),
+        table: handle.read(LockTable::view),
+    });
+    let states = stored.into_iter().chain(rescued(path, cluster));
+    let newest = states.max_by_key(|state| state.last);
+    newest.ok_or_else(|| RestoreError::NoCheckpoint { path: path.into() })
+}
+
+/// Returns the state in the rescued backup, if that is intact. A backup of another cluster is left
+/// over from an earlier use of the directory.
+fn rescued(path: &Path, cluster: ClusterId) -> Option<OldState> {
+    let backup = BackupFile::open(&rescue::path(path)).ok();
+    let backup = backup.filter(|backup| backup.header().cluster == cluster)?;
+    Some(OldState {
+        cluster,
+        last: backup.header().state.last_applied?,
+        table: backup.load().ok()?.view(),
+    })
+}
