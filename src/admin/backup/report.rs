@@ -27,6 +27,7 @@ pub(super) struct Report {
     old_cluster: String,
     made_ms: u64,
     log_index: u64,
+    term: u64,
     locks: usize,
     long_locks: LongLocks,
     freezes: Freezes,
@@ -46,6 +47,7 @@ impl Report {
             old_cluster: HEXLOWER.encode(&old.cluster),
             made_ms,
             log_index: old.last.index,
+            term: old.last.term,
             locks: old.table.held_locks(),
             long_locks: LongLocks::of_table(&old.table),
             freezes: Freezes::of_table(&old.table),
@@ -88,6 +90,7 @@ impl Report {
                 "cluster": self.cluster,
                 "stateOf": made,
                 "logIndex": self.log_index,
+                "term": self.term,
                 "locks": self.locks,
                 "longLocks": self.long_locks,
                 "freezes": self.freezes,
@@ -99,13 +102,14 @@ impl Report {
             output::line(&report.to_string())?;
         } else {
             output::write(&format!(
-                "state                as of {made}, log index {}\n\
+                "state                as of {made}, log index {}, term {}\n\
                  new cluster          {}, with node {node} as its only member\n\
                  data directory       {dir}\n\
                  locks held           {}, whose leases restart when the node starts\n\
                  first fencing token  {}\n\
                  hold-off             {}, during which no new locks are granted\n",
                 self.log_index,
+                self.term,
                 self.cluster,
                 self.locks,
                 self.token_floor,

@@ -214,7 +214,9 @@ fn one_survivor_of_a_lost_majority_makes_a_new_cluster() {
         recover
     };
     run(recover(""), EXIT_TIMEOUT).failed(2, "--accept-data-loss");
-    succeeds(recover("--preview"));
+    let preview = succeeds(recover("--preview")).json();
+    let end = format!("index {}, term {};", preview["logIndex"], preview["term"]);
+    assert!(compared.contains(&end), "{preview}\n{compared}");
     assert_eq!(
         tree(cluster.dir()),
         before,
