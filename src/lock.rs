@@ -25,7 +25,9 @@ use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
 use self::share::ShareArgs;
-use crate::cli::client_error::{to_failure, to_failure_of_acquire, to_failure_of_force};
+use crate::cli::client_error::{
+    to_failure, to_failure_of_acquire, to_failure_of_force, to_failure_of_holder,
+};
 use crate::cli::connection::ClientArgs;
 use crate::cli::duration;
 use crate::cli::help;
@@ -258,7 +260,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             let outcome = single_threaded()?.block_on(execute(&client, &args.command));
             output::print(common.json, outcome, |error| match args.command {
                 Command::Acquire { .. } => to_failure_of_acquire(error, to_failure),
-                _ => to_failure(error),
+                _ => to_failure_of_holder(error),
             })
         }
         Command::List(args) => {

@@ -113,6 +113,14 @@ pub(crate) fn to_failure_of_acquire(error: Error, convert: fn(Error) -> Failure)
     }
 }
 
+/// Works like [`to_failure`], for an extend or a release.
+pub(crate) fn to_failure_of_holder(error: Error) -> Failure {
+    if error.code() != Some(&Code::OutcomeUnknown) {
+        return to_failure(error);
+    }
+    to_failure(error).hint("check with `evermind lock show`, or retry with the same --uuid")
+}
+
 /// Works like [`to_failure`], for a command that needs the permission `force`.
 pub(crate) fn to_failure_of_force(error: Error) -> Failure {
     let hint = match error.code() {
@@ -284,7 +292,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         ),
         Code::OutcomeUnknown => (
             UNAVAILABLE,
-            "check with `evermind lock show`, or retry with the same --uuid",
+            "wait until `evermind cluster` shows a leader, and check whether the change took effect before you repeat the command",
         ),
         Code::IdempotencyMismatch
         | Code::ClientExpired
@@ -354,6 +362,15 @@ mod tests {
     fn an_unknown_api_key_may_be_from_an_earlier_development_cluster() {
         let (_, hint) = of_code(Code::Unauthorized);
         assert!(hint.contains("restart of `evermind dev`"), "{hint}");
+    }
+
+    #[test]
+    fn the_hints_for_an_outage_fit_commands_that_have_no_lock() {
+        for code in [Code::OutcomeUnknown, Code::NoLeader] {
+            let (_, hint) = of_code(code);
+            assert!(hint.contains("`evermind cluster`"), "{hint}");
+            assert!(!hint.contains("lock") && !hint.contains("--uuid"), "{hint}");
+        }
     }
 
     #[test]
