@@ -10,6 +10,7 @@ mod names;
 mod ok_to_stop;
 mod poll;
 pub(crate) mod quorum;
+pub(crate) mod reach;
 mod select;
 pub(crate) mod status;
 mod table;

@@ -12,9 +12,9 @@ use futures_util::future::join_all;
 
 use super::finding::{Finding, Severity};
 use super::{majority, progress};
-use crate::admin::cluster::mixture;
 use crate::admin::cluster::status::hold_off;
 use crate::admin::cluster::views::{self, View, query_all};
+use crate::admin::cluster::{mixture, reach};
 use crate::cli::client_error::to_failure;
 use crate::cli::status_connection::StatusConnection;
 
@@ -50,7 +50,10 @@ pub(super) async fn check(
     }
     let mut findings = Vec::new();
     findings.extend(other_cluster(&client, &views));
-    findings.extend(majority::check(&views));
+    let has_committed = views::known(&writes).any(|node| node.committed == Some(true));
+    findings.extend(majority::check(&views, has_committed));
+    findings
+        .extend(reach::warning(&views).map(|why| Finding::warning("network", why, reach::HINT)));
     findings.extend(progress::writes(&writes, &views));
     findings.extend(progress::causes(&views));
     let known = views::known(&views);
@@ -74,9 +77,10 @@ pub(super) async fn check(
         }
     }
     findings.extend(clocks(&client).await);
+    let may_be_up = majority::may_be_up(&views);
     let mut silent: Vec<_> = views
         .into_iter()
-        .filter_map(|view| silent(view, is_operator))
+        .filter_map(|view| silent(view, is_operator, &may_be_up))
         .collect();
     silent.dedup_by(|one, other| one.message == other.message);
     findings.extend(silent);
@@ -88,8 +92,8 @@ fn of_failure(check: &'static str, failure: Failure) -> Finding {
     Finding::error(check, failure.message, hint)
 }
 
-/// Returns a finding for a node whose query failed.
-fn silent((endpoint, view): View, is_operator: bool) -> Option<Finding> {
+/// Returns a finding for a node whose query failed. The nodes at `may_be_up` need no start.
+fn silent((endpoint, view): View, is_operator: bool, may_be_up: &[Endpoint]) -> Option<Finding> {
     let error = view.err()?;
     let text = error.to_string();
     if let Error::Refused(problem) = &error
@@ -128,6 +132,9 @@ fn silent((endpoint, view): View, is_operator: bool) -> Option<Finding> {
         let failure = to_failure(error);
         let hint = failure.hint.unwrap_or_default();
         return Some(Finding::warning("node", failure.message, hint));
+    }
+    if may_be_up.contains(&endpoint) {
+        return Some(Finding::warning("node", text, reach::HINT));
     }
     Some(Finding::warning(
         "node",

@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
-use evermind_client::{ClusterInfo, Code, Error, MemberInfo};
+use evermind_client::{ClusterInfo, Code, Endpoint, Error, MemberInfo, MemberState};
 
 use super::finding::Finding;
 use crate::admin::cluster::quorum::{LIST_ALL, Quorum, UNKNOWN};
+use crate::admin::cluster::reach;
 use crate::admin::cluster::views::{self, View};
 
 const CHECK: &str = "majority";
@@ -15,7 +16,8 @@ fn is_empty((_, view): &View) -> bool {
     matches!(view, Err(error) if error.code() == Some(&Code::NoCluster))
 }
 
-pub(super) fn check(views: &[View]) -> Option<Finding> {
+/// `has_committed` means that a write has just committed, which proves that a majority is up.
+pub(super) fn check(views: &[View], has_committed: bool) -> Option<Finding> {
     // A node that rejects the credential may be healthy.
     let is_rejection = |view: &View| matches!(view.1, Err(Error::Refused(_))) && !is_empty(view);
     let has_rejection = views.iter().any(is_rejection);
@@ -39,10 +41,10 @@ pub(super) fn check(views: &[View]) -> Option<Finding> {
     let missing = cluster.members.iter();
     let missing = missing.filter(|member| quorum.missing.contains(&member.id));
     let (running, down): (Vec<_>, Vec<_>) =
-        missing.partition(|member| views::known(views).any(|info| info.id == member.id));
+        missing.partition(|member| is_running(views, member.id));
     let mut steps: Vec<_> = down.iter().map(|m| remedy(m, cluster, views)).collect();
     let up = voters - down.len();
-    if up < majority {
+    if up < majority && !has_committed {
         let finding = format!(
             "{up} of {voters} voting nodes can be reached, but a majority is {majority}: no locks can be granted"
         );
@@ -60,11 +62,30 @@ pub(super) fn check(views: &[View]) -> Option<Finding> {
         ));
     }
     let hint = steps.join("; ");
-    Some(if quorum.agree < majority {
+    Some(if quorum.agree < majority && !has_committed {
         Finding::error(CHECK, finding + ": no locks can be granted", hint)
     } else {
         Finding::warning(CHECK, finding, hint)
     })
+}
+
+/// Returns `true` if a member responds to this machine or to the leader, even if it is not healthy.
+fn is_running(views: &[View], id: u64) -> bool {
+    views::known(views).any(|info| info.id == id)
+        || views::unhealthy_state(views, id).is_some_and(|state| *state != MemberState::Unreachable)
+}
+
+/// Returns the addresses that may belong to a node that only this machine cannot reach.
+pub(super) fn may_be_up(views: &[View]) -> Vec<Endpoint> {
+    let unreached = reach::unreached(views);
+    // Behind a port mapping, an address differs from the one that its node advertises.
+    let is_none_down = Quorum::of(views).is_none_or(|quorum| quorum.missing.is_empty());
+    let endpoints = views.iter().map(|(endpoint, _)| endpoint.clone());
+    let fits = |endpoint: &Endpoint| {
+        let mut members = unreached.iter();
+        members.any(|member| is_none_down || member.http == endpoint.to_string())
+    };
+    endpoints.filter(fits).collect()
 }
 
 /// Returns the finding for addresses at which no member of a cluster responds.
@@ -111,4 +132,41 @@ fn remedy(member: &MemberInfo, cluster: &ClusterInfo, views: &[View]) -> String 
         write!(start, " at {}", member.http).expect("writing to a string cannot fail");
     }
     start + ", or check its network"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::cluster::reach::tests::views;
+    use crate::doctor::finding::Severity;
+
+    /// Returns the finding if only the leader responds, and reports both followers in `state`.
+    fn finding(state: &MemberState, has_committed: bool) -> (Severity, String) {
+        let mut views = views(&[1]);
+        for follower in &mut views[0].1.as_mut().unwrap().value.members[1..] {
+            follower.state = state.clone();
+        }
+        let finding = check(&views, has_committed).unwrap();
+        (finding.severity, finding.mend.unwrap_or_default())
+    }
+
+    #[test]
+    fn a_recovery_is_suggested_only_if_the_majority_is_gone() {
+        for (state, has_committed, severity, is_suggested) in [
+            (MemberState::Healthy, false, Severity::Ok, false),
+            (MemberState::Lagging, false, Severity::Error, false),
+            (MemberState::Unreachable, true, Severity::Warning, false),
+            (MemberState::Unreachable, false, Severity::Error, true),
+        ] {
+            let (found, hint) = finding(&state, has_committed);
+            assert_eq!(found, severity, "{state:?}");
+            assert_eq!(hint.contains("recover"), is_suggested, "{state:?}: {hint}");
+        }
+    }
+
+    #[test]
+    fn a_follower_with_a_leader_is_no_survivor() {
+        let finding = check(&views(&[2]), false).unwrap();
+        assert_eq!(finding.message, UNKNOWN);
+    }
 }

@@ -18,6 +18,7 @@ use self::columns::{Columns, cut};
 use super::keys;
 use super::picture::Picture;
 use crate::admin::cluster::quorum::Quorum;
+use crate::admin::cluster::reach;
 use crate::admin::cluster::views::{self, View};
 use crate::freeze::show::{label, sentence};
 
@@ -71,8 +72,10 @@ fn summary(picture: &Picture, width: u16) -> Text<'static> {
             line(&format!("No majority: {quorum}. No locks can be granted.")).fg(Color::Red)
         }
         (None, Some(quorum)) => line(&format!("{quorum}.")),
-        (None, None) => line("Cannot determine whether a majority is up: list all nodes in --url.")
-            .fg(Color::Yellow),
+        (None, None) => {
+            line("Cannot determine whether a majority is up: the leader has not responded.")
+                .fg(Color::Yellow)
+        }
     };
     let (median, slow) = picture.read_times();
     let waiting: u64 = picture.locks.held().map(|lock| lock.waiting).sum();
@@ -87,6 +90,9 @@ fn summary(picture: &Picture, width: u16) -> Text<'static> {
         )),
     };
     let mut text = Text::from(vec![state, numbers]);
+    if let Some(warning) = reach::warning(&picture.nodes) {
+        text.push_line(line(&format!("Warning: {warning}.")).fg(Color::Yellow));
+    }
     if !picture.deadlocks.is_empty() {
         let keys = picture.deadlocks.join(", ");
         let deadlocks = format!("DEADLOCK (see `evermind lock show KEY`): {keys}");

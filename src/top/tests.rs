@@ -106,6 +106,14 @@ fn deadlocks_are_named_while_they_last() {
 }
 
 #[test]
+fn nodes_that_only_this_machine_cannot_reach_are_no_outage() {
+    let mut top = Top::new(80, 24, &three());
+    top.picture.nodes = crate::admin::cluster::reach::tests::views(&[1]);
+    top.see("3 of 3 voting nodes agree on a leader");
+    top.see("this machine cannot reach node 2 and node 3");
+}
+
+#[test]
 fn freezes_are_named_while_they_last() {
     let mut top = Top::new(100, 24, &three());
     let freeze = |field: &str, target: &str| {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use evermind_client::{ClusterInfo, MemberInfo, Moment, WantedRole};
 
-use super::quorum::follows;
+use super::reach::follows;
 use super::views::{self, View};
 
 pub(super) type Nodes = BTreeSet<u64>;

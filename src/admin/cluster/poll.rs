@@ -1,6 +1,7 @@
 //! Polls the cluster status, and reports progress.
 
 use std::collections::BTreeSet;
+use std::sync::Once;
 use std::time::Duration;
 
 use evermind_client::{Client, Moment};
@@ -8,6 +9,7 @@ use evermind_process::exit::Failure;
 use evermind_process::say;
 use tokio::time::sleep;
 
+use super::reach;
 use super::views::{self, View, query_all};
 use crate::cli::client_error::to_failure;
 
@@ -49,6 +51,8 @@ pub(super) async fn poll<T, E: AsRef<str>>(
     timeout: Duration,
     check: impl Fn(&[View], Moment) -> Result<T, E>,
 ) -> Result<Result<T, E>, Failure> {
+    // A command may poll several times.
+    static UNREACHED: Once = Once::new();
     let mut progress = Progress::new();
     loop {
         let mut views = query_all(client, is_operator).await;
@@ -65,7 +69,12 @@ pub(super) async fn poll<T, E: AsRef<str>>(
             Err(why) if Moment::now().since(progress.began) < timeout => {
                 progress.report(why.as_ref());
             }
-            outcome => return Ok(outcome),
+            outcome => {
+                if let Some(warning) = reach::warning(&views) {
+                    UNREACHED.call_once(|| say!("warning: {warning}"));
+                }
+                return Ok(outcome);
+            }
         }
         sleep(QUERY_INTERVAL).await;
     }

@@ -2,25 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::time::Duration;
 
 use evermind_client::MemberInfo;
-use evermind_raft::api::LAG_MAX;
 
+use super::reach::is_reported_up;
 use super::views::{self, View};
 
-pub(crate) const UNKNOWN: &str = "cannot determine which nodes are up: the leader did not respond, and not all voters were queried";
-pub(crate) const LIST_ALL: &str =
-    "list every node in --url, or a load balancer that can reach the leader";
-
-/// Returns `true` if the leader calls `member` healthy, has heard from it within `time`, and has
-/// replicated to it every entry that is older than `time`.
-pub(super) fn follows(member: &MemberInfo, time: Duration) -> bool {
-    let is_recent = |ms| Duration::from_millis(ms) < time;
-    !member.state.is_unhealthy()
-        && member.silence_ms.is_some_and(is_recent)
-        && member.lag_ms.is_none_or(is_recent)
-}
+pub(crate) const UNKNOWN: &str = "cannot determine which nodes are up: this machine has reached neither the leader nor all other voters";
+pub(crate) const LIST_ALL: &str = "list every node in --url, or a load balancer that can reach the leader, and check the firewall between this machine and the nodes";
 
 /// The state of the quorum, as reported by the queried nodes.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,43 +32,33 @@ impl fmt::Display for Quorum {
 }
 
 impl Quorum {
-    /// Determines which voters are up: from their own responses if all were queried, otherwise from
-    /// the leader's response. Returns `None` if neither is available.
+    /// Determines which voters are up. A voter that has not responded counts as the other nodes
+    /// report it. Returns `None` if they cannot tell.
     pub(crate) fn of(views: &[View]) -> Option<Self> {
-        let known: Vec<_> = views::known(views).collect();
-        let newest = known.iter().max_by_key(|info| info.applied_index)?;
-        let voters: BTreeSet<u64> = newest
+        let newest = views::known(views).max_by_key(|info| info.applied_index)?;
+        let voting: Vec<_> = newest
             .members
             .iter()
-            .filter_map(|member| member.voter.then_some(member.id))
+            .filter(|member| member.voter)
             .collect();
-        let voting = newest.members.iter().filter(|member| member.voter);
-        // A member may not have advertised its address yet.
-        let address = |member: &MemberInfo| match member.http.as_str() {
-            "" => member.id.to_string(),
-            http => http.to_owned(),
-        };
-        // A node that replaces a lost one may have its address, and both vote for a moment.
-        let addresses: BTreeSet<String> = voting.map(address).collect();
-        // Several addresses may lead to one node, and some to a learner.
-        let responded: BTreeSet<u64> = known.iter().map(|info| info.id).collect();
-        let asked = responded.intersection(&voters).count() + silent(views, &addresses);
-        let agree = if asked >= addresses.len() {
-            let mut following: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
-            for info in known.iter().filter(|info| voters.contains(&info.id)) {
-                if let Some(leader) = views::followed(views, info) {
-                    following.entry(leader).or_default().insert(info.id);
-                }
+        let voters: BTreeSet<u64> = voting.iter().map(|member| member.id).collect();
+        let mut following: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
+        for info in views::known(views).filter(|info| voters.contains(&info.id)) {
+            if let Some(leader) = views::followed(views, info) {
+                following.entry(leader).or_default().insert(info.id);
             }
-            let agree = following.into_values().max_by_key(BTreeSet::len);
-            agree.unwrap_or_default()
-        } else {
-            let leader = &views::of_leader(views)?.value;
-            let up = leader.members.iter();
-            let up = up
-                .filter(|m| !m.state.is_unhealthy() && (m.id == leader.id || follows(m, LAG_MAX)));
-            up.map(|m| m.id).filter(|id| voters.contains(id)).collect()
-        };
+        }
+        let agree = following.into_values().max_by_key(BTreeSet::len);
+        let mut agree = agree.unwrap_or_default();
+        let (up, unknown): (Vec<&MemberInfo>, Vec<&MemberInfo>) = (voting.iter().copied())
+            .filter(|member| views::known(views).all(|info| info.id != member.id))
+            .partition(|member| is_reported_up(views, member));
+        // A leader that has not responded may well reach the voters that this machine does not.
+        let is_uncertain = !up.is_empty() && !unknown.is_empty();
+        if views::of_leader(views).is_none() && (is_uncertain || !are_all_queried(views, &voting)) {
+            return None;
+        }
+        agree.extend(up.iter().map(|member| member.id));
         Some(Self {
             voters: voters.len(),
             agree: agree.len(),
@@ -96,6 +75,21 @@ impl Quorum {
         let down: Vec<u64> = down.collect();
         (!down.is_empty() && 2 * (rest - down.len()) <= rest).then_some(down)
     }
+}
+
+/// Returns `true` if each of the `voters` has responded, or may be behind an unresponsive address.
+fn are_all_queried(views: &[View], voters: &[&MemberInfo]) -> bool {
+    // A member may not have advertised its address yet.
+    let address = |member: &&MemberInfo| match member.http.as_str() {
+        "" => member.id.to_string(),
+        http => http.to_owned(),
+    };
+    // A node that replaces a lost one may have its address, and both vote for a moment.
+    let addresses: BTreeSet<String> = voters.iter().map(address).collect();
+    // Several addresses may lead to one node, and some to a learner.
+    let has_responded = |id| views::known(views).any(|info| info.id == id);
+    let responded = voters.iter().filter(|voter| has_responded(voter.id));
+    responded.count() + silent(views, &addresses) >= addresses.len()
 }
 
 /// Counts the unresponsive addresses that may belong to a voter. `advertised` holds the addresses

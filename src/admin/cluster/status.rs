@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::quorum::{LIST_ALL, Quorum, UNKNOWN};
 use super::views::{self, View, query_all};
-use super::{mixture, table};
+use super::{mixture, reach, table};
 use crate::cli::client_error::to_failure;
 use crate::cli::duration::show;
 use crate::cli::output;
@@ -44,7 +44,10 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     if let Some(failure) = views::mixed(views) {
         return Err(failure);
     }
-    for message in views::stalled(views) {
+    for message in views::stalled(views)
+        .into_iter()
+        .chain(reach::warning(views))
+    {
         say!("warning: {message}");
     }
     let Some(quorum) = Quorum::of(views) else {

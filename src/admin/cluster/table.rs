@@ -1,10 +1,10 @@
 //! The table of members that `evermind cluster` prints, and its summary.
 
 use evermind_client::{ClusterInfo, MemberInfo, MemberState, WantedRole};
-use evermind_raft::api::LAG_MAX;
 
 use super::mixture;
-use super::quorum::{Quorum, follows};
+use super::quorum::Quorum;
+use super::reach::is_reported_up;
 use super::views::{self, View};
 use super::wait::is_settled;
 use crate::cli::table;
@@ -107,8 +107,8 @@ fn state(member: &MemberInfo, views: &[View], quorum: Option<&Quorum>) -> &'stat
         (Some(MemberState::Lagging), _) => "lagging",
         (Some(MemberState::Starting), _) => "starting",
         (None, Some(own)) if views::followed(views, own).is_some() => UP,
+        (None, None) if is_reported_up(views, member) => UP,
         (None, None) if !is_missing && views::of_leader(views).is_none() => "unknown",
-        (None, None) if !is_missing && follows(member, LAG_MAX) => UP,
         _ => "down",
     }
 }

@@ -1,82 +1,19 @@
-//! Queries the nodes for their views of the cluster.
+//! The nodes' views of the cluster.
+
+mod query;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use evermind_client::{
-    Client, ClusterInfo, Endpoint, Error, MemberInfo, MemberState, NodeRole, Response,
-};
+use evermind_client::{ClusterInfo, Endpoint, Error, MemberInfo, MemberState, NodeRole, Response};
 use evermind_process::exit::{Failure, UNAVAILABLE};
-use futures_util::future::join_all;
-use tokio::time::{Instant, timeout};
 
-/// Maximum status queries per address when searching for the leader. Through a load balancer that
-/// picks one of 5 nodes at random, 32 queries reach the leader with a probability above 99.9 %.
-const ATTEMPTS_MAX: usize = 32;
-/// An address is assumed not to be a load balancer after this many responses from the same node.
-const SAME_NODE_MAX: usize = 8;
-/// Bounds the search for more nodes behind a load balancer, which may never route to some of them.
-const SEARCH_TIME: Duration = Duration::from_secs(2);
+pub(crate) use self::query::query_all;
 
 /// The response timeout of a status query.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) type View = (Endpoint, Result<Response<ClusterInfo>, Error>);
-
-/// Fetches the cluster status from every address concurrently, so that timeouts do not add up.
-///
-/// If there are fewer addresses than members, or no leader responds, an address may be a load
-/// balancer, and is queried repeatedly to reach more nodes. Addresses that the nodes advertise are
-/// not used, because credentials must go only to addresses that the user gave.
-pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
-    let query = async |endpoint: &Endpoint| {
-        let view = if is_operator {
-            client.cluster_as_operator(endpoint).await
-        } else {
-            client.cluster(endpoint).await
-        };
-        (endpoint.clone(), view)
-    };
-    let began = Instant::now();
-    let mut views = join_all(client.endpoints().iter().map(&query)).await;
-    // A restored cluster has one member, and may share its address with the old cluster.
-    let members = known(&views)
-        .map(|info| info.members.len())
-        .fold(2, usize::max);
-    let are_too_few = views.len() < members;
-    if !are_too_few && of_leader(&views).is_some() {
-        return views;
-    }
-    // A dead backend fails fast, so retry it. Do not wait twice for an address that timed out.
-    let retries_failures = are_too_few && began.elapsed() < SEARCH_TIME;
-    let suspects = views.iter().filter(|(_, view)| match view {
-        Ok(_) => true,
-        Err(error) => retries_failures && !matches!(error, Error::Refused(_)),
-    });
-    let suspects: Vec<_> = suspects.map(|(endpoint, _)| endpoint.clone()).collect();
-    let search = async {
-        for endpoint in suspects {
-            let mut is_one_node = true;
-            for attempt in 1..ATTEMPTS_MAX {
-                if attempt >= SAME_NODE_MAX && (is_one_node || of_leader(&views).is_some()) {
-                    break;
-                }
-                let view = query(&endpoint).await;
-                let Ok(Response { value: new, .. }) = &view.1 else {
-                    continue;
-                };
-                views.retain(|(other, view)| *other != endpoint || view.is_ok());
-                if !known(&views).any(|old| old.id == new.id && old.cluster_id == new.cluster_id) {
-                    is_one_node = false;
-                    views.push(view);
-                }
-            }
-        }
-    };
-    // On timeout, return the views collected so far.
-    let _ = timeout(SEARCH_TIME, search).await;
-    views
-}
 
 pub(crate) fn known(views: &[View]) -> impl Iterator<Item = &ClusterInfo> + Clone {
     views

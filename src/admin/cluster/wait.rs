@@ -7,7 +7,8 @@ use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_raft::api::SILENCE_MAX;
 
 use super::poll::poll;
-use super::quorum::{LIST_ALL, Quorum, UNKNOWN, follows};
+use super::quorum::{LIST_ALL, Quorum, UNKNOWN};
+use super::reach::follows;
 use super::select;
 use super::views::{self, View};
 

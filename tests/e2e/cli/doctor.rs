@@ -10,6 +10,7 @@ use crate::harness::cluster::NODES;
 use crate::harness::command::{Ended, run};
 use crate::harness::http::Request;
 use crate::harness::process::{evermind, stripped};
+use crate::harness::restore::admin;
 use crate::harness::scripted_node::Node;
 use crate::harness::until;
 
@@ -64,7 +65,7 @@ fn it_finds_what_is_wrong_with_a_cluster() {
     names(
         &doctor(&one, &key, &[]),
         1,
-        "not all voters were queried",
+        "neither the leader nor all other voters",
         "--url",
     );
 
@@ -91,6 +92,32 @@ fn it_finds_what_is_wrong_with_a_cluster() {
         "no node is reachable from this machine",
         "start the nodes",
     );
+}
+
+#[test]
+fn no_command_reports_an_outage_if_only_this_machine_cannot_reach_the_followers() {
+    let cluster = TestCluster::start();
+    cluster.await_members_recorded();
+    let leader = cluster.node(cluster.leader()).http;
+    let [one, other] = [0, 1].map(|which| cluster.spare_port(which));
+    let urls = format!("http://{leader},http://127.0.0.1:{one},http://127.0.0.1:{other}");
+    for (words, code) in [
+        ("cluster", 0),
+        ("cluster wait --timeout 20s", 0),
+        ("cluster ok-to-stop --wait 20s", 0),
+        ("doctor", 1),
+    ] {
+        let ended = run(admin(&cluster, words, &urls), Duration::from_secs(30));
+        assert_eq!(ended.status.code(), Some(code), "{words}: {ended:?}");
+        let text = ended.stdout + &ended.stderr;
+        assert!(
+            text.contains("this machine cannot reach"),
+            "{words}: {text}"
+        );
+        for misleading in ["no majority", "no locks", "recover", "start the node"] {
+            assert!(!text.contains(misleading), "{words}: {text}");
+        }
+    }
 }
 
 /// Runs `doctor` with the context of `evermind init` until its output contains `what`.
@@ -178,7 +205,7 @@ fn one_empty_disk_is_a_warning_with_the_address_and_the_reason() {
         "2 of 3 voting nodes agree",
         "empty data directory",
     );
-    for misleading in ["not all voters", "majority of the nodes is unreachable"] {
+    for misleading in ["neither the leader", "majority of the nodes is unreachable"] {
         assert!(!ended.stdout.contains(misleading), "{ended:?}");
     }
 }

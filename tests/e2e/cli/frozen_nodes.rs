@@ -189,7 +189,12 @@ fn the_cluster_command_warns_before_the_majority_is_lost() {
     );
     cluster.kill(lost[0]);
     cluster.kill(lost[1]);
-    look().failed(UNAVAILABLE, "no majority: 1 of 3 voting nodes");
+    // The leader may step down while the command waits for its view, and then counts as missing.
+    let ended = look();
+    ended.failed(UNAVAILABLE, "no majority: ");
+    let [one, other] = [lost[0], lost[1]].map(|id| format!("{} (node {id})", cluster.name(id)));
+    let check = format!("check {one}, {other}");
+    assert!(ended.stderr.trim_end().ends_with(&check), "{ended:?}");
 }
 
 #[test]
