@@ -21,6 +21,7 @@ describe("the console's overview", () => {
     const page = await open(cluster.announcement.adminToken, '', viewed.http);
     process.kill(dead.pid, 'SIGKILL');
     await stat(page, 'Degraded').waitFor();
+    await page.getByText('1 node unreachable, as seen from this node').waitFor();
     await rows(page, 'Members', dead.http)
       .filter({ hasText: 'Unreachable', hasNot: button(page, 'Make leader') })
       .waitFor();

@@ -29,13 +29,15 @@ const isDown = ({ state }) => state in PROBLEMS;
 
 /** @param {Cluster} cluster @returns {[Tone, string, string]} */
 function health({ id, leader, healthy, failureTolerance, holdOffMs, diskStalled, members }) {
-  if (leader === null) return ['danger', 'No leader', 'Locks cannot be granted'];
+  if (leader === null) return ['danger', 'No leader', 'This node cannot grant locks'];
   if (diskStalled) return ['danger', 'Disk stalled', `On node ${id}`];
   if (holdOffMs > 0) return ['warn', 'Holding off', `No grants for ${duration(holdOffMs)}`];
   const spare = failureTolerance ? `Tolerates ${plural(failureTolerance, 'failure')}` : 'Tolerates no failure';
   const down = members.filter(isDown);
   const word = down.every(({ state }) => state === 'unreachable') ? 'unreachable' : 'not healthy';
   if (down.some((member) => member.id === leader && member.state === 'writes_stalled')) return ['danger', 'Writes stalled', 'Locks cannot be granted'];
+  // The leader may reach a member that this follower does not.
+  if (down.length > 0 && id !== leader) return ['warn', 'Degraded', `${plural(down.length, 'node')} ${word}, as seen from this node`];
   if (down.length > 0) return ['warn', 'Degraded', `${plural(down.length, 'node')} ${word}. ${spare}`];
   if (healthy === null && !members.every(({ reachable }) => reachable)) return ['neutral', 'Unknown', 'Only the leader can tell'];
   // Only the leader knows whether the members are caught up.
