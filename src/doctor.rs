@@ -8,6 +8,7 @@ mod machine;
 mod majority;
 mod progress;
 mod redis;
+mod regions;
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

@@ -70,6 +70,7 @@ pub(super) async fn check(
     }
     if let Some(newest) = known.max_by_key(|info| (info.term, info.applied_index)) {
         findings.push(versions(newest, &views));
+        findings.extend(super::regions::check(newest));
         findings.extend(date(newest));
         findings.push(names(newest, is_node).await);
         if let Some(distance) = redis_port_distance {
