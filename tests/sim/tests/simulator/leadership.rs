@@ -13,7 +13,7 @@ fn term(cluster: &Cluster) -> u64 {
     nodes.map(|node| node.term()).max().unwrap()
 }
 
-/// Runs until a follower leads and has applied an entry of its term. Returns the time in ms.
+/// Runs until a follower leads. Returns the time in ms.
 fn failover_ms(cluster: &mut Cluster) -> u64 {
     let began_us = cluster.world.now_us();
     let is_serving = |world: &World, id: &HostId| {

@@ -23,7 +23,8 @@ use crate::peer::{LinkState, LostLeader};
 /// All durations are in running time.
 pub(super) struct Campaigns {
     timing: Timing,
-    vote: (u64, VoteWrite),
+    term: u64,
+    vote_write: VoteWrite,
     /// The time since the leader's last append, or since the vote changed.
     silence: Duration,
     since_campaign: Duration,
@@ -42,7 +43,8 @@ impl Campaigns {
     pub(super) fn new(timing: Timing) -> Self {
         Self {
             timing,
-            vote: (0, VoteWrite::None),
+            term: 0,
+            vote_write: VoteWrite::None,
             silence: Duration::ZERO,
             since_campaign: Duration::MAX,
             was_connected: false,
@@ -107,8 +109,11 @@ impl Campaigns {
         self.since_campaign = self.since_campaign.saturating_add(running);
         self.silence += running;
         self.disconnected_for += running;
-        let vote = (now.term, now.vote_write);
-        if std::mem::replace(&mut self.vote, vote) != vote {
+        if std::mem::replace(&mut self.vote_write, now.vote_write) != now.vote_write {
+            self.silence = Duration::ZERO;
+        }
+        // openraft reports a new term only after it has written the vote.
+        if std::mem::replace(&mut self.term, now.term) != now.term {
             self.silence = Duration::ZERO;
             self.was_connected = false;
             self.disconnected_for = Duration::ZERO;
@@ -133,8 +138,11 @@ impl Campaigns {
 
         let mut witnesses = now.peers_where(|peer| loss_reported_by(peer, now).is_some());
         witnesses.insert(now.id);
-        let is_outvoted = self.lost_leader(now).is_some() && now.is_quorum(&witnesses);
-        evermind_lock::mutant!(OneWitnessDeposes: let is_outvoted = self.lost_leader(now).is_some());
+        // openraft keeps a learner from campaigning, but not from taking over.
+        let is_voter = now.voter_sets.iter().any(|voters| voters.contains(&now.id));
+        let is_witness = is_voter && self.lost_leader(now).is_some();
+        let is_outvoted = is_witness && now.is_quorum(&witnesses);
+        evermind_lock::mutant!(OneWitnessDeposes: let is_outvoted = is_witness);
         let outvoted_for = self.outvoted_for.map_or(Duration::ZERO, |t| t + running);
         self.outvoted_for = is_outvoted.then_some(outvoted_for);
     }

@@ -204,6 +204,12 @@ fn a_follower_takes_over() {
             set_link(now, LinkState::Refused);
             witness(now, TERM, 11);
         }, after(300)),
+        ("a crash, seen by a learner", |now, _| {
+            now.voter_sets = vec![[1, 2, 4].into()];
+            set_link(now, LinkState::Refused);
+            witness(now, TERM, 9);
+            now.peers.insert(4, now.peers[&2].clone());
+        }, None),
         ("a report about an earlier leader", |now, _| {
             set_link(now, LinkState::Refused);
             witness(now, TERM - 1, 9);
@@ -231,6 +237,17 @@ fn a_node_that_was_paused_stops_serving_but_blames_nobody() {
     for mut node in [leader, follower] {
         assert_ne!(node.decision.leader, LeaderHint::None);
         assert_eq!(node.step(pause), None);
+        assert_eq!(node.decision.leader, LeaderHint::None);
+    }
+}
+
+#[test]
+fn a_lost_leader_stays_lost_while_the_vote_for_its_successor_is_written() {
+    let mut node = Node::new(2);
+    set_link(&mut node.now, LinkState::Refused);
+    for vote_write in [VoteWrite::None, VoteWrite::Pending] {
+        node.now.vote_write = vote_write;
+        node.step(MS);
         assert_eq!(node.decision.leader, LeaderHint::None);
     }
 }
