@@ -256,7 +256,7 @@ fn timing(election_timeout: Option<AtLeast<1>>) -> Result<Timing, Failure> {
             ..default
         });
     }
-    Err(Failure::usage("--election-timeout must be 1s to 5s")
+    Err(Failure::usage("--election-timeout must be 1s to 3s")
         .hint("omit it unless `evermind doctor` advises a value"))
 }
 

@@ -82,7 +82,7 @@ pub(crate) struct Settings {
     #[arg(help_heading = REGIONS)]
     #[arg(help = "Region label of this node", long_help)]
     pub(crate) region: Option<String>,
-    /// Lease of the Raft leader, from 1s to 5s, identical on every node. It must exceed the round
+    /// Lease of the Raft leader, from 1s to 3s, identical on every node. It must exceed the round
     /// trips between the nodes, and the pauses of their machines; `evermind doctor` says when to
     /// raise it. A silent leader is replaced after about twice this time [default: 1s]
     #[arg(long, value_name = "TIME")]

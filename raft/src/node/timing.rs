@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::api::SILENCE_MAX;
 use crate::peer::PeerConfig;
 
 /// All time limits that depend on the network between the nodes, and on the pauses of their machines.
@@ -28,8 +29,9 @@ impl Timing {
         listen_alone: Duration::from_millis(1_500),
     };
 
-    /// The longest election timeout. A failover must stay well within the default lease of a holder.
-    pub const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(5);
+    /// The longest election timeout. With round trips that need more, a member would count as
+    /// unreachable: see [`SILENCE_MAX`].
+    pub const ELECTION_TIMEOUT_MAX: Duration = SILENCE_MAX;
 
     /// Returns the time between two heartbeats: 175 ms by default. A longer round trip is reported as
     /// a slow link, so the value lies above that between regions, and below TCP's shortest

@@ -13,9 +13,6 @@ use crate::node::shared::{Leadership, PeerDirectory, Preferences};
 
 /// Bounds the wait for the next leader. It outlasts an election with the default timing.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
-/// A successor must acknowledge a heartbeat within this time, because a transfer to a failed node
-/// would interrupt writes.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Transfers leadership to `to`, or else to the best other voter, if any. Fails if `to` is not a
 /// voter or the target is not elected within 3 s.
@@ -28,10 +25,13 @@ pub(crate) async fn transfer(
     let requested = to;
     let metrics = raft.metrics();
     let me = metrics.borrow_watched().id;
+    // A successor must acknowledge a heartbeat within the leader's lease, because a transfer to a
+    // failed node would interrupt writes.
+    let lease = Duration::from_millis(raft.config().election_timeout_max);
     let mut fit = successors(
         &metrics.borrow_watched(),
-        me,
         &directory.preferences.borrow(),
+        lease,
     );
     let declines = |node: &NodeId| leadership.health.declines_leadership(*node);
     fit.sort_by_key(declines);
@@ -57,7 +57,7 @@ pub(crate) async fn transfer(
     }
     let _in_progress = directory.transfers.subscribe();
     if requested.is_some() {
-        check_responds(raft, to).await?;
+        check_responds(raft, to, lease).await?;
     }
     tracing::info!(to, "transferring leadership");
     let triggered = raft.trigger().transfer_leader(to).await;
@@ -78,10 +78,10 @@ pub(crate) async fn transfer(
 
 /// Fails unless `node` acknowledges a new heartbeat. A transfer cannot be cancelled, so one to a
 /// dead node would leave the cluster without a leader until an election.
-async fn check_responds(raft: &Raft, node: NodeId) -> Result<(), String> {
+async fn check_responds(raft: &Raft, node: NodeId, timeout: Duration) -> Result<(), String> {
     let began = Instant::now();
     let _ = raft.trigger().heartbeat().await;
-    let wait = raft.wait(Some(RESPONSE_TIMEOUT));
+    let wait = raft.wait(Some(timeout));
     let responded = wait.metrics(
         |now| silence(now, node) <= began.elapsed(),
         "the target responds",
@@ -102,18 +102,22 @@ pub(super) fn silence(now: &RaftMetrics<TypeConfig>, node: NodeId) -> Duration {
 }
 
 /// Returns the candidates for a leadership transfer: the other voters, longest log first, with
-/// leader priority 0 and then silent nodes last. Empty unless `me` is the leader.
-fn successors(now: &RaftMetrics<TypeConfig>, me: NodeId, preferences: &Preferences) -> Vec<NodeId> {
+/// leader priority 0 and then silent nodes last. Empty unless this node is the leader.
+fn successors(
+    now: &RaftMetrics<TypeConfig>,
+    preferences: &Preferences,
+    lease: Duration,
+) -> Vec<NodeId> {
     if now.state != ServerState::Leader {
         return Vec::new();
     }
     let voters: Vec<_> = now.membership_config.membership().voter_ids().collect();
     let others = now.replication.iter().flatten();
-    let others = others.filter(|(id, _)| **id != me && voters.contains(id));
+    let others = others.filter(|(id, _)| **id != now.id && voters.contains(id));
     let mut others: Vec<_> = others
         .map(|(id, matching)| {
             let matching = matching.as_ref().map(|log_id| log_id.index);
-            let responds = silence(now, *id) < RESPONSE_TIMEOUT;
+            let responds = silence(now, *id) < lease;
             (responds, preferences.of(*id) > 0, matching, *id)
         })
         .collect();
