@@ -4,11 +4,15 @@
 //! | --- | --- | --- |
 //! | its disk is stalled | 3 s | there is another voter |
 //! | no quorum acknowledges its heartbeats | 3 election timeouts | none |
-//! | it commits nothing | 3 election timeouts, and up to 12 after short terms | the other voters form a quorum |
+//! | its pending entries get no closer to a commit | 3 election timeouts, and up to 12 after short terms | the other voters form a quorum |
+//! | it has no pending entry, but a quorum reports stalled writes | the same time since its election | none |
+//!
+//! These times leave out the leader's own pauses: see "running time" in the parent module.
 //!
 //! A leader that steps down accepts no writes and sends no heartbeats, so the others elect a leader
-//! even if its chosen successor cannot take over. Raft itself also ends a term when a leader sees a
-//! higher one. Transfers to a healthy successor are no step-downs: see `leader::transfer`.
+//! even if its chosen successor cannot take over. It leads again only if it wins an election. Raft
+//! itself also ends a term when a leader sees a higher one. A transfer to a healthy successor is no
+//! step-down: see `leader::transfer`.
 
 use std::time::Duration;
 
@@ -61,6 +65,7 @@ struct Term {
     age: Duration,
     doublings: u32,
     quorum_silence: Duration,
+    /// The last value of [`Leading::progress`].
     progress: Option<(u64, u64)>,
     stalled_for: Duration,
     has_stepped_down: bool,
