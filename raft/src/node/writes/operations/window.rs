@@ -2,7 +2,8 @@
 //!
 //! These commands never expire, and an outage leaves one for each acquire that timed out. If all of
 //! them were sent again to every new leader, they could fill a slow link, delay its heartbeats, and
-//! so cause the next election. The rule is TCP's slow start (RFC 5681, section 3.1).
+//! so cause the next election. Without this, the row "overloaded link on the leader" of the slow faults
+//! had gaps of 8 to 13 s. The rule is TCP's slow start (RFC 5681, section 3.1).
 //!
 //! The first sending of a command is never held back, so that no later command overtakes it.
 
