@@ -193,6 +193,9 @@ impl PeerHandler for Handler {
     ) -> BoxFuture<'_, Result<TransferLeaderResponse<TypeConfig>, HandlerError>> {
         Box::pin(async {
             self.check_term(request.from_leader())?;
+            let term = request.from_leader().leader_id.term;
+            let liveness = &self.state.leadership.liveness;
+            liveness.record_resignation(term, Instant::now());
             if *request.to_node_id() == self.state.replica.id
                 && self.state.leadership.condition().declines_leadership
             {

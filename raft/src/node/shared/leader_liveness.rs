@@ -26,6 +26,8 @@ pub(crate) struct LeaderLiveness {
     heard: Mutex<Option<Heard>>,
     /// The latest term in which this node was the leader.
     led_term: AtomicU64,
+    /// The latest term whose leader has announced a transfer, and the time of that.
+    resignation: Mutex<Option<(u64, Instant)>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -91,6 +93,20 @@ impl LeaderLiveness {
             heard.term < term && heard.term > self.led_term.load(Ordering::Relaxed)
         })?;
         Some(now.duration_since(heard.at))
+    }
+
+    /// Records that the leader of `term` has begun a transfer, which it cannot take back.
+    pub(crate) fn record_resignation(&self, term: u64, now: Instant) {
+        let mut known = self.resignation.lock();
+        *known = known
+            .filter(|(known, _)| *known >= term)
+            .or(Some((term, now)));
+    }
+
+    /// Returns the time since the leader of `term` has resigned, if it has.
+    pub(crate) fn resigned_for(&self, term: u64, now: Instant) -> Option<Duration> {
+        let (known, at) = (*self.resignation.lock())?;
+        (known == term).then(|| now.duration_since(at))
     }
 
     pub(crate) fn lead(&self, term: u64) {

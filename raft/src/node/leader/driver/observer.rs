@@ -101,15 +101,17 @@ impl Observer {
         } else {
             since.elapsed().min(acknowledged.unwrap_or(Duration::MAX))
         };
+        let committed = metrics.local_committed.map_or(0, |id| id.index);
+        let ages = &self.leadership.health.entry_ages;
         Leading {
             quorum_silence,
-            progress: self.progress(metrics),
+            pending_for: ages.lock().lag(committed, Instant::now()),
+            progress: self.progress(metrics, committed),
         }
     }
 
     /// Returns [`Leading::progress`]. It changes while a voter that lacks the entry is catching up.
-    fn progress(&self, metrics: &Metrics) -> Option<(u64, u64)> {
-        let committed = metrics.local_committed.map_or(0, |id| id.index);
+    fn progress(&self, metrics: &Metrics, committed: u64) -> Option<(u64, u64)> {
         if metrics.last_log_index <= Some(committed) {
             return None;
         }
@@ -130,6 +132,7 @@ impl Observer {
         Following {
             leader,
             silence: liveness.silence(leader, term, now),
+            resigned_for: liveness.resigned_for(term, now),
             last_heard: heard.map_or(Duration::MAX, |at| at.elapsed()),
             lag: liveness.lag(leader, self.replica.applied_index(), now),
             link: self.peers.link_state(leader),

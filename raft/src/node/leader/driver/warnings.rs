@@ -134,7 +134,7 @@ fn log_action(action: Option<Action>) {
              hint: check the other nodes, and the network between them"
         ),
         Some(Action::StepDown(StepDownReason::NoProgress)) => tracing::error!(
-            "heartbeats are answered but writes do not commit, so this leader steps down; \
+            "heartbeats are answered but writes do not commit in time, so this leader steps down; \
              hint: check the bandwidth and the MTU of this node's link, and the disks of the other nodes"
         ),
         // A stalled disk has its own message.

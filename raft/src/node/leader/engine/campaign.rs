@@ -2,6 +2,8 @@
 //!
 //! - **A silent leader** may only be paused. Its followers ask for pre-votes after
 //!   [`Timing::leader_timeout`].
+//! - **A leader that has resigned** leaves its successor the time of one campaign. The entries that
+//!   it still sends do not count, because a slow link may need long for them.
 //! - **A leader that refuses connections** has crashed, and one that accepts none is behind a
 //!   firewall. Its followers have *lost* it, and report that to each other. Once a quorum has lost
 //!   the leader, one of them takes over at once. So one follower's firewall deposes nobody.
@@ -71,8 +73,11 @@ impl Campaigns {
             let turn = turn + usize::from(standing.is_last_resort) * now.peers.len();
             self.timing.campaign_spacing() * u32::try_from(turn).unwrap_or(u32::MAX)
         };
-        let patience = match now.role {
+        let patience = match &now.role {
             Role::Leader(_) => return None,
+            Role::Follower(following) if following.resigned_for.is_some() => {
+                self.timing.campaign_timeout().max(self.backoff(now))
+            }
             Role::Follower(_) => self.timing.leader_timeout().max(self.backoff(now)),
             Role::Leaderless => self.backoff(now),
         };
@@ -120,7 +125,8 @@ impl Campaigns {
         }
         self.lost = (self.lost).map(|(leader, silence)| (leader, silence + running));
         if let Role::Follower(following) = &now.role {
-            self.silence = self.silence.min(following.silence);
+            let silence = following.resigned_for.unwrap_or(following.silence);
+            self.silence = self.silence.min(silence);
             if following.link == LinkState::Connected {
                 self.was_connected = true;
                 self.disconnected_for = Duration::ZERO;

@@ -46,6 +46,8 @@ pub(crate) enum Role {
 pub(crate) struct Leading {
     /// The age of the newest request that a quorum has acknowledged, or else of the election.
     pub(crate) quorum_silence: Duration,
+    /// The age of the oldest entry that is not committed.
+    pub(crate) pending_for: Duration,
     /// A value that changes while the oldest pending entry gets closer to its commit. `None` if no
     /// entry is pending.
     pub(crate) progress: Option<(u64, u64)>,
@@ -56,6 +58,8 @@ pub(crate) struct Following {
     pub(crate) leader: NodeId,
     /// The time since the leader's last append or heartbeat.
     pub(crate) silence: Duration,
+    /// The time since the leader has announced a transfer, if it has.
+    pub(crate) resigned_for: Option<Duration>,
     /// The time since the leader's last frame of any kind.
     pub(crate) last_heard: Duration,
     /// The time for which a committed entry has been waiting to be applied.

@@ -5,6 +5,7 @@
 //! | its disk is stalled | 3 s | there is another voter |
 //! | no quorum acknowledges its heartbeats | 3 election timeouts | none |
 //! | its pending entries get no closer to a commit | 3 election timeouts, and up to 12 after short terms | the other voters form a quorum |
+//! | its link is overloaded: its lease has expired, and an entry has not committed | 2 election timeouts, and up to 8 | the same |
 //! | it has no pending entry, but a quorum reports stalled writes | the same time since its election | none |
 //!
 //! These times leave out the leader's own pauses: see "running time" in the parent module.
@@ -42,8 +43,8 @@ pub(crate) enum StepDownReason {
 /// node may be the only one that can be elected.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Standing {
-    /// The node does not campaign. It has the longest log, and would win again: without this, the
-    /// row "MTU black hole on the leader" of the slow faults stops.
+    /// The node does not campaign. It has the longest log, and would win again: without this, an MTU
+    /// black hole on the leader stops the simulated cluster (`tests/sim/tests/simulator/slow_parts.rs`).
     pub(super) abstains: bool,
     /// The node campaigns last, and declines transfers. Otherwise two such nodes of five could pass
     /// the leadership back and forth.
@@ -68,6 +69,7 @@ struct Term {
     /// The last value of [`Leading::progress`].
     progress: Option<(u64, u64)>,
     stalled_for: Duration,
+    pending_for: Duration,
     has_stepped_down: bool,
 }
 
@@ -101,7 +103,7 @@ impl StepDown {
             StepDownReason::DiskStalled
         } else if term.quorum_silence >= timeout {
             StepDownReason::NoQuorum
-        } else if term.commits_nothing(now, timeout) {
+        } else if term.commits_nothing(now, self.timing) {
             self.since_no_progress = Duration::ZERO;
             StepDownReason::NoProgress
         } else {
@@ -142,6 +144,7 @@ impl StepDown {
 impl Term {
     fn observe(&mut self, leading: &Leading, running: Duration) {
         self.quorum_silence = leading.quorum_silence.min(self.quorum_silence + running);
+        self.pending_for = leading.pending_for.min(self.pending_for + running);
         let is_stalled = leading.progress.is_some() && leading.progress == self.progress;
         self.stalled_for = if is_stalled {
             self.stalled_for + running
@@ -151,13 +154,15 @@ impl Term {
         self.progress = leading.progress;
     }
 
-    /// Returns `true` if nothing commits, and the other voters could continue without this leader.
-    fn commits_nothing(&self, now: &Observation, timeout: Duration) -> bool {
-        let limit = if self.age < STABLE_AFTER {
-            timeout * (1 << self.doublings)
+    /// Returns `true` if nothing commits in time, and the other voters could continue without this leader.
+    fn commits_nothing(&self, now: &Observation, timing: Timing) -> bool {
+        let timeout = timing.contact_timeout();
+        let factor = if self.age < STABLE_AFTER {
+            1 << self.doublings
         } else {
-            timeout
+            1
         };
+        let limit = factor * timeout;
         let others_are_quorum = |accept: fn(Option<MemberState>) -> bool| {
             let state = |peer: &Peer| peer.report.map(|report| report.state);
             now.is_quorum(&now.peers_where(|peer| peer.silence < timeout && accept(state(peer))))
@@ -166,7 +171,10 @@ impl Term {
         let is_unreached = self.progress.is_none()
             && self.age >= limit
             && others_are_quorum(|state| state == Some(MemberState::WritesStalled));
-        let is_stuck = self.stalled_for >= limit || is_unreached;
+        // Slow disks delay entries too, but no heartbeats.
+        let lease = timing.election_timeout;
+        let is_overloaded = self.quorum_silence >= lease && self.pending_for >= factor * 2 * lease;
+        let is_stuck = self.stalled_for >= limit || is_unreached || is_overloaded;
         evermind_lock::mutant!(StuckLeaderStays: let is_stuck = false);
         is_stuck && others_are_quorum(|state| state != Some(MemberState::DiskStalled))
     }

@@ -31,11 +31,13 @@ impl Node {
         let role = match id {
             1 => Role::Leader(Leading {
                 quorum_silence: Duration::ZERO,
+                pending_for: Duration::ZERO,
                 progress: None,
             }),
             _ => Role::Follower(Following {
                 leader: 1,
                 silence: Duration::ZERO,
+                resigned_for: None,
                 last_heard: Duration::ZERO,
                 lag: Duration::ZERO,
                 link: LinkState::Connected,
@@ -142,6 +144,12 @@ fn a_leader_steps_down() {
         ("paused followers", |now, t| leading(now).quorum_silence = t.min(2_000 * MS), None),
         ("an MTU black hole", |now, _| leading(now).progress = Some((10, 20)), after(NoProgress, 3_000)),
         ("a follower that catches up", |now, t| leading(now).progress = Some((10, t.as_secs())), None),
+        ("an overloaded link", |now, t| {
+            *leading(now) = Leading { quorum_silence: 1_200 * MS, pending_for: t, progress: Some((t.as_secs(), 0)) };
+        }, after(NoProgress, 2_000)),
+        ("slow disks", |now, t| {
+            *leading(now) = Leading { quorum_silence: 200 * MS, pending_for: 4_000 * MS, progress: Some((t.as_secs(), 0)) };
+        }, None),
         ("a stalled disk on a follower", |now, _| {
             leading(now).progress = Some((10, 20));
             peer(now, 2).report = Some(report(MemberState::DiskStalled, None));
@@ -161,6 +169,7 @@ fn a_follower_campaigns() {
     check(3, &[
         ("pauses of the leader", |now, t| following(now).silence = t.min(1_400 * MS), None),
         ("a silent leader, and node 2 is first", |now, t| following(now).silence = t, after(1_800)),
+        ("a leader that has resigned, and still sends its backlog", |now, t| following(now).resigned_for = Some(t), after(800)),
         ("node 2 is down too", |now, t| {
             following(now).silence = t;
             peer(now, 2).link = LinkState::Down;
