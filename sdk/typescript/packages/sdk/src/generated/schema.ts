@@ -1783,10 +1783,10 @@ export interface components {
              */
             joint: boolean;
             /**
-             * @description The node's timing profile for heartbeats and elections: `lan` for low latency between nodes, `wan` for high latency.
-             * @enum {string}
+             * Format: int64
+             * @description The node's `--election-timeout`, in ms.
              */
-            timing: "lan" | "wan";
+            electionTimeoutMs: number;
             /**
              * Format: int64
              * @description The remaining time in ms for which the cluster grants no locks, because it was just restored
@@ -2399,8 +2399,8 @@ export interface components {
             /**
              * Format: int64
              * @description The duration of a leader failover, in ms, that the lease recommendations assume. It is the
-             *     longest recent failover, or the estimate for the timing profile (`lan` or `wan`) if that is
-             *     longer. A recommended lease is at least twice this duration.
+             *     longest recent failover, or twice the election timeout if that is longer.
+             *     A recommended lease is at least twice this duration.
              */
             failover: number;
             /**
