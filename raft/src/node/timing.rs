@@ -67,8 +67,8 @@ impl Timing {
         2 * self.election_timeout
     }
 
-    /// Returns the time without contact to the leader, or as the leader to a quorum, after which a
-    /// node stops serving. It outlasts a failover.
+    /// Returns the time without contact to the leader after which a follower stops serving. It
+    /// outlasts a failover. A leader without contact to a quorum steps down after the same time.
     pub(crate) fn contact_timeout(self) -> Duration {
         3 * self.election_timeout
     }

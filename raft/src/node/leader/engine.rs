@@ -105,7 +105,7 @@ impl Engine {
             Role::Leader(leading)
                 if leading.quorum_silence < timeout
                     && !is_disk_stalled
-                    && !self.step_down.has_stepped_down() =>
+                    && self.step_down.may_serve() =>
             {
                 LeaderHint::Local { term }
             }

@@ -16,8 +16,9 @@ use crate::verdict::{Verdict, classify};
 
 /// The delay before a call's first readiness probe. Most calls finish sooner, even in a failover.
 const CHECK_AFTER: Duration = Duration::from_millis(800);
-/// Readiness probes stop this long after a call starts. The call then relies on normal retries.
-const CHECK_UNTIL: Duration = Duration::from_secs(3);
+/// Readiness probes stop this long after a call starts. The call then relies on normal retries. A
+/// follower stays ready for 3 s after its leader has fallen silent.
+const CHECK_UNTIL: Duration = Duration::from_secs(4);
 /// The pause between two probes, so that a node that fails at once is not probed in a tight loop.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The time that a fail-fast call waits for any node to report ready. If none does, the call fails.
@@ -35,7 +36,7 @@ enum Health {
     Foreign(Error),
 }
 
-/// Resolves to an error if no node is ready in the first 3 s of a call. Otherwise never resolves.
+/// Resolves to an error if no node is ready in the first 4 s of a call. Otherwise never resolves.
 pub(super) async fn lost(nodes: &NodePool) -> Error {
     let start = Moment::now();
     tokio::time::sleep(CHECK_AFTER).await;

@@ -113,9 +113,11 @@ impl StepDown {
         Some(reason)
     }
 
-    /// Returns `true` if this node has stepped down in the newest term that had a leader.
-    pub(super) fn has_stepped_down(&self) -> bool {
-        self.term.as_ref().is_some_and(|term| term.has_stepped_down)
+    /// Returns `true` unless this leader has stepped down, or its followers may be electing another.
+    pub(super) fn may_serve(&self) -> bool {
+        self.term.as_ref().is_some_and(|term| {
+            !term.has_stepped_down && term.quorum_silence < self.timing.leader_timeout()
+        })
     }
 
     pub(super) fn standing(&self) -> Standing {

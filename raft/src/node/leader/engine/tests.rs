@@ -251,6 +251,16 @@ fn a_node_that_was_paused_stops_serving_but_blames_nobody() {
 }
 
 #[test]
+fn a_leader_without_a_quorum_stops_serving_before_it_steps_down() {
+    let mut node = Node::new(1);
+    for tick in 1..30 {
+        leading(&mut node.now).quorum_silence = tick * 100 * MS;
+        assert_eq!(node.step(100 * MS), None);
+        assert_eq!(node.decision.leader == LeaderHint::None, tick >= 15);
+    }
+}
+
+#[test]
 fn a_lost_leader_stays_lost_while_the_vote_for_its_successor_is_written() {
     let mut node = Node::new(2);
     set_link(&mut node.now, LinkState::Refused);
