@@ -34,6 +34,7 @@ use super::membership::seeds::{describe, succession_of};
 use super::reads::read_index::read_log_id;
 use super::shared::{Append, LeaderHint, StopReason};
 use super::state::NodeState;
+use super::tasks::health::report_to;
 use super::writes::writer::Forwarded;
 use crate::peer::auth::origin::is_plausible;
 use crate::peer::{
@@ -194,8 +195,9 @@ impl PeerHandler for Handler {
         Box::pin(async {
             self.check_term(request.from_leader())?;
             let term = request.from_leader().leader_id.term;
-            let liveness = &self.state.leadership.liveness;
-            liveness.record_resignation(term, Instant::now());
+            let leadership = &self.state.leadership;
+            leadership.liveness.record_resignation(term, Instant::now());
+            leadership.alarm.notify_one();
             if *request.to_node_id() == self.state.replica.id
                 && self.state.leadership.condition().declines_leadership
             {
@@ -296,7 +298,14 @@ impl PeerHandler for Handler {
     ) -> Result<HealthReport, HandlerError> {
         let leadership = &self.state.leadership;
         leadership.record(from, theirs);
-        Ok(leadership.report(&self.state.replica))
+        let replica = &self.state.replica;
+        Ok(report_to(
+            from,
+            leadership,
+            replica,
+            &self.raft,
+            &self.endpoint,
+        ))
     }
 
     fn leader_preference(&self, from: NodeId, preference: u8) {

@@ -40,7 +40,7 @@ impl Timing {
         self.election_timeout * 7 / 40
     }
 
-    /// Returns the time between two decisions about leadership, unless an event comes sooner.
+    /// Returns the time between two decisions about leadership, unless the node is idle.
     pub(crate) fn tick_interval(self) -> Duration {
         self.election_timeout / 10
     }

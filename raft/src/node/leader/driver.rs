@@ -93,7 +93,7 @@ pub(crate) async fn run(observer: Observer, shutdown: Arc<Shutdown>) {
             Ok(()) = vote_writes.changed() => Ok(()),
             () = endpoint.disconnected.notified() => Ok(()),
             () = leadership.alarm.notified() => Ok(()),
-            () = sleep(timing.tick_interval()) => Ok(()),
+            () = sleep(decision.interval) => Ok(()),
         };
         if changed.is_err() {
             break;

@@ -9,8 +9,8 @@
 //!
 //! # Running time
 //! A node that was paused must not blame the others for its own absence. The limits that change
-//! the leader therefore count *running time*, to which one step adds at most two ticks. The limits
-//! that only stop this node from serving count real time.
+//! the leader therefore count *running time*, to which a step that comes late adds only one
+//! tick of its delay. The limits that only stop this node from serving count real time.
 
 mod campaign;
 mod observation;
@@ -28,6 +28,7 @@ use self::step_down::StepDown;
 pub(super) use self::step_down::StepDownReason;
 use crate::node::shared::{Condition, LAG_MAX, LeaderHint};
 use crate::node::timing::Timing;
+use crate::peer::LinkState;
 
 /// The result of one step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -39,6 +40,8 @@ pub(super) struct Decision {
     /// can start that election.
     pub(super) may_resume: bool,
     pub(super) action: Option<Action>,
+    /// The time until the next step, unless an event comes sooner.
+    pub(super) interval: Duration,
 }
 
 /// A request to consensus.
@@ -54,6 +57,8 @@ pub(super) enum Action {
 
 pub(super) struct Engine {
     timing: Timing,
+    /// The [`Decision::interval`] of the previous step.
+    interval: Duration,
     stalls: Stalls,
     step_down: StepDown,
     campaigns: Campaigns,
@@ -63,6 +68,7 @@ impl Engine {
     pub(super) fn new(timing: Timing) -> Self {
         Self {
             timing,
+            interval: Duration::ZERO,
             stalls: Stalls::default(),
             step_down: StepDown::new(timing),
             campaigns: Campaigns::new(timing),
@@ -71,7 +77,8 @@ impl Engine {
 
     /// Takes the node's situation, `elapsed` after the previous step.
     pub(super) fn step(&mut self, now: &Observation, elapsed: Duration) -> Decision {
-        let running = elapsed.min(2 * self.timing.tick_interval());
+        let running = elapsed.min(self.interval + self.timing.tick_interval());
+        self.interval = self.next_interval(now);
         let is_disk_stalled = self.stalls.observe_disk(now.pending_syncs, running);
         let reason = self.step_down.step(now, is_disk_stalled, running);
         let standing = self.step_down.standing();
@@ -93,6 +100,30 @@ impl Engine {
             condition,
             may_resume: matches!(now.role, Role::Leader(_)) && is_fit && !standing.abstains,
             action: reason.map(Action::StepDown).or(campaign),
+            interval: self.interval,
+        }
+    }
+
+    /// Lets an idle node sleep for longer while no limit is near.
+    fn next_interval(&self, now: &Observation) -> Duration {
+        let idle_interval = self.timing.election_timeout / 2;
+        let is_in_contact = match &now.role {
+            Role::Leader(leading) => {
+                leading.quorum_silence < idle_interval && leading.progress.is_none()
+            }
+            Role::Follower(following) => {
+                following.silence < idle_interval
+                    && following.link == LinkState::Connected
+                    && following.resigned_for.is_none()
+            }
+            Role::Leaderless => false,
+        };
+        let is_writing =
+            now.pending_syncs != [None; 2] || now.writes.newest_pending_operation.is_some();
+        if is_in_contact && !is_writing {
+            idle_interval
+        } else {
+            self.timing.tick_interval()
         }
     }
 

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::node::consensus::Raft;
 use crate::node::shared::{LeaderHint, Leadership, Replica};
-use crate::peer::{HealthReport, PeerClient};
+use crate::peer::{HealthReport, PeerClient, PeerEndpoint};
 
 /// No multiple of the 100 ms period of a CPU quota, or the timer would never meet the throttling.
 /// Two intervals fit into an election timeout, for which a report counts as recent.
@@ -25,9 +25,9 @@ pub(crate) struct HealthReporter {
 }
 
 impl HealthReporter {
-    /// Runs until the node stops, and reports at each interval and at each change. The leader contacts
-    /// all members, so that it also hears from those that cannot connect to it. A follower contacts
+    /// Runs until the node stops, and reports at each interval and at each change. A follower contacts
     /// its leader, which also tests that connection. Once it has lost the leader, it tells all members.
+    /// The leader contacts the members that have not contacted it.
     pub(crate) async fn run(self) {
         let health = &self.leadership.health;
         let mut leader = self.leadership.leader.subscribe();
@@ -57,7 +57,13 @@ impl HealthReporter {
             let concerns_all =
                 std::mem::replace(&mut had_lost_leader, has_lost_leader) || has_lost_leader;
             if matches!(hint, LeaderHint::Local { .. }) {
-                health.set_commit_round_trip(self.commit_round_trip(self.replica.id));
+                let own = commit_round_trip(&self.raft, self.peers.endpoint(), self.replica.id);
+                health.set_commit_round_trip(own);
+                others.retain(|node| {
+                    health
+                        .recent_report(*node, REPORT_INTERVAL * 3 / 2)
+                        .is_none()
+                });
             } else if !concerns_all {
                 others.retain(|node| hint.heard(self.replica.id) == Some(*node));
             }
@@ -66,23 +72,39 @@ impl HealthReporter {
     }
 
     async fn exchange(&self, node: NodeId) {
-        let is_leader = matches!(self.leadership.leader(), LeaderHint::Local { .. });
-        let own = HealthReport {
-            commit_round_trip: is_leader.then(|| self.commit_round_trip(node)),
-            ..self.leadership.report(&self.replica)
-        };
+        let own = report_to(
+            node,
+            &self.leadership,
+            &self.replica,
+            &self.raft,
+            self.peers.endpoint(),
+        );
         if let Some(theirs) = self.peers.exchange_health(node, own).await {
             self.leadership.record(node, theirs);
         }
     }
+}
 
-    /// Returns the time that a write of `node` spends on the network, to this leader and its quorum.
-    fn commit_round_trip(&self, node: NodeId) -> Duration {
-        let round_trip = |node| self.peers.endpoint().links.shortest_round_trip(node);
-        let metrics = self.raft.server_metrics();
-        let stored = Arc::clone(&metrics.borrow_watched().membership_config);
-        let mut voters: Vec<_> = stored.membership().voter_ids().map(round_trip).collect();
-        voters.sort_unstable();
-        voters.get(voters.len() / 2).copied().unwrap_or_default() + round_trip(node)
+/// Returns this node's report for `node`.
+pub(crate) fn report_to(
+    node: NodeId,
+    leadership: &Leadership,
+    replica: &Replica,
+    raft: &Raft,
+    endpoint: &PeerEndpoint,
+) -> HealthReport {
+    let is_leader = matches!(leadership.leader(), LeaderHint::Local { .. });
+    HealthReport {
+        commit_round_trip: is_leader.then(|| commit_round_trip(raft, endpoint, node)),
+        ..leadership.report(replica)
     }
+}
+
+/// Returns the time that a write of `node` spends on the network, to this leader and its quorum.
+fn commit_round_trip(raft: &Raft, endpoint: &PeerEndpoint, node: NodeId) -> Duration {
+    let round_trip = |node| endpoint.links.shortest_round_trip(node);
+    let stored = Arc::clone(&raft.server_metrics().borrow_watched().membership_config);
+    let mut voters: Vec<_> = stored.membership().voter_ids().map(round_trip).collect();
+    voters.sort_unstable();
+    voters.get(voters.len() / 2).copied().unwrap_or_default() + round_trip(node)
 }
