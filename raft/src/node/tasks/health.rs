@@ -35,7 +35,7 @@ impl HealthReporter {
         let mut caught_up = health.caught_up.subscribe();
         let mut exchanges = FuturesUnordered::new();
         let mut report_at = Instant::now() + REPORT_INTERVAL;
-        let mut had_lost_leader = false;
+        let mut was_lost = false;
         loop {
             tokio::select! {
                 biased;
@@ -54,8 +54,7 @@ impl HealthReporter {
             let hint = self.leadership.leader();
             let has_lost_leader = self.leadership.condition().lost_leader.is_some();
             // A report that has become untrue must be replaced too.
-            let concerns_all =
-                std::mem::replace(&mut had_lost_leader, has_lost_leader) || has_lost_leader;
+            let concerns_all = std::mem::replace(&mut was_lost, has_lost_leader) || has_lost_leader;
             if matches!(hint, LeaderHint::Local { .. }) {
                 let own = commit_round_trip(&self.raft, self.peers.endpoint(), self.replica.id);
                 health.set_commit_round_trip(own);

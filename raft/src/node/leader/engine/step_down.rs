@@ -158,13 +158,14 @@ impl Term {
 
     /// Returns `true` if nothing commits in time, and the other voters could continue without this leader.
     fn commits_nothing(&self, now: &Observation, timing: Timing) -> bool {
-        let timeout = timing.contact_timeout();
         let factor = if self.age < STABLE_AFTER {
             1 << self.doublings
         } else {
             1
         };
-        let limit = factor * timeout;
+        let limit = factor * timing.contact_timeout();
+        // A leader that is merely cut off has not failed, and may lead again when it is back.
+        let timeout = timing.leader_timeout();
         let others_are_quorum = |accept: fn(Option<MemberState>) -> bool| {
             let state = |peer: &Peer| peer.report.map(|report| report.state);
             now.is_quorum(&now.peers_where(|peer| peer.silence < timeout && accept(state(peer))))

@@ -141,6 +141,10 @@ fn a_leader_steps_down() {
             now.peers.clear();
         }, None),
         ("a partition", |now, t| leading(now).quorum_silence = t, after(NoQuorum, 3_000)),
+        ("a partition with a pending entry", |now, t| {
+            *leading(now) = Leading { quorum_silence: t, pending_for: t, progress: Some((10, 20)) };
+            now.peers.values_mut().for_each(|peer| peer.silence = t);
+        }, after(NoQuorum, 3_000)),
         ("paused followers", |now, t| leading(now).quorum_silence = t.min(2_000 * MS), None),
         ("an MTU black hole", |now, _| leading(now).progress = Some((10, 20)), after(NoProgress, 3_000)),
         ("a follower that catches up", |now, t| leading(now).progress = Some((10, t.as_secs())), None),
