@@ -50,7 +50,7 @@ impl PeerConfig {
             handshake: 5 * round_trip,
             redial_min: Duration::from_millis(20),
             redial_max: Duration::from_millis(500),
-            stall: round_trip * 3 / 2,
+            stall: round_trip,
             keepalive: Duration::from_secs(5),
             idle: Duration::from_secs(30),
             forward_idle: Duration::from_secs(8),
