@@ -48,6 +48,12 @@ pub(crate) struct LivenessRecorder {
 }
 
 impl LivenessRecorder {
+    /// Returns the time since the peer's last frame on any connection.
+    pub(crate) fn silence(&self) -> Duration {
+        let micros = self.micros.load(Ordering::Relaxed);
+        (self.epoch + Duration::from_micros(micros)).elapsed()
+    }
+
     pub(crate) fn record(&self, at: Instant) {
         let micros = u64::try_from((at - self.epoch).as_micros()).unwrap_or(u64::MAX);
         self.micros.fetch_max(micros, Ordering::Relaxed);

@@ -170,12 +170,14 @@ struct Receiver<'a, R> {
 
 impl<R: AsyncRead + Unpin> Receiver<'_, R> {
     /// Reads frames until the connection fails. While a request is outstanding, pings the peer
-    /// after a silence of half of [`PeerConfig::stall`], and fails after all of it. Otherwise,
-    /// pings the peer every [`PeerConfig::keepalive`].
+    /// after a silence of half of [`PeerConfig::stall`], and fails after all of it. A peer that is
+    /// silent on all connections may only be paused, and gets another half. Without a request, pings
+    /// the peer every [`PeerConfig::keepalive`].
     async fn run<P: OutboundProtocol>(&mut self, protocol: &P) -> ConnectionError {
         let half_stall = self.config.stall / 2;
         let mut heard_at = Instant::now();
         let mut is_pinged = false;
+        let mut has_grace = true;
         let mut is_idle = false;
         loop {
             let within = if is_idle {
@@ -210,6 +212,9 @@ impl<R: AsyncRead + Unpin> Receiver<'_, R> {
                 Ok(Ok(Received::Partial)) => is_pinged = false,
                 Ok(Ok(Received::End)) => return ConnectionError::Closed,
                 Ok(Err(error)) => return error.into(),
+                Err(_) if is_pinged && has_grace && self.liveness.silence() >= half_stall => {
+                    has_grace = false;
+                }
                 Err(_) if is_pinged => return ConnectionError::Silent(self.config.stall),
                 Err(_) => {
                     // In this order, so that a request between the two checks is noted as activity.
@@ -218,6 +223,7 @@ impl<R: AsyncRead + Unpin> Receiver<'_, R> {
                         && heard_at.elapsed() < self.config.keepalive;
                     if !is_idle {
                         is_pinged = true;
+                        has_grace = true;
                         // If the queue is full, its frames serve as pings.
                         let _ = self.writer.try_send(Kind::Ping.empty());
                     }
