@@ -122,7 +122,10 @@ fn set_link(now: &mut Observation, link: LinkState) {
     peer(now, 1).link = link;
 }
 
-fn check(id: NodeId, cases: &[(&str, Change, Option<(Action, u32)>)]) {
+/// A name, a change, and the first action with its time in ms.
+type Case = (&'static str, Change, Option<(Action, u32)>);
+
+fn check(id: NodeId, cases: &[Case]) {
     for (name, change, expected) in cases {
         assert_eq!(Node::new(id).first_action(*change), *expected, "{name}");
     }
