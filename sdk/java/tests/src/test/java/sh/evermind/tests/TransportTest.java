@@ -186,7 +186,8 @@ class TransportTest {
           () -> {
             for (int i = 0; i < 200; i++) {
               CallSpec spec = CallSpec.post(CallSpec.EXTEND, new JsonObject());
-              transport.start(spec.renewal(Duration.ofMillis(250), Duration.ZERO, reply -> true), reply -> {});
+              transport.start(
+                  spec.renewal(Duration.ofMillis(250), Duration.ZERO, reply -> true), reply -> {});
             }
           });
       until(() -> batched.get() > 200 || singles.get() >= 400);
