@@ -43,7 +43,7 @@ KINDS = {"killed": killed, "stopped": stopped, "cut-off": cut_off}
 
 
 def await_calm(system):
-    """Waits until the last fault is over, so that the next fault is the only one."""
+    """Waits until the cluster has recovered, so that the next fault is the only one."""
 
     def is_calm(machine):
         return system.is_healthy(machine) and system.acquire(machine, secrets.token_hex(8)) and not machine.is_retransmitting()
