@@ -73,11 +73,13 @@ fn link<'a>(history: &'a History, entries: &[Entry]) -> Vec<Linked<'a>> {
         let proposed: Vec<_> = all
             .filter(|at| entries[*at].is_of(call, &targets))
             .collect();
+        let mut reads: Vec<_> = proposed.iter().map(|at| &entries[*at]).collect();
+        reads.retain(|entry| !entry.has_written());
         let mut deciding = proposed.clone();
         deciding.retain(|at| {
             let entry = &entries[*at];
-            let prolongs = |earlier: &usize| entry.prolongs(call, &entries[*earlier]);
-            entry.decides(call, watched) || entry.has_prolonged() && proposed.iter().any(prolongs)
+            let prolongs = |read: &&Entry| entry.prolongs(call, read);
+            entry.decides(call, watched) || entry.has_prolonged() && reads.iter().any(prolongs)
         });
         if call.op != RedisOp::Get {
             watched.clear();

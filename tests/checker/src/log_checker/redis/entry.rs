@@ -101,9 +101,10 @@ impl Entry {
     }
 
     /// Returns `true` if the entry prolongs exactly the grants that `call` renews on the states of
-    /// an `earlier` entry, and the call has the reply that follows from those states, or none.
+    /// an `earlier` entry without writes, and the call has the reply that follows from those
+    /// states, or none.
     pub(super) fn prolongs(&self, call: &RedisCall, earlier: &Self) -> bool {
-        if earlier.index >= self.index || earlier.has_written() {
+        if earlier.index >= self.index {
             return false;
         }
         let Some((reply, mut writes)) = commands::run(call, earlier) else {
