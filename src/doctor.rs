@@ -93,7 +93,7 @@ fn text(findings: &[Finding]) -> String {
         severity,
         check,
         message,
-        mend: hint,
+        hint,
     } in findings
     {
         let (severity, message) = (severity.name(), escape::line(message));

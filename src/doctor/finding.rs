@@ -43,7 +43,7 @@ pub(super) struct Finding {
     pub(super) message: String,
     /// The suggested fix.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) mend: Option<String>,
+    pub(super) hint: Option<String>,
 }
 
 impl Finding {
@@ -52,7 +52,7 @@ impl Finding {
             severity: Severity::Ok,
             check,
             message: message.into(),
-            mend: None,
+            hint: None,
         }
     }
 
@@ -63,7 +63,7 @@ impl Finding {
     ) -> Self {
         Self {
             severity: Severity::Warning,
-            mend: Some(hint.into()),
+            hint: Some(hint.into()),
             ..Self::ok(check, message)
         }
     }

@@ -229,7 +229,7 @@ pub(super) fn certificate(file: &Path, authorities: Option<&Path>) -> Finding {
 pub(super) fn authority(certificate: &Certificate) -> Finding {
     let mut finding = of_expiry(certificate, SystemTime::now());
     finding.message.insert_str(0, "self-issued, CA ");
-    finding.mend = (finding.mend).map(|_| "replace the CA with `evermind tls rotate`".into());
+    finding.hint = (finding.hint).map(|_| "replace the CA with `evermind tls rotate`".into());
     finding
 }
 
@@ -288,7 +288,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let findings = check(dir.path());
         assert_eq!(findings[0].severity, Severity::Error);
-        let hint = findings[0].mend.as_deref().unwrap();
+        let hint = findings[0].hint.as_deref().unwrap();
         assert!(hint.contains("evermind cluster wait"), "{hint}");
         // The measurement left nothing behind.
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);

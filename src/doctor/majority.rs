@@ -147,7 +147,7 @@ mod tests {
             follower.state = state.clone();
         }
         let finding = check(&views, has_committed).unwrap();
-        (finding.severity, finding.mend.unwrap_or_default())
+        (finding.severity, finding.hint.unwrap_or_default())
     }
 
     #[test]
