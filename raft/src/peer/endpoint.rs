@@ -12,7 +12,7 @@ pub(super) mod stats;
 use std::sync::Arc;
 
 use evermind_lock::command::NodeId;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use self::accepted::AcceptedConnections;
@@ -54,10 +54,8 @@ pub struct PeerEndpoint {
     pub(super) log_throttle: PeerLogThrottle,
     /// Notified when an append connection to a peer is up.
     pub(super) append_connected: Notify,
-    /// Notified after each failed attempt to connect to a peer.
-    pub(crate) unreachable: Notify,
-    /// Notified at the same moments, for the decisions about leadership.
-    pub(crate) disconnected: Notify,
+    /// Changes after each failed attempt to connect to a peer.
+    pub(crate) connect_failures: watch::Sender<()>,
     pub(super) stats: PeerStats,
     pub(crate) commit_notices: Arc<CommitNotices>,
     pub(super) accepted: AcceptedConnections,
@@ -86,8 +84,7 @@ impl PeerEndpoint {
             }),
             log_throttle: PeerLogThrottle::default(),
             append_connected: Notify::new(),
-            unreachable: Notify::new(),
-            disconnected: Notify::new(),
+            connect_failures: watch::Sender::default(),
             stats: PeerStats::default(),
             commit_notices: Arc::default(),
             accepted: AcceptedConnections::default(),

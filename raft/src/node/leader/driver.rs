@@ -34,6 +34,7 @@ pub(crate) async fn run(observer: Observer, shutdown: Arc<Shutdown>) {
     // These change only with the leader or the membership. The others change with every entry.
     let mut server_metrics = raft.server_metrics();
     let mut vote_writes = observer.log.watch_vote_writes();
+    let mut connect_failures = endpoint.connect_failures.subscribe();
     let mut engine = Engine::new(*timing);
     let mut warnings = Warnings::default();
     let mut previous = Decision::default();
@@ -91,7 +92,7 @@ pub(crate) async fn run(observer: Observer, shutdown: Arc<Shutdown>) {
             changed = metrics.changed(), if is_behind => changed,
             changed = server_metrics.changed() => changed,
             Ok(()) = vote_writes.changed() => Ok(()),
-            () = endpoint.disconnected.notified() => Ok(()),
+            Ok(()) = connect_failures.changed() => Ok(()),
             () = leadership.alarm.notified() => Ok(()),
             () = sleep(decision.interval) => Ok(()),
         };

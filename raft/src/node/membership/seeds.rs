@@ -150,6 +150,7 @@ impl Seeds {
         }
         let mut leader = leadership.leader.subscribe();
         let mut changes = leader.clone();
+        let mut connect_failures = self.peers.endpoint().connect_failures.subscribe();
         let mut pause = PAUSE_MIN;
         let mut had_leader = Instant::now();
         loop {
@@ -160,7 +161,7 @@ impl Seeds {
             if !self.replica.read(has_pending) {
                 tokio::select! {
                     biased;
-                    () = self.peers.endpoint().unreachable.notified() => {}
+                    Ok(()) = connect_failures.changed() => {}
                     _ = leader.wait_for(|leader| *leader == LeaderHint::None) => {}
                 }
             }

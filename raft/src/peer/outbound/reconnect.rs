@@ -135,8 +135,7 @@ async fn run<P: OutboundProtocol>(
             LinkState::Down
         };
         state.send_replace(State::Down(reason, link));
-        endpoint.unreachable.notify_one();
-        endpoint.disconnected.notify_one();
+        endpoint.connect_failures.send_replace(());
         // A slow or lossy link may need longer for the round trips of a handshake.
         limit = config.handshake;
         sleep(pause).await;
