@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 
 use evermind_storage::blocking::ThreadExecutor;
+use evermind_storage::disk::RealDisk;
 use evermind_storage::log::{LogOptions, LogStore};
-use evermind_storage::testing::{Op, SimDisk};
+use evermind_storage::testing::{InlineExecutor, Op, SimDisk};
 use evermind_storage::types::Vote;
 use futures_util::{FutureExt, StreamExt};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
@@ -271,6 +272,19 @@ async fn segments_are_prepared_in_the_background() {
     log.shutdown().await;
     assert!(segments(&disk).len() > 5);
     assert_eq!(late.load(Ordering::Relaxed), 0);
+}
+
+#[tokio::test]
+async fn a_deleted_spare_segment_is_made_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Arc::new(RealDisk);
+    let mut log = LogStore::open(dir.path(), disk, Arc::new(InlineExecutor), small()).unwrap();
+    append_synced(&mut log, vec![entry(1, 0, 0)]).await;
+    std::fs::remove_file(dir.path().join("spare.tmp")).unwrap();
+    for index in 1..60 {
+        append_synced(&mut log, vec![entry(1, index, 0)]).await;
+    }
+    assert_eq!(entries(&mut log).await.unwrap().len(), 60);
 }
 
 /// With threads, as in production: a stalled disk delays the acknowledgement and nothing else.
