@@ -1,13 +1,14 @@
 //! Keeps a second process out of a data directory.
 
 use std::fs::{File, TryLockError};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 
 use super::error::DataDirError;
-use super::{REQUIRED_DIRS, TABLE_DIR};
+use super::{REQUIRED_DIRS, TABLE_DIR, io_error};
 use crate::disk::{Disk as _, RealDisk};
 
 /// Name of the empty file that a process locks while it uses the data directory.
@@ -16,7 +17,10 @@ const LOCK_FILE: &str = "lock";
 /// An advisory lock on a data directory. Released on drop, or when the process exits.
 #[derive(Debug)]
 pub struct DirLock {
-    _file: File,
+    /// The lock on the directory itself, which outlasts the deletion of a "stale" lock file.
+    _dir: File,
+    /// The lock on the lock file, because NFS shows other machines no lock on a directory.
+    _file: Option<File>,
 }
 
 impl DirLock {
@@ -26,43 +30,49 @@ impl DirLock {
     /// If another process holds the lock, or if this process may not write to a subdirectory.
     pub fn take(dir: &Path) -> Result<Self, DataDirError> {
         let path = dir.join(LOCK_FILE);
-        let io = |source| DataDirError::Io {
-            path: path.clone(),
-            source,
-        };
-        RealDisk.create_dir_all(dir).map_err(io)?;
-        let file = File::options()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(&path)
-            .map_err(io)?;
-        match file.try_lock() {
-            Ok(()) => {
-                check_writable(dir)?;
-                Ok(Self { _file: file })
-            }
-            Err(TryLockError::WouldBlock) => Err(DataDirError::InUse { path: dir.into() }),
-            Err(TryLockError::Error(source)) => Err(io(source)),
-        }
+        RealDisk.create_dir_all(dir).map_err(io_error(&path))?;
+        let mut options = File::options();
+        options.create(true).truncate(false).write(true);
+        let file = options.open(&path).map_err(io_error(&path))?;
+        let lock = Self::new(dir, Some(file), File::try_lock)?;
+        check_writable(dir)?;
+        Ok(lock)
     }
 
     /// Takes a shared lock on a data directory without writing to it, so that no node can start
-    /// there. Returns `None` if there is no lock file, and hence no process uses the directory.
+    /// there. Returns `None` if the directory does not exist.
     ///
     /// # Errors
     /// If a running node holds the lock, or on an I/O error.
     pub fn take_for_reading(dir: &Path) -> Result<Option<Self>, DataDirError> {
         let path = dir.join(LOCK_FILE);
         let file = match File::open(&path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            Ok(file) => Some(file),
+            Err(error) if error.kind() == ErrorKind::NotFound && dir.exists() => None,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(DataDirError::Io { path, source }),
         };
-        match file.try_lock_shared() {
-            Ok(()) => Ok(Some(Self { _file: file })),
-            Err(TryLockError::WouldBlock) => Err(DataDirError::InUse { path: dir.into() }),
-            Err(TryLockError::Error(source)) => Err(DataDirError::Io { path, source }),
+        Self::new(dir, file, File::try_lock_shared).map(Some)
+    }
+
+    fn new(
+        path: &Path,
+        file: Option<File>,
+        try_lock: fn(&File) -> Result<(), TryLockError>,
+    ) -> Result<Self, DataDirError> {
+        let dir = File::open(path).map_err(io_error(path))?;
+        let locked = match try_lock(&dir) {
+            // Not every file system can lock a directory.
+            Ok(()) | Err(TryLockError::Error(_)) => file.as_ref().map_or(Ok(()), try_lock),
+            Err(TryLockError::WouldBlock) => Err(TryLockError::WouldBlock),
+        };
+        match locked {
+            Ok(()) => Ok(Self {
+                _dir: dir,
+                _file: file,
+            }),
+            Err(TryLockError::WouldBlock) => Err(DataDirError::InUse { path: path.into() }),
+            Err(TryLockError::Error(source)) => Err(io_error(&path.join(LOCK_FILE))(source)),
         }
     }
 }

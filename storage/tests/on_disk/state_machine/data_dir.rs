@@ -67,6 +67,11 @@ fn two_processes_cannot_share_a_directory() {
     let refused = DirLock::take(&path).unwrap_err();
     assert!(matches!(refused, DataDirError::InUse { .. }));
     assert!(refused.hint().is_some());
+    std::fs::remove_file(path.join("lock")).unwrap();
+    let refused = DirLock::take_for_reading(&path).unwrap_err();
+    assert!(matches!(refused, DataDirError::InUse { .. }));
+    let refused = DirLock::take(&path).unwrap_err();
+    assert!(matches!(refused, DataDirError::InUse { .. }));
     drop(held);
     DirLock::take(&path).unwrap();
 }
