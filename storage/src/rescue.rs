@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use crate::data_dir::DataDir;
 use crate::disk::{Disk, parent_dir};
 use crate::log::LogStore;
-use crate::state_machine::BackupStream;
+use crate::state_machine::{BackupStream, SledTables};
 
 /// Returns the path of the backup that [`save`] writes to the data directory `dir`.
 pub fn path(dir: &Path) -> PathBuf {
@@ -21,7 +21,20 @@ pub fn path(dir: &Path) -> PathBuf {
 /// Returns a path in the data directory `dir` that the next start needs, and that is missing or no
 /// longer names the file that `log` has open. An I/O error proves no loss, and is ignored. Blocks.
 pub fn find_lost(disk: &dyn Disk, dir: &Path, log: &LogStore) -> Option<PathBuf> {
-    DataDir::missing_part(disk, dir).or_else(|| log.lost_segment())
+    DataDir::missing_part(disk, dir)
+        .or_else(|| log.lost_segment())
+        .or_else(|| lost_snapshot(disk, dir, log))
+}
+
+/// Returns the directory of the snapshots if no file has the state from before the log. Either the
+/// snapshot or the checkpoint is enough.
+fn lost_snapshot(disk: &dyn Disk, dir: &Path, log: &LogStore) -> Option<PathBuf> {
+    let snapshots = DataDir::snapshot_dir(dir);
+    let checkpoint = DataDir::table_dir(dir).join(SledTables::FILE);
+    let is_lost = log.is_purged()
+        && matches!(disk.exists(&checkpoint), Ok(false))
+        && disk.list(&snapshots).is_ok_and(|names| names.is_empty());
+    is_lost.then_some(snapshots)
 }
 
 /// Durably writes `backup` to [`path`], and creates the directory `dir` if it is missing. Replaces

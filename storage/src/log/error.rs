@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::record::RecordError;
 use crate::codec::{CodecError, Unsupported};
-use crate::data_dir::REPLACE_OR_RESTORE;
+use crate::data_dir::{IF_EVERY_LOG_IS_LOST, REPLACE_OR_RESTORE};
 
 /// A failed disk operation.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -65,7 +65,8 @@ impl LogOpenError {
             Self::Io(_) => None,
             Self::Damaged { .. } => Some(format!(
                 "a crash cannot cause this damage, so acknowledged entries may be lost; nothing was changed. \
-                 Keep a copy of the directory. If the disk is healthy, {REPLACE_OR_RESTORE}"
+                 Keep a copy of the directory; {IF_EVERY_LOG_IS_LOST}. Otherwise, if the disk is healthy, \
+                 {REPLACE_OR_RESTORE}"
             )),
             Self::Unsupported { reason, .. } => Some(reason.hint().to_owned()),
         }

@@ -193,8 +193,8 @@ impl LogStore {
         segments.map(|segment| segment.bytes).sum::<u64>() + spare
     }
 
-    /// Returns the path of a segment that another process has deleted, moved or replaced. Writes to
-    /// such a segment still succeed, but the next start would not find them. Blocks.
+    /// Returns the path of a segment that another process has deleted, moved, replaced or truncated.
+    /// Writes to such a segment still succeed, but the next start would not find them. Blocks.
     pub(crate) fn lost_segment(&self) -> Option<PathBuf> {
         let segments = self.shared().lock().segments.clone();
         let lost = segments.into_iter().find(|segment| {
@@ -204,9 +204,16 @@ impl LogStore {
                 let mut needed = memory.segments.iter();
                 needed.any(|other| other.number == segment.number)
             };
-            matches!(segment.file.is_at(&segment.path), Ok(false)) && is_needed()
+            let is_gone = matches!(segment.file.is_at(&segment.path), Ok(false));
+            let is_truncated = segment.file.len().is_ok_and(|len| len < segment.bytes);
+            (is_gone || is_truncated) && is_needed()
         });
         lost.map(|segment| segment.path)
+    }
+
+    /// Returns `true` if the log no longer begins with the cluster's first entry.
+    pub(crate) fn is_purged(&self) -> bool {
+        self.shared().lock().state.purged.is_some()
     }
 
     /// Returns an id for the oldest write that is not yet on disk, or `None` if there is none. The

@@ -268,7 +268,11 @@ impl SnapshotStore {
         *self.current.lock() = Some(file.clone());
         // 3. Only now delete the previous one. Its readers keep their open file.
         if let Some(before) = before {
-            self.disk.remove(&before.path)?;
+            match self.disk.remove(&before.path) {
+                // An operator may have deleted it, which is no reason to stop the node.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed?,
+            }
             self.disk.sync_dir(&self.dir)?;
         }
         tracing::info!(

@@ -29,6 +29,11 @@ fn is_full(dir: &Path) -> bool {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SledTables;
 
+impl SledTables {
+    /// The name of the file in which sled keeps its pages.
+    pub(crate) const FILE: &str = "db";
+}
+
 struct SledTable {
     db: Option<sled::Db>,
     dir: PathBuf,
@@ -68,7 +73,7 @@ impl SledTables {
 /// would abort the process before the node could report the disk error.
 impl Drop for SledTable {
     fn drop(&mut self) {
-        let synced = File::open(self.dir.join("db")).and_then(|file| file.sync_all());
+        let synced = File::open(self.dir.join(SledTables::FILE)).and_then(|file| file.sync_all());
         if let Err(error) = synced {
             tracing::warn!(%error, "the checkpoint of the lock table was not closed cleanly; it is rebuilt if necessary");
             std::mem::forget(self.db.take());
@@ -129,7 +134,11 @@ impl TableEngine for SledTables {
 /// Waits up to [`CLOSE_TIMEOUT`] for sled's file lock, which sled's threads may hold briefly after
 /// a close. Checked before opening, because sled reports a locked file as if it were damaged.
 fn wait_until_closed(dir: &Path) -> Result<(), TableError> {
-    let file = match File::options().read(true).write(true).open(dir.join("db")) {
+    let file = match File::options()
+        .read(true)
+        .write(true)
+        .open(dir.join(SledTables::FILE))
+    {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(TableError::new(error)),

@@ -11,6 +11,8 @@ use evermind_storage::log::{LogOptions, LogStore};
 use evermind_storage::rescue;
 use evermind_storage::restore::{self, RestoreError};
 use evermind_storage::state_machine::{BackupFile, BackupOrigin};
+use evermind_storage::types::LogId;
+use openraft::storage::RaftLogStorage as _;
 
 use super::support::{Log, Node, Place};
 
@@ -40,9 +42,11 @@ async fn a_file_that_the_next_start_needs_is_missed() {
         fs::copy(path, &copy).unwrap();
         fs::rename(copy, path).unwrap();
     };
+    let truncate: Accident = |path| fs::write(path, "").unwrap();
     for (accident, victim, lost) in [
         (delete, SEGMENT, SEGMENT),
         (replace, SEGMENT, SEGMENT),
+        (truncate, SEGMENT, SEGMENT),
         (delete, "node", "node"),
         (delete_all, "snapshot", "snapshot"),
         (delete_all, "", "wal"),
@@ -62,6 +66,39 @@ async fn a_file_that_the_next_start_needs_is_missed() {
         accident(&path.join(victim));
         let found = rescue::find_lost(&RealDisk, &path, &log);
         assert_eq!(found, Some(path.join(lost)));
+    }
+}
+
+#[tokio::test]
+async fn a_purged_log_needs_a_snapshot_or_a_checkpoint() {
+    let temporary = tempfile::tempdir().unwrap();
+    let path = temporary.path();
+    let dir = DataDir::open(&RealDisk, path, 1, 1, None).unwrap();
+    let executor = Arc::new(ThreadExecutor);
+    let options = LogOptions::default();
+    let mut log = LogStore::open(&dir.log(), Arc::new(RealDisk), executor, options).unwrap();
+    log.purge(LogId::new_term_index(1, 9)).await.unwrap();
+    log.shutdown().await;
+    fs::create_dir_all(dir.table()).unwrap();
+    for file in [dir.table().join("db"), dir.snapshot().join("9-1.built")] {
+        fs::write(&file, "").unwrap();
+        assert_eq!(rescue::find_lost(&RealDisk, path, &log), None);
+        fs::remove_file(&file).unwrap();
+        let found = rescue::find_lost(&RealDisk, path, &log);
+        assert_eq!(found, Some(dir.snapshot()));
+    }
+}
+
+#[tokio::test]
+async fn a_deleted_snapshot_is_replaced_by_the_next() {
+    let place = Place::real();
+    let mut node = place.start(0, 0).unwrap();
+    let mut log = Log::new(5);
+    for _ in 0..2 {
+        node.apply(log.take(100)).await;
+        node.build_snapshot().await;
+        let mut files = fs::read_dir(place.path.join("snapshot")).unwrap();
+        fs::remove_file(files.next().unwrap().unwrap().path()).unwrap();
     }
 }
 
