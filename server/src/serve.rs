@@ -262,6 +262,10 @@ async fn serve(
                 .hint("restart the node; it has shut down so that the other nodes can take over"));
         }
     }
+    // A script that deletes the wrong directory often restarts the node at once.
+    if let Some(path) = lost_files::check_before_exit(&node).await {
+        return Err(lost_files::stop(&node, &path, &config.data_dir, &mut signals).await);
+    }
     shutdown::exit_after_timeout();
     systemd::stopping();
     tracing::info!("stopping: transferring leadership, then finishing open requests");

@@ -13,7 +13,7 @@ use crate::shutdown::{self, StopSignals};
 /// The interval at which the files are checked. inotify would miss a new mount, a renamed parent
 /// directory, and a change through another client of a network file system.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Bounds the check after a fatal error, because a hanging disk must not prevent the exit.
+/// Bounds the check before an exit, because a hanging disk must not prevent the exit.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between two attempts to save the state, in which an operator can repair the directory.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -40,10 +40,13 @@ pub(super) async fn fault(node: &Node) -> Fault {
         reason = node.stopped() => reason,
     };
     // A write to a deleted directory can fail before the next check.
-    match timeout(CHECK_TIMEOUT, node.lost_file()).await {
-        Ok(Some(path)) => Fault::LostFile(path),
-        Ok(None) | Err(_) => Fault::Other(reason),
-    }
+    let lost = check_before_exit(node).await;
+    lost.map_or(Fault::Other(reason), Fault::LostFile)
+}
+
+/// Returns a path that the node has lost since the last regular check.
+pub(super) async fn check_before_exit(node: &Node) -> Option<PathBuf> {
+    timeout(CHECK_TIMEOUT, node.lost_file()).await.ok()?
 }
 
 /// Stops the node, saves its state, and returns the error to report. If the state cannot be saved,

@@ -4,6 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
+
 use crate::harness::TestCluster;
 use crate::harness::command::run;
 use crate::harness::restore::{command, node, start};
@@ -49,6 +51,15 @@ fn a_node_whose_directory_is_gone_exits_only_after_it_has_saved_a_backup() {
     let ended = run(restore, SOON);
     assert!(ended.status.success(), "{ended:?}");
     assert_held(&cluster, &data_dir, token);
+}
+
+#[test]
+fn a_node_that_is_stopped_right_after_a_deletion_saves_a_backup() {
+    let (cluster, _) = after(|cluster, dir| {
+        fs::remove_dir_all(dir.join("wal")).unwrap();
+        cluster.node(1).signal(Signal::SIGTERM);
+    });
+    assert!(cluster.node(1).data_dir.join("rescued.backup").exists());
 }
 
 #[test]
