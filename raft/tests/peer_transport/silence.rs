@@ -248,3 +248,19 @@ async fn a_new_connection_that_is_silent_is_replaced_before_a_request_needs_it()
     line.cut.store(false, Ordering::Relaxed);
     until("all three are replaced", || dialed() == 6).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_does_not_blame_a_peer_for_its_own_pauses() {
+    let line = cuttable(&bounds());
+    line.client.forward(2, &command(1)).await.unwrap();
+    line.cut.store(true, Ordering::Relaxed);
+    let second = command(2);
+    let mut forward = std::pin::pin!(line.client.forward(2, &second));
+    for _ in 0..4 {
+        // Unlike a sleep, this lets no timer fire on time.
+        tokio::time::advance(bounds().stall).await;
+        let outcome = timeout(Duration::from_millis(1), &mut forward).await;
+        assert!(outcome.is_err(), "{outcome:?}");
+    }
+    assert_eq!(forward.await, Err(ForwardError::Lost));
+}

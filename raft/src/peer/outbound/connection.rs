@@ -24,6 +24,10 @@ use crate::peer::endpoint::stats::PeerStats;
 use crate::peer::purpose::Purpose;
 use crate::peer::transport::PeerStream;
 
+/// The number of timers in half of [`PeerConfig::stall`] while a ping is unanswered. A pause of this
+/// node then counts as only one of them. With a single timer, a node that resumed would blame its peer.
+const TICKS: u32 = 5;
+
 /// The protocol of one kind of outbound connection.
 pub(in crate::peer) trait OutboundProtocol: Send + Sync + 'static {
     const PURPOSE: Purpose;
@@ -176,12 +180,13 @@ impl<R: AsyncRead + Unpin> Receiver<'_, R> {
     async fn run<P: OutboundProtocol>(&mut self, protocol: &P) -> ConnectionError {
         let half_stall = self.config.stall / 2;
         let mut heard_at = Instant::now();
-        let mut is_pinged = false;
-        let mut has_grace = true;
+        let mut ticks_since_ping = None;
         let mut is_idle = false;
         loop {
             let within = if is_idle {
                 self.config.keepalive.saturating_sub(heard_at.elapsed())
+            } else if ticks_since_ping.is_some() {
+                half_stall / TICKS
             } else {
                 half_stall
             };
@@ -195,7 +200,7 @@ impl<R: AsyncRead + Unpin> Receiver<'_, R> {
             };
             match next {
                 Ok(Ok(Received::Frame(frame))) => {
-                    is_pinged = false;
+                    ticks_since_ping = None;
                     // Read the clock once for all frames that arrived together.
                     if !self.reader.has_frame() {
                         heard_at = Instant::now();
@@ -209,21 +214,23 @@ impl<R: AsyncRead + Unpin> Receiver<'_, R> {
                         return error.into();
                     }
                 }
-                Ok(Ok(Received::Partial)) => is_pinged = false,
+                Ok(Ok(Received::Partial)) => ticks_since_ping = None,
                 Ok(Ok(Received::End)) => return ConnectionError::Closed,
                 Ok(Err(error)) => return error.into(),
-                Err(_) if is_pinged && has_grace && self.liveness.silence() >= half_stall => {
-                    has_grace = false;
+                Err(_) if let Some(ticks) = &mut ticks_since_ping => {
+                    *ticks += 1;
+                    let is_heard = self.liveness.silence() < half_stall;
+                    if (*ticks == TICKS && is_heard) || *ticks == 2 * TICKS {
+                        return ConnectionError::Silent(self.config.stall);
+                    }
                 }
-                Err(_) if is_pinged => return ConnectionError::Silent(self.config.stall),
                 Err(_) => {
                     // In this order, so that a request between the two checks is noted as activity.
                     is_idle = !self.activity.take()
                         && !protocol.is_waiting()
                         && heard_at.elapsed() < self.config.keepalive;
                     if !is_idle {
-                        is_pinged = true;
-                        has_grace = true;
+                        ticks_since_ping = Some(0);
                         // If the queue is full, its frames serve as pings.
                         let _ = self.writer.try_send(Kind::Ping.empty());
                     }
