@@ -21,17 +21,10 @@ struct Link {
 }
 
 impl Links {
-    /// Records the round-trip time of a heartbeat, which should have taken at most `limit`.
-    pub(in crate::peer) fn record_round_trip(
-        &self,
-        node: NodeId,
-        duration: Duration,
-        limit: Duration,
-    ) {
+    /// Records the round-trip time of a heartbeat.
+    pub(in crate::peer) fn record_round_trip(&self, node: NodeId, duration: Duration) {
         let mut links = self.0.lock();
-        let link = links.entry(node).or_default();
-        link.round_trips.record(duration);
-        link.append_window.observe(duration, limit);
+        links.entry(node).or_default().round_trips.record(duration);
     }
 
     /// Returns the 95th percentile of the round-trip times of the last 128 heartbeats to `node`.

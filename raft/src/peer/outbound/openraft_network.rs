@@ -1,6 +1,7 @@
 //! openraft's network traits, implemented on the outbound connections.
 
 use std::marker::PhantomData;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,7 +22,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, OptionalSend};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{AppendError, CallError, Peer, PeerClient, SendError, SnapshotSource, send};
 use crate::peer::auth::origin::is_plausible;
@@ -118,11 +119,14 @@ impl<S: SnapshotSource> PeerNetwork<S> {
         let limit = endpoint.config.round_trip;
         let within = limit.max(grown);
         let began = Instant::now();
-        let reply = self.call(call, RPCTypes::AppendEntries, within).await;
+        let call = self.call(call, RPCTypes::AppendEntries, within);
+        let (reply, running) = with_running_time(call, limit / 10).await;
         if matches!(reply, Ok(_) | Err(RPCError::Timeout(_))) {
             self.round_trip = began.elapsed();
             let links = &endpoint.links;
-            links.record_round_trip(self.target, self.round_trip, limit);
+            links.record_round_trip(self.target, self.round_trip);
+            // A pause of this node is no sign of a queue on the link.
+            links.append_window(self.target).observe(running, limit);
         }
         reply
     }
@@ -191,6 +195,20 @@ impl<S: SnapshotSource> PeerNetwork<S> {
                 // Unreachable, so that openraft waits before it tries again.
                 Unreachable::from_string(error).into()
             }
+        }
+    }
+}
+
+/// Returns the output of `future` and its duration, to which a pause of this process adds one `tick`.
+async fn with_running_time<T>(future: impl Future<Output = T>, tick: Duration) -> (T, Duration) {
+    let mut future = pin!(future);
+    let mut running = Duration::ZERO;
+    loop {
+        let began = Instant::now();
+        let output = timeout(tick, &mut future).await;
+        running += began.elapsed().min(tick + tick / 10);
+        if let Ok(output) = output {
+            return (output, running);
         }
     }
 }
