@@ -2,6 +2,7 @@
 
 mod append;
 mod client;
+mod congestion;
 mod connection;
 mod control;
 mod dial;

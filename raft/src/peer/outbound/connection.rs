@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, ReadHalf};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
+use super::congestion::STALL_FACTOR;
 use super::dial::dial;
 use super::error::ConnectionError;
 use crate::peer::codec::frame::{FrameReader, Received};
@@ -134,8 +135,12 @@ pub(super) async fn connect<P: OutboundProtocol>(
 
 impl<P: OutboundProtocol> OutboundConnection<P> {
     /// Sends and receives frames until the connection closes. Calls the protocol's `on_close` then,
-    /// or when this future is dropped.
-    pub(super) async fn run(self, config: &PeerConfig) -> ConnectionError {
+    /// or when this future is dropped. Tolerates a longer silence before `congested_until`.
+    pub(super) async fn run(
+        self,
+        config: &PeerConfig,
+        congested_until: Option<Instant>,
+    ) -> ConnectionError {
         let protocol = CloseOnDrop(self.protocol);
         let mut receiver = Receiver {
             reader: self.reader,
@@ -143,6 +148,7 @@ impl<P: OutboundProtocol> OutboundConnection<P> {
             activity: self.activity,
             liveness: self.liveness,
             config,
+            congested_until,
         };
         tokio::select! {
             // Handle everything that has arrived before writing.
@@ -170,6 +176,7 @@ struct Receiver<'a, R> {
     activity: Arc<Activity>,
     liveness: LivenessRecorder,
     config: &'a PeerConfig,
+    congested_until: Option<Instant>,
 }
 
 impl<R: AsyncRead + Unpin> Receiver<'_, R> {
@@ -178,11 +185,13 @@ impl<R: AsyncRead + Unpin> Receiver<'_, R> {
     /// silent on all connections may only be paused, and gets another half. Without a request, pings
     /// the peer every [`PeerConfig::keepalive`].
     async fn run<P: OutboundProtocol>(&mut self, protocol: &P) -> ConnectionError {
-        let half_stall = self.config.stall / 2;
         let mut heard_at = Instant::now();
         let mut ticks_since_ping = None;
         let mut is_idle = false;
         loop {
+            let is_congested = self.congested_until.is_some_and(|until| heard_at < until);
+            let stall = self.config.stall * if is_congested { STALL_FACTOR } else { 1 };
+            let half_stall = stall / 2;
             let within = if is_idle {
                 self.config.keepalive.saturating_sub(heard_at.elapsed())
             } else if ticks_since_ping.is_some() {
@@ -221,7 +230,7 @@ impl<R: AsyncRead + Unpin> Receiver<'_, R> {
                     *ticks += 1;
                     let is_heard = self.liveness.silence() < half_stall;
                     if (*ticks == TICKS && is_heard) || *ticks == 2 * TICKS {
-                        return ConnectionError::Silent(self.config.stall);
+                        return ConnectionError::Silent(stall);
                     }
                 }
                 Err(_) => {

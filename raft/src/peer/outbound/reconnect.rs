@@ -7,6 +7,7 @@ use evermind_lock::command::NodeId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::congestion::Congestion;
 use super::connection::{OutboundProtocol, connect};
 use super::error::ConnectionError;
 use crate::peer::endpoint::PeerEndpoint;
@@ -96,6 +97,7 @@ async fn run<P: OutboundProtocol>(
     let mut pause = config.redial_min;
     let mut limit = config.dial;
     let started = Instant::now();
+    let mut congestion = Congestion::default();
     loop {
         let error = match connect::<P>(&endpoint, node, limit).await {
             Ok(connection) => {
@@ -108,7 +110,9 @@ async fn run<P: OutboundProtocol>(
                 if endpoint.log_throttle.resolve(node, UNREACHABLE) {
                     tracing::info!(node, "peer is reachable again");
                 }
-                let error = connection.run(config).await;
+                let error = connection.run(config, congestion.until(since)).await;
+                let was_silent = matches!(error, ConnectionError::Silent(_));
+                congestion.record_close(since, Instant::now(), was_silent);
                 tracing::debug!(node, purpose = %P::PURPOSE, %error, "lost the connection to peer");
                 warn_if_only_this_is_silent(&endpoint, node, P::PURPOSE, &error);
                 if since.elapsed() >= STABLE_AFTER {

@@ -129,7 +129,7 @@ pub(in crate::peer) async fn send<S: SnapshotSource>(
         // If the last reply and the end of the connection arrive together, the reply counts.
         biased;
         result = transfer.run(vote, &meta) => result,
-        error = connection.run(&config) => Err(SendError::Broken(error)),
+        error = connection.run(&config, None) => Err(SendError::Broken(error)),
         never = progress => never,
     }
 }
