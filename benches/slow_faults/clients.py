@@ -26,12 +26,12 @@ CALL_PAUSE_S = 0.3
 WAITERS = 4
 
 
-def start_jobs(machines):
-    """Starts four `lock run`, whose renewals are spread over the renewal interval."""
+def start_jobs(machines, leases_s):
+    """Starts four `lock run` for each named lease, at different phases. `None` is the default lease."""
     for machine in machines:
         machine.route_clients()
     offsets_s = [LEASE_S / 3 * phase / 4 for phase in range(4)]
-    return start_holders({"holder": LockRun(ExitStack(), os.environ, LEASE_S)}, offsets_s)
+    return start_holders({name: LockRun(ExitStack(), os.environ, lease_s) for name, lease_s in leases_s.items()}, offsets_s)
 
 
 class Clients:
@@ -39,7 +39,7 @@ class Clients:
 
     def __init__(self, system):
         self._system = system
-        self._holders = start_jobs(system.machines)
+        self._holders = start_jobs(system.machines, {"short": LEASE_S})
         self._call_counts = [0] * CALLERS
         self._failed_calls = []
         self._losses = {}

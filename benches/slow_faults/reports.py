@@ -20,10 +20,11 @@ def cell(phase):
     return text + " †" * phase["healthy_without_grants"] + " ‡" * phase["grants_without_health"]
 
 
-def lost_locks(result):
+def lost_locks(result, lease):
+    """Returns the losses of the jobs with this lease in each phase."""
     if not result:
         return ""
-    return f"{sum(len(result[phase]['losses']) for phase in PHASES)} of {result['running']['holders']}"
+    return ", ".join(str(sum(loss.startswith(lease) for loss in result[phase]["losses"])) for phase in PHASES)
 
 
 def has_extra_elections(own, etcd):
@@ -36,9 +37,10 @@ def report_gaps(cases, systems, results):
     rows = [[*case, *(cell(results[system, case][phase]) for system, phase in columns)] for case in cases]
     for row, case in zip(rows, cases):
         row += [str(results[system, case]["running"]["elections"]) for system in systems]
-        row.append(lost_locks(results.get(("evermind", case))))
+        row += [lost_locks(results.get(("evermind", case)), lease) for lease in ("default", "short")]
     elections = [f"{system}, elections" for system in systems]
-    print_table(["fault", "on", *map(", ".join, columns), *elections, "evermind, lost locks"], rows)
+    losses = ["lost of 4 default locks", "lost of 4 locks of 10 s"]
+    print_table(["fault", "on", *map(", ".join, columns), *elections, *losses], rows)
     print("\n† healthy although nothing was granted for 10 s; ‡ no node healthy for 10 s although locks were granted")
     for case in cases if "evermind" in systems else []:
         if "etcd" in systems and has_extra_elections(results["evermind", case], results["etcd", case]):

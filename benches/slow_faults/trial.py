@@ -11,7 +11,7 @@ import time
 import urllib.request
 from pathlib import Path
 
-from clients import ROOT, start_jobs
+from clients import LEASE_S, ROOT, start_jobs
 from failovers import run_failovers
 from load import GAP_S_MAX, sample, until
 from machine import FAULTS, create_machines, create_networks
@@ -40,7 +40,6 @@ def observe(grants, healthy, holders, duration_s):
         return any(start + GRACE_S < at < end - 2 for start, end in gaps(times) for at in others)
 
     lengths = [end - start for start, end in gaps(grants)]
-    holder_count = len(holders)
     lost = [holder for holder in holders if holder.loss()]
     holders[:] = [holder for holder in holders if holder not in lost]
     return {
@@ -49,7 +48,6 @@ def observe(grants, healthy, holders, duration_s):
         "serves": max(lengths) < GAP_S_MAX,
         "healthy_without_grants": contradicts(grants, healthy),
         "grants_without_health": contradicts(healthy, grants),
-        "holders": holder_count,
         "losses": [holder.loss() for holder in lost],
     }
 
@@ -121,7 +119,7 @@ def main(mode, name, case, options):
     fault, target = case
     if mode == "alerts":
         start_prometheus(machines)
-    holders = start_jobs(machines) if (mode, name) == ("gaps", "evermind") else []
+    holders = start_jobs(machines, {"short": LEASE_S, "default": None}) if (mode, name) == ("gaps", "evermind") else []
     is_loaded = threading.Event()
     is_loaded.set()
     grants = sample(machines, 0.1, lambda machine: is_loaded.is_set() and system.acquire(machine, secrets.token_hex(250)))
