@@ -57,6 +57,12 @@ impl Timing {
         self.election_timeout * 3 / 10
     }
 
+    /// Returns the time between the takeovers of two voters. The second splits the vote unless its
+    /// report has reached the first, which has then synced its vote and sent its request.
+    pub(crate) fn takeover_spacing(self) -> Duration {
+        self.election_timeout
+    }
+
     /// Returns the least time that a campaign gets before the next one starts.
     pub(crate) fn campaign_timeout(self) -> Duration {
         self.election_timeout / 2

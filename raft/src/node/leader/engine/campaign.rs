@@ -69,9 +69,9 @@ impl Campaigns {
         if !is_fit || standing.abstains || is_busy {
             return None;
         }
-        let after = |turn: usize| {
+        let after = |turn: usize, spacing: Duration| {
             let turn = turn + usize::from(standing.is_last_resort) * now.peers.len();
-            self.timing.campaign_spacing() * u32::try_from(turn).unwrap_or(u32::MAX)
+            spacing * u32::try_from(turn).unwrap_or(u32::MAX)
         };
         let patience = match &now.role {
             Role::Leader(_) => return None,
@@ -81,9 +81,11 @@ impl Campaigns {
             Role::Follower(_) => self.timing.leader_timeout().max(self.backoff(now)),
             Role::Leaderless => self.backoff(now),
         };
-        let action = if self.outvoted_for >= Some(after(turn_to_take_over(now))) {
+        let takeover_delay = after(turn_to_take_over(now), self.timing.takeover_spacing());
+        let campaign_delay = after(turn_to_campaign(now), self.timing.campaign_spacing());
+        let action = if self.outvoted_for >= Some(takeover_delay) {
             Action::TakeOver
-        } else if self.silence >= patience + after(turn_to_campaign(now)) {
+        } else if self.silence >= patience + campaign_delay {
             Action::Campaign
         } else {
             return None;

@@ -219,7 +219,7 @@ fn a_follower_takes_over() {
         ("a crash, with a shorter log", |now, _| {
             set_link(now, LinkState::Refused);
             witness(now, TERM, 11);
-        }, after(300)),
+        }, after(1_000)),
         ("a crash, seen by a learner", |now, _| {
             now.voter_sets = vec![[1, 2, 4].into()];
             set_link(now, LinkState::Refused);
