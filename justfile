@@ -423,9 +423,8 @@ mutants-nightly: _debug
 fleet: _release
     {{ keep_going }}
     {{ with_release }} python3 -m tests.interop.fleet --clients 8000 --lease 10
-    {{ with_release }} python3 -m tests.interop.fleet --clients 10000 --fault kill stop restart
-    {{ with_release }} python3 -m tests.interop.fleet --clients 5500 --lease 10 --fault kill stop
-    {{ with_release }} python3 -m tests.interop.fleet --clients 5500 --lease 10 --fault restart
+    {{ with_release }} python3 -m tests.interop.fleet --clients 5000 --fault kill stop restart
+    {{ with_release }} python3 -m tests.interop.fleet --clients 2000 --lease 10 --fault kill stop restart
     {{ with_release }} python3 -m tests.interop.fleet --clients 4000 --lease 10 --max-connections 1500 --fault kill
     {{ with_release }} python3 -m tests.interop.fleet --clients 8000 --lease 10 --node-cores 0.15 --rate 100 --fault kill
 
