@@ -177,6 +177,19 @@ impl Cluster {
         self.node(id).kill();
     }
 
+    /// Kills all nodes at one moment. Otherwise the survivors would replace a killed leader within
+    /// milliseconds, and commit another entry.
+    pub(crate) fn kill_all(&self) {
+        for id in self.ids() {
+            if self.node(id).is_running() {
+                self.node(id).signal(Signal::SIGSTOP);
+            }
+        }
+        for id in self.ids() {
+            self.kill(id);
+        }
+    }
+
     /// SIGSTOP. Returns when every thread is stopped.
     pub(crate) fn pause(&self, id: u64) {
         self.node(id).signal(Signal::SIGSTOP);

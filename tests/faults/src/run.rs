@@ -65,9 +65,7 @@ pub(crate) fn run(
             inject(row, workload, seconds, &cluster, &load, seed)
         });
         archive.finish();
-        for id in cluster.ids() {
-            cluster.kill(id);
-        }
+        cluster.kill_all();
         let mut course = completed.unwrap_or_default();
         course.failures.extend(unexpected_panics(row, &cluster));
         let verdict = load
