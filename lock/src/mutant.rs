@@ -196,7 +196,7 @@ mutants! {
     EndsLate = "ends-late": "leases expire and waits time out 700 ms late";
     PreVoteGranted = "pre-vote-granted": "a pre-vote is always granted";
     OneWitnessDeposes = "one-witness-deposes": "a follower that cannot connect to the leader takes over without a quorum";
-    LateVoteDropped = "late-vote-dropped": "a candidate waits only 150 ms for a vote, which the voter must first sync";
+    LateVoteDropped = "late-vote-dropped": "a candidate hardly waits for a vote, which the voter must first sync";
     StuckLeaderStays = "stuck-leader-stays": "a leader whose heartbeats are answered stays although it commits nothing";
     HeartbeatsMeanHealth = "heartbeats-mean-health": "a follower that answers heartbeats counts as healthy although it gets no entries";
     NeverReattached = "never-reattached": "a node that was wrongly considered dead never reconnects its waiting requests to their queues";
