@@ -144,6 +144,8 @@ pub const API_KEYS_PER_LICENCE_MAX: usize = 1_024;
 pub const TRUST_RULES_MAX: usize = 1_024;
 /// Maximum bytes in the issuer, the audience, a claim name or a pattern of a trust rule.
 pub const TRUST_TEXT_BYTES_MAX: usize = 512;
+/// Maximum number of `*` in a pattern. It bounds the time to compare a new rule with all others.
+pub const STARS_PER_PATTERN_MAX: usize = 16;
 /// Maximum claim patterns of a trust rule, besides the subject.
 pub const CLAIMS_PER_TRUST_RULE_MAX: usize = 8;
 /// Maximum bytes in the CA certificates or the inline keys of a trust rule.

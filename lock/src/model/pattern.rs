@@ -1,11 +1,10 @@
 //! Patterns for the claims of a token.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::TRUST_TEXT_BYTES_MAX;
+use crate::limits::{STARS_PER_PATTERN_MAX, TRUST_TEXT_BYTES_MAX};
 
 const DELIMITERS: [char; 2] = [':', '/'];
 
@@ -24,6 +23,9 @@ pub enum PatternError {
     /// The text is empty, too long, or has a control character.
     #[error("must be 1 to {TRUST_TEXT_BYTES_MAX} bytes of UTF-8 without control characters")]
     Text,
+    /// There are more than [`STARS_PER_PATTERN_MAX`] wildcards.
+    #[error("must have at most {STARS_PER_PATTERN_MAX} `*`")]
+    TooManyStars,
     /// A `*` is followed by more of a name.
     #[error(
         "has a `*` that does not end a name: put `:` or `/` after it, or end the pattern with it, as in `repo:acme/svc-*`"
@@ -48,6 +50,9 @@ impl TryFrom<String> for Pattern {
         if !is_trust_text(&text) {
             return Err(PatternError::Text);
         }
+        if text.matches('*').count() > STARS_PER_PATTERN_MAX {
+            return Err(PatternError::TooManyStars);
+        }
         let Some((head, tail)) = text.split_once('*') else {
             return Ok(Self(text));
         };
@@ -57,17 +62,13 @@ impl TryFrom<String> for Pattern {
             return Err(PatternError::NotAtEnd);
         }
         let whole_names = head.trim_end_matches(|c: char| !DELIMITERS.contains(&c));
-        if whole_names == head {
-            return if has_owner(head) {
-                Ok(Self(text))
-            } else {
-                Err(PatternError::NoOwner)
-            };
+        if has_owner(whole_names) && !is_before_owner(whole_names) {
+            Ok(Self(text))
+        } else if whole_names == head {
+            Err(PatternError::NoOwner)
+        } else {
+            Err(PatternError::InsideName)
         }
-        if !has_owner(whole_names) || is_before_owner(whole_names) {
-            return Err(PatternError::InsideName);
-        }
-        Ok(Self(text))
     }
 }
 
@@ -116,38 +117,29 @@ impl Pattern {
         rest == Some("")
     }
 
-    /// Returns `true` if some value matches both patterns. Takes at most quadratic time.
+    /// Returns `true` if some value matches both patterns. Takes linear time, because one log entry
+    /// compares a rule with all others.
     pub fn overlaps(&self, other: &Self) -> bool {
-        // Searches the pairs of remainders that both patterns can have after the same text.
-        let (own, other) = (self.0.as_bytes(), other.0.as_bytes());
-        let mut open = vec![(own, other)];
-        let mut seen = BTreeSet::new();
-        while let Some((a, b)) = open.pop() {
-            if !seen.insert((a.len(), b.len())) {
-                continue;
-            }
-            match (a, b) {
-                ([], []) => return true,
-                ([b'*', after_a @ ..], [b'*', after_b @ ..]) => {
-                    open.extend([(a, after_b), (after_a, b), (after_a, after_b)]);
+        let mut rests = (self.0.as_bytes(), other.0.as_bytes());
+        loop {
+            rests = match rests {
+                ([b'*', after @ ..], text) | (text, [b'*', after @ ..]) => {
+                    let [delimiter, tail @ ..] = after else {
+                        return !text.is_empty();
+                    };
+                    let end = text.iter().position(|it| it == delimiter || *it == b':');
+                    match text.split_at(end.unwrap_or(text.len())) {
+                        ([_, ..], [next, rest @ ..]) if next == delimiter => (tail, rest),
+                        // The other `*` reaches further, so it can stand for the delimiter too.
+                        ([head @ .., b'*'], _) => (after, &text[head.len()..]),
+                        _ => return false,
+                    }
                 }
-                ([b'*', after_a @ ..], [byte, after_b @ ..]) if star_takes(*byte, after_a) => {
-                    open.extend([(a, after_b), (after_a, after_b)]);
-                }
-                ([byte, after_a @ ..], [b'*', after_b @ ..]) if star_takes(*byte, after_b) => {
-                    open.extend([(after_a, b), (after_a, after_b)]);
-                }
-                ([x, after_a @ ..], [y, after_b @ ..]) if x == y => open.push((after_a, after_b)),
-                _ => {}
-            }
+                ([x, a @ ..], [y, b @ ..]) if x == y => (a, b),
+                (a, b) => return a.is_empty() && b.is_empty(),
+            };
         }
-        false
     }
-}
-
-/// Returns `true` if a `*` that is followed by `after` can stand for `byte`.
-fn star_takes(byte: u8, after: &[u8]) -> bool {
-    after.first().is_none_or(|end| byte != *end && byte != b':')
 }
 
 impl fmt::Display for Pattern {
@@ -194,11 +186,18 @@ mod tests {
             "repo:/*",
             "repo:*/app",
             "spiffe://*",
+            "https://github.com/*",
+            "gitlab.com/*",
+            "spiffe://cluster.local/ns/*",
+            "arn:aws:iam::*",
             "system:*",
             "system:serviceaccount:*:worker",
         ] {
             assert_eq!(error(text), Some(PatternError::NoOwner), "{text}");
         }
+        let most = "o/*/".repeat(STARS_PER_PATTERN_MAX);
+        assert_eq!(error(&most), None);
+        assert_eq!(error(&(most + "*")), Some(PatternError::TooManyStars));
         for text in ["", "a\n", &"a".repeat(TRUST_TEXT_BYTES_MAX + 1)] {
             assert_eq!(error(text), Some(PatternError::Text));
         }
@@ -214,6 +213,8 @@ mod tests {
             ("a", "A", false),
             ("acme/*", "acme/group/app", true),
             ("/acme/*", "/acme/admins", true),
+            ("gitlab.com/acme/*", "gitlab.com/acme/app", true),
+            ("arn:aws:iam::1:*", "arn:aws:iam::1:role/ci", true),
             ("{1de4}:*", "{1de4}:{77aa}", true),
             ("spiffe://acme.org/*", "spiffe://acme.org/db", true),
             ("repo:acme/*", "repo:acme/app:pull_request", true),
@@ -246,6 +247,31 @@ mod tests {
             let exact = Pattern::try_from(value.to_owned()).unwrap();
             assert_eq!(parsed.overlaps(&exact), is_match, "{pattern} {value}");
             assert_eq!(exact.overlaps(&parsed), is_match, "{pattern} {value}");
+        }
+    }
+
+    /// Returns `o/` followed by every text of up to `length` characters.
+    fn texts(alphabet: &str, length: usize) -> Vec<String> {
+        let mut all = vec!["o/".to_owned()];
+        if length > 0 {
+            for head in texts(alphabet, length - 1) {
+                all.extend(alphabet.chars().map(|last| format!("{head}{last}")));
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn all_short_patterns_overlap_exactly_if_they_share_a_value() {
+        let values = texts("a:/", 7);
+        let patterns = texts("a:/*", 4).into_iter().flat_map(Pattern::try_from);
+        let patterns: Vec<_> = patterns.collect();
+        for a in &patterns {
+            let matched: Vec<_> = values.iter().filter(|value| a.matches(value)).collect();
+            for b in &patterns {
+                let is_shared = matched.iter().any(|value| b.matches(value));
+                assert_eq!(a.overlaps(b), is_shared, "{a} {b}");
+            }
         }
     }
 
