@@ -3,6 +3,7 @@
 //! A value stays unparsed until its field is read. A number such as `1e400`, or an array nested
 //! 30,000 deep, is therefore an error in one named field, and uses no stack.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::de::{DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor};
@@ -165,6 +166,12 @@ impl<'de> Deserializer<'de> for Value<'de> {
         let mut json = serde_json::Deserializer::from_str(self.text);
         let entries = json.deserialize_map(Entries { only: None });
         let entries = entries.map_err(|_| must_be("an object"))?;
+        // A map would silently keep only the last value.
+        let mut names = BTreeSet::new();
+        if let Some((name, _)) = entries.iter().find(|(name, _)| !names.insert(name)) {
+            let name = echo(name);
+            return Err(Error::Invalid(format!("has the duplicate field {name}")));
+        }
         visitor.visit_map(Object::new(entries.into_iter(), Source::Body))
     }
 
