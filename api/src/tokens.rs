@@ -61,7 +61,8 @@ impl Tokens {
     /// Returns the token with this hash if it was verified under the current rules and keys. It may
     /// have expired since.
     pub(crate) fn remembered(&self, backend: &impl Backend, hash: &KeyHash) -> Option<Arc<Token>> {
-        self.verifier(backend).remembered(hash)
+        let now_ms = backend.now_ms(Clock::Wall);
+        self.verifier(backend).remembered(hash, now_ms)
     }
 
     /// Verifies the token `text`, and remembers it under `hash`.
@@ -117,7 +118,7 @@ impl Tokens {
         let verifier = self.verifier(backend);
         let now_ms = backend.now_ms(Clock::Wall);
         let verify = || verifier.verify(text, hash, now_ms);
-        match verifier.remembered(&hash).map_or_else(verify, Ok) {
+        match verifier.remembered(&hash, now_ms).map_or_else(verify, Ok) {
             Ok(token) if token.key == key => Ok(()),
             Ok(_) => Err(rule_changed()),
             // The rule has just got another CA.
@@ -142,8 +143,8 @@ impl Tokens {
         let current: &Verifier = &verifier;
         let read = backend.read(Consistency::Stale, |table| current.newer_rules(table));
         let newer = read.now_or_never();
-        if let Some(Ok(Some((rules, tenants)))) = newer {
-            *verifier = Arc::new(verifier.with_rules(rules, tenants, &self.saved));
+        if let Some(Ok(Some((rules, rights)))) = newer {
+            *verifier = Arc::new(verifier.with_rules(rules, rights, &self.saved));
         }
         Arc::clone(&verifier)
     }

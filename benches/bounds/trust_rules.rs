@@ -3,7 +3,8 @@
 use evermind_lock::command::{Action, CreateTrustRule, KeyHash};
 use evermind_lock::key_terms::{KeyTerms, Permissions};
 use evermind_lock::limits::{
-    CLAIMS_PER_TRUST_RULE_MAX, KEY_SOURCE_BYTES_MAX, TRUST_RULES_MAX, TRUST_TEXT_BYTES_MAX,
+    CLAIMS_PER_TRUST_RULE_MAX, KEY_SOURCE_BYTES_MAX, STARS_PER_PATTERN_MAX, TRUST_RULES_MAX,
+    TRUST_TEXT_BYTES_MAX,
 };
 use evermind_lock::names::TrustText;
 use evermind_lock::outcome::Outcome;
@@ -11,10 +12,13 @@ use evermind_lock::trust_rule::{KeySource, Pattern, TrustRule};
 
 use crate::world::{Tenant, World, bytes, text};
 
-/// Returns one of the largest rules. They differ only at the end of their last claim.
-fn largest_rule(w: &mut World, tenant: &Tenant) -> Box<CreateTrustRule> {
+/// Returns one of the largest rules, whose patterns repeat `segment`. Only the end of their last
+/// claim separates the rules, so a comparison reads all patterns.
+fn largest_rule(w: &mut World, tenant: &Tenant, segment: &str) -> Box<CreateTrustRule> {
     let name = |number| TrustText::new(&text(number, TRUST_TEXT_BYTES_MAX)).unwrap();
-    let pattern = |number| Pattern::try_from(text(number, TRUST_TEXT_BYTES_MAX)).unwrap();
+    let head = format!("o/{}", segment.repeat(STARS_PER_PATTERN_MAX));
+    let tail = |number| text(number, TRUST_TEXT_BYTES_MAX - head.len());
+    let pattern = |number| Pattern::try_from(format!("{head}{}", tail(number))).unwrap();
     let claims = (1..CLAIMS_PER_TRUST_RULE_MAX).map(|number| (name(number), pattern(0)));
     let claims = claims.chain([(name(CLAIMS_PER_TRUST_RULE_MAX), pattern(w.number()))]);
     Box::new(CreateTrustRule {
@@ -46,14 +50,14 @@ pub(crate) fn replace_trust_rule(w: &mut World) -> Action {
         key: tenant.key,
     });
     for _ in 1..TRUST_RULES_MAX {
-        let create = largest_rule(w, &tenant);
+        let create = largest_rule(w, &tenant, "a/");
         let Outcome::ApiKeyCreated(key) = w.must(Action::CreateTrustRule(create)) else {
             unreachable!("the outcome of creating a rule");
         };
         tenant.key = key;
     }
     w.crowded_keys(&tenant, &tenant, None);
-    let mut create = largest_rule(w, &tenant);
+    let mut create = largest_rule(w, &tenant, "*/");
     create.replaces = Some(tenant.key);
     Action::CreateTrustRule(create)
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// A pattern must match a whole value. A `*` stands for one or more characters. The whole name of an
 /// owner or a namespace must come before it, as in `repo:acme/*` or `repo:acme/svc-*`. At the end
 /// of a pattern it matches the rest of the value. Elsewhere it must precede a `:` or `/`, and
-/// matches neither that character nor a `:`. If several rules match a token, the oldest applies.
+/// matches neither that character nor a `:`. Rules that match one token must treat it alike.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -75,7 +75,7 @@ pub struct TrustRuleRequest {
 pub struct NewTrustRule {
     /// The public id of its API key, for example `key_7`.
     pub id: String,
-    /// A likely mistake: this node could not fetch the issuer's keys, or the rule overlaps another.
+    /// A likely mistake: this node could not fetch the issuer's keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }

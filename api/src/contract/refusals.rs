@@ -375,7 +375,7 @@ fn revoked(reason: RevokeReason) -> Problem {
 pub(crate) fn rule_changed() -> Problem {
     Problem::new(
         Code::NotReady,
-        "the token's trust rule was replaced or deleted: send the request again, and use the same uuid to keep your position in a queue",
+        "the token's trust rule has changed or expired: send the request again, and use the same uuid to keep your position in a queue",
     )
 }
 
@@ -526,7 +526,7 @@ fn too_many_freezes() -> String {
 
 fn rule_conflict(licence: LicenceId, key: KeyId) -> Problem {
     let detail = format!(
-        "the trust rule {} of {} conflicts with this one: an issuer and audience belong to one licence, and its rules must differ in their subject or claims; choose another audience, or replace or delete that rule",
+        "the trust rule {} of {} conflicts with this one: an issuer and audience belong to one licence, its rules must differ in their subject or claims, and rules that can match the same token must have the same prefix, permissions, ca and jwks; choose another audience, or replace or delete that rule",
         key_id(key),
         licence_id(licence)
     );

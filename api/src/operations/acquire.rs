@@ -12,7 +12,7 @@ use evermind_lock::licence::FoundKey;
 use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::mutant;
 use evermind_lock::names::{Holder, Key, Resource, TenantId};
-use evermind_lock::outcome::{Granted, HeldReason, Outcome, Refusal};
+use evermind_lock::outcome::{Granted, HeldReason, Outcome, Refusal, RevokeReason};
 use evermind_protocol::{Code, Grant};
 use serde::Serialize;
 use uuid::{NoContext, Timestamp, Uuid};
@@ -23,7 +23,7 @@ use crate::backend::{Backend, PendingAcquire};
 use crate::contract::lock_replies::{Config, mode_fields, shown_ms};
 use crate::contract::lock_requests::AcquireBody;
 use crate::contract::problem::Problem;
-use crate::contract::refusals::{rule_changed, unavailable};
+use crate::contract::refusals::unavailable;
 use crate::request::acceptance::{Acceptance, Accepted};
 use crate::request::auth::Authentication;
 use crate::request::respond::{self, refused};
@@ -138,13 +138,8 @@ pub(crate) async fn acquire<B: Backend>(
                 Outcome::Refused(Refusal::LockHeld { reason, .. }) => Some(*reason),
                 _ => None,
             };
-            let mut problem = match other {
-                // This node verified the token before it applied the change of the rule.
-                Outcome::Refused(Refusal::Unauthorized) if has_token => {
-                    rule_changed().decided_at(log_index)
-                }
-                other => refused(state, log_index, other),
-            };
+            let other = if has_token { for_token(other) } else { other };
+            let mut problem = refused(state, log_index, other);
             if let Some(reason) = held {
                 problem = unavailable(problem, reason, details, &config, || state.wall_ms());
             }
@@ -157,6 +152,22 @@ pub(crate) async fn acquire<B: Backend>(
         }
     };
     Ok((reply, pending))
+}
+
+/// Reports the end of a token's trust rule like a deletion during the wait, so that the client
+/// sends the token again. Another rule may accept it.
+fn for_token(outcome: Outcome) -> Outcome {
+    let attempts = match outcome {
+        // This node verified the token before it applied the change of the rule.
+        Outcome::Refused(Refusal::Unauthorized) => 0,
+        Outcome::Refused(Refusal::KeyRevoked {
+            reason: RevokeReason::KeyExpired,
+            attempts,
+        }) => attempts,
+        other => return other,
+    };
+    let reason = RevokeReason::RuleDeleted;
+    Outcome::Refused(Refusal::KeyRevoked { reason, attempts })
 }
 
 /// Returns the parameters of an acquire for its response. Generates a uuid if it has none.

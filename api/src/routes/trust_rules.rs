@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
-use evermind_lock::command::{Action, CreateTrustRule, KeyHash, KeyId};
-use evermind_lock::key_terms::KeyTerms;
-use evermind_lock::names::TrustText;
+use evermind_lock::command::{Action, CreateTrustRule, KeyHash};
 use evermind_lock::outcome::{Outcome, Refusal};
-use evermind_lock::trust_rule::{KeySource, Pattern, TrustRule};
+use evermind_lock::trust_rule::{KeySource, TrustRule};
 use evermind_protocol::{IssueApiKeyRequest, NewTrustRule, TrustRuleRequest};
 use http::{Request, Response, StatusCode};
 
@@ -69,8 +67,7 @@ pub(crate) async fn create<B: Backend>(
         .transpose()?;
     let mut hash = KeyHash([0; 32]);
     getrandom::fill(&mut hash.0)?;
-    let outage = probe(&rule).await;
-    let rivals = rivals(&state, &rule, &terms, replaces);
+    let warning = probe(&rule).await;
     let action = Action::CreateTrustRule(Box::new(CreateTrustRule {
         licence,
         hash,
@@ -80,11 +77,6 @@ pub(crate) async fn create<B: Backend>(
     }));
     let reply = move |outcome| match outcome {
         Outcome::ApiKeyCreated(id) => {
-            let warnings = [overlap(&rivals, id, replaces), outage];
-            let warning = warnings
-                .into_iter()
-                .flatten()
-                .reduce(|a, b| format!("{a}; also, {b}"));
             let id = key_id(id);
             let mut response = json(&NewTrustRule { id, warning });
             *response.status_mut() = StatusCode::CREATED;
@@ -107,46 +99,4 @@ async fn probe(rule: &TrustRule) -> Option<String> {
     let fetched = discovery::fetch(rule.issuer.as_str(), ca.as_deref(), PROBE_TIMEOUT).await;
     let why = fetched.err()?;
     Some(format!("the issuer's keys could not be fetched: {why}"))
-}
-
-/// Returns the other rules that match some tokens of `new`, and treat them differently.
-fn rivals<B: Backend>(
-    state: &AppState<B>,
-    new: &TrustRule,
-    terms: &KeyTerms,
-    replaces: Option<KeyId>,
-) -> Vec<KeyId> {
-    let rules = state.find_local(|table| Some(Arc::clone(table.trust_rules())));
-    let rules = rules.unwrap_or_default();
-    let found = rules.iter().filter(|&(&key, old)| {
-        let agrees = |(name, own): (&TrustText, &Pattern)| {
-            let other = old.claims.get(name);
-            other.is_none_or(|other| own.overlaps(other))
-        };
-        let is_equivalent = || {
-            let found = state.find_local(|table| table.api_key_by_id(key)?.terms);
-            old.keys == new.keys && found.is_some_and(|old| old.allows_as(terms))
-        };
-        Some(key) != replaces
-            && old.has_audience_of(new)
-            && old.subject.overlaps(&new.subject)
-            && new.claims.iter().all(agrees)
-            && !is_equivalent()
-    });
-    found.map(|(key, _)| *key).collect()
-}
-
-/// Describes the most surprising of the `rivals` of the rule that has got the API key `id`.
-fn overlap(rivals: &[KeyId], id: KeyId, replaces: Option<KeyId>) -> Option<String> {
-    let has_overtaken = |key: &&KeyId| replaces.is_some_and(|old| (old..id).contains(*key));
-    if let Some(key) = rivals.iter().find(has_overtaken) {
-        let key = key_id(*key);
-        return Some(format!(
-            "the replaced rule took precedence over {key}, but its replacement is newer and does not: a token that matches both NOW ACTS AS {key}, which may allow more. To restore the order, delete {key} and create it again"
-        ));
-    }
-    let key = key_id(*rivals.first()?);
-    Some(format!(
-        "this rule overlaps {key}, which has other restrictions or keys; a token that matches both acts as the older of the two"
-    ))
 }

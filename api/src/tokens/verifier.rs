@@ -1,11 +1,13 @@
 //! Verifies tokens under one version of the trust rules.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
-use evermind_lock::command::{KeyHash, KeyId};
+use evermind_lock::command::{KeyHash, KeyId, LicenceId};
+use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::limits::OWNER_BYTES_MAX;
-use evermind_lock::names::{Owner, TenantId, TrustText};
+use evermind_lock::names::{Owner, TrustText};
 use evermind_lock::table::LockTable;
 use evermind_lock::trust_rule::{TrustRule, TrustRules};
 use parking_lot::Mutex;
@@ -30,36 +32,48 @@ pub(crate) struct Token {
     pub(crate) lifetime: Lifetime,
     /// The keys that verified it. They are dropped when the issuer publishes others.
     signers: Weak<KeySet>,
+    /// The expiry of its rule, in ms since 1970.
+    rule_expires_ms: u64,
+}
+
+/// The licence and the restrictions of a rule's API key.
+pub(super) struct Rights {
+    pub(super) licence: LicenceId,
+    pub(super) terms: KeyTerms,
 }
 
 #[derive(Default)]
 pub(super) struct Verifier {
     rules: TrustRules,
-    tenants: HashMap<KeyId, TenantId>,
+    rights: HashMap<KeyId, Rights>,
     /// The keys of each rule. Rules with the same issuer and key source share them.
     issuers: HashMap<KeyId, Issuer>,
     remembered: Mutex<HashMap<KeyHash, Arc<Token>>>,
 }
 
 impl Verifier {
-    /// Returns the table's rules with their tenants, unless this verifier has those rules.
+    /// Returns the table's rules with their rights, unless this verifier has those rules.
     pub(super) fn newer_rules(
         &self,
         table: &LockTable,
-    ) -> Option<(TrustRules, HashMap<KeyId, TenantId>)> {
+    ) -> Option<(TrustRules, HashMap<KeyId, Rights>)> {
         let rules = table.trust_rules();
         if Arc::ptr_eq(&self.rules, rules) {
             return None;
         }
-        let tenant = |id: &KeyId| Some((*id, table.api_key_by_id(*id)?.tenant));
-        Some((Arc::clone(rules), rules.keys().filter_map(tenant).collect()))
+        let rights = rules.keys().filter_map(|&id| {
+            let key = table.api_key_by_id(id)?;
+            let licence = key.licence;
+            key.terms.map(|terms| (id, Rights { licence, terms }))
+        });
+        Some((Arc::clone(rules), rights.collect()))
     }
 
     /// Returns a verifier for other rules, which keeps the known keys and forgets all tokens.
     pub(super) fn with_rules(
         &self,
         rules: TrustRules,
-        tenants: HashMap<KeyId, TenantId>,
+        rights: HashMap<KeyId, Rights>,
         saved: &SavedKeys,
     ) -> Self {
         let known = self.rules.iter();
@@ -80,15 +94,15 @@ impl Verifier {
         }
         Self {
             rules,
-            tenants,
+            rights,
             issuers,
             remembered: Mutex::default(),
         }
     }
 
-    pub(super) fn remembered(&self, hash: &KeyHash) -> Option<Arc<Token>> {
+    pub(super) fn remembered(&self, hash: &KeyHash, now_ms: u64) -> Option<Arc<Token>> {
         let token = self.remembered.lock().get(hash).cloned();
-        token.filter(|token| token.signers.strong_count() > 0)
+        token.filter(|token| token.signers.strong_count() > 0 && now_ms < token.rule_expires_ms)
     }
 
     /// Verifies the token `text` with the keys that are known now, and remembers it under `hash`.
@@ -102,7 +116,7 @@ impl Verifier {
     ) -> Result<Arc<Token>, Rejection> {
         let jwt = Jwt::parse(text).map_err(Rejection::Invalid)?;
         jwt.lifetime.check(now_ms).map_err(Rejection::Invalid)?;
-        let rules = self.rules_for(&jwt).map_err(untrusted)?;
+        let rules = self.rules_for(&jwt, now_ms).map_err(untrusted)?;
         // The signature comes first, so that a stranger can neither probe the patterns nor make the
         // node match them.
         let mut keys = self.signers(rules.iter().map(|(id, _)| *id), text, &jwt)?;
@@ -116,6 +130,7 @@ impl Verifier {
             subject: jwt.subject,
             lifetime: jwt.lifetime,
             signers: Arc::downgrade(&keys),
+            rule_expires_ms: self.expires_ms(key),
         });
         self.remember(hash, Arc::clone(&token));
         Ok(token)
@@ -128,9 +143,14 @@ impl Verifier {
         failing.map(|(_, rule)| Arc::clone(rule)).collect()
     }
 
-    /// Returns the rules with the token's issuer and one of its audiences, oldest first; at least
-    /// one.
-    fn rules_for(&self, jwt: &Jwt) -> Result<Vec<(KeyId, &TrustRule)>, String> {
+    /// Returns the expiry of a rule, in ms since 1970. A rule without an API key counts as expired.
+    fn expires_ms(&self, rule: KeyId) -> u64 {
+        let rights = self.rights.get(&rule);
+        rights.map_or(0, |rights| rights.terms.expires_ms.unwrap_or(u64::MAX))
+    }
+
+    /// Returns the unexpired rules with the token's issuer and one of its audiences; at least one.
+    fn rules_for(&self, jwt: &Jwt, now_ms: u64) -> Result<Vec<(KeyId, &TrustRule)>, String> {
         let rules = self.rules.iter().map(|(id, rule)| (*id, &**rule));
         let mut rules: Vec<_> = rules.collect();
         rules.retain(|(_, rule)| rule.issuer.as_str() == jwt.issuer);
@@ -141,11 +161,15 @@ impl Verifier {
         if rules.is_empty() {
             return Err(no_rule("audience (`aud`)", "aud", jwt));
         }
+        rules.retain(|(id, _)| now_ms < self.expires_ms(*id));
+        if rules.is_empty() {
+            return Err("every trust rule for its issuer and audience has expired".to_owned());
+        }
         Ok(rules)
     }
 
-    /// Returns the oldest of `rules` whose patterns match the token, or the reason for a refusal.
-    /// A new rule therefore never changes the API key of a token that is in use.
+    /// Returns one of the `rules` whose patterns match the token, if they all treat it alike.
+    /// Otherwise returns the reason for a refusal.
     fn matching_rule(
         &self,
         mut rules: Vec<(KeyId, &TrustRule)>,
@@ -157,24 +181,34 @@ impl Verifier {
             found.map(|(name, _)| name.clone())
         };
         rules.retain(|(_, rule)| rule.subject.matches(jwt.subject.as_str()));
+        // With the rule that expires last, no request is on its way to the log under an expiring
+        // key while another rule would accept it.
+        rules.sort_by_cached_key(|(id, _)| Reverse(self.expires_ms(*id)));
         let mut matching = rules
             .iter()
             .filter(|(_, rule)| unmatched_claim(rule).is_none());
-        let Some(&(oldest, _)) = matching.next() else {
+        let Some(&(key, rule)) = matching.next() else {
             let claim = rules.first().and_then(|(_, rule)| unmatched_claim(rule));
             return Err(match claim {
                 Some(name) => no_rule(&format!("claim `{name}`, which is"), name.as_str(), jwt),
                 None => no_rule("subject (`sub`)", "sub", jwt),
             });
         };
-        // Replacing the oldest rule would move the token to a tenant in which its locks are free.
-        match matching.find(|(id, _)| self.tenants.get(id) != self.tenants.get(&oldest)) {
+        // The table cannot refuse every overlap: an array can match patterns that share no value.
+        let Rights { licence, terms } = &self.rights[&key];
+        let different = matching.find(|(id, other)| {
+            let rights = &self.rights[id];
+            rights.licence != *licence
+                || !rights.terms.has_rights_of(terms)
+                || other.keys != rule.keys
+        });
+        match different {
             Some(&(other, _)) => Err(format!(
-                "its audiences match trust rules of two tenants, {} and {}",
-                key_id(oldest),
+                "it matches the trust rules {} and {}, which differ in their licence, prefix, permissions or signing keys",
+                key_id(key),
                 key_id(other)
             )),
-            None => Ok(oldest),
+            None => Ok(key),
         }
     }
 

@@ -98,15 +98,15 @@ impl KeyTerms {
             && *permissions == Permissions::DEFAULT
     }
 
-    /// Returns `true` if the terms differ at most in their names.
-    pub fn allows_as(&self, other: &Self) -> bool {
+    /// Returns `true` if the terms differ at most in their names and expiries.
+    pub fn has_rights_of(&self, other: &Self) -> bool {
         let Self {
             name: _,
-            expires_ms,
+            expires_ms: _,
             prefix,
             permissions,
         } = other;
-        (&self.expires_ms, &self.prefix, &self.permissions) == (expires_ms, prefix, permissions)
+        (&self.prefix, &self.permissions) == (prefix, permissions)
     }
 
     /// Returns `true` if the key has expired at `wall_ms` (ms since 1970).

@@ -229,7 +229,7 @@ pub enum Refusal {
         extendable_ms: u64,
     },
     /// Another licence has a trust rule with this issuer and audience, or this licence has a rule
-    /// that matches the same tokens.
+    /// that matches the same tokens, or treats some of them differently.
     TrustRuleConflict {
         /// The licence of the existing rule.
         licence: LicenceId,

@@ -57,13 +57,21 @@ impl TrustRule {
     }
 
     /// Returns `true` if the rules have the same issuer and audience.
-    pub fn has_audience_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_audience_of(&self, other: &Self) -> bool {
         self.audience == other.audience && self.issuer == other.issuer
     }
 
     /// Returns `true` if the rules are equal except for their key sources.
     pub(crate) fn has_conditions_of(&self, other: &Self) -> bool {
         self.has_audience_of(other) && self.subject == other.subject && self.claims == other.claims
+    }
+
+    /// Returns `true` if a token with one audience, and one value for each claim, can match both.
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        let mut claims = self.claims.iter();
+        self.has_audience_of(other)
+            && self.subject.overlaps(&other.subject)
+            && claims.all(|(name, own)| other.claims.get(name).is_none_or(|it| own.overlaps(it)))
     }
 }
 
@@ -75,10 +83,11 @@ impl TrustRule {
 /// 2. `replaces` must be a trust rule of this licence, and `hash` must be neither in use nor
 ///    remembered as deleted ([`crate::outcome::Refusal::ApiKeyNotFound`]).
 /// 3. The rule must be within its limits ([`crate::outcome::Limit::TrustRules`]).
-/// 4. Apart from `replaces`, no rule may have its issuer, audience, subject and claims, whatever its
-///    key source, and no other licence may have a rule with its issuer and audience
-///    ([`crate::outcome::Refusal::TrustRuleConflict`], with the lowest such key id).
-///    A rule counts until it is deleted, even if it or its licence has expired.
+/// 4. Apart from `replaces`, no rule with its issuer and audience may conflict with it
+///    ([`crate::outcome::Refusal::TrustRuleConflict`], with the lowest such key id). A rule of
+///    another licence conflicts until it is deleted. A rule of this licence conflicts until it
+///    expires, if it has the same subject and claims, or if it overlaps the new rule and differs in
+///    its prefix, permissions or key source.
 /// 5. Without `replaces`, the new key must fit [`crate::limits::TRUST_RULES_MAX`] and the limits on
 ///    API keys. A replacement needs no room, so that a tenant's keys cannot prevent it.
 /// 6. If only the name and the key source differ from those of `replaces`, that key gets the new rule

@@ -1,6 +1,6 @@
 //! The end of a token or of its rule.
 
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 
 use serde_json::{Value, json};
 
@@ -95,6 +95,36 @@ pub(super) fn a_wait_and_a_lock_outlive_their_token(cluster: &TestCluster) {
     assert_eq!(fresh.release("k", "holder").status, 200);
     assert!(waiter.answer().token() > held);
     assert_eq!(fresh.release("k", "waiter").status, 200);
+}
+
+pub(super) fn clients_outlive_one_of_two_alike_rules(cluster: &TestCluster) {
+    let team = Team::trusted(cluster);
+    team.accepts(&team.token());
+    let end = SystemTime::now() + Duration::from_secs(2 * LIFETIME_S);
+    let trial = json!({ "expires": humantime::format_rfc3339_seconds(end).to_string() });
+    team.trust(&json!({ "subject": "trial/*" }), &trial);
+    let kept = cluster.client_with(2, &team.token_with(&json!({ "sub": "trial/kept" })));
+    let ended = cluster.client_with(2, &team.token_with(&json!({ "sub": "trial/ended" })));
+    let held = kept.take("k", "holder", 600_000).token();
+    let waiter = Waiter::join(&kept, "k", "waiter", 1);
+    let streams = [&kept, &ended].map(Stream::open);
+    let mut redis = cluster.redis_with(3, &kept.api_key);
+
+    let id = team.trust(&json!({ "subject": "trial/kept" }), &json!({}));
+    // New requests use the lasting rule at once, so that none is in flight at the expiry.
+    cluster
+        .client_with(1, &kept.api_key)
+        .take("new", "u", 600_000);
+    assert_eq!(kept.get("/v1/locks/new").text("apiKey"), id);
+    team.accepts(&ended.api_key);
+
+    let ends = [json!(["progress", null]), json!(["error", 401])];
+    assert_eq!(streams.map(Stream::end), ends);
+    assert_eq!(kept.extend("k", "holder", 1_000).token(), held);
+    assert_problem(&waiter.answer(), 503, "not_ready", "same uuid");
+    assert_eq!(redis.call("SET r v NX PX 1000"), Reply::ok());
+    team.accepts(&kept.api_key);
+    team.refuses(&ended.api_key, "`sub`");
 }
 
 /// Uses `secret` in every way, deletes its API key, and describes the effects.

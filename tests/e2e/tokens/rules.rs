@@ -15,7 +15,8 @@ fn a_token_acts_as_the_api_key_of_its_rule() {
     let cases = cases![
         the_licence_and_the_terms_apply,
         a_new_rule_works_on_every_node_immediately,
-        the_oldest_matching_rule_applies,
+        rules_overlap_only_if_they_treat_tokens_alike,
+        a_token_that_matches_different_rules_is_refused,
         only_an_operator_creates_a_rule,
         an_invalid_rule_is_refused,
         an_issuer_and_audience_belong_to_one_licence,
@@ -23,6 +24,7 @@ fn a_token_acts_as_the_api_key_of_its_rule() {
         a_token_has_up_to_16_kib_and_opens_no_console,
         expiry::streams_and_connections_end_with_their_token,
         expiry::a_wait_and_a_lock_outlive_their_token,
+        expiry::clients_outlive_one_of_two_alike_rules,
         expiry::deleting_a_rule_equals_deleting_a_key,
         changes::new_signing_keys_keep_the_api_key,
         changes::waiters_return_to_their_positions,
@@ -74,32 +76,51 @@ fn a_new_rule_works_on_every_node_immediately(cluster: &TestCluster) {
     }
 }
 
-fn the_oldest_matching_rule_applies(cluster: &TestCluster) {
+fn rules_overlap_only_if_they_treat_tokens_alike(cluster: &TestCluster) {
     let team = Team::new(cluster, Issuer::start());
-    let oldest = team.trust(
-        &json!({ "subject": "repo:acme/*:ref:refs/heads/m*" }),
-        &json!({}),
-    );
-    let token = team.token();
-    // Only an overlap that makes a difference gets a warning.
-    let equivalent = team.trust(&json!({ "subject": SUBJECT }), &json!({}));
-    let read_only = json!({ "permissions": ["read"] });
-    let created = team.try_trust(&json!({ "subject": "repo:acme/app:*" }), &read_only);
-    assert!(created.text("warning").contains(&oldest), "{created}");
-    let client = cluster.client_with(1, &token);
+    let exact = json!({ "subject": SUBJECT });
+    let wide = team.trust(&json!({}), &json!({}));
+    let narrow = team.trust(&exact, &json!({}));
+    let tightened = team.try_trust(&exact, &json!({ "prefix": "p/", "replaces": narrow }));
+    assert_problem(&tightened, 409, "cluster_conflict", &wide);
+    let client = cluster.client_with(1, &team.token());
     client.take("a", "u", 600_000);
-    assert_eq!(client.get("/v1/locks/a").text("apiKey"), oldest);
-    team.delete(&oldest);
+    assert_eq!(client.get("/v1/locks/a").text("apiKey"), wide);
+    team.delete(&wide);
     client.take("b", "u", 600_000);
-    assert_eq!(client.get("/v1/locks/b").text("apiKey"), equivalent);
+    assert_eq!(client.get("/v1/locks/b").text("apiKey"), narrow);
+}
 
-    let mut other = Team::new(cluster, Issuer::start());
-    other.issuer = team.issuer;
-    other.key = team.key;
-    other.trust(&json!({ "audience": "other" }), &json!({}));
-    let both = other.token_with(&json!({ "aud": ["evermind", "other"] }));
-    await_refusal(&other, &both);
-    other.refuses(&both, "two tenants");
+fn a_token_that_matches_different_rules_is_refused(cluster: &TestCluster) {
+    let mut team = Team::new(cluster, Issuer::start());
+    let tenant = json!({ "identity": "ambiguous" });
+    team.licence = cluster.licence("first", &tenant);
+    let group = |name: &str| json!({ "claims": { "groups": name } });
+    let id = team.trust(&group("a"), &json!({}));
+    team.trust(&group("alike"), &json!({}));
+    let refuses = |team: &Team<'_>, claims: Value, other: &str| {
+        let token = team.token_with(&claims);
+        await_refusal(team, &token);
+        team.refuses(&token, &format!("{id} and {other}"));
+    };
+    let mut inline = group("d");
+    inline["jwks"] = json!({ "keys": [team.key.jwk()] }).to_string().into();
+    for (rule, terms) in [
+        (group("b"), json!({ "prefix": "p/" })),
+        (group("c"), json!({ "permissions": ["read"] })),
+        (inline, json!({})),
+    ] {
+        let claims = json!({ "groups": ["a", rule["claims"]["groups"]] });
+        refuses(&team, claims, &team.trust(&rule, &terms));
+    }
+    team.accepts(&team.token_with(&json!({ "groups": ["a", "alike"] })));
+
+    for (name, tenant) in [("same-tenant", tenant), ("other-tenant", json!({}))] {
+        team.licence = cluster.licence(name, &tenant);
+        let other = team.trust(&json!({ "audience": name }), &json!({}));
+        let claims = json!({ "groups": "a", "aud": ["evermind", name] });
+        refuses(&team, claims, &other);
+    }
 }
 
 /// A follower accepts a token by its old rules until it has applied the new rule.
@@ -141,6 +162,16 @@ fn an_invalid_rule_is_refused(cluster: &TestCluster) {
         let answer = team.try_trust(&changes, &json!({}));
         assert_problem(&answer, 400, "invalid_request", text);
     }
+    let rule = team.rule(
+        &json!({ "claims": { "ref": "a", "twin": "b" } }),
+        &json!({}),
+    );
+    let request = Request::post(team.rules_path(), rule.to_string().replace("twin", "ref"));
+    let request = request.with("Content-Type", "application/json");
+    let answer = cluster
+        .client(1)
+        .send(&request.bearer(&cluster.admin_token));
+    assert_problem(&answer, 400, "invalid_request", "duplicate field ref");
 }
 
 fn an_issuer_and_audience_belong_to_one_licence(cluster: &TestCluster) {

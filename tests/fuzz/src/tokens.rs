@@ -78,7 +78,7 @@ fn check([choice, header, claims, key_set, _, damages]: [&[u8]; 6], nested: &str
     let rules = (0..).map(KeyId).zip(model::rules(&key_sets).map(Arc::new));
     let rules = Arc::new(rules.collect());
     let memory = Memory::watch();
-    let result = verify(rules, &token, model::NOW_MS);
+    let result = verify(rules, model::terms, &token, model::NOW_MS);
     memory.at_most(BYTES_PER_BYTE * (token.len() + key_sets[0].len() + key_sets[1].len()));
 
     let is_intact = token == signed && token.len() <= model::TOKEN_BYTES_MAX;

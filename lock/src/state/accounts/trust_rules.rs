@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Accounts;
 use crate::ensure::ensure;
 use crate::ids::{KeyId, LicenceId};
+use crate::key_terms::KeyTerms;
 use crate::limits::TRUST_RULES_MAX;
 use crate::outcome::{Limit, Refusal};
 use crate::trust_rule::{CreateTrustRule, TrustRule};
@@ -41,10 +42,11 @@ impl Accounts {
         if !rule.is_within_limits() {
             return Err(too_many);
         }
-        self.check_conflicts(licence, &rule, replaces)?;
+        self.check_conflicts(licence, &rule, &terms, replaces, wall_ms)?;
         // A wait does not record its token, so it can only stay if the same tokens are accepted.
         let is_same = |old: KeyId| {
-            (self.key_terms.get(&old)).is_some_and(|old| old.allows_as(&terms))
+            (self.key_terms.get(&old))
+                .is_some_and(|old| old.has_rights_of(&terms) && old.expires_ms == terms.expires_ms)
                 && (self.trust_rules.get(&old)).is_some_and(|old| old.has_conditions_of(&rule))
         };
         let id = match replaces {
@@ -66,13 +68,21 @@ impl Accounts {
         &self,
         licence: LicenceId,
         rule: &TrustRule,
+        terms: &KeyTerms,
         replaces: Option<KeyId>,
+        wall_ms: u64,
     ) -> Result<(), Refusal> {
+        let conflicts = |other: &TrustRule, other_terms: &KeyTerms| {
+            let is_alike = || other_terms.has_rights_of(terms) && other.keys == rule.keys;
+            !other_terms.has_expired(wall_ms)
+                && (other.has_conditions_of(rule) || other.overlaps(rule) && !is_alike())
+        };
         for (&key, other) in self.trust_rules.iter() {
             if Some(key) != replaces
                 && other.has_audience_of(rule)
                 && let Some(owner) = self.owner(key)
-                && (owner != licence || other.has_conditions_of(rule))
+                && (owner != licence
+                    || (self.key_terms.get(&key)).is_none_or(|it| conflicts(other, it)))
             {
                 return Err(Refusal::TrustRuleConflict {
                     licence: owner,

@@ -123,7 +123,7 @@ impl Answers {
             let record = &history.records[*number];
             let fits = |candidate: &&Candidate| {
                 let outcome = expected_reply::reported(record, &candidate.outcome);
-                expected_reply::reply(outcome).is_some_and(|reply| {
+                expected_reply::reply(&outcome).is_some_and(|reply| {
                     expected_reply::is_same(&record.op, &record.reply, &reply)
                         && is_its_grant(record, &candidate.outcome, replay)
                         && is_free(replay, candidate.operation, record)
@@ -133,7 +133,7 @@ impl Answers {
             match fitting.max_by_key(|c| rank(replay, c.operation, record)) {
                 Some(candidate) => {
                     let outcome = expected_reply::reported(record, &candidate.outcome);
-                    self.check_explanation(record, outcome, verdict);
+                    self.check_explanation(record, &outcome, verdict);
                     claim(replay, candidate.operation, *number);
                     false
                 }

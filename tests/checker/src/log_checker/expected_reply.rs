@@ -1,22 +1,25 @@
 //! The HTTP reply to each outcome: the table in `docs/reference/spec.md` section 3.
 
+use std::borrow::Cow;
+
 use evermind_lock::outcome::{HeldReason, Limit, MemberRefusal, Outcome, Refusal, RevokeReason};
 
 use crate::history::{LONGEST_LEASE_MS, Op, Record, Reply};
 
-static RULE_DELETED: Outcome = Outcome::Refused(Refusal::KeyRevoked {
-    reason: RevokeReason::RuleDeleted,
-    attempts: 0,
-});
-
 /// The outcome that a node reports to this request. An acquire whose trust rule was deleted on its
-/// way to the log is answered like a waiter of that rule.
-pub(super) fn reported<'a>(record: &Record, outcome: &'a Outcome) -> &'a Outcome {
-    let is_unknown_key = *outcome == Outcome::Refused(Refusal::Unauthorized);
-    if is_unknown_key && record.details.has_token && matches!(record.op, Op::Acquire { .. }) {
-        return &RULE_DELETED;
-    }
-    outcome
+/// way to the log, or expired during its wait, is answered like a waiter of a deleted rule.
+pub(super) fn reported<'a>(record: &Record, outcome: &'a Outcome) -> Cow<'a, Outcome> {
+    let may_repeat = record.details.has_token && matches!(record.op, Op::Acquire { .. });
+    let attempts = match outcome {
+        Outcome::Refused(Refusal::Unauthorized) if may_repeat => 0,
+        Outcome::Refused(Refusal::KeyRevoked {
+            reason: RevokeReason::KeyExpired,
+            attempts,
+        }) if may_repeat => *attempts,
+        _ => return Cow::Borrowed(outcome),
+    };
+    let reason = RevokeReason::RuleDeleted;
+    Cow::Owned(Outcome::Refused(Refusal::KeyRevoked { reason, attempts }))
 }
 
 /// The reply to an outcome; `None` if no client gets one.

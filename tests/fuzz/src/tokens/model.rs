@@ -1,7 +1,8 @@
-//! Two trust rules, and the tokens that they accept: see "Trust rules" in `docs/reference/spec.md`.
+//! Trust rules, and the tokens that they accept: see "Trust rules" in `docs/reference/spec.md`.
 
 use data_encoding::BASE64URL_NOPAD;
 use evermind_lock::command::KeyId;
+use evermind_lock::key_terms::{KeyTerms, Permissions};
 use evermind_lock::names::TrustText;
 use evermind_lock::trust_rule::{KeySource, Pattern, TrustRule};
 use serde_json::Value;
@@ -10,8 +11,22 @@ use serde_json::Value;
 pub(super) const NOW_MS: u64 = 500_000;
 pub(super) const TOKEN_BYTES_MAX: usize = 16 << 10;
 
-/// Returns the rules, oldest first. The subject `repo:acme/admin` can match both.
-pub(super) fn rules(key_sets: &[String; 2]) -> [TrustRule; 2] {
+/// Returns the restrictions of a rule. The third rule has just expired, and the first expires next.
+pub(super) fn terms(rule: KeyId) -> KeyTerms {
+    KeyTerms {
+        name: None,
+        expires_ms: match rule.0 {
+            0 => Some(NOW_MS + 1),
+            1 => None,
+            _ => Some(NOW_MS),
+        },
+        prefix: None,
+        permissions: Permissions::DEFAULT,
+    }
+}
+
+/// Returns the rules. The subject `repo:acme/admin` can match all of them.
+pub(super) fn rules(key_sets: &[String; 2]) -> [TrustRule; 3] {
     let text = |text| TrustText::new(text).expect("a valid text");
     let pattern = |text: &str| Pattern::try_from(text.to_owned()).expect("a valid pattern");
     let rule = |subject, claims, keys: &String| TrustRule {
@@ -25,6 +40,7 @@ pub(super) fn rules(key_sets: &[String; 2]) -> [TrustRule; 2] {
     [
         rule("repo:acme/*", claims.into(), &key_sets[0]),
         rule("repo:acme/admin", [].into(), &key_sets[1]),
+        rule("repo:acme/*", [].into(), &key_sets[1]),
     ]
 }
 
@@ -38,11 +54,13 @@ pub(super) fn accepting_rule(
     let header = parse(header).filter(|header| is_valid_header(header, signer))?;
     let claims = parse(claims).filter(are_valid_claims)?;
     let name = claims["sub"].as_str()?.strip_prefix("repo:acme/")?;
-    let is_protected = items(&claims["ci"]["protected"]).any(|item| item == true || item == "true");
+    let mut compared = items(&claims["ci"]["protected"]).take(256);
+    let is_protected = compared.any(|item| item == true || item == "true");
     let index: u8 = match name {
         "" => return None,
-        _ if is_protected => 0,
+        "admin" if is_protected && key_sets[0] != key_sets[1] => return None,
         "admin" => 1,
+        _ if is_protected => 0,
         _ => return None,
     };
     let key_set = parse(key_sets[usize::from(index)].as_bytes())?;

@@ -10,6 +10,13 @@ use super::accounts::{key_terms, licence};
 use crate::names;
 use crate::step::Step;
 
+/// Patterns with each kind of `*`. About 50 % of the pairs overlap.
+const PATTERNS: [&str; 6] = ["o/*", "o/a*", "o/*:x", "o/*/b:*", "o/a:y", "p/*"];
+
+fn pattern(text: &str) -> Pattern {
+    Pattern::try_from(text.to_owned()).expect("a pattern")
+}
+
 /// Returns the key of a rule that exists, if there is one.
 pub(crate) fn existing(step: &mut Step<'_>) -> Option<KeyId> {
     let keys: Vec<_> = step.table.trust_rules().keys().copied().collect();
@@ -33,7 +40,7 @@ pub(crate) fn create(step: &mut Step<'_>) -> Action {
     Action::CreateTrustRule(Box::new(create))
 }
 
-/// Makes `create` equal to the rule of `key` in all parts but one, and mostly its replacement.
+/// Makes `create` equal to the rule of `key` in most parts, and mostly its replacement.
 fn imitate(step: &mut Step<'_>, key: KeyId, create: &mut CreateTrustRule) {
     let other = create.clone();
     create.licence = licence_of(step, key);
@@ -43,6 +50,9 @@ fn imitate(step: &mut Step<'_>, key: KeyId, create: &mut CreateTrustRule) {
     create.terms = terms.and_then(|view| view.terms).expect("a rule has terms");
     if step.choices.percent(65) {
         create.replaces = Some(key);
+    } else if step.choices.percent(70) {
+        // Equal patterns are refused whatever the rights, which would hide the test for overlaps.
+        create.rule.subject = pattern(step.choices.pick(&PATTERNS));
     }
     match step.choices.within(0..=12) {
         0 => create.licence = other.licence,
@@ -85,7 +95,6 @@ fn terms(step: &mut Step<'_>) -> KeyTerms {
 fn rule(step: &mut Step<'_>) -> TrustRule {
     let choices = &mut step.choices;
     let text = |number| TrustText::new(&format!("text-{number}")).expect("a text");
-    let pattern = |number| Pattern::try_from(format!("repo:{number}/*")).expect("a pattern");
     let claims_max = CLAIMS_PER_TRUST_RULE_MAX as u64;
     let claims = choices.weighted(&[(8, 0), (8, 1), (1, claims_max), (1, claims_max + 1)]);
     let bytes_max = KEY_SOURCE_BYTES_MAX;
@@ -94,9 +103,9 @@ fn rule(step: &mut Step<'_>) -> TrustRule {
     TrustRule {
         issuer: text(choices.within(0..=1)),
         audience: text(choices.within(0..=2)),
-        subject: pattern(choices.within(0..=2)),
+        subject: pattern(choices.pick(&PATTERNS)),
         claims: (0..claims)
-            .map(|name| (text(name), pattern(choices.within(0..=1))))
+            .map(|name| (text(name), pattern(choices.pick(&PATTERNS))))
             .collect(),
         keys: match choices.within(0..=2) {
             0 => KeySource::Discovery { ca: None },

@@ -61,6 +61,13 @@ impl Rule {
         )
     }
 
+    /// Works like [`Self::request`], for an overlapping rule that admits only [`Self::subject`].
+    pub(super) fn narrow_request(&self, body: Value) -> (String, Value) {
+        let (path, mut body) = self.request(body);
+        body["trustRule"]["subject"] = json!(self.subject());
+        (path, body)
+    }
+
     pub(super) fn subject(&self) -> String {
         format!("repo:team-{}/app", self.team)
     }

@@ -39,7 +39,7 @@ export function CreateTrustRule({ licence, onChanged, onClose }) {
   }
   return html`
     <${FormDialog} title="Create trust rule" submit="Create trust rule" onSubmit=${submit} onClose=${finish}>
-      <p class="muted">A JSON Web Token that matches the rule acts as an API key.</p>
+      <p class="muted">A JSON Web Token that matches the rule acts as an API key. Rules that overlap need the same rights and signing keys.</p>
       <${Field} label="Issuer"><${Required} name="issuer" placeholder="https://token.actions.githubusercontent.com" /><//>
       <div class="fields">
         <${Field} label="Audience"><${Required} name="audience" placeholder="evermind" /><//>

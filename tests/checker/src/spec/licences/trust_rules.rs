@@ -1,5 +1,7 @@
 //! Trust rules: API keys without a secret. The steps are numbered as in [`CreateTrustRule`].
 
+use std::collections::BTreeSet;
+
 use evermind_lock::command::{CreateTrustRule, KeyId};
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
 use evermind_lock::record::RecordKey;
@@ -30,6 +32,41 @@ fn record_of(create: &CreateTrustRule) -> TrustRuleRecord {
 fn has_same_tokens(a: &TrustRuleRecord, b: &TrustRuleRecord) -> bool {
     (&a.issuer, &a.audience, &a.subject, &a.claims)
         == (&b.issuer, &b.audience, &b.subject, &b.claims)
+}
+
+/// Returns the remainders that a pattern can have after it has matched `byte`.
+fn after(pattern: &[u8], byte: u8) -> Vec<&[u8]> {
+    match pattern {
+        [b'*', next, ..] if byte == *next || byte == b':' => vec![],
+        [b'*', rest @ ..] => vec![pattern, rest],
+        [first, rest @ ..] if *first == byte => vec![rest],
+        _ => vec![],
+    }
+}
+
+/// Searches for a value that matches both patterns, one byte at a time.
+fn share_a_value(a: &str, b: &str) -> bool {
+    let mut open = vec![(a.as_bytes(), b.as_bytes())];
+    let mut seen = BTreeSet::new();
+    while let Some((a, b)) = open.pop() {
+        if !seen.insert((a.len(), b.len())) {
+            continue;
+        }
+        // Where both patterns have a `*`, that byte serves as an ordinary character.
+        for &byte in a.first().into_iter().chain(b.first()) {
+            for rest in after(a, byte) {
+                open.extend(after(b, byte).into_iter().map(|other| (rest, other)));
+            }
+        }
+    }
+    seen.contains(&(0, 0))
+}
+
+/// Returns `true` unless the subject, or a claim that both rules name, separates their tokens.
+fn share_a_token(a: &TrustRuleRecord, b: &TrustRuleRecord) -> bool {
+    let mut common = a.claims.keys().filter(|name| b.claims.contains_key(*name));
+    share_a_value(&a.subject, &b.subject)
+        && common.all(|name| share_a_value(&a.claims[name], &b.claims[name]))
 }
 
 impl Model {
@@ -98,10 +135,21 @@ impl Model {
         }
         // Step 4.
         for (key, other) in &self.trust_rules {
+            if create.replaces == Some(*key)
+                || (&other.issuer, &other.audience) != (&rule.issuer, &rule.audience)
+            {
+                continue;
+            }
             let licence = licence_of(key);
-            let is_taken = licence != create.licence
-                && (&other.issuer, &other.audience) == (&rule.issuer, &rule.audience);
-            if create.replaces != Some(*key) && (is_taken || has_same_tokens(other, rule)) {
+            let terms = &self.terms[key];
+            let is_valid = terms.expires_ms.is_none_or(|date| date > self.wall_ms);
+            let is_different = terms.prefix != create.terms.prefix
+                || terms.permissions != create.terms.permissions
+                || other.keys != rule.keys;
+            let is_ambiguous = is_different && share_a_token(other, rule);
+            if licence != create.licence
+                || is_valid && (is_ambiguous || has_same_tokens(other, rule))
+            {
                 return Err(Refusal::TrustRuleConflict { licence, key: *key });
             }
         }

@@ -3443,7 +3443,7 @@ export interface components {
          *     A pattern must match a whole value. A `*` stands for one or more characters. The whole name of an
          *     owner or a namespace must come before it, as in `repo:acme/*` or `repo:acme/svc-*`. At the end
          *     of a pattern it matches the rest of the value. Elsewhere it must precede a `:` or `/`, and
-         *     matches neither that character nor a `:`. If several rules match a token, the oldest applies.
+         *     matches neither that character nor a `:`. Rules that match one token must treat it alike.
          */
         TrustRule: {
             /**
@@ -3515,7 +3515,7 @@ export interface components {
         TrustRuleResponse: {
             /** @description The public id of its API key, for example `key_7`. */
             id: string;
-            /** @description A likely mistake: this node could not fetch the issuer's keys, or the rule overlaps another. */
+            /** @description A likely mistake: this node could not fetch the issuer's keys. */
             warning?: string | null;
         };
         /**

@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{QUEUED_MS, TENANT, acquire, expect};
+use super::{QUEUED_MS, TENANT, acquire, date, expect};
 use crate::clients::Clients;
 use crate::clients::directed::{Caller, sleep_ms};
 use crate::clients::tokens::Rule;
@@ -61,6 +61,8 @@ pub(super) async fn run(clients: &Clients) {
     expiry(&admin, &rule).await;
     let (path, equal) = rule.request(json!({}));
     expect("cluster_conflict", admin.post(&path, equal).await);
+    let (path, different) = rule.narrow_request(json!({"permissions": ["read"]}));
+    expect("cluster_conflict", admin.post(&path, different).await);
     for token in rule.invalid_tokens(LATE_S) {
         let intruder = admin.with_token(token);
         intruder.expect_refused_everywhere("an invalid token").await;
@@ -91,6 +93,20 @@ pub(super) async fn run(clients: &Clients) {
     expect("not_ready", c.interrupt(wait(), delete).await);
     sleep_ms(QUEUED_MS).await;
     c.expect_refused_everywhere("a deleted rule").await;
+    succession(&admin, &Rule::new(licence, 3)).await;
+}
+
+/// A rule expires during a wait, and a rule that was added meanwhile accepts the token.
+async fn succession(admin: &Caller, rule: &Rule) {
+    let expires = date(admin.now_ms() / 1_000 + 2);
+    let (path, trial) = rule.narrow_request(json!({"expires": expires}));
+    expect("", admin.post(&path, trial).await);
+    let c = admin.with_token(rule.token(LATE_S));
+    c.expect_accepted_everywhere().await;
+    let wait = acquire(LOCK, "trial", &json!({"retryDelay": 1_000}));
+    let add = async { drop(admin.create_rule(rule, &Value::Null).await) };
+    expect("not_ready", c.interrupt(wait, add).await);
+    c.expect_accepted_everywhere().await;
 }
 
 /// A lock and a wait outlive their token. Leaves the lock held by `second`.
