@@ -27,6 +27,7 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 
 const STDIN_BYTES_MAX: u64 = 4096;
 const PERMISSIONS: [&str; 5] = ["acquire", "read", "force", "long_lease", "freeze"];
+const DEFAULT_PERMISSIONS: [&str; 2] = ["acquire", "read"];
 
 /// Create, list and delete API keys and trust rules
 #[derive(Debug, clap::Args)]
@@ -199,7 +200,7 @@ async fn create(
     rule: &trust_rule::Args,
 ) -> Result<ExitCode, Failure> {
     if let Some(request) = rule.request(terms)? {
-        return args.operator.create_rule(args, &request).await;
+        return args.operator.create_rule(args, &request, rule.force).await;
     }
     if let Some(client) = args.operator.client(args, args.has_licence_key()?)? {
         return args.operator.create(&client, terms, args.json).await;

@@ -49,7 +49,8 @@ const FORMAT: &str = r#"The file:
 /// printed, not even the key of a new licence: use `evermind keys create --licence`.
 ///
 /// The whole file is checked before the first change. Rules that can match the same token may
-/// differ only in their name, subject and claims. After a failure, run the command again.
+/// differ only in their name, subject, claims and expiry. A warning names each rule that must be
+/// deleted before its successor can be created. After a failure, run the command again.
 /// Do not run it twice at once.
 #[derive(Debug, clap::Args)]
 #[command(after_help = FORMAT)]
@@ -100,6 +101,12 @@ impl Args {
             }
             say!("warning: {danger}");
         }
+        let gaps = plan::gaps(&changes, now);
+        for (id, Rule { subject, .. }) in &gaps {
+            say!(
+                "warning: {id} must be deleted before its successor is created, so tokens for {subject:?} may be refused in between"
+            );
+        }
         let mut created = BTreeMap::new();
         for change in &changes {
             if !self.dry_run {
@@ -113,8 +120,9 @@ impl Args {
         }
         if self.json {
             let changes: Vec<_> = changes.iter().map(Diff::of).collect();
+            let gaps: Vec<_> = gaps.iter().map(|(id, _)| id).collect();
             return output::line(
-                &json!({ "dryRun": self.dry_run, "changes": changes }).to_string(),
+                &json!({ "dryRun": self.dry_run, "changes": changes, "gaps": gaps }).to_string(),
             );
         }
         let verb = if self.dry_run { "would make" } else { "made" };
@@ -165,7 +173,7 @@ async fn make(
         Change::DeleteRule(licence, (key, _)) => {
             client.delete_licence_key(&licence.id, key).await.map(drop)
         }
-        Change::ReplaceRule(licence, (key, _), new) => {
+        Change::ReplaceRule(licence, _, (key, _), new) => {
             create_rule(client, &licence.id, new, Some(key)).await
         }
         Change::CreateRule(current, licence, new) => {

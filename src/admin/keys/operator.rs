@@ -78,11 +78,13 @@ impl Args {
         output::print(json, outcome, failure)
     }
 
-    /// Creates a trust rule. A licence key only selects the licence.
+    /// Creates a trust rule. A licence key only selects the licence. With `may_widen`, a
+    /// replacement may omit restrictions.
     pub(super) async fn create_rule(
         &self,
         team: &TeamArgs,
         request: &TrustRuleRequest,
+        may_widen: bool,
     ) -> Result<ExitCode, Failure> {
         let Some(client) = self.token.client_if_given(&team.nodes)? else {
             return Err(Failure::usage("a trust rule needs the admin token").hint(
@@ -102,6 +104,10 @@ impl Args {
             identity: tenant,
             ..
         } = progress::wait_for(client, NO_RESPONSE_YET, lookup).await?;
+        if request.replaces.is_some() && !may_widen {
+            let licence = progress::wait_for(client, NO_RESPONSE_YET, client.licence(&id)).await;
+            trust_rule::check_omissions(request, &licence.map_err(to_failure)?.value)?;
+        }
         let creation = client.create_trust_rule(&id, request);
         let created = progress::wait_for(client, trust_rule::FETCHING, creation).await;
         let outcome = created.map(|created| {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use evermind_client::{Code, Error, NewTrustRule, TrustRule, TrustRuleRequest};
+use evermind_client::{Code, Error, LicenceInfo, NewTrustRule, TrustRule, TrustRuleRequest};
 use evermind_process::exit::Failure;
 use evermind_process::say;
 
-use super::Terms;
+use super::{DEFAULT_PERMISSIONS, Terms};
 use crate::cli::client_error::to_failure;
 
 /// The progress message while a rule is created.
@@ -44,10 +44,14 @@ pub(super) struct Args {
     #[arg(conflicts_with = "issuer_ca")]
     #[arg(help = "The issuer's public keys, as a JWK Set", long_help)]
     jwks: Option<PathBuf>,
-    /// Replace this trust rule atomically, for example `key_7`. No setting is inherited
+    /// Replace this trust rule atomically, for example `key_7`. No setting is inherited, so repeat
+    /// its restrictions
     #[arg(long, value_name = "KEY_ID", requires = "issuer")]
     #[arg(help = "Replace this trust rule atomically", long_help)]
     replace: Option<String>,
+    /// Let the replacement omit restrictions of the rule
+    #[arg(long, requires = "replace")]
+    pub(super) force: bool,
 }
 
 impl Args {
@@ -83,6 +87,39 @@ impl Args {
             replaces: self.replace.clone(),
         }))
     }
+}
+
+/// Fails if the request would widen the rule that it replaces, because a flag is missing.
+pub(super) fn check_omissions(
+    new: &TrustRuleRequest,
+    licence: &LicenceInfo,
+) -> Result<(), Failure> {
+    let mut keys = licence.keys.iter().flatten();
+    let Some(old) = keys.find(|key| Some(&key.id) == new.replaces.as_ref()) else {
+        return Ok(());
+    };
+    let lacks = |name: &&str| !old.permissions.iter().any(|it| it == name);
+    let is_restricted = DEFAULT_PERMISSIONS.iter().any(lacks);
+    let flags = [
+        (old.prefix.is_some() && new.prefix.is_none()).then_some("--prefix"),
+        (old.expires.is_some() && new.expires.is_none()).then_some("--expires"),
+        (is_restricted && new.permissions.is_none()).then_some("--allow"),
+    ];
+    let mut omitted: Vec<_> = flags.into_iter().flatten().map(str::to_owned).collect();
+    let claims = old.trust_rule.iter().flat_map(|rule| rule.claims.keys());
+    let claims = claims.filter(|name| !new.trust_rule.claims.contains_key(*name));
+    omitted.extend(claims.map(|name| format!("--claim {name}")));
+    if omitted.is_empty() {
+        return Ok(());
+    }
+    let omitted = omitted.join(", ");
+    let fault = format!(
+        "the replacement omits restrictions of {}: {omitted}",
+        old.id
+    );
+    Err(Failure::usage(fault).hint(
+        "nothing was changed; repeat the restrictions that `evermind keys list` shows, or pass --force to remove them",
+    ))
 }
 
 pub(super) fn read(file: &Path) -> Result<String, Failure> {

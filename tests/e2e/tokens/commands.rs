@@ -43,7 +43,12 @@ fn keys_create_puts_a_rule_into_the_licence_of_the_licence_key() {
     assert!(listed.contains("sub=repo:acme/* ref=a"), "{listed}");
 
     let replace = format!("{create} --replace {}", created.stdout);
-    let replaced = keys(&cluster, &[admin, own], &replace);
+    keys(&cluster, &[admin, own], &replace).failed(USAGE, "--claim ref");
+    let tighten = format!("{replace} --claim ref=a --prefix p/ --expires 1d --allow read");
+    let tightened = keys(&cluster, &[admin, own], &tighten);
+    let replace = format!("{create} --replace {}", tightened.stdout);
+    keys(&cluster, &[admin, own], &replace).failed(USAGE, "--prefix, --expires, --allow");
+    let replaced = keys(&cluster, &[admin, own], &format!("{replace} --force"));
     assert!(replaced.status.success(), "{replaced:?}");
     team.accepts(&team.token_with(&json!({ "ref": "a" })));
 
@@ -86,6 +91,15 @@ fn keys_apply_makes_the_cluster_equal_to_a_file() {
     assert_eq!(count(&wide, "--dry-run"), 2);
     assert_eq!([count(&wide, ""), count(&wide, "")], [2, 0]);
     team.accepts(&other);
+
+    // Neither of two overlapping rules can get other rights while the other rule exists.
+    let both = format!("{wide}{}", rule(SUBJECT));
+    assert_eq!(count(&both, ""), 1);
+    let read_only = both.replace(", 'acquire'", "");
+    let planned = apply(&read_only, "--dry-run --json");
+    assert!(planned.stderr.contains("may be refused"), "{planned:?}");
+    assert_eq!(planned.json()["gaps"].as_array().unwrap().len(), 1);
+    assert_eq!([count(&read_only, ""), count(&wide, "")], [3, 2]);
 
     let narrowed = apply(&format!("{old}{}", rule(SUBJECT)), "");
     let line = format!("\n    subject: \"repo:acme/*\" -> \"{SUBJECT}\"\n");

@@ -47,7 +47,7 @@ impl<'a> Diff<'a> {
             Change::CreateRule(_, licence, new) => {
                 of_rule(&licence.name, None, Value::Null, json!(new))
             }
-            Change::ReplaceRule(licence, (id, ref old), new) => {
+            Change::ReplaceRule(licence, _, (id, ref old), new) => {
                 of_rule(&licence.name, Some(id), json!(old), json!(new))
             }
             Change::DeleteRule(licence, (id, ref old)) => {

@@ -12,7 +12,7 @@ use evermind_lock::trust_rule::Pattern;
 use evermind_process::exit::Failure;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::admin::keys::PERMISSIONS;
+use crate::admin::keys::{DEFAULT_PERMISSIONS, PERMISSIONS};
 use crate::cli::contexts::from_toml;
 
 #[derive(Deserialize)]
@@ -43,7 +43,7 @@ pub(super) struct Rule {
     pub(super) name: Option<String>,
     issuer: String,
     audience: String,
-    subject: String,
+    pub(super) subject: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     claims: BTreeMap<String, String>,
     #[serde(serialize_with = "digest")]
@@ -57,7 +57,7 @@ pub(super) struct Rule {
 }
 
 fn default_permissions() -> BTreeSet<String> {
-    ["acquire", "read"].map(str::to_owned).into()
+    DEFAULT_PERMISSIONS.map(str::to_owned).into()
 }
 
 /// Stands in for a text that is long, and may contain a private key by mistake.
@@ -146,10 +146,11 @@ impl Rule {
             && claims.all(|(name, own)| other.claims.get(name).is_none_or(|it| overlap(own, it)))
     }
 
-    /// Returns `true` if it makes no difference to a token which of the rules applies.
-    fn treats_tokens_as(&self, other: &Self) -> bool {
-        (&self.prefix, &self.allow, self.expires) == (&other.prefix, &other.allow, other.expires)
-            && (&self.ca, &self.jwks) == (&other.ca, &other.jwks)
+    /// Returns `true` if the server refuses to have both rules in one licence before one expires.
+    pub(super) fn conflicts_with(&self, other: &Self) -> bool {
+        let is_alike = (&self.prefix, &self.allow) == (&other.prefix, &other.allow)
+            && (&self.ca, &self.jwks) == (&other.ca, &other.jwks);
+        self.has_conditions_of(other) || !is_alike && self.overlaps(other)
     }
 
     pub(super) fn has_name_of(&self, other: &Self) -> bool {
@@ -174,10 +175,9 @@ impl Rule {
             if owner == licence && (self.has_name_of(other) || self.has_conditions_of(other)) {
                 return Err("an earlier rule has the same name, or accepts the same tokens".into());
             }
-            // The oldest rule would apply, and a file does not show which that is.
-            if !self.treats_tokens_as(other) && self.overlaps(other) {
+            if self.conflicts_with(other) {
                 return Err(format!(
-                    "some of its tokens also match the rule for {:?}; give both the same prefix, allow, expires, ca and jwks, or separate them by their subjects, claims or audiences",
+                    "some of its tokens also match the rule for {:?}; give both the same prefix, allow, ca and jwks, or separate them by their subjects, claims or audiences",
                     other.subject
                 ));
             }

@@ -1,5 +1,7 @@
 //! The changes that make the licences and trust rules of a cluster equal to a file.
 
+use std::cmp::Reverse;
+
 use evermind_client::{LicenceInfo, LicenceStatus, Period};
 use evermind_process::exit::Failure;
 
@@ -17,13 +19,27 @@ pub(super) enum Change<'a> {
     CreateLicence(&'a Licence),
     UpdateLicence(&'a LicenceInfo, &'a Licence),
     DeleteRule(&'a LicenceInfo, Stored<'a>),
-    ReplaceRule(&'a LicenceInfo, Stored<'a>, &'a Rule),
+    ReplaceRule(&'a LicenceInfo, &'a Licence, Stored<'a>, &'a Rule),
     /// The licence is `None` if this plan creates it.
     CreateRule(Option<&'a LicenceInfo>, &'a Licence, &'a Rule),
     RevokeLicence(&'a LicenceInfo),
 }
 
 impl Change<'_> {
+    fn new_rule(&self) -> Option<&Rule> {
+        match self {
+            Self::CreateRule(.., new) | Self::ReplaceRule(.., new) => Some(new),
+            _ => None,
+        }
+    }
+
+    fn old_rule(&self) -> Option<&Rule> {
+        match self {
+            Self::DeleteRule(_, (_, old)) | Self::ReplaceRule(.., (_, old), _) => Some(old),
+            _ => None,
+        }
+    }
+
     /// Orders a plan. A rule needs an active licence. Old rules go first, which frees their room
     /// and their audiences, unless some of their tokens must stay valid under another rule. The only
     /// step that cannot be undone is last.
@@ -71,7 +87,7 @@ pub(super) fn plan<'a>(
             changes.push(Change::UpdateLicence(current, desired));
         }
         for change in rule_changes(file, current, desired) {
-            if let Change::CreateRule(.., rule) | Change::ReplaceRule(.., rule) = &change {
+            if let Some(rule) = change.new_rule() {
                 check_dates(desired, Some(rule), now)?;
             }
             changes.push(change);
@@ -88,7 +104,53 @@ pub(super) fn plan<'a>(
         }
     }
     changes.sort_by_cached_key(|change| change.phase(file));
-    Ok(changes)
+    Ok(without_conflicts(changes))
+}
+
+/// Postpones each new rule until the old rules that conflict with it are gone. Deletes such a rule
+/// early only if no new rule can be submitted otherwise.
+fn without_conflicts(mut pending: Vec<Change<'_>>) -> Vec<Change<'_>> {
+    let mut ordered = Vec::new();
+    while !pending.is_empty() {
+        let conflict_of = |at: usize| {
+            let new = pending[at].new_rule()?;
+            let mut old = pending.iter().map(Change::old_rule).enumerate();
+            old.position(|(other, old)| other != at && old.is_some_and(|it| it.conflicts_with(new)))
+        };
+        let is_ready = |at: &usize| pending[*at].new_rule().is_some() && conflict_of(*at).is_none();
+        let Some(conflict) = conflict_of(0) else {
+            ordered.push(pending.remove(0));
+            continue;
+        };
+        if let Some(ready) = (1..pending.len()).find(is_ready) {
+            ordered.push(pending.remove(ready));
+            continue;
+        }
+        ordered.push(match pending.remove(conflict) {
+            Change::ReplaceRule(current, desired, old, new) => {
+                pending.insert(conflict, Change::CreateRule(Some(current), desired, new));
+                Change::DeleteRule(current, old)
+            }
+            deletion => deletion,
+        });
+    }
+    ordered
+}
+
+/// Returns the valid rules that are deleted before a rule that takes some of their tokens exists.
+pub(super) fn gaps<'a>(changes: &'a [Change<'a>], now: Date) -> Vec<&'a Stored<'a>> {
+    let mut gaps = Vec::new();
+    for (at, change) in changes.iter().enumerate() {
+        let mut later = changes[at..].iter().filter_map(Change::new_rule);
+        if let Change::DeleteRule(licence, stored @ (_, old)) = change
+            && licence.status == LicenceStatus::Active
+            && old.expires.is_none_or(|date| date > now)
+            && later.any(|new| new.overlaps(old))
+        {
+            gaps.push(stored);
+        }
+    }
+    gaps
 }
 
 /// Describes the changes that need `--force`, because a truncated or outdated file would cause them
@@ -134,7 +196,7 @@ fn changed_tenant(cluster: &[LicenceInfo], change: &Change<'_>) -> Option<String
             ));
         }
         Change::CreateRule(None, new, rule) => (new.tenant.as_ref(), rule),
-        Change::CreateRule(Some(licence), _, rule) | Change::ReplaceRule(licence, _, rule) => {
+        Change::CreateRule(Some(licence), _, rule) | Change::ReplaceRule(licence, .., rule) => {
             (Some(&licence.identity), rule)
         }
         _ => return None,
@@ -213,6 +275,8 @@ fn rule_changes<'a>(
         let mut rules = others.flat_map(|other| &other.rules);
         rules.any(|rule| rule.has_audience_of(old))
     });
+    // An expired rule can have the conditions of a valid rule, which is the one to keep.
+    old.sort_by_key(|(_, rule)| rule.expires.map(Reverse));
     let mut new: Vec<_> = desired.rules.iter().collect();
     let mut changes = Vec::new();
     let mut pair = |new: &mut Vec<&'a Rule>, is_pair: &dyn Fn(&Rule, &Rule) -> bool| {
@@ -222,7 +286,7 @@ fn rule_changes<'a>(
             };
             let paired = old.remove(at);
             if paired.1 != *rule {
-                changes.push(Change::ReplaceRule(current, paired, rule));
+                changes.push(Change::ReplaceRule(current, desired, paired, rule));
             }
             false
         });

@@ -37,13 +37,15 @@ fn cluster(text: &str) -> Vec<LicenceInfo> {
     serde_json::from_value(licences.collect()).unwrap()
 }
 
-/// Returns the heading of each change, and then the danger; or else the error message.
+/// Returns the heading of each change, the gaps and the danger; or else the error message.
 fn outcome(cluster: &[LicenceInfo], text: &str) -> Vec<String> {
     let planned = parse(text, "new").and_then(|file| {
         let changes = plan(&file, cluster, NOW)?;
         let diffs = changes.iter().map(|change| Diff::of(change).to_string());
         let headings = diffs.map(|diff| diff.lines().next().unwrap().replace('"', ""));
-        Ok(headings.chain(danger(&file, cluster, &changes)).collect())
+        let gaps = gaps(&changes, NOW).into_iter();
+        let lines = headings.chain(gaps.map(|(id, _)| format!("gap {id}")));
+        Ok(lines.chain(danger(&file, cluster, &changes)).collect())
     });
     planned.unwrap_or_else(|failure| vec![format!("error: {}", failure.message)])
 }
@@ -111,13 +113,60 @@ fn a_rule_stays_until_the_rules_that_take_its_tokens_exist() {
 }
 
 #[test]
+fn a_conflicting_rule_is_deleted_first_and_leaves_a_gap() {
+    let a = licence("a", "");
+    let both = |more| rule("x", "o/a*", more) + &rule("x", "o/ab*", more);
+    let expected = [
+        "- rule of licence a (key_2)",
+        "~ rule of licence a (key_1)",
+        "+ rule of licence a",
+        "gap key_2",
+    ];
+    assert_plan(&[&a, &both("")], &[&a, &both("prefix = 'p'")], &expected);
+
+    let split = rule("x", "o/a", "prefix = 'p'") + &rule("x", "o/b", "name = 'alike'");
+    let expected = [
+        "+ rule alike of licence a",
+        "- rule of licence a (key_1)",
+        "+ rule of licence a",
+        "gap key_1",
+    ];
+    assert_plan(&[&a, &rule("x", "o/*", "")], &[&a, &split], &expected);
+    let expired = rule("x", "o/*", "expires = 2029-01-01");
+    assert_plan(&[&a, &expired], &[&a, &split], &expected[..3]);
+}
+
+#[test]
+fn a_rule_waits_for_the_replacement_that_ends_its_conflict() {
+    let a = licence("a", "");
+    let old = rule("x", "o/a", "") + &rule("x", "o/*", "");
+    let new = rule("x", "o/a", "prefix = 'p'") + &rule("x", "o/b", "");
+    let expected = ["~ rule of licence a (key_2)", "~ rule of licence a (key_1)"];
+    assert_plan(&[&a, &old], &[&a, &new], &expected);
+}
+
+#[test]
+fn an_expired_duplicate_is_deleted_and_the_valid_rule_stays() {
+    let a = licence("a", "");
+    let valid = rule("x", "s", "");
+    let expired = rule("x", "t", "expires = 2029-01-01");
+    let mut cluster = cluster(&format!("{a}{expired}{valid}"));
+    let keys = cluster[0].keys.as_mut().unwrap();
+    keys[0].trust_rule.as_mut().unwrap().subject = "s".into();
+    assert_eq!(
+        outcome(&cluster, &(a + &valid)),
+        ["- rule of licence a (key_1)"]
+    );
+}
+
+#[test]
 fn rules_may_overlap_only_if_they_treat_tokens_alike() {
     let main = licence("a", "") + &rule("x", "repo:acme/*:main", "claims = { env = 'prod' }");
     for (audience, subject, more, is_valid) in [
         ("x", "repo:acme/app:*", "", true),
         ("x", "repo:acme/app:*", "prefix = 'p'", false),
         ("x", "repo:acme/app:*", "allow = ['read']", false),
-        ("x", "repo:acme/app:*", "expires = 2031-01-01", false),
+        ("x", "repo:acme/app:*", "expires = 2031-01-01", true),
         ("y", "repo:acme/app:*", "prefix = 'p'", true),
         ("x", "repo:acme/*:tag:v*", "prefix = 'p'", true),
         (
@@ -157,6 +206,8 @@ fn two_licences_swap_their_audiences() {
         "- rule n of licence b (key_2)",
         "+ rule n of licence a",
         "+ rule n of licence b",
+        "gap key_1",
+        "gap key_2",
     ];
     assert_plan(&[&a, &x, &b, &y], &[&a, &y, &b, &x], &expected);
 }
@@ -181,6 +232,7 @@ fn a_revocation_is_last_and_spares_the_built_in_licence() {
         "- rule of licence built-in (key_1)",
         "+ rule of licence b",
         "- licence a (lic_2)",
+        "gap key_1",
         "revoke lic_2 (a) permanently, with all API keys",
     ];
     assert_plan(&[&built_in, &x, &a], &[&b, &x], &expected);
