@@ -41,6 +41,11 @@ fmt:
 tidy:
     cargo xtask tidy
 
+# Every route and Redis command is in the isolation test, or excused
+[group("lints")]
+isolation-mix:
+    python3 -m tests.interop.isolation.completeness
+
 # The spelling of all text
 [group("lints")]
 spelling:
@@ -333,6 +338,15 @@ hostile-tenant: _dist
     {{ keep_going }}
     {{ at_full_size }} cargo test --locked --test e2e hostile_tenant:: -- --nocapture
     {{ at_full_size }} cargo test --locked --test e2e tokens::flood:: -- --nocapture
+
+# Real holders beside a hostile tenant and a hostile read-only key, for ten minutes each
+[group("nightly"), script]
+isolation: _release
+    {{ keep_going }}
+    {{ with_release }} python3 -m tests.interop.isolation --workers 1
+    {{ with_release }} python3 -m tests.interop.isolation --workers 4
+    {{ with_release }} python3 -m tests.interop.isolation --workers 1 --read-only
+    {{ with_release }} python3 -m tests.interop.isolation --workers 4 --read-only
 
 # The disk use, the history, the order of operations and the console, at full size
 [group("nightly"), script]

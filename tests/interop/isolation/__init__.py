@@ -1,0 +1,1 @@
+"""The isolation test: see README.md."""

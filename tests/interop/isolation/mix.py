@@ -1,0 +1,74 @@
+"""The phases of a run, and their attacks."""
+
+from . import http_attacks as routes
+from .attack import Attack
+from .redis_attacks import COMMANDS, free
+from .script_attacks import ENDLESS, SCRIPTS, memory_limit
+from .wire import Http, Redis, http, redis
+
+# The `--max-connections` of each node. One process could not fill three nodes with the default.
+CONNECTIONS_MAX = 2000
+CROWD_SIZE = 3 * (CONNECTIONS_MAX + 100)
+
+
+def crowd(name, protocol, requests):
+    """Returns an attack with more connections than the nodes have. Each repeats one of the requests."""
+
+    async def step(connection, _, number):
+        await connection.send(requests[number // 3 % len(requests)])
+
+    return Attack(name, protocol, CROWD_SIZE, frozenset([requests[0].name]), step, pause_s=10)
+
+
+# A node cannot evict a connection that waits or streams.
+WAITING_CROWD = crowd("waiting-crowd", Http, [routes.wait(key="queue")] * 7 + [routes.STREAM])
+HTTP_CROWD = crowd(
+    "http-crowd",
+    Http,
+    [
+        http("GET /v1/cluster"),
+        http("POST /v1/sessions", body={"ttl": 1000}),
+        http("POST /console/ticket"),
+        routes.batch("acquire", [{"key": "batched", "wait": 0}], 423),
+        routes.EXTEND,
+        routes.STREAM,
+        *routes.cycle("crowd"),
+        *routes.LIMIT_CHANGES,
+        *routes.THAWS,
+        *routes.LARGE_READS,
+        *routes.PAGES,
+    ],
+)
+REDIS_CROWD = crowd("redis-crowd", Redis, [free("PING"), free("SUBSCRIBE", "+switch-master"), redis("GET", "own")])
+CROWDS = [WAITING_CROWD, HTTP_CROWD, REDIS_CROWD]
+
+# These attacks never stop, because a backlog of clean-up takes minutes to grow.
+BACKGROUND = routes.QUEUES + routes.FREEZES
+# The attacks of one tenant compete for its shares, so each family also runs alone.
+FAMILIES = {
+    "locks": routes.LOCKS,
+    "administration": routes.ADMINISTRATION,
+    "reads": routes.READS,
+    "commands": COMMANDS,
+    "scripts": SCRIPTS,
+    "endless-scripts": ENDLESS,
+    "memory-limit": [memory_limit],
+}
+MIXED = [attack for family in FAMILIES.values() for attack in family]
+NAMES = [attack.name for attack in BACKGROUND + MIXED + CROWDS]
+PHASES = {
+    **FAMILIES,
+    **{attack.name: [attack] for attack in CROWDS},
+    "mixed": MIXED,
+    "mixed-crowds": MIXED + [attack._replace(connections=CROWD_SIZE // 3) for attack in CROWDS],
+}
+
+
+def weight(phase):
+    """Returns the relative length of a phase. The two mixed phases take half of a run."""
+    return 5 if phase.startswith("mixed") else 1
+
+
+def omitted_names(names, is_read_only):
+    """Adds the attacks that need the licence key, which the owner of a read-only key does not have."""
+    return names + [attack.name for attack in MIXED if is_read_only and attack.credential == "licence_key"]
