@@ -58,7 +58,7 @@ impl Timing {
     }
 
     /// Returns the time between the takeovers of two voters. The second splits the vote unless its
-    /// report has reached the first, which has then synced its vote and sent its request.
+    /// report has reached the first, and the first has then withdrawn its own.
     pub(crate) fn takeover_spacing(self) -> Duration {
         self.election_timeout
     }

@@ -21,6 +21,8 @@ mod tests;
 
 use std::time::Duration;
 
+use evermind_storage::log::VoteWrite;
+
 use self::campaign::Campaigns;
 pub(super) use self::observation::{Following, Leading, Observation, Peer, Role, Writes};
 use self::stalls::Stalls;
@@ -87,12 +89,15 @@ impl Engine {
 
         let leader = self.leader(now, is_disk_stalled);
         let writes = (self.stalls).observe_writes(&now.writes, leader, running, elapsed);
+        // A candidate can ask for votes only after it has synced its own. It withdraws its report
+        // at once, or the next voter would take over too on a slow disk, and split the vote.
+        let is_witness = is_fit && now.vote_write != VoteWrite::Pending;
         let condition = Condition {
             is_disk_stalled,
             are_writes_stalled: writes.are_stalled,
             overdue_write: writes.overdue,
             declines_leadership: standing.is_last_resort,
-            lost_leader: self.campaigns.lost_leader(now).filter(|_| is_fit),
+            lost_leader: self.campaigns.lost_leader(now).filter(|_| is_witness),
             refused_candidate: self.campaigns.refused_candidate(),
         };
         Decision {

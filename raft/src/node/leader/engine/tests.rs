@@ -1,7 +1,6 @@
 //! Each test is an outage, or a needless election, that a real cluster has had.
 
 use evermind_lock::command::NodeId;
-use evermind_storage::log::VoteWrite;
 
 use super::*;
 use crate::api::MemberState;
@@ -276,6 +275,18 @@ fn a_lost_leader_stays_lost_while_the_vote_for_its_successor_is_written() {
         node.step(MS);
         assert_eq!(node.decision.leader, LeaderHint::None);
     }
+}
+
+#[test]
+fn a_candidate_with_a_slow_disk_is_no_witness_for_a_second_takeover() {
+    let mut node = Node::new(3);
+    set_link(&mut node.now, LinkState::Refused);
+    witness(&mut node.now, TERM, 9);
+    assert_eq!(node.step(MS), Some(Action::TakeOver));
+    assert!(node.decision.condition.lost_leader.is_some());
+    node.now.vote_write = VoteWrite::Pending;
+    node.step(MS);
+    assert_eq!(node.decision.condition.lost_leader, None);
 }
 
 #[test]
