@@ -12,6 +12,7 @@ use crate::api::MemberState;
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     keeping_up_since: BTreeMap<NodeId, Instant>,
+    live: BTreeSet<NodeId>,
     silences: BTreeMap<NodeId, Duration>,
 }
 
@@ -26,10 +27,20 @@ impl Progress {
     ) {
         self.keeping_up_since
             .retain(|node, _| followed.contains_key(node));
+        self.live.clear();
         self.silences.clear();
         for (node, followed) in followed {
             let silence = followed.silence.unwrap_or_else(|| unheard_for(*node));
             self.silences.insert(*node, silence);
+            // A voter that has stepped down may be a bad leader, but counts for a majority while it
+            // stores the log.
+            let as_follower = Followed {
+                is_suspect: false,
+                ..*followed
+            };
+            if as_follower.state() == MemberState::Healthy {
+                self.live.insert(*node);
+            }
             if followed.state() == MemberState::Healthy {
                 self.keeping_up_since.entry(*node).or_insert(now);
             } else {
@@ -45,7 +56,7 @@ impl Progress {
     }
 
     pub(super) fn live(&self) -> BTreeSet<NodeId> {
-        self.keeping_up_since.keys().copied().collect()
+        self.live.clone()
     }
 
     pub(super) fn silent_for(&self, time: Duration) -> BTreeSet<NodeId> {
@@ -85,6 +96,21 @@ mod tests {
         assert!(!at(13_000, Duration::ZERO, Duration::ZERO));
         // With round trips of 450 ms, the last acknowledged heartbeat can be twice as old.
         assert!(at(23_000, 900 * MS, 900 * MS));
+    }
+
+    #[test]
+    fn a_voter_that_has_just_stepped_down_counts_for_a_majority() {
+        let mut progress = Progress::default();
+        let followed = Followed {
+            has_term: true,
+            is_suspect: true,
+            silence: Some(MS),
+            ..Followed::default()
+        };
+        let now = Instant::now();
+        progress.observe(now, &[(2, followed)].into(), |_| MS);
+        assert_eq!(progress.live(), [2].into());
+        assert!(progress.kept_up_for(Duration::ZERO, now).is_empty());
     }
 
     #[test]
