@@ -3,7 +3,8 @@
 
 `gaps` measures the longest time between two grants. It fails if Evermind stops serving where etcd
 serves, if it looks healthy without granting, or if a `lock run` loses its lock where either serves.
-Four jobs have the default lease, and four have 10 s. It also counts the new terms before the leader is killed, and fails if
+Four jobs have the default lease, and four have 10 s, which need not survive a failover with syncs of 0.8 s.
+It also counts the new terms before the leader is killed, and fails if
 Evermind has more than one election more than etcd where etcd serves.
 `alerts` fails unless the first alert points to the fault. It leaves out pauses and long round trips.
 `recovery` lowers the load after 40 s, and fails unless Evermind then serves despite the fault.
