@@ -100,10 +100,20 @@ pub(super) fn check_omissions(
     };
     let lacks = |name: &&str| !old.permissions.iter().any(|it| it == name);
     let is_restricted = DEFAULT_PERMISSIONS.iter().any(lacks);
+    let old_keys = old
+        .trust_rule
+        .as_ref()
+        .filter(|_| new.trust_rule.jwks.is_none() && new.trust_rule.ca.is_none());
     let flags = [
         (old.prefix.is_some() && new.prefix.is_none()).then_some("--prefix"),
         (old.expires.is_some() && new.expires.is_none()).then_some("--expires"),
         (is_restricted && new.permissions.is_none()).then_some("--allow"),
+        old_keys
+            .is_some_and(|rule| rule.jwks.is_some())
+            .then_some("--jwks"),
+        old_keys
+            .is_some_and(|rule| rule.ca.is_some())
+            .then_some("--issuer-ca"),
     ];
     let mut omitted: Vec<_> = flags.into_iter().flatten().map(str::to_owned).collect();
     let claims = old.trust_rule.iter().flat_map(|rule| rule.claims.keys());
