@@ -4,7 +4,7 @@ use crate::description::ClaimId;
 use crate::freeze::FreezeId;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::logout::LoginGroup;
-use crate::names::Resource;
+use crate::names::{Resource, TenantId};
 use crate::record::{ClientKey, ReceiptKey, RecordKey};
 use crate::request::IdempotencyId;
 use crate::state::changed::Changed;
@@ -32,6 +32,7 @@ pub struct Changes {
     pub(crate) logouts: Changed<LoginGroup>,
     pub(crate) freezes: Changed<FreezeId>,
     pub(crate) receipts: Changed<ReceiptKey>,
+    pub(crate) sweeps: Changed<TenantId>,
 }
 
 impl Changes {
@@ -56,6 +57,7 @@ impl Changes {
             + self.logouts.len()
             + self.freezes.len()
             + self.receipts.len()
+            + self.sweeps.len()
     }
 
     /// Returns `true` if nothing changed.
@@ -100,13 +102,13 @@ impl Changes {
             .chain(self.trust_rules.keys().copied().map(RecordKey::TrustRule))
             .chain(self.freezes.keys().cloned().map(RecordKey::Freeze))
             .chain(self.receipts.keys().cloned().map(RecordKey::Receipt))
+            .chain(self.sweeps.keys().cloned().map(RecordKey::Sweep))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::names::TenantId;
     use crate::request::{KeyDigest, OperationKind};
 
     #[test]

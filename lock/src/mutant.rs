@@ -13,7 +13,7 @@
 //! watchers get every event. From responses alone, `D1`, `D2`: a lock stays closed during
 //! `lockDelay` and `after`. `H`: `maxHold`. `K1`: a session's lifetime. `K2`: keep-alives report
 //! forced releases. `N`: no settled wait is granted. `R`: a restore. `A0` to `A3`: accepted releases.
-//! `Z`: no grant under a freeze.
+//! `Z`: no grant under a freeze. `C`: every kind of cleanup makes progress.
 //!
 //! | bug | triggered by | found by |
 //! | --- | --- | --- |
@@ -130,6 +130,7 @@
 //! | `absent-run-skipped` | any try of a Redis client; a client with a constant value in the hold-off | W0 R |
 //! | `receipt-lost-over-snapshot` | a node that restarts or installs a snapshot after the unlock of a hash lock | W5 |
 //! | `prolong-after-expiry` | a lease that expires between two entries of a script that renews several locks | W3 |
+//! | `cleanup-starved` | a tenant with several kinds of overdue work, and a small budget | C W3 E |
 
 use std::fmt;
 use std::hint::black_box;
@@ -282,6 +283,7 @@ mutants! {
     AbsentRunSkipped = "absent-run-skipped": "a Redis command is not run with its keys absent, so a try on a held lock is not taken for a try";
     ReceiptLostOverSnapshot = "receipt-lost-over-snapshot": "loading a snapshot drops the receipts";
     ProlongAfterExpiry = "prolong-after-expiry": "a watchdog is told that it has renewed a grant that expired after it was read";
+    CleanupStarved = "cleanup-starved": "sweeps, unwatched leases and expired records get only the budget that other work leaves";
 }
 
 impl Mutant {

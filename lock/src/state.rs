@@ -302,6 +302,13 @@ impl State {
         self.requests.clients.has_settled_waits()
     }
 
+    /// Returns `true` if a request is still queued although its node has failed, its API key is no
+    /// longer valid, or its client has abandoned it.
+    #[inline]
+    pub(crate) fn has_cancelled_requests(&self) -> bool {
+        self.attachments.has_stale() || !self.revocations.is_empty() || self.has_settled_waits()
+    }
+
     /// Returns the cluster time after which a grant expires, in ms.
     pub(crate) fn end_ms(&self, lock: &Lock, grant: &Grant) -> u64 {
         self.sessions.end_ms(&lock.grants, grant)
@@ -368,11 +375,9 @@ impl State {
     /// abandoned acquire, an ended session or a freeze still needs cleanup.
     pub(crate) fn has_follow_ups(&self) -> bool {
         !self.locks.index.grantable.is_empty()
-            || self.attachments.has_stale()
-            || !self.revocations.is_empty()
-            || self.has_settled_waits()
+            || self.has_cancelled_requests()
             || self.has_ended_session(None)
-            || !self.freezes.sweeps.is_empty()
+            || !self.freezes.unswept.is_empty()
     }
 
     /// Returns the earliest expiry of a lease, session, freeze or queue entry. Deduplication records are

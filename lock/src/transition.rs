@@ -1,7 +1,7 @@
 //! The application of one log entry: the state, the emitted events and the remaining budget.
 //!
-//! The files build on each other in this order: [`waits`], [`overdue`], [`freezes`], [`grants`],
-//! [`expire_due`], [`backlog`]. The commands use them all.
+//! The files build on each other in this order: [`waits`], [`overdue`], [`freezes`], [`sweep`],
+//! [`grants`], [`expire_due`], [`round`], [`backlog`], [`retention`]. The commands use them all.
 
 use crate::command::Operation;
 use crate::ids::OpId;
@@ -19,6 +19,9 @@ mod grants;
 mod mutated;
 mod overdue;
 mod pinned;
+mod retention;
+mod round;
+mod sweep;
 mod waits;
 
 /// The context in which one log entry is applied: the state, the events and the work budget.

@@ -95,6 +95,11 @@ impl<G: Ord + Clone, T: Ord + Clone> FairQueue<G, T> {
         items.map(|(_, item)| item)
     }
 
+    /// Returns the latest deadline of a group.
+    pub(crate) fn last_deadline(&self, group: &G) -> Option<u64> {
+        Some(self.groups.get(group)?.last()?.0)
+    }
+
     /// Returns the lowest group above `after` that has items.
     pub(crate) fn next_group(&self, after: Option<&G>) -> Option<&G> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);

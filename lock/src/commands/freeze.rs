@@ -1,7 +1,7 @@
 //! Adds, replaces and removes freezes.
 
 use crate::command::{AddFreeze, RemoveFreeze};
-use crate::freeze::{Freeze, FreezeId, Sweep};
+use crate::freeze::{Freeze, FreezeId};
 use crate::ids::KeyId;
 use crate::key_terms::Permission;
 use crate::limits::{FREEZE_MS_MAX, NO_EXPIRY};
@@ -30,9 +30,10 @@ pub(super) fn add(t: &mut Transition<'_>, add: AddFreeze) -> Result<(), Refusal>
         },
     };
     let view = freeze.view(&id.target, now_ms);
+    let sweep = t.state.freezes.next_sweep(&id.tenant, t.log_index);
     t.state.freezes.change(&id, |record| {
         if record.freeze.replace(freeze).is_none() {
-            record.sweep = Some(Sweep::Waiters(0));
+            record.sweep = Some(sweep);
         }
     });
     t.state.note_freeze(&id.tenant, LockChange::Frozen, view);

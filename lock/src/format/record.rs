@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 use crate::audit::AuditEvent;
 use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 pub use crate::description::{ClaimId, Description};
-pub use crate::freeze::{FreezeId, FreezeRecord};
+pub use crate::freeze::{FreezeId, FreezeRecord, Sweep};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
 pub use crate::licence::{ApiKey, Licence};
 pub use crate::lineage::Lineage;
 use crate::logout::{LoginGroup, Logouts};
 use crate::member::Member;
-use crate::names::Resource;
+use crate::names::{Resource, TenantId};
 pub use crate::request::{ClientKey, IdempotencyId, KeyDigest, OperationKind};
 pub use crate::session::Session;
 use crate::state::accounts::revocations::Revocations;
@@ -74,6 +74,8 @@ pub enum RecordKey {
     Freeze(FreezeId),
     /// A receipt of a conditional action.
     Receipt(ReceiptKey),
+    /// The cursor of the work that a tenant's freezes have caused.
+    Sweep(TenantId),
 }
 
 impl RecordKey {
@@ -99,7 +101,8 @@ impl RecordKey {
             | Self::Logouts(_)
             | Self::TrustRule(_)
             | Self::Freeze(_)
-            | Self::Receipt(_) => CLUSTER_VERSION_5,
+            | Self::Receipt(_)
+            | Self::Sweep(_) => CLUSTER_VERSION_5,
         }
     }
 }
@@ -128,6 +131,7 @@ pub enum Record {
     TrustRule(Arc<TrustRule>),
     Freeze(FreezeRecord),
     Receipt(Receipt),
+    Sweep(Sweep),
 }
 
 impl Record {
@@ -153,7 +157,8 @@ impl Record {
             | Self::Logouts(_)
             | Self::TrustRule(_)
             | Self::Freeze(_)
-            | Self::Receipt(_) => CLUSTER_VERSION_5,
+            | Self::Receipt(_)
+            | Self::Sweep(_) => CLUSTER_VERSION_5,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Freezes: while a freeze covers a key, that key gets no new grant.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use crate::ids::KeyId;
@@ -126,20 +128,24 @@ pub struct FreezeView {
     pub expires_in_ms: u64,
 }
 
-/// The stored state of one target. It has a freeze, a sweep, or both.
+/// The stored state of one target. It has a freeze, waits for a sweep, or both.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FreezeRecord {
     /// The freeze; `None` after its end.
     pub freeze: Option<Freeze>,
-    /// The work that the start or the end of the freeze has left for later log entries.
-    pub sweep: Option<Sweep>,
+    /// The lowest [`Sweep::number`] that includes the start or the end of the freeze; `None` once
+    /// such a sweep is complete.
+    pub sweep: Option<u64>,
 }
 
-/// The cursor of the work that adapts the wait queues to the start or the end of a freeze.
+/// One pass over the wait queues of a tenant, which adapts them to the freezes that had started or
+/// ended when it began. A tenant has at most one, and all later changes share the next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Sweep {
-    /// Suspends or resumes the tenant's multi-key waiters whose tickets are above this one.
-    Waiters(u64),
-    /// Unparks the target's locks whose keys are above this one; all of them if it is `None`.
-    Locks(Option<Key>),
+pub struct Sweep {
+    /// The highest [`FreezeRecord::sweep`] that it includes.
+    pub number: u64,
+    /// The tickets of the multi-key waiters that it has yet to suspend or resume.
+    pub tickets: Range<u64>,
+    /// The last parked lock that it has visited.
+    pub last_key: Option<Key>,
 }

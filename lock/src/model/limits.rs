@@ -230,6 +230,9 @@ pub const ANSWER_COST: u32 = 11;
 ///
 /// Outside this budget, a command may grant a shared lock to `2 * COMMAND_BUDGET` waiters.
 pub const COMMAND_BUDGET: u32 = 16;
+/// The units of work that each log entry has for each kind of expired record, however large its
+/// backlog is. An entry adds at most one idempotency record or client, so the removal keeps up.
+pub const RETENTION_BUDGET_MIN: usize = 4;
 /// Maximum multi-key grants per log entry whose keys are offered to the oldest waiter after the
 /// work budget is used up. Each such waiter may take [`KEYS_PER_REQUEST_MAX`] keys.
 pub const FREE_HAND_OFFS_MAX: u32 = 4;

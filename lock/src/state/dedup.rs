@@ -202,17 +202,6 @@ impl Requests {
         }
     }
 
-    /// Removes one expired idempotency record or, if there is none, checks whether one idle client
-    /// has expired. Returns the cost in units of cleanup work, or `None` if there was nothing to
-    /// do.
-    pub(crate) fn remove_expired(&mut self, now_ms: u64) -> Option<usize> {
-        if let Some(id) = self.keys.first_expired(now_ms).cloned() {
-            self.keys.remove(&id);
-            return Some(1);
-        }
-        self.clients.check_next(now_ms)
-    }
-
     /// Returns the deduplication id, lock and holder id of each recorded acquire that still waits.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (RequestId, &Resource, &Holder)> {
         let keys = self.keys.records().iter().filter_map(|(id, record)| {

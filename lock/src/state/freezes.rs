@@ -15,6 +15,7 @@ use crate::limits::{
 use crate::names::{Resource, TenantId};
 
 pub(crate) type FreezeRecords = Arc<BTreeMap<FreezeId, FreezeRecord>>;
+pub(crate) type Sweeps = Arc<BTreeMap<TenantId, Sweep>>;
 
 type Entry<'a> = (&'a FreezeId, &'a FreezeRecord);
 
@@ -24,10 +25,12 @@ pub(crate) struct Freezes {
     records: FreezeRecords,
     /// The end of each freeze that has one.
     pub(crate) ends: FairQueue<TenantId, FreezeTarget>,
-    /// The targets that have a sweep. They are due at once, so their deadlines are 0.
-    pub(crate) sweeps: FairQueue<TenantId, FreezeTarget>,
+    /// The targets that wait for a sweep, by [`FreezeRecord::sweep`].
+    pub(crate) unswept: FairQueue<TenantId, FreezeTarget>,
+    sweeps: Sweeps,
     usage: TenantUsage,
     pub(crate) changed: Changed<FreezeId>,
+    pub(crate) changed_sweeps: Changed<TenantId>,
 }
 
 fn end_ms(record: &FreezeRecord) -> Option<u64> {
@@ -35,12 +38,16 @@ fn end_ms(record: &FreezeRecord) -> Option<u64> {
 }
 
 impl Freezes {
-    pub(crate) fn restore(records: FreezeRecords) -> Self {
+    pub(crate) fn restore(records: FreezeRecords, sweeps: Sweeps) -> Self {
         let mut freezes = Self::default();
         for (id, record) in records.iter() {
             freezes.index(id, record);
         }
-        Self { records, ..freezes }
+        Self {
+            records,
+            sweeps,
+            ..freezes
+        }
     }
 
     pub(crate) fn records(&self) -> &FreezeRecords {
@@ -138,8 +145,8 @@ impl Freezes {
         if let Some(end_ms) = end_ms(record) {
             self.ends.insert(tenant, end_ms, target.clone());
         }
-        if record.sweep.is_some() {
-            self.sweeps.insert(tenant, 0, target.clone());
+        if let Some(number) = record.sweep {
+            self.unswept.insert(tenant, number, target.clone());
         }
     }
 
@@ -148,31 +155,60 @@ impl Freezes {
         if let Some(end_ms) = end_ms(record) {
             self.ends.remove(tenant, end_ms, target.clone());
         }
-        self.sweeps.remove(tenant, 0, target.clone());
+        if let Some(number) = record.sweep {
+            self.unswept.remove(tenant, number, target.clone());
+        }
+    }
+
+    pub(crate) fn sweeps(&self) -> &Sweeps {
+        &self.sweeps
+    }
+
+    pub(crate) fn set_sweep(&mut self, tenant: &TenantId, sweep: Option<Sweep>) {
+        let sweeps = Arc::make_mut(&mut self.sweeps);
+        match sweep {
+            Some(sweep) => sweeps.insert(tenant.clone(), sweep),
+            None => sweeps.remove(tenant),
+        };
+        self.changed_sweeps.insert(tenant.clone());
+    }
+
+    /// Returns the [`FreezeRecord::sweep`] for a change in the entry `log_index`. It follows the log
+    /// index, so that the tenants that have waited longest come first.
+    pub(crate) fn next_sweep(&self, tenant: &TenantId, log_index: u64) -> u64 {
+        let running = self.sweeps.get(tenant);
+        log_index.max(running.map_or(0, |sweep| sweep.number.saturating_add(1)))
+    }
+
+    /// Returns `true` if a lock is frozen, or if its freeze has ended since `sweep` began.
+    pub(crate) fn is_frozen_for(&self, sweep: &Sweep, resource: &Resource) -> bool {
+        self.covering(resource)
+            .any(|(_, record)| record.freeze.is_some() || record.sweep > Some(sweep.number))
     }
 
     /// Returns `true` if a freeze covers a lock, or a sweep has yet to reach it.
     pub(crate) fn will_unpark(&self, resource: &Resource) -> bool {
-        self.covering(resource)
-            .any(|(_, record)| match &record.sweep {
-                Some(Sweep::Locks(Some(after))) => *after < resource.key,
-                _ => true,
-            })
+        match self.sweeps.get(&resource.tenant) {
+            Some(sweep) if sweep.last_key.as_ref() >= Some(&resource.key) => {
+                self.is_frozen_for(sweep, resource)
+            }
+            _ => self.covering(resource).next().is_some(),
+        }
     }
 
     /// Returns `true` if a sweep has yet to reach a waiter of this tenant.
     pub(crate) fn will_sweep(&self, tenant: &TenantId, waiter: &Waiter) -> bool {
-        let is_ahead =
-            |sweep: &Sweep| matches!(sweep, Sweep::Waiters(after) if *after < waiter.ticket);
+        let running = self.sweeps.get(tenant);
+        let has_next = self.unswept.last_deadline(tenant) > running.map(|sweep| sweep.number);
         waiter.granted_keys().is_some()
-            && self
-                .of_tenant(tenant)
-                .any(|(_, record)| record.sweep.as_ref().is_some_and(is_ahead))
+            && (has_next || running.is_some_and(|sweep| sweep.tickets.contains(&waiter.ticket)))
     }
 
     pub(crate) fn is_index_consistent(&self) -> bool {
-        let restored = Self::restore(Arc::clone(&self.records));
-        restored.ends == self.ends && restored.sweeps == self.sweeps && restored.usage == self.usage
+        let restored = Self::restore(Arc::clone(&self.records), Sweeps::default());
+        restored.ends == self.ends
+            && restored.unswept == self.unswept
+            && restored.usage == self.usage
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
@@ -181,10 +217,15 @@ impl Freezes {
             "there are too many freezes"
         );
         for record in self.records.values() {
-            let unparks = matches!(record.sweep, Some(Sweep::Locks(_)));
             ensure!(
-                *record != FreezeRecord::default() && !(unparks && record.freeze.is_some()),
-                "the record of a freeze is empty, or unparks its own locks"
+                *record != FreezeRecord::default(),
+                "the record of a freeze is empty"
+            );
+        }
+        for tenant in self.sweeps.keys() {
+            ensure!(
+                self.unswept.first(Some(tenant)).is_some(),
+                "no freeze waits for a sweep"
             );
         }
         Ok(())

@@ -29,6 +29,7 @@ impl LockTable {
             logouts: take(&mut state.logouts.changed),
             freezes: take(&mut state.freezes.changed),
             receipts: take(&mut state.receipts.changed),
+            sweeps: take(&mut state.freezes.changed_sweeps),
             licences: take(&mut state.accounts.changed_licences),
         }
     }

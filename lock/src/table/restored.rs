@@ -196,6 +196,7 @@ impl TableView {
                 | Record::Roster(_)
                 | Record::Client(_)
                 | Record::Logouts(_)
+                | Record::Sweep(_)
                 | Record::ForcedRelease(_) => return None,
                 Record::Description(description) => {
                     if let RecordKey::Description(id) = &key {

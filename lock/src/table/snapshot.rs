@@ -28,7 +28,7 @@ use crate::state::dedup::Requests;
 use crate::state::dedup::clients::Clients;
 use crate::state::dedup::idempotency::IdempotencyRecords;
 use crate::state::dedup::node_records::NodeRecords;
-use crate::state::freezes::{FreezeRecords, Freezes};
+use crate::state::freezes::{FreezeRecords, Freezes, Sweeps};
 use crate::state::locks::Locks;
 use crate::state::locks::attachments::Attachments;
 use crate::state::locks::descriptions::Descriptions;
@@ -89,6 +89,7 @@ pub struct TableView {
     pinned_limits: CowMap<Resource, PinnedLimit>,
     logouts: CowMap<LoginGroup, Logouts>,
     pub(super) freezes: FreezeRecords,
+    sweeps: Sweeps,
     receipts: CowMap<ReceiptKey, Receipt>,
     pub(super) roster: Arc<Roster>,
     pub(super) lineage: Lineage,
@@ -143,6 +144,7 @@ impl TableView {
             .chain(wrap(rules, K::TrustRule, R::TrustRule))
             .chain(wrap(freezes, K::Freeze, R::Freeze))
             .chain(wrap(self.receipts.into_entries(), K::Receipt, R::Receipt))
+            .chain(wrap(Arc::unwrap_or_clone(self.sweeps), K::Sweep, R::Sweep))
     }
 
     /// Returns the record with this key, if there is one.
@@ -174,6 +176,7 @@ impl TableView {
             RecordKey::TrustRule(id) => self.trust_rules.get(id).cloned().map(Record::TrustRule),
             RecordKey::Logouts(group) => self.logouts.get(group).cloned().map(Record::Logouts),
             RecordKey::Freeze(id) => self.freezes.get(id).cloned().map(Record::Freeze),
+            RecordKey::Sweep(tenant) => self.sweeps.get(tenant).cloned().map(Record::Sweep),
             RecordKey::Receipt(key) => self.receipts.get(key).cloned().map(Record::Receipt),
             RecordKey::Audit(id) => self.audit.get(id).cloned().map(Record::Audit),
             RecordKey::Description(id) => {
@@ -210,6 +213,7 @@ impl TableView {
             + self.pinned_limits.len()
             + self.logouts.len()
             + self.freezes.len()
+            + self.sweeps.len()
             + self.receipts.len()
             + usize::from(!self.roster.is_empty())
             + usize::from(!self.lineage.is_empty())
@@ -267,6 +271,7 @@ impl LockTable {
             pinned_limits: state.pinned_limits.records().clone(),
             logouts: state.logouts.records().clone(),
             freezes: Arc::clone(state.freezes.records()),
+            sweeps: Arc::clone(state.freezes.sweeps()),
             receipts: state.receipts.records().clone(),
         }
     }
@@ -379,6 +384,11 @@ impl TableView {
                     .insert(id, record)
                     .is_some()
             }
+            (RecordKey::Sweep(tenant), Record::Sweep(sweep)) => {
+                crate::mutant!(FreezeLostOverSnapshot: return Ok(()));
+                let sweeps = Arc::make_mut(&mut self.sweeps);
+                sweeps.insert(tenant, sweep).is_some()
+            }
             (RecordKey::Receipt(key), Record::Receipt(receipt)) => {
                 crate::mutant!(ReceiptLostOverSnapshot: return Ok(()));
                 self.receipts.insert(key, receipt).is_some()
@@ -475,7 +485,7 @@ impl TableView {
             forced_releases: ForcedReleases::restore(self.forced_releases),
             pinned_limits: PinnedLimits::restore(self.pinned_limits),
             logouts: LogoutLists::restore(self.logouts),
-            freezes: Freezes::restore(self.freezes),
+            freezes: Freezes::restore(self.freezes, self.sweeps),
             receipts: Receipts::restore(self.receipts),
             lock_events: Vec::new(),
         }

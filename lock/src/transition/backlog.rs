@@ -1,15 +1,17 @@
 //! Processes overdue expiries and grants in batches, within the work budget of an entry.
 //!
-//! Tenants take turns, so that the backlog of one tenant does not delay the others. Urgent work,
-//! which a waiting client depends on, comes first only within a tenant: an expiry that no waiter
-//! depends on still has watchers.
+//! Nothing has strict priority, because a client can create one piece of work after another. Tenants
+//! take turns, and the cancelled requests of all tenants count as one more tenant. A tenant uses
+//! half of its turns for urgent work, which a waiting client depends on, a quarter for its sweep, and
+//! a quarter for older expiries. A turn that finds no such work goes to the other kinds.
 //!
 //! Work beyond the budget is left for the next entries. `benches/bounds/` measures the most expensive
 //! known entry of each action.
 
 use super::Transition;
+use super::round::Round;
 use crate::freeze::FreezeId;
-use crate::ids::SessionId;
+use crate::ids::{KeyId, SessionId};
 use crate::limits::{HOLDERS_PER_COPY_UNIT, TURNS_PER_ROUND_MAX};
 use crate::lock_event::FreezeEnd;
 use crate::names::{Key, Resource, TenantId};
@@ -30,8 +32,12 @@ enum Work {
     Session(SessionId),
     /// Ends a freeze whose time is up.
     FreezeEnd(FreezeId),
-    /// Continues the sweep of one of the tenant's freezes.
+    /// Continues the tenant's sweep.
     Sweep(TenantId),
+    /// Removes the cancelled requests of the waiter with this ticket.
+    Cancelled(Resource, u64),
+    /// Removes one waiting request of an API key that is no longer valid.
+    Revoked(KeyId),
 }
 
 impl State {
@@ -61,11 +67,7 @@ impl State {
                 tenant: tenant.clone(),
                 target: target.clone(),
             })),
-            None => next.map(|(_, due)| Work::Lock(due)).or_else(|| {
-                // Last, because a client can start one sweep after another.
-                let (tenant, ..) = self.freezes.sweeps.first(tenant)?;
-                Some(Work::Sweep(tenant.clone()))
-            }),
+            None => next.map(|(_, due)| Work::Lock(due)),
         }
     }
 
@@ -80,19 +82,19 @@ impl State {
             .chain(index.waits.due_groups(now_ms, max))
             .chain(index.contended.due_groups(now_ms, max))
             .chain(self.sessions.index.urgent.due_groups(now_ms, max))
-            .chain(self.freezes.sweeps.due_groups(u64::MAX, max))
+            .chain(self.freezes.unswept.due_groups(u64::MAX, max))
             .chain(self.freezes.ends.due_groups(now_ms, max))
             .cloned()
             .collect()
     }
 
-    /// Returns the earliest overdue expiry that no client is waiting for, given that nothing is
-    /// urgent. Searches only `tenant`, or all tenants if it is `None`.
+    /// Returns the earliest expiry before `before_ms`, given that no client waits for one that early.
+    /// Searches only `tenant`, or all tenants if it is `None`.
     #[inline]
-    fn routine(&self, tenant: Option<&TenantId>) -> Option<Work> {
+    fn routine(&self, tenant: Option<&TenantId>, before_ms: u64) -> Option<Work> {
         let index = &self.locks.index;
-        let session = self.sessions.index.ends.due(tenant, self.now_ms);
-        let before_ms = session.map_or(self.now_ms, |(_, ms, _)| ms);
+        let session = self.sessions.index.ends.due(tenant, before_ms);
+        let before_ms = session.map_or(before_ms, |(_, ms, _)| ms);
         let ticket = index.tickets.due(tenant, before_ms);
         let before_ms = ticket.map_or(before_ms, |(_, (ms, _), _)| ms);
         if let Some((tenant, (_, token), key)) = index.uncontended.due(tenant, before_ms) {
@@ -131,111 +133,101 @@ impl State {
             || index.tickets.has_more_due_groups(0, self.now_ms)
             || self.has_ended_session(None))
     }
-}
 
-/// The tenants not yet served in the current round of round-robin cleanup, in reverse order.
-#[derive(Default)]
-struct Round(Vec<TenantId>);
+    /// Returns the deadline of a tenant's earliest urgent expiry, and at most the current time.
+    fn first_urgent_ms(&self, tenant: &TenantId) -> u64 {
+        let index = &self.locks.index;
+        let deadlines = [
+            index.waits.first(Some(tenant)).map(|(_, ms, _)| ms),
+            index.contended.first(Some(tenant)).map(|(_, ms, _)| ms),
+            self.sessions
+                .index
+                .urgent
+                .first(Some(tenant))
+                .map(|(_, ms, _)| ms),
+        ];
+        deadlines.into_iter().flatten().fold(self.now_ms, u64::min)
+    }
 
-impl Round {
-    /// Returns the next piece of work, taking tenants in round-robin order. Each new round consists
-    /// of the tenants that `tenants` returns, sorted by name. `log_index` determines which
-    /// tenant starts the round.
-    fn next<T>(
-        &mut self,
-        log_index: u64,
-        tenants: impl Fn() -> Vec<TenantId>,
-        work: impl Fn(&TenantId) -> Option<T>,
-    ) -> Option<T> {
-        if let Some(next) = std::iter::from_fn(|| self.0.pop()).find_map(|id| work(&id)) {
-            return Some(next);
+    /// Returns the work of a tenant's turn in the round `number`.
+    fn tenant_work(&self, tenant: &TenantId, number: u64) -> Option<Work> {
+        let urgent = || self.urgent(Some(tenant));
+        // A multi-key grant or a session can be in the queues of both kinds. It must not end ahead of
+        // an earlier timeout, whose waiter would get the lock.
+        let routine = || self.routine(Some(tenant), self.first_urgent_ms(tenant));
+        let sweep = || {
+            self.freezes.unswept.first(Some(tenant))?;
+            Some(Work::Sweep(tenant.clone()))
+        };
+        crate::mutant!(CleanupStarved: let number = 0);
+        match number % 4 {
+            1 => sweep().or_else(urgent).or_else(routine),
+            3 => routine().or_else(urgent).or_else(sweep),
+            _ => urgent().or_else(sweep).or_else(routine),
         }
-        self.0 = tenants();
-        self.0.sort();
-        self.0.dedup();
-        let first = log_index.checked_rem(self.0.len() as u64)?;
-        self.0.rotate_left(usize::try_from(first).ok()?);
-        self.0.reverse();
-        work(&self.0.pop()?)
+    }
+
+    /// Returns the cancelled request of the round `number`. A request is cancelled if its node has
+    /// failed, its API key is no longer valid, or its client has abandoned it. These causes take turns.
+    fn cancelled_work(&self, number: u64) -> Option<Work> {
+        let stale = || {
+            let (resource, ticket) = self.attachments.first_stale()?;
+            Some(Work::Cancelled(resource.clone(), *ticket))
+        };
+        let revoked = || self.revocations.in_turn(number / 3).map(Work::Revoked);
+        let settled = || {
+            crate::mutant!(SettledWaitGranted: return None);
+            let (resource, holder) = self.requests.clients.settled_wait_in_turn(number / 3)?;
+            let waiter = self
+                .locks
+                .get(resource)
+                .and_then(|lock| lock.queue.of(holder));
+            let waiter = waiter.expect("a waiting acquire has a queue entry");
+            Some(Work::Cancelled(resource.clone(), waiter.ticket))
+        };
+        match number % 3 {
+            0 => stale().or_else(revoked).or_else(settled),
+            1 => revoked().or_else(settled).or_else(stale),
+            _ => settled().or_else(stale).or_else(revoked),
+        }
+    }
+
+    /// In `round`, `None` stands for the cancelled requests.
+    #[inline]
+    fn next_in_turn(&self, round: &mut Round<Option<TenantId>>) -> Option<Work> {
+        let has_cancelled = self.has_cancelled_requests();
+        if !has_cancelled && self.freezes.unswept.is_empty() && self.urgent(None).is_none() {
+            let first = self.routine(None, self.now_ms)?;
+            // A round of one tenant has the same result, at a higher cost.
+            if self.has_one_backlog() && round.skip() {
+                return Some(first);
+            }
+        }
+        let members = || {
+            let tenants = self.due_tenants().into_iter().map(Some);
+            tenants.chain(has_cancelled.then_some(None)).collect()
+        };
+        round.next(members, |member, number| match member {
+            Some(tenant) => self.tenant_work(tenant, number),
+            None => self.cancelled_work(number),
+        })
     }
 }
 
 impl Transition<'_> {
-    /// Removes expired leases, waits and records, as long as the budget lasts.
+    /// Makes overdue grants, and removes expired leases and waits, as long as the budget lasts.
     pub(crate) fn expire_all_due(&mut self) {
         // Otherwise each command of a batch would grant that many from the backlog.
         self.free_readers = 0;
-        let mut round = Round::default();
+        let mut round = Round::new(self.log_index);
         let mut copied = Vec::new();
-        // One piece of work can use up the budget. If every entry started with a round, cancelled
-        // requests could starve, and the other way round. So half of the entries start with each.
-        //
-        // All nodes must make the same choice, so it depends only on the log index. `log_index % 2`
-        // would not do, because `log_index % tenants` selects the tenant that starts a round: with
-        // two tenants, one of them would always come after a cancelled request. The parity of the
-        // number of set bits (the Thue-Morse sequence) has no period, so every tenant gets to start.
-        let mut is_round_over = self.log_index.count_ones().is_multiple_of(2);
         while self.budget > 0 {
             self.state.index_contentions();
-            // Cancelled requests get one turn after each round, and all turns if there is none.
-            if std::mem::take(&mut is_round_over) && self.end_cancelled_request() {
-                continue;
-            }
-            if let Some(work) = self.next_in_turn(&mut round) {
-                is_round_over = round.0.is_empty();
-                self.perform(work, &mut copied);
-                continue;
-            }
-            if self.end_cancelled_request() {
-                continue;
-            }
-            // The remaining work changes no outcome.
-            let now_ms = self.now_ms();
-            if let Some(work) = self.state.requests.remove_expired(now_ms) {
-                let work = u32::try_from(work).unwrap_or(u32::MAX);
-                self.budget = self.budget.saturating_sub(work);
-            } else if self.state.forced_releases.remove_expired(now_ms) || self.end_pinned_limit() {
-                self.spend();
-            } else {
+            let Some(work) = self.state.next_in_turn(&mut round) else {
                 return;
-            }
+            };
+            self.perform(work, &mut copied);
         }
-    }
-
-    /// Processes one waiter that has a cancelled request. A request is cancelled if its node has
-    /// failed, its API key is no longer valid, or its client has abandoned it. Returns `false` if
-    /// there is no such waiter.
-    #[inline]
-    fn end_cancelled_request(&mut self) -> bool {
-        let state = &*self.state;
-        if let Some((resource, ticket)) = state.attachments.first_stale().cloned() {
-            self.expire_due_wait(&resource, ticket);
-        } else if let Some(key) = state.revocations.in_turn(self.log_index) {
-            // The invalid API keys take turns from one entry to the next.
-            self.end_wait_of_key(key);
-        } else if state.has_settled_waits() {
-            self.end_settled_wait();
-        } else {
-            return false;
-        }
-        true
-    }
-
-    #[inline]
-    fn next_in_turn(&self, round: &mut Round) -> Option<Work> {
-        let state = &*self.state;
-        if state.urgent(None).is_none() {
-            let first = state.routine(None)?;
-            // A round of one tenant has the same result, at a higher cost.
-            if round.0.is_empty() && state.has_one_backlog() {
-                return Some(first);
-            }
-        }
-        round.next(
-            self.log_index,
-            || state.due_tenants(),
-            |id| state.urgent(Some(id)).or_else(|| state.routine(Some(id))),
-        )
     }
 
     #[inline]
@@ -243,7 +235,9 @@ impl Transition<'_> {
         match work {
             Work::Lock(due) => self.process(due, copied),
             Work::FreezeEnd(id) => self.end_freeze(&id, FreezeEnd::Expired),
-            Work::Sweep(tenant) => self.sweep(tenant),
+            Work::Sweep(tenant) => self.sweep(&tenant),
+            Work::Cancelled(resource, ticket) => self.expire_due_wait(&resource, ticket),
+            Work::Revoked(key) => self.end_wait_of_key(key),
             Work::Session(id) => {
                 if let Some(due) = self.state.sessions.next_claim(id) {
                     self.process(due, copied);
@@ -276,16 +270,5 @@ impl Transition<'_> {
                 }
             }
         }
-    }
-
-    /// Ends the first waiting acquire that its client has abandoned.
-    fn end_settled_wait(&mut self) {
-        let wait = self.state.requests.clients.first_settled_wait();
-        let wait = wait.and_then(|(resource, holder)| {
-            let waiter = self.state.locks.get(resource)?.queue.of(holder)?;
-            Some((resource.clone(), waiter.ticket))
-        });
-        let (resource, ticket) = wait.expect("a waiting acquire has a queue entry");
-        self.expire_due_wait(&resource, ticket);
     }
 }

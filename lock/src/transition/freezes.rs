@@ -4,13 +4,11 @@
 //! `grant_next` finds a frozen lock when it is about to grant it, and *parks* its queue. A *sweep*
 //! later visits the waiters and the parked queues, a few in each log entry.
 
-use std::ops::Bound::{Excluded, Included, Unbounded};
-
 use super::Transition;
-use crate::freeze::{FreezeId, FreezeTarget, FreezeView, Sweep};
+use crate::freeze::{FreezeId, FreezeView};
 use crate::key_set::KeySet;
 use crate::lock_event::{AcquireParams, EventDetails, FreezeEnd, LockChange, LockEvent};
-use crate::names::{Key, Resource, TenantId};
+use crate::names::{Resource, TenantId};
 use crate::state::State;
 use crate::state::locks::waiter::Waiter;
 
@@ -64,32 +62,6 @@ impl State {
             outcome: None,
         });
     }
-
-    /// Returns the first lock and the ticket of a tenant's next multi-key waiter.
-    fn next_multi_key_wait(&self, tenant: &TenantId, after: u64) -> Option<(Resource, u64)> {
-        let from = Excluded((tenant.clone(), after));
-        let mut waits = self.locks.index.multi_key_waits.range((from, Unbounded));
-        let ((found, ticket), key) = waits.next()?;
-        let lead = Resource {
-            tenant: found.clone(),
-            key: key.clone(),
-        };
-        (found == tenant).then_some((lead, *ticket))
-    }
-
-    /// Returns the next parked lock of a target.
-    fn next_parked(&self, id: &FreezeId, after: Option<&Key>) -> Option<Resource> {
-        let lowest = Resource::of_tenant(id.tenant.clone());
-        let from = match (after, &id.target) {
-            (Some(key), _) => Excluded(lowest.with_key(key)),
-            (None, FreezeTarget::Prefix(key) | FreezeTarget::Key(key)) => {
-                Included(lowest.with_key(key))
-            }
-            (None, FreezeTarget::All) => Included(lowest),
-        };
-        let next = self.locks.index.parked.range((from, Unbounded)).next()?;
-        (next.tenant == id.tenant && id.target.covers(next.key.as_str())).then(|| next.clone())
-    }
 }
 
 impl Transition<'_> {
@@ -121,54 +93,18 @@ impl Transition<'_> {
         is_change
     }
 
-    /// Ends a freeze, and starts the sweep that lets its queues continue.
+    /// Ends a freeze, and requests the sweep that lets its queues continue.
     pub(crate) fn end_freeze(&mut self, id: &FreezeId, why: FreezeEnd) {
         self.spend();
+        let sweep = self.state.freezes.next_sweep(&id.tenant, self.log_index);
         let ended = self.state.freezes.change(id, |record| {
-            record.sweep = Some(Sweep::Waiters(0));
+            record.sweep = Some(sweep);
             record.freeze.take()
         });
         let freeze = ended.expect("only a stored freeze is ended");
         let view = freeze.view(&id.target, self.now_ms());
         self.state
             .note_freeze(&id.tenant, LockChange::Unfrozen(why), view);
-    }
-
-    /// Performs one step of one of a tenant's sweeps. The sweeps take turns from one entry to the next.
-    ///
-    /// The multi-key waiters come first, in the order of their tickets, so that the parked queues
-    /// have them back in place before they continue.
-    pub(super) fn sweep(&mut self, tenant: TenantId) {
-        let targets: Vec<_> = self.state.freezes.sweeps.items(&tenant).collect();
-        let turn =
-            usize::try_from(self.log_index % targets.len() as u64).expect("below the length");
-        let target = targets[turn].clone();
-        let id = &FreezeId { tenant, target };
-        let record = &self.state.freezes.records()[id];
-        let has_ended = record.freeze.is_none();
-        let next = match record.sweep.clone().expect("the target has a sweep") {
-            Sweep::Waiters(after) => {
-                if let Some((lead, ticket)) = self.state.next_multi_key_wait(&id.tenant, after) {
-                    if !self.update_suspension(&lead, ticket) {
-                        self.spend_keys(self.state.locks.key_count_of_wait(&lead, ticket));
-                    }
-                    Some(Sweep::Waiters(ticket))
-                } else {
-                    self.spend();
-                    has_ended.then_some(Sweep::Locks(None))
-                }
-            }
-            Sweep::Locks(after) => {
-                self.spend();
-                self.state.next_parked(id, after.as_ref()).map(|lock| {
-                    if !self.state.freezes.is_frozen(&lock) {
-                        self.state.locks.set_parked(&lock, false);
-                    }
-                    Sweep::Locks(Some(lock.key))
-                })
-            }
-        };
-        self.state.freezes.change(id, |record| record.sweep = next);
     }
 
     /// Ends the overdue freezes of a lock, and unparks it ahead of the sweep, so that a command sees

@@ -2,7 +2,7 @@
 
 use super::Transition;
 use crate::claim::LockMode;
-use crate::names::Resource;
+use crate::names::{Resource, TenantId};
 use crate::state::State;
 
 impl State {
@@ -11,6 +11,19 @@ impl State {
         let pinned = self.pinned_limits.get(resource)?;
         let is_used = || self.locks.get(resource).is_some();
         (pinned.until_ms >= self.now_ms || is_used()).then_some(pinned.limit)
+    }
+
+    /// Removes a tenant's first expired limit override, or renews it if the semaphore is in use.
+    pub(super) fn end_pinned_limit(&mut self, tenant: &TenantId) {
+        let Some((resource, limit)) = self.pinned_limits.first_due(tenant, self.now_ms) else {
+            return;
+        };
+        let resource = resource.clone();
+        if self.locks.get(&resource).is_some() {
+            self.pinned_limits.put(&resource, limit, self.now_ms);
+        } else {
+            self.pinned_limits.remove(&resource);
+        }
     }
 }
 
@@ -24,23 +37,6 @@ impl Transition<'_> {
         let now_ms = self.now_ms();
         self.state.pinned_limits.put(resource, limit, now_ms);
         mode.with_limit(limit)
-    }
-
-    /// Removes the first expired semaphore limit override, or renews it if the semaphore is in use.
-    /// Returns `false` if no override has expired.
-    pub(super) fn end_pinned_limit(&mut self) -> bool {
-        let now_ms = self.now_ms();
-        let state = &mut *self.state;
-        let Some((resource, limit)) = state.pinned_limits.first_due(now_ms) else {
-            return false;
-        };
-        let resource = resource.clone();
-        if state.locks.get(&resource).is_some() {
-            state.pinned_limits.put(&resource, limit, now_ms);
-        } else {
-            state.pinned_limits.remove(&resource);
-        }
-        true
     }
 
     /// Processes the overdue expiries of waiters that request more than `limit` permits, as far as

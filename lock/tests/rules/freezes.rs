@@ -4,6 +4,7 @@ use evermind_lock::limits::{
     ANSWER_COST, EXPIRE_BUDGET, FREEZES_PER_TENANT_MAX, PREFIX_FREEZES_PER_TENANT_MAX,
 };
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
+use evermind_lock::table::ApplyBudget;
 
 use crate::support::log::Log;
 
@@ -96,4 +97,46 @@ fn endless_sweeps_delay_neither_a_hand_off_nor_another_sweep() {
     }
     assert!(log.has_backlog());
     assert_eq!(granted, 2);
+}
+
+/// Queues `count` requests for the keys `a` and `b`, and gives each entry the budget for one step.
+fn slow_log_with_waiters(count: usize, first: &str) -> Log {
+    let mut log = Log::new();
+    log.run(first);
+    for number in 0..count {
+        let outcome = log.run(&format!("acquire a w{number} keys=a,b window=600000"));
+        assert_eq!(outcome, Outcome::Queued);
+    }
+    log.table = log.table.with_budget(ApplyBudget {
+        expire: 1,
+        command: 1,
+    });
+    log
+}
+
+#[test]
+fn any_number_of_changes_shares_two_sweeps() {
+    let mut log = slow_log_with_waiters(100, "acquire a holder");
+    for number in 0..20 {
+        log.own(&format!("freeze {number} x"));
+    }
+    for _ in 0..2 * 100 + 20 {
+        log.own("expire");
+    }
+    assert!(!log.has_backlog());
+}
+
+#[test]
+fn a_freeze_that_ends_during_a_sweep_keeps_the_order_of_its_queue() {
+    let mut log = slow_log_with_waiters(20, "freeze a x");
+    log.own("freeze other x");
+    log.own("expire");
+    let (_, mut events) = log.own("unfreeze a");
+    while log.has_backlog() {
+        events.extend(log.own("expire").1);
+    }
+    // The first waiter has followed the API key and the freeze.
+    let is_first =
+        matches!(events[..], [Event::WaitEnded { operation, .. }] if operation.sequence == 3);
+    assert!(is_first, "{events:?}");
 }

@@ -40,6 +40,8 @@ pub enum Check {
     IdleMember,
     /// While a freeze covers a key, that key gets no new grant.
     NoGrantUnderFreeze,
+    /// Every kind of cleanup makes progress for every tenant, whatever other work there is.
+    CleanupProgress,
     /// A restored cluster keeps the leases in its backup, ends all sessions, and holds off grants.
     Restore,
     /// A release is accepted only from a holder whose grant has 1 to 60 s left.
@@ -86,7 +88,7 @@ pub enum Check {
 
 impl Check {
     /// All rules, in the order used in reports.
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 38] = [
         Self::MutualExclusion,
         Self::KeptLock,
         Self::TokenUnique,
@@ -103,6 +105,7 @@ impl Check {
         Self::OneMember,
         Self::IdleMember,
         Self::NoGrantUnderFreeze,
+        Self::CleanupProgress,
         Self::Restore,
         Self::Acceptance,
         Self::AcceptedOrder,
@@ -149,6 +152,7 @@ impl Check {
             Self::OneMember => ("P1", "one member"),
             Self::IdleMember => ("P2", "no idle member"),
             Self::NoGrantUnderFreeze => ("Z", "no grant under a freeze"),
+            Self::CleanupProgress => ("C", "cleanup progress"),
             Self::Restore => ("R", "restore"),
             Self::Acceptance => ("A0", "acceptance"),
             Self::AcceptedOrder => ("A1", "order after an acceptance"),
@@ -207,7 +211,7 @@ mod tests {
         let codes = Check::ALL.map(Check::code);
         assert_eq!(
             codes.join(" "),
-            "M KL F1 F2 Q L X D1 D2 H K1 K2 N P1 P2 Z R A0 A1 A2 A3 W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
+            "M KL F1 F2 Q L X D1 D2 H K1 K2 N P1 P2 Z C R A0 A1 A2 A3 W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
         );
     }
 }

@@ -6,6 +6,7 @@
 //! the rules.
 
 pub mod check;
+pub mod cleanup;
 pub mod committed;
 pub mod freezes;
 pub mod health;

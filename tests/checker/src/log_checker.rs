@@ -52,7 +52,7 @@ pub struct FinalState {
     pub health: Option<Health>,
 }
 
-/// Checks a history against the committed log: W0 to W5, A0 to A2, Q, P2, Z, L, E, LH and DL,
+/// Checks a history against the committed log: W0 to W5, A0 to A2, Q, P2, Z, C, L, E, LH and DL,
 /// and in healthy periods A3, T2, T3 and T5.
 ///
 /// Every request must be recorded, including requests without a reply. The log must extend past the

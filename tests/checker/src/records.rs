@@ -80,6 +80,8 @@ pub enum TableRecord {
     Freeze(TargetRecord),
     /// The value of a receipt, and its last ms of cluster time.
     Receipt(LockValue, u64),
+    /// The running sweep of a tenant.
+    Sweep(SweepRecord),
 }
 
 /// The names of the nodes, and the first fencing token. An empty roster is not stored.

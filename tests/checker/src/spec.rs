@@ -44,7 +44,7 @@ use evermind_lock::table::EntryContext;
 use self::holders::Holding;
 use crate::records::{
     ApiKeyRecord, ClientRecord, ForcedReleaseRecord, IdempotencyRecord, LicenceRecord,
-    RosterRecord, SessionRecord, TargetRecord, TrustRuleRecord, WaiterRecord,
+    RosterRecord, SessionRecord, SweepRecord, TargetRecord, TrustRuleRecord, WaiterRecord,
 };
 use expiry::{Budget, Scheduled};
 use idempotency::nodes::NodeState;
@@ -129,6 +129,7 @@ pub struct Model {
     /// The tickets of suspended waiters that have a connected request.
     suspended: BTreeMap<Resource, BTreeSet<u64>>,
     freezes: BTreeMap<FreezeId, TargetRecord>,
+    sweeps: BTreeMap<TenantId, SweepRecord>,
     /// The locks whose queues a freeze has stopped.
     parked: BTreeSet<Resource>,
     /// The latest time at which a freeze of each tenant was due to end.
@@ -243,6 +244,7 @@ impl Model {
         self.left = budget;
         self.end_expired_licences(last_wall_ms);
         self.end_due();
+        self.end_records();
         if !is_expire {
             self.left = budget;
             self.readers_left = budget.saturating_mul(2);

@@ -85,12 +85,22 @@ impl TableState {
 
     /// Replays the whole committed log through the server's rules.
     pub fn replay(committed: &Committed) -> Self {
+        Self::replay_with(committed, |_, _| {})
+    }
+
+    /// Works like [`Self::replay`], and passes the log index and the table to `look` after each command.
+    pub(crate) fn replay_with(committed: &Committed, look: impl FnMut(u64, &LockTable)) -> Self {
         let mut table = LockTable::new().with_budget(committed.apply_budget());
-        Self::apply_rest(&mut table, None, committed);
+        Self::apply_rest(&mut table, None, committed, look);
         Self::of(&table, committed.last_index().unwrap_or_default())
     }
 
-    fn apply_rest(table: &mut LockTable, applied: Option<u64>, committed: &Committed) {
+    fn apply_rest(
+        table: &mut LockTable,
+        applied: Option<u64>,
+        committed: &Committed,
+        mut look: impl FnMut(u64, &LockTable),
+    ) {
         let mut events = Vec::new();
         for entry in committed.iter() {
             if let Some(command) = entry.command
@@ -98,6 +108,7 @@ impl TableState {
             {
                 table.apply(entry.at, command, &mut events);
                 events.clear();
+                look(entry.at.log_index, table);
             }
         }
     }
@@ -155,7 +166,7 @@ impl StoredNode<'_> {
             None => LockTable::new(),
         };
         let mut table = table.with_budget(committed.apply_budget());
-        TableState::apply_rest(&mut table, applied, committed);
+        TableState::apply_rest(&mut table, applied, committed, |_, _| {});
         Ok(TableState::of(
             &table,
             committed.last_index().unwrap_or_default(),

@@ -4,18 +4,16 @@
 //! flight. A client's record is kept, even after the client closes, until it has been idle for
 //! [`CLIENT_SILENCE_MS`](crate::limits::CLIENT_SILENCE_MS).
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
 use super::client_record::ClientRecord;
 use super::record::{Answer, DedupRecord, Found, Lookup, RequestSlot, SlotAt};
-use crate::collections::{ChunkedMap, CowMap, HashKey};
+use crate::collections::{CowMap, FairDeadlines, FairQueue, HashKey};
 use crate::command::ClientOperation;
 use crate::ensure::ensure;
 use crate::limits::{
     CLIENT_OPENING_MS, CLIENT_OPERATIONS_IN_ALL_MAX, CLIENTS_MAX, CLIENTS_PER_TENANT_MAX,
-    LOG_GAP_MS,
+    LOG_GAP_MS, TURNS_PER_ROUND_MAX,
 };
 use crate::names::{Holder, Resource, TenantId};
 use crate::outcome::{Limit, Refusal};
@@ -54,11 +52,11 @@ pub(crate) struct Clients {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
-    checks: ChunkedMap<ClientKey>,
+    checks: FairDeadlines<TenantId, ClientKey>,
     clients: TenantUsage,
     operations: TenantUsage,
-    /// The clients that have abandoned an acquire which still waits.
-    with_settled_waits: BTreeSet<ClientKey>,
+    /// The clients that have abandoned an acquire which still waits, by their numbers.
+    with_settled_waits: FairQueue<TenantId, ClientKey>,
 }
 
 impl Index {
@@ -72,21 +70,24 @@ impl Index {
 
     fn add(&mut self, key: &ClientKey, record: &ClientRecord) {
         let at = (record.check_ms, record.number);
-        self.checks.insert(at, key.clone());
+        self.checks.insert(&key.tenant, at, key.clone());
         self.clients.change(&key.tenant, 0, 1);
         let operations = record.operations().len();
         self.operations.change(&key.tenant, 0, operations);
         if record.settled_wait().is_some() {
-            self.with_settled_waits.insert(key.clone());
+            self.with_settled_waits
+                .insert(&key.tenant, record.number, key.clone());
         }
     }
 
     fn remove(&mut self, key: &ClientKey, record: &ClientRecord) {
-        self.checks.remove(&(record.check_ms, record.number));
+        self.checks
+            .remove(&key.tenant, (record.check_ms, record.number));
         self.clients.change(&key.tenant, 1, 0);
         let operations = record.operations().len();
         self.operations.change(&key.tenant, operations, 0);
-        self.with_settled_waits.remove(key);
+        self.with_settled_waits
+            .remove(&key.tenant, record.number, key.clone());
     }
 }
 
@@ -134,16 +135,24 @@ impl Clients {
     /// Returns `true` if a client has abandoned the waiting acquire with this sequence number.
     pub(super) fn is_settled_wait(&self, client: &ClientKey, sequence: u64) -> bool {
         // The index is small, whereas each record is a cache miss.
-        self.index.with_settled_waits.contains(client)
+        self.index
+            .with_settled_waits
+            .first(Some(&client.tenant))
+            .is_some()
             && self
                 .records
                 .get(client)
                 .is_some_and(|record| record.is_settled(sequence))
     }
 
-    /// Returns the lock and holder id of the first waiting acquire that its client has abandoned.
-    pub(crate) fn first_settled_wait(&self) -> Option<(&Resource, &Holder)> {
-        let client = self.index.with_settled_waits.first()?;
+    /// Returns the lock and holder id of a waiting acquire that its client has abandoned.
+    /// As `turn` increases, the result cycles through the tenants.
+    pub(crate) fn settled_wait_in_turn(&self, turn: u64) -> Option<(&Resource, &Holder)> {
+        let clients = &self.index.with_settled_waits;
+        let mut tenants: Vec<_> = clients.due_groups(u64::MAX, TURNS_PER_ROUND_MAX).collect();
+        tenants.sort();
+        let at = usize::try_from(turn.checked_rem(tenants.len() as u64)?).ok()?;
+        let (.., client) = clients.first(Some(tenants[at]))?;
         self.records.get(client)?.settled_wait()
     }
 
@@ -306,15 +315,19 @@ impl Clients {
         self.change(client, |record| record.give_credit(sequence, attempts));
     }
 
-    /// Checks the next client that is due, and deletes its record if it has expired. Returns the
-    /// units of work used (1, plus 1 per stored operation), or `None` if no client is due.
-    pub(super) fn check_next(&mut self, now_ms: u64) -> Option<usize> {
-        let ((at_ms, _), client) = self.index.checks.first()?;
-        if at_ms >= now_ms {
-            return None;
-        }
-        let client = client.clone();
-        let record = self.records.get(&client)?;
+    pub(crate) fn checks(&self) -> &FairDeadlines<TenantId, ClientKey> {
+        &self.index.checks
+    }
+
+    /// Checks the next client of a tenant, which must be due, and deletes its record if it has
+    /// expired. Returns the units of work used: 1, plus 1 per stored operation.
+    pub(crate) fn check_next(&mut self, tenant: &TenantId, now_ms: u64) -> usize {
+        let due = self.checks().due(Some(tenant), now_ms);
+        let client = due.expect("a client is due").2.clone();
+        let record = self
+            .records
+            .get(&client)
+            .expect("the index has only clients");
         let work = 1 + record.operations().len();
         if record.is_forgotten(now_ms) {
             self.remove(&client);
@@ -323,7 +336,7 @@ impl Clients {
             let check_ms = record.next_check_ms(now_ms);
             self.change(&client, |record| record.check_ms = check_ms);
         }
-        Some(work)
+        work
     }
 
     fn remove(&mut self, client: &ClientKey) {
@@ -347,14 +360,20 @@ impl Clients {
             .operations
             .change(&client.tenant, before.1, operations);
         if record.check_ms != before.0 {
-            index.checks.remove(&(before.0, record.number));
+            index
+                .checks
+                .remove(&client.tenant, (before.0, record.number));
             let at = (record.check_ms, record.number);
-            index.checks.insert(at, client.clone());
+            index.checks.insert(&client.tenant, at, client.clone());
         }
         if record.settled_wait().is_some() {
-            index.with_settled_waits.insert(client.clone());
+            index
+                .with_settled_waits
+                .insert(&client.tenant, record.number, client.clone());
         } else if !index.with_settled_waits.is_empty() {
-            index.with_settled_waits.remove(client);
+            index
+                .with_settled_waits
+                .remove(&client.tenant, record.number, client.clone());
         }
         self.changed.insert(client.clone());
         Some(changed)

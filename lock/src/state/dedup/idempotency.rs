@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::record::{Answer, DedupRecord, Found, Lookup, RequestSlot, RequestState, SlotAt};
-use crate::collections::{ChunkedMap, CowMap, HashKey};
+use crate::collections::{CowMap, FairDeadlines, HashKey};
 use crate::ensure::ensure;
 use crate::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
 use crate::names::TenantId;
@@ -26,7 +26,7 @@ pub struct IdempotencyRecord {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
-    deadlines: ChunkedMap<IdempotencyId>,
+    deadlines: FairDeadlines<TenantId, IdempotencyId>,
     usage: TenantUsage,
 }
 
@@ -37,7 +37,7 @@ impl Index {
             index.usage.change(&id.tenant, 0, 1);
             if let Some(until_ms) = record.until_ms {
                 let at = (until_ms, record.sequence);
-                index.deadlines.insert(at, id.clone());
+                index.deadlines.insert(&id.tenant, at, id.clone());
             }
         }
         index
@@ -127,7 +127,7 @@ impl IdempotencyRecords {
         if let Some(until_ms) = until_ms {
             self.index
                 .deadlines
-                .insert((until_ms, sequence), id.clone());
+                .insert(&id.tenant, (until_ms, sequence), id.clone());
         }
         let record = IdempotencyRecord {
             request,
@@ -152,7 +152,9 @@ impl IdempotencyRecords {
         };
         self.index.usage.change(&id.tenant, 1, 0);
         if let Some(until_ms) = record.until_ms {
-            self.index.deadlines.remove(&(until_ms, record.sequence));
+            self.index
+                .deadlines
+                .remove(&id.tenant, (until_ms, record.sequence));
         }
         self.changed.insert(id.clone());
     }
@@ -178,17 +180,25 @@ impl IdempotencyRecords {
         let before_ms = record.until_ms.replace(until_ms);
         let sequence = record.sequence;
         if let Some(before_ms) = before_ms {
-            self.index.deadlines.remove(&(before_ms, sequence));
+            self.index
+                .deadlines
+                .remove(&id.tenant, (before_ms, sequence));
         }
         self.index
             .deadlines
-            .insert((until_ms, sequence), id.clone());
+            .insert(&id.tenant, (until_ms, sequence), id.clone());
         self.changed.insert(id.clone());
     }
 
-    pub(crate) fn first_expired(&self, now_ms: u64) -> Option<&IdempotencyId> {
-        let ((until_ms, _), id) = self.index.deadlines.first()?;
-        (until_ms < now_ms).then_some(id)
+    pub(crate) fn ends(&self) -> &FairDeadlines<TenantId, IdempotencyId> {
+        &self.index.deadlines
+    }
+
+    /// Removes the first record of a tenant, if it has expired.
+    pub(crate) fn remove_expired(&mut self, tenant: &TenantId, now_ms: u64) {
+        if let Some((.., id)) = self.ends().due(Some(tenant), now_ms) {
+            self.remove(&id.clone());
+        }
     }
 
     pub(crate) fn is_index_consistent(&self) -> bool {

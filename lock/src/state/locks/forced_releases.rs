@@ -37,7 +37,7 @@ pub struct ForcedRelease {
 pub(crate) struct ForcedReleases {
     records: Arc<BTreeMap<ClaimId, ForcedRelease>>,
     /// An index of the forced releases by tenant, expiry and fencing token.
-    ends: FairQueue<TenantId, (u64, ClaimId)>,
+    pub(crate) ends: FairQueue<TenantId, (u64, ClaimId)>,
     /// An index of the forced releases of session-held locks, by session and fencing token.
     of_session: BTreeMap<(SessionId, u64), ClaimId>,
     usage: TenantUsage,
@@ -152,13 +152,11 @@ impl ForcedReleases {
         self.remove(&ClaimId::new(resource, holder));
     }
 
-    /// Removes one record that has expired. Returns whether there was one.
-    pub(crate) fn remove_expired(&mut self, now_ms: u64) -> bool {
-        let Some((_, _, (_, id))) = self.ends.due(None, now_ms) else {
-            return false;
-        };
-        self.remove(&id.clone());
-        true
+    /// Removes the first record of a tenant, if it has expired.
+    pub(crate) fn remove_expired(&mut self, tenant: &TenantId, now_ms: u64) {
+        if let Some((.., (_, id))) = self.ends.due(Some(tenant), now_ms) {
+            self.remove(&id.clone());
+        }
     }
 
     fn remove(&mut self, id: &ClaimId) {

@@ -1,13 +1,11 @@
 //! Semaphore limits set by an administrative request, which override the limits in acquires.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
-use crate::collections::{CowMap, HashKey};
+use crate::collections::{CowMap, FairQueue, HashKey};
 use crate::ensure::ensure;
 use crate::limits::{PINNED_LIMIT_MS, PINNED_LIMITS_MAX, PINNED_LIMITS_PER_TENANT_MAX};
-use crate::names::Resource;
+use crate::names::{Resource, TenantId};
 use crate::outcome::Limit;
 use crate::state::changed::Changed;
 use crate::state::tenant_usage::TenantUsage;
@@ -24,7 +22,7 @@ pub struct PinnedLimit {
 #[derive(Debug)]
 pub(crate) struct PinnedLimits {
     records: CowMap<Resource, PinnedLimit>,
-    ends: BTreeSet<(u64, Resource)>,
+    pub(crate) ends: FairQueue<TenantId, Resource>,
     usage: TenantUsage,
     pub(crate) changed: Changed<Resource>,
 }
@@ -36,10 +34,10 @@ impl PinnedLimits {
 
     pub(crate) fn restore(records: CowMap<Resource, PinnedLimit>) -> Self {
         let mut usage = TenantUsage::default();
-        let mut ends = BTreeSet::new();
+        let mut ends = FairQueue::default();
         for (resource, pinned) in records.iter() {
             usage.change(&resource.tenant, 0, 1);
-            ends.insert((pinned.until_ms, resource.clone()));
+            ends.insert(&resource.tenant, pinned.until_ms, resource.clone());
         }
         Self {
             records,
@@ -74,27 +72,29 @@ impl PinnedLimits {
         let until_ms = now_ms.saturating_add(PINNED_LIMIT_MS);
         let pinned = PinnedLimit { limit, until_ms };
         if let Some(before) = self.records.insert(resource.clone(), pinned) {
-            self.ends.remove(&(before.until_ms, resource.clone()));
+            self.ends
+                .remove(&resource.tenant, before.until_ms, resource.clone());
         } else {
             self.usage.change(&resource.tenant, 0, 1);
         }
-        self.ends.insert((until_ms, resource.clone()));
+        self.ends
+            .insert(&resource.tenant, until_ms, resource.clone());
         self.changed.insert(resource.clone());
     }
 
     pub(crate) fn remove(&mut self, resource: &Resource) {
         if let Some(before) = self.records.remove(resource) {
-            self.ends.remove(&(before.until_ms, resource.clone()));
+            self.ends
+                .remove(&resource.tenant, before.until_ms, resource.clone());
             self.usage.change(&resource.tenant, 1, 0);
             self.changed.insert(resource.clone());
         }
     }
 
-    /// Returns the first semaphore whose limit override has passed its retention, with that limit.
-    pub(crate) fn first_due(&self, now_ms: u64) -> Option<(&Resource, u32)> {
-        let (until_ms, resource) = self.ends.first()?;
-        let limit = self.records.get(resource)?.limit;
-        (*until_ms < now_ms).then_some((resource, limit))
+    /// Returns a tenant's first semaphore whose override has passed its retention, with its limit.
+    pub(crate) fn first_due(&self, tenant: &TenantId, now_ms: u64) -> Option<(&Resource, u32)> {
+        let (.., resource) = self.ends.due(Some(tenant), now_ms)?;
+        Some((resource, self.records.get(resource)?.limit))
     }
 
     pub(crate) fn is_index_consistent(&self) -> bool {

@@ -206,8 +206,11 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
         RecordKey::Freeze(_) => {
             let key = (18_u8, text(TENANT_BYTES_MAX), 1_u8, text(KEY_BYTES_MAX));
             let freeze = (Some(text(OWNER_BYTES_MAX)), text(REASON_BYTES_MAX), N, N);
-            let sweep = (1_u8, Some(text(KEY_BYTES_MAX)));
-            FREEZES_MAX * record(key, (18_u8, Some(freeze), Some(sweep)))
+            FREEZES_MAX * record(key, (18_u8, Some(freeze), Some(N)))
+        },
+        RecordKey::Sweep(_) => {
+            let sweep = (20_u8, N, N..N, Some(text(KEY_BYTES_MAX)));
+            FREEZES_MAX * record((20_u8, text(TENANT_BYTES_MAX)), sweep)
         },
         RecordKey::Receipt(_) => {
             RECEIPTS_MAX * record((19_u8, long(), ID), (19_u8, text(RECEIPT_BYTES_MAX), N))

@@ -1,10 +1,12 @@
 //! W5: every replica's table equals the result of replaying the log, both through the server's
-//! rules and through the reference model. W4: usage is charged once.
+//! rules and through the reference model. W4: usage is charged once. C: the cleanup of that replay
+//! makes progress.
 
 use super::FinalState;
 use super::broken;
 use super::replay::Replay;
 use crate::check::Check;
+use crate::cleanup::CleanupRule;
 use crate::committed::Committed;
 use crate::records::difference;
 use crate::stored::TableState;
@@ -17,7 +19,10 @@ pub(super) fn check(
     verdict: &mut Verdict,
 ) {
     if !end.tables.is_empty() {
-        let replayed = TableState::replay(committed);
+        let mut cleanup = CleanupRule::default();
+        let replayed = TableState::replay_with(committed, |index, table| {
+            cleanup.check(index, table, verdict)
+        });
         let specified = replay.model.records();
         if let Some(what) = difference(&replayed.records, &specified) {
             let what = format!("the server's rules and the reference model differ: {what}");

@@ -1,15 +1,17 @@
 //! The records of freezes.
 
+use std::ops::Range;
+
 use evermind_lock::names::{Key, Owner, Reason};
 use serde::Deserialize;
 
-/// The state of one target: a freeze, a sweep, or both.
+/// The state of one target: a freeze, a request for a sweep, or both.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub struct TargetRecord {
     /// The freeze; `None` after its end.
     pub freeze: Option<FreezeRecord>,
-    /// The cursor of the work that the start or the end of the freeze has left.
-    pub sweep: Option<SweepRecord>,
+    /// The lowest number of a sweep that includes the start or the end of the freeze.
+    pub sweep: Option<u64>,
 }
 
 /// The terms of a freeze.
@@ -27,9 +29,11 @@ pub struct FreezeRecord {
 
 /// The cursor of a sweep.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub enum SweepRecord {
-    /// The ticket of the last multi-key waiter that was updated; 0 before the first.
-    Waiters(u64),
+pub struct SweepRecord {
+    /// The sweep includes the targets whose numbers are at most this.
+    pub number: u64,
+    /// The tickets that are still to be visited.
+    pub tickets: Range<u64>,
     /// The key of the last parked lock that was visited.
-    Locks(Option<Key>),
+    pub last_key: Option<Key>,
 }

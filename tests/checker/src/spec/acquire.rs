@@ -155,7 +155,7 @@ impl Model {
         }
         self.check_hold_off()?;
         // The request may have settled the one that it renews.
-        if self.first_settled_wait().is_some() {
+        if self.settled_wait(0).is_some() {
             self.clean_wait_of(&resource, &acquire.holder);
         }
         if keys.set().is_some() {

@@ -6,6 +6,8 @@
 mod backlog;
 mod cleanup;
 pub(super) mod overdue;
+mod retention;
+pub(super) mod round;
 mod waiters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -184,10 +186,10 @@ impl Model {
         ];
         !self.to_grant.is_empty()
             || !self.revoked.is_empty()
-            || self.sweeps().next().is_some()
+            || !self.unswept().is_empty()
             || !self.expired_freezes().is_empty()
             || !self.sessions_over().is_empty()
-            || self.first_settled_wait().is_some()
+            || self.settled_wait(0).is_some()
             || self.first_unprocessed().is_some()
             || kinds.iter().any(|ends| self.due(*ends).is_some())
     }

@@ -17,7 +17,7 @@ use super::limits::{
     FREEZE_MS_MAX, FREEZES_MAX, FREEZES_PER_TENANT_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_TENANT_MAX,
 };
 use crate::freezes::is_over;
-use crate::records::{FreezeRecord, SweepRecord};
+use crate::records::FreezeRecord;
 
 impl Model {
     /// The stored freezes, including those whose time is up.
@@ -111,10 +111,11 @@ impl Model {
             },
         };
         self.tell_freeze(&id, &freeze, LockChange::Frozen);
+        let sweep = self.next_sweep(&id.tenant);
         let record = self.freezes.entry(id).or_default();
         record.freeze = Some(freeze);
         if replaced_since_ms.is_none() {
-            record.sweep = Some(SweepRecord::Waiters(0));
+            record.sweep = Some(sweep);
         }
         Ok(Outcome::Done)
     }
@@ -136,9 +137,10 @@ impl Model {
     }
 
     pub(super) fn end_freeze(&mut self, id: &FreezeId, why: FreezeEnd) {
+        let sweep = self.next_sweep(&id.tenant);
         let record = self.freezes.get_mut(id).expect("a stored target");
         let freeze = record.freeze.take().expect("a stored freeze");
-        record.sweep = Some(SweepRecord::Waiters(0));
+        record.sweep = Some(sweep);
         self.spend();
         self.tell_freeze(id, &freeze, LockChange::Unfrozen(why));
         let due_ms = self.now_ms.min(freeze.until_ms.saturating_add(1));

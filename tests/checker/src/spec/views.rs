@@ -236,6 +236,12 @@ impl Model {
             let record = TableRecord::Freeze(target.clone());
             (RecordKey::Freeze(id.clone()), record)
         }));
+        records.extend(self.sweeps.iter().map(|(tenant, sweep)| {
+            (
+                RecordKey::Sweep(tenant.clone()),
+                TableRecord::Sweep(sweep.clone()),
+            )
+        }));
         records.extend(self.receipts.iter().map(|(key, (value, expires_at_ms))| {
             let record = TableRecord::Receipt(value.clone(), *expires_at_ms);
             (RecordKey::Receipt(key.clone()), record)

@@ -1,6 +1,7 @@
 //! Compares the table with the reference model after every entry.
 
 use evermind_checker::Verdict;
+use evermind_checker::cleanup::CleanupRule;
 use evermind_checker::pools::PoolRules;
 use evermind_checker::records::difference;
 use evermind_checker::spec::{Model, Step};
@@ -21,6 +22,7 @@ pub(crate) fn compare(
 ) -> TestCaseResult {
     let mut model = Model::new().with_budget(history.budget.expire, history.budget.command);
     let (mut pools, mut verdict) = (PoolRules::default(), Verdict::default());
+    let mut cleanup = CleanupRule::default();
     let reload_interval = 20 + history.storage.index(180) as u64;
     let table = history.play(|table, (at, command)| {
         let index = at.log_index;
@@ -28,6 +30,7 @@ pub(crate) fn compare(
         let decision = table.apply(at, command.clone(), &mut events);
         let step = model.apply(at, Some(command.clone()));
         inspect(&command.action, &step, &model);
+        cleanup.check(index, table, &mut verdict);
         pools.check(index, &model, &step.lock_events, &mut verdict);
         prop_assert_eq!(step.decision, Some(decision), "decision of {}", index);
         prop_assert_eq!(step.events, events, "events of {}", index);

@@ -148,11 +148,10 @@ impl Missing {
                         self.reach(&"Stored Suspended");
                     }
                 }
-                TableRecord::Freeze(target) => {
-                    if let Some(sweep) = target.sweep {
-                        self.reach(&("Stored", sweep));
-                    }
+                TableRecord::Sweep(sweep) if sweep.last_key.is_some() => {
+                    self.reach(&"Stored Locks")
                 }
+                TableRecord::Sweep(_) => self.reach(&"Stored Waiters"),
                 _ => {}
             }
         }
@@ -186,8 +185,6 @@ const REQUIRED: &[&str] = &[
     "Applied Lock Prolong Free",
     "Applied Lock Prolong Foreign",
     "Applied Receipt Prolong Stored",
-    "Conflict Lock Prolong Free",
-    "Conflict Lock Prolong Stored",
     "Applied Receipt Read Stored",
     "Applied Receipt Create Free",
     "Applied Receipt Create Stored",

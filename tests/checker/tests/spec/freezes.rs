@@ -10,14 +10,14 @@ use crate::request_records::Both;
 
 const FULL: Outcome = Outcome::Refused(Refusal::LimitReached(Limit::Freezes));
 
-fn id(target: fn(Key) -> FreezeTarget, number: u64) -> FreezeId {
+pub(crate) fn id(target: fn(Key) -> FreezeTarget, number: u64) -> FreezeId {
     FreezeId {
         tenant: TenantId::new("team").unwrap(),
         target: target(Key::new(&number.to_string()).unwrap()),
     }
 }
 
-fn add(id: FreezeId) -> Action {
+pub(crate) fn add(id: FreezeId) -> Action {
     Action::AddFreeze(AddFreeze {
         caller: None,
         id,

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod agreement;
+mod cleanup;
 mod coverage;
 mod freezes;
 mod history;

@@ -3,7 +3,7 @@
 use evermind_checker::spec::Model;
 use evermind_lock::command::{
     Acquire, Action, Claim, ClientId, ClientOperation, Command, CreateLicence, Extend, Idempotency,
-    KeyHash, KeyId, LeaseChange, LicenceId, OpId, Operation, Release, RequestName, Settled,
+    KeyHash, KeyId, LeaseChange, LicenceId, OpId, Operation, Release, RequestName, Settled, Stamp,
 };
 use evermind_lock::licence::Period;
 use evermind_lock::names::{Holder, IdempotencyKey, Key, LicenceName, TenantId};
@@ -19,6 +19,7 @@ const NOT_OWNER: Outcome = Outcome::Refused(Refusal::NotOwner);
 pub(crate) struct Both {
     pub(crate) table: LockTable,
     pub(crate) model: Model,
+    pub(crate) now_ms: u64,
     log_index: u64,
 }
 
@@ -27,6 +28,7 @@ impl Both {
         Self {
             table: LockTable::new(),
             model: Model::new(),
+            now_ms: 0,
             log_index: 0,
         }
     }
@@ -61,7 +63,11 @@ impl Both {
         let at = EntryContext {
             log_index: self.log_index,
             term: 1,
-            stamp: None,
+            stamp: Some(Stamp {
+                cluster_ms: self.now_ms,
+                term: 1,
+                wall_ms: 0,
+            }),
         };
         let operation = Some(Operation {
             id: OpId {
@@ -92,11 +98,11 @@ pub(crate) fn licence(key: u8, limit: Option<u64>) -> Action {
     })
 }
 
-fn keyed(number: u64) -> RequestName {
+pub(crate) fn keyed(number: u64) -> RequestName {
     RequestName::Key(IdempotencyKey::new(&number.to_string()).unwrap())
 }
 
-fn numbered(client: u8, sequence: u64) -> RequestName {
+pub(crate) fn numbered(client: u8, sequence: u64) -> RequestName {
     RequestName::Client(ClientOperation {
         client: ClientId([client; 16]),
         sequence,

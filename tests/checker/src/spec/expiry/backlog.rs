@@ -1,6 +1,6 @@
 //! The order in which due work is processed. Tenants take turns.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{KeyId, OpId, SessionId};
@@ -8,6 +8,7 @@ use evermind_lock::freeze::FreezeId;
 use evermind_lock::lock_event::FreezeEnd;
 use evermind_lock::names::{Resource, TenantId};
 
+use super::round::{earliest_tenants, in_turn, rotated};
 use crate::spec::limits::{HOLDERS_PER_UNIT, TURNS_MAX};
 use crate::spec::multi_key::locks_of;
 use crate::spec::{Ends, Model, Subject};
@@ -27,71 +28,60 @@ enum Work {
     Lease(Resource, u64),
     /// Drops a session that has no claims left.
     Session(SessionId),
-    /// Does one step of a sweep of this tenant.
+    /// Does one step of the sweep of this tenant.
     Sweep(TenantId),
     /// Ends a freeze whose time is up.
     Unfreeze(FreezeId),
+    /// Processes the waiter with this ticket, which has a detached or a settled request.
+    Cancelled(Resource, u64),
+    /// Processes a wait of this invalid API key.
+    Revoked(KeyId),
 }
 
 /// Due work in the order of its deadlines, each with the last ms before it became due.
 type Queue<'a> = Vec<(&'a TenantId, u64, Work)>;
 
-/// The tenants whose turn in the current round is still to come.
-type Round = VecDeque<TenantId>;
-
-/// The first work of a tenant in a queue, or of any tenant.
-fn first_of<'a>(queue: &'a Queue<'_>, filter: Option<&TenantId>) -> Option<(u64, &'a Work)> {
-    let mut all = queue.iter();
-    let (_, last_ms, work) = all.find(|(tenant, ..)| filter.is_none_or(|w| w == *tenant))?;
-    Some((*last_ms, work))
-}
-
 impl Model {
-    /// Processes what is due, as far as the budget goes.
+    /// Processes what is due, as far as the budget goes. In a round, `None` is the turn of the
+    /// cancelled requests.
     pub(in crate::spec) fn end_due(&mut self) {
-        let (mut urgent, mut copied): (Round, _) = Default::default();
-        if self.log_index.count_ones().is_multiple_of(2) && self.left > 0 {
-            self.process_cancelled();
-        }
-        while self.left > 0 {
-            if let Some(work) = self.next_urgent(&mut urgent) {
-                self.work(work, &mut copied);
-                if urgent.is_empty() && self.left > 0 {
-                    self.process_cancelled();
-                }
-            } else if self.process_cancelled() {
-            } else if let Some((_, Subject::Idempotency(id))) = self.due(Ends::Idempotency) {
-                self.spend();
-                self.drop_idempotency(&id);
-            } else if let Some((_, Subject::Client(client))) = self.due(Ends::Client) {
-                self.check_client(&client);
-            } else if let Some((_, Subject::Forced(claim))) = self.due(Ends::ForcedRelease) {
-                self.spend();
-                self.forget_forced(&claim);
-            } else if let Some(resource) = self.first_unpinned() {
-                self.spend();
-                self.unpin(&resource);
-            } else {
+        let mut copied = BTreeSet::new();
+        let mut first_number = None;
+        for rounds in 0.. {
+            let mut members = BTreeSet::from_iter(self.next_cancelled(0).map(|_| None));
+            for queue in self.queues_by_kind().iter().flatten() {
+                let tenants = earliest_tenants(queue.iter().map(|(tenant, ..)| *tenant));
+                members.extend(tenants.into_iter().map(Some));
+            }
+            if members.is_empty() {
                 return;
+            }
+            let number =
+                *first_number.get_or_insert(self.log_index / members.len() as u64) + rounds;
+            for member in rotated(members, self.log_index) {
+                if self.left == 0 {
+                    return;
+                }
+                let work = match member {
+                    Some(tenant) => self.next_of(&tenant, number),
+                    None => self.next_cancelled(number),
+                };
+                if let Some(work) = work {
+                    self.work(work, &mut copied);
+                }
             }
         }
     }
 
-    /// Processes one waiter that has a detached, revoked or settled request, if there is one.
-    fn process_cancelled(&mut self) -> bool {
-        let keys: Vec<_> = self.revoked.keys().copied().take(TURNS_MAX).collect();
-        if let Some((resource, ticket)) = self.first_unprocessed() {
-            self.process_waiter(&resource, ticket);
-        } else if !keys.is_empty() {
-            let turn = self.log_index % keys.len() as u64;
-            let at = usize::try_from(turn).expect("below the number of keys");
-            self.process_revoked_key(keys[at]);
-        } else if let Some((resource, ticket)) = self.first_settled_wait() {
-            self.process_waiter(&resource, ticket);
-        } else {
-            return false;
-        }
-        true
+    /// The work for a detached, a revoked or a settled request in the round `number`.
+    fn next_cancelled(&self, number: u64) -> Option<Work> {
+        let waiter = |(lock, ticket)| Work::Cancelled(lock, ticket);
+        let causes = [
+            self.first_unprocessed().map(waiter),
+            in_turn(self.revoked.keys().copied().take(TURNS_MAX), number / 3).map(Work::Revoked),
+            self.settled_wait(number / 3).map(waiter),
+        ];
+        rotated(causes, number).into_iter().flatten().next()
     }
 
     /// `copied`: the locks whose number of holders this batch has been charged for.
@@ -115,6 +105,8 @@ impl Model {
                 }
             }
             Work::Sweep(tenant) => self.sweep(&tenant),
+            Work::Cancelled(resource, ticket) => self.process_waiter(&resource, ticket),
+            Work::Revoked(key) => self.process_revoked_key(key),
             Work::Unfreeze(id) => self.end_freeze(&id, FreezeEnd::Expired),
             Work::Session(id) => {
                 if let Some(session) = self.sessions.remove(&id) {
@@ -125,59 +117,58 @@ impl Model {
         }
     }
 
-    /// The next work that a waiting client may depend on. Grants come first, then expiries in the
-    /// order of time, and then sweeps. A tenant without such work uses its turn for its earliest
-    /// other expiry.
-    fn next_urgent(&self, round: &mut Round) -> Option<Work> {
+    /// The queues of the work that a waiting client may depend on, of the sweeps, and of the other
+    /// expiries.
+    fn queues_by_kind(&self) -> [Vec<Queue<'_>>; 3] {
         let grants = self.to_grant.iter();
         let grants = grants.map(|(_, lock)| (&lock.tenant, 0, Work::Grant(lock.clone())));
         let mut sessions = self.session_queue();
         sessions.retain(|(.., work)| !matches!(work, Work::Lease(..) | Work::Session(_)));
-        let sweeps = self.sweeps();
-        let sweeps = sweeps.map(|id| (&id.tenant, 0, Work::Sweep(id.tenant.clone())));
+        let sweeps = self.unswept().into_iter();
+        let sweeps = sweeps.map(|(_, id)| (&id.tenant, 0, Work::Sweep(id.tenant.clone())));
         let ends = self.expired_freezes().into_iter();
         let ends = ends.map(|(last_ms, id)| (&id.tenant, last_ms, Work::Unfreeze(id.clone())));
-        let queues: [Queue<'_>; 5] = [
+        let urgent = vec![
             grants.collect(),
             self.lock_queue(Ends::Window, Work::Wait),
             sessions,
             self.lock_queue(Ends::ContendedLease, Work::Lease),
             ends.collect(),
         ];
-        let others = [
+        let others = vec![
             self.session_queue(),
             self.lock_queue(Ends::Position, Work::Wait),
             self.lock_queue(Ends::Lease, Work::Lease),
         ];
-        self.take_turn(round, &[&queues, &[sweeps.collect()], &others])
+        [urgent, vec![sweeps.collect()], others]
     }
 
-    /// The earliest work of the next tenant that has any. A new round is ordered by name, and
-    /// starts at a position given by the log index. `ranks` has the queues by falling priority.
-    fn take_turn(&self, round: &mut Round, ranks: &[&[Queue<'_>]]) -> Option<Work> {
-        let queues = || ranks.iter().copied().flatten();
-        if queues().all(Vec::is_empty) {
-            return None;
+    /// A tenant's earliest work of the kind that the round `number` prefers, or else of the first
+    /// kind that has any.
+    fn next_of(&self, tenant: &TenantId, number: u64) -> Option<Work> {
+        let [urgent, sweeps, mut others] = self.queues_by_kind();
+        // No other expiry overtakes a timeout, or the end of a grant that keeps a client waiting.
+        let awaited = urgent.iter().flatten().filter(|(own, _, work)| {
+            *own == tenant && !matches!(work, Work::Grant(_) | Work::Unfreeze(_))
+        });
+        let before_ms = awaited
+            .map(|(_, last_ms, _)| *last_ms)
+            .min()
+            .unwrap_or(u64::MAX);
+        for queue in &mut others {
+            queue.retain(|(_, last_ms, _)| *last_ms < before_ms);
         }
-        loop {
-            while let Some(tenant) = round.pop_front() {
-                for rank in ranks {
-                    let firsts = rank.iter().filter_map(|all| first_of(all, Some(&tenant)));
-                    if let Some((_, work)) = firsts.min_by_key(|(last_ms, _)| *last_ms) {
-                        return Some(work.clone());
-                    }
-                }
-            }
-            let mut tenants = BTreeSet::new();
-            for queue in queues() {
-                let mut seen = BTreeSet::new();
-                let earliest = queue.iter().filter(|(tenant, ..)| seen.insert(*tenant));
-                tenants.extend(earliest.take(TURNS_MAX).map(|(tenant, ..)| *tenant));
-            }
-            round.extend(tenants.into_iter().cloned());
-            let first = self.log_index % round.len() as u64;
-            round.rotate_left(usize::try_from(first).expect("below the length"));
-        }
+        let [urgent, sweeps, others] = [&urgent, &sweeps, &others];
+        let preferred = in_turn([urgent, sweeps, urgent, others].into_iter(), number)?;
+        [preferred, urgent, sweeps, others]
+            .into_iter()
+            .find_map(|queues| {
+                let firsts = queues
+                    .iter()
+                    .filter_map(|queue| queue.iter().find(|(own, ..)| *own == tenant));
+                let (.., work) = firsts.min_by_key(|(_, last_ms, _)| *last_ms)?;
+                Some(work.clone())
+            })
     }
 
     fn lock_queue(&self, ends: Ends, work: fn(Resource, u64) -> Work) -> Queue<'_> {

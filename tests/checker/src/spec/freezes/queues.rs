@@ -1,9 +1,11 @@
 //! The effect of freezes on queues: parked locks, suspended waiters, and the sweeps that restart
 //! them.
 
+use std::collections::BTreeMap;
+
 use evermind_lock::freeze::FreezeId;
 use evermind_lock::lock_event::FreezeEnd;
-use evermind_lock::names::{Key, Resource, TenantId};
+use evermind_lock::names::{Resource, TenantId};
 
 use crate::freezes::is_over;
 use crate::records::{SweepRecord, WaiterRecord};
@@ -69,18 +71,30 @@ impl Model {
         true
     }
 
-    /// The targets that have a sweep, in order.
-    pub(in crate::spec) fn sweeps(&self) -> impl Iterator<Item = &FreezeId> {
+    /// The targets that wait for a sweep, by their numbers.
+    pub(in crate::spec) fn unswept(&self) -> Vec<(u64, &FreezeId)> {
         let all = self.freezes.iter();
-        all.filter_map(|(id, record)| record.sweep.as_ref().map(|_| id))
+        let mut found: Vec<_> = all
+            .filter_map(|(id, record)| Some((record.sweep?, id)))
+            .collect();
+        found.sort_by_key(|(number, id)| (*number, &id.target));
+        found
     }
 
-    /// The tickets and the first locks of the multi-key waiters in the tenant of a freeze.
-    fn multi_key_waiters(&self, id: &FreezeId) -> Vec<(u64, Resource)> {
+    /// The number for a freeze that starts or ends now.
+    pub(super) fn next_sweep(&self, tenant: &TenantId) -> u64 {
+        match self.sweeps.get(tenant) {
+            Some(running) if running.number >= self.log_index => running.number + 1,
+            _ => self.log_index,
+        }
+    }
+
+    /// The tickets and the first locks of the multi-key waiters of a tenant.
+    fn multi_key_waiters(&self, tenant: &TenantId) -> Vec<(u64, Resource)> {
         let mut found = Vec::new();
         for (first, queue) in &self.queues {
             let is_match =
-                |waiter: &&WaiterRecord| waiter.terms.keys.is_some() && first.tenant == id.tenant;
+                |waiter: &&WaiterRecord| waiter.terms.keys.is_some() && first.tenant == *tenant;
             let waiters = queue.values().filter(is_match);
             found.extend(waiters.map(|waiter| (waiter.ticket, first.clone())));
         }
@@ -101,55 +115,79 @@ impl Model {
         has_changed
     }
 
-    /// Does one step of the tenant's sweep whose turn it is.
+    /// Does one step of the tenant's sweep.
     pub(in crate::spec) fn sweep(&mut self, tenant: &TenantId) {
-        let own = self.sweeps().filter(|id| id.tenant == *tenant);
-        let own: Vec<_> = own.cloned().collect();
-        let turn = self.log_index % own.len() as u64;
-        let id = &own[usize::try_from(turn).expect("below the length")];
-        let next = match self.freezes[id].sweep.clone().expect("a sweep") {
-            SweepRecord::Waiters(last) => self.sweep_waiter(id, last),
-            SweepRecord::Locks(last) => self.sweep_lock(id, last.as_ref()),
-        };
-        let record = self.freezes.get_mut(id).expect("a stored target");
-        record.sweep = next;
-        if record.sweep.is_none() && record.freeze.is_none() {
-            self.freezes.remove(id);
-        }
-    }
+        let own = self
+            .unswept()
+            .into_iter()
+            .filter(|(_, id)| id.tenant == *tenant);
+        let mut targets: Vec<_> = own.map(|(number, id)| (number, id.clone())).collect();
+        let mut sweep = self.sweeps.remove(tenant).unwrap_or_else(|| SweepRecord {
+            number: targets.last().expect("a target").0,
+            tickets: 0..self.tickets + 1,
+            last_key: None,
+        });
+        let later =
+            targets.split_off(targets.partition_point(|(number, _)| *number <= sweep.number));
+        let is_stopped =
+            |lock: &Resource| self.is_frozen(lock) || later.iter().any(|(_, id)| is_over(id, lock));
 
-    /// Updates the multi-key waiter after the ticket `last`, and returns the new cursor.
-    fn sweep_waiter(&mut self, id: &FreezeId, last: u64) -> Option<SweepRecord> {
-        let waiters = self.multi_key_waiters(id).into_iter();
-        let Some((ticket, first)) = waiters.filter(|(ticket, _)| *ticket > last).min() else {
+        let waiters = self.multi_key_waiters(tenant).into_iter();
+        let waiter = waiters
+            .filter(|(ticket, _)| sweep.tickets.contains(ticket))
+            .min();
+        let is_ahead =
+            |lock: &&Resource| lock.tenant == *tenant && Some(&lock.key) > sweep.last_key.as_ref();
+        if let Some((ticket, first)) = waiter {
+            let waiter = &self.queues[&first][&ticket];
+            let stays =
+                waiter.is_suspended && locks_of(&first, &waiter.terms).iter().any(is_stopped);
+            if stays || !self.update_suspension(&first, ticket) {
+                self.spend_for(&first, ticket);
+            }
+            sweep.tickets.start = ticket + 1;
+        } else if let Some(lock) = self.parked.iter().find(is_ahead).cloned() {
+            if !is_stopped(&lock) {
+                self.unpark(&lock);
+            }
             self.spend();
-            let has_ended = self.freezes[id].freeze.is_none();
-            return has_ended.then_some(SweepRecord::Locks(None));
-        };
-        if !self.update_suspension(&first, ticket) {
-            self.spend_for(&first, ticket);
+            sweep.last_key = Some(lock.key);
+        } else {
+            self.spend();
+            if !targets.is_empty() {
+                let (_, id) = targets.remove(0);
+                let record = self.freezes.get_mut(&id).expect("a stored target");
+                record.sweep = None;
+                if record.freeze.is_none() {
+                    self.freezes.remove(&id);
+                }
+            }
         }
-        Some(SweepRecord::Waiters(ticket))
+        if !targets.is_empty() {
+            self.sweeps.insert(tenant.clone(), sweep);
+        }
     }
 
-    /// Unparks the target's lock after the key `last`, and returns the new cursor.
-    fn sweep_lock(&mut self, id: &FreezeId, last: Option<&Key>) -> Option<SweepRecord> {
-        self.spend();
-        let mut own = self.parked.iter().filter(|lock| is_over(id, lock));
-        let lock = own.find(|lock| Some(&lock.key) > last)?.clone();
-        self.unpark(&lock);
-        Some(SweepRecord::Locks(Some(lock.key)))
-    }
-
-    /// The most backlog items that each sweep and each expired freeze can still cause, by tenant.
+    /// The most backlog items that the freezes of each tenant can put ahead of a waiter. However many
+    /// freezes have changed, that is the running sweep and one more.
     pub(in crate::spec) fn freeze_backlog(&self) -> Vec<(Resource, usize)> {
-        let expired = self.expired_freezes().into_iter().map(|(_, id)| id);
-        let items = |id: &FreezeId| {
-            let parked = self.parked.iter().filter(|lock| is_over(id, lock)).count();
-            // A waiter or a lock takes a step and a grant. The end and two more steps remain.
-            let count = 2 * (self.multi_key_waiters(id).len() + parked) + 3;
-            (Resource::of_tenant(id.tenant.clone()), count)
+        let mut changes = BTreeMap::<_, usize>::new();
+        for (_, id) in self.unswept().into_iter().chain(self.expired_freezes()) {
+            *changes.entry(&id.tenant).or_default() += 1;
+        }
+        let items = |(tenant, changes): (&TenantId, usize)| {
+            let parked = self
+                .parked
+                .iter()
+                .filter(|lock| lock.tenant == *tenant)
+                .count();
+            // A waiter or a lock takes a step and a grant.
+            let sweep = 2 * (self.multi_key_waiters(tenant).len() + parked);
+            (
+                Resource::of_tenant(tenant.clone()),
+                changes.min(2) * sweep + 3 * changes,
+            )
         };
-        self.sweeps().chain(expired).map(items).collect()
+        changes.into_iter().map(items).collect()
     }
 }

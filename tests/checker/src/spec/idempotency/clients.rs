@@ -7,6 +7,7 @@ use evermind_lock::record::ClientKey;
 
 use super::known;
 use crate::records::{ClientRecord, KeptAnswer, KeptRequest, KeptState, RequestName};
+use crate::spec::expiry::round::{earliest_tenants, in_turn};
 use crate::spec::limits::shares::{has_room, usage};
 use crate::spec::limits::{
     CLIENT_OPENING_MS, CLIENT_OPERATIONS_IN_ALL_MAX, CLIENT_OPERATIONS_MAX, CLIENT_SILENCE_MS,
@@ -96,9 +97,15 @@ impl Model {
     }
 
     /// The lock and the ticket of the next wait with such an acquire.
-    pub(in crate::spec) fn first_settled_wait(&self) -> Option<(Resource, u64)> {
-        let settled = self.clients.values().find_map(ClientRecord::settled_wait);
-        match &settled?.state {
+    /// `turn` selects the tenant, whose oldest client comes first.
+    pub(in crate::spec) fn settled_wait(&self, turn: u64) -> Option<(Resource, u64)> {
+        let mut all: Vec<_> = (self.clients.iter())
+            .filter_map(|(key, client)| Some((client.number, &key.tenant, client.settled_wait()?)))
+            .collect();
+        all.sort_by_key(|(number, ..)| *number);
+        let tenants = earliest_tenants(all.iter().map(|(_, tenant, _)| *tenant));
+        let tenant = in_turn(tenants.iter(), turn)?;
+        match &all.iter().find(|(_, own, _)| *own == tenant)?.2.state {
             KeptState::Open { resource, holder } => {
                 Some((resource.clone(), self.ticket_of(resource, holder)?))
             }

@@ -50,12 +50,17 @@ impl Model {
         }
     }
 
-    /// The first pinned limit that has been unused for a day.
-    pub(in crate::spec) fn first_unpinned(&self) -> Option<Resource> {
-        let over = self.pinned.iter();
-        let over = over.filter(|(_, (_, until_ms))| *until_ms < self.now_ms);
-        let first = over.min_by_key(|(resource, (_, until_ms))| (*until_ms, *resource));
-        first.map(|(resource, _)| resource.clone())
+    /// The semaphores whose pinned limits have expired, earliest first.
+    pub(in crate::spec) fn expired_pins(&self) -> impl Iterator<Item = Resource> {
+        let all = self
+            .pinned
+            .iter()
+            .map(|(lock, (_, until_ms))| (*until_ms, lock));
+        let mut expired: Vec<_> = all
+            .filter(|(until_ms, _)| *until_ms < self.now_ms)
+            .collect();
+        expired.sort_unstable();
+        expired.into_iter().map(|(_, lock)| lock.clone())
     }
 
     /// Drops a pinned limit, unless the semaphore still has holders or waiters.
