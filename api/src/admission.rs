@@ -16,6 +16,8 @@ pub(crate) enum Purpose {
     /// A request that extends or releases a lock, or that opens, renews or closes a session.
     Keep,
     Read,
+    /// Any HTTP request of an API key that cannot hold locks.
+    OfReader,
     /// A batch, before its body is read. It uses a connection, and never waits for a lock. The rate
     /// limits also count each of its operations.
     Batch,

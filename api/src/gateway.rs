@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 pub use self::client::GatewayClient;
 pub use self::pipeline::{Intent, Pipeline, ReplyPermits};
-use crate::backend::{Backend, Clock, Condition};
+use crate::backend::{Backend, Condition};
 use crate::contract::problem::Problem;
 use crate::limits::Limits;
 use crate::listen::{Listen, accept};
@@ -68,11 +68,6 @@ impl<B: Backend> Gateway<B> {
     /// Returns this node's view of the cluster.
     pub fn cluster(&self) -> ClusterStatus {
         self.state.backend.status().cluster
-    }
-
-    /// Returns Unix time, in ms.
-    pub fn wall_ms(&self) -> u64 {
-        self.state.backend.now_ms(Clock::Wall)
     }
 
     /// Returns a watch, so far without locks, for the release of a tenant's locks.

@@ -19,12 +19,15 @@ const _: () = assert!(limits::BATCH_STARTS.capacity == BATCH_OPERATIONS_MAX);
 static STRANGERS: LazyLock<TenantId> =
     LazyLock::new(|| TenantId::new("_without-api-key").expect("the name is valid"));
 
+/// The name under which the Redis clients that cannot hold locks share the turns of one tenant.
+pub(crate) static READERS: LazyLock<TenantId> =
+    LazyLock::new(|| TenantId::new("_without-acquire").expect("the name is valid"));
+
 pub(crate) struct BatchLimits {
     starts: KeyedSemaphore,
     acquires: FairShare,
     releases: FairShare,
     responses: FairShare,
-    reader_responses: FairShare,
 }
 
 /// The permits for the valid operations and the response of one batch.
@@ -41,7 +44,6 @@ impl BatchLimits {
             acquires: FairShare::new(limits::BATCHED_ACQUIRES),
             releases: FairShare::new(limits::BATCHED_RELEASES),
             responses: FairShare::new(limits::BATCH_RESPONSES),
-            reader_responses: FairShare::new(limits::READER_BATCH_RESPONSES),
         }
     }
 
@@ -72,18 +74,9 @@ impl BatchLimits {
     }
 
     /// Reserves room for the results of `count` operations, or fails with 429 if the tenant has
-    /// used up its share. `may_hold` is true if the API key has the `acquire` permission.
-    pub(crate) fn reserve(
-        &self,
-        tenant: &TenantId,
-        count: usize,
-        may_hold: bool,
-    ) -> Result<BatchPermits, Problem> {
-        let mut response = if may_hold {
-            self.responses.empty_permit(tenant)
-        } else {
-            self.reader_responses.empty_permit(tenant)
-        };
+    /// used up its share.
+    pub(crate) fn reserve(&self, tenant: &TenantId, count: usize) -> Result<BatchPermits, Problem> {
+        let mut response = self.responses.empty_permit(tenant);
         response.grow(count)?;
         Ok(BatchPermits {
             acquires: self.acquires.empty_permit(tenant),
@@ -130,7 +123,7 @@ mod tests {
     }
 
     fn fill(batches: &BatchLimits, number: usize, purpose: Purpose) -> BatchPermits {
-        let mut permits = batches.reserve(&tenant(number), 1, true).unwrap();
+        let mut permits = batches.reserve(&tenant(number), 1).unwrap();
         while permits.add(purpose).is_ok() {}
         permits
     }

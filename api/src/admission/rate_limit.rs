@@ -67,6 +67,7 @@ impl<K: Hash + Eq + Clone> Rate<K> {
             "licence" => "per licence, excluding extend and release",
             "licence-holding" => "per licence for extend and release",
             "licence-batches" => "per licence for /v1/batch",
+            "licence-readers" => "per licence for API keys without the `acquire` permission",
             "licence-keys" => "per licence for /api-key",
             "licence-force" => "per licence for forced changes",
             _ => "per address",
@@ -102,6 +103,8 @@ const KEEP_PER_SECOND_MIN: NonZeroU32 = NonZeroU32::new(100).expect("100 is not 
 pub(crate) struct LicenceRate {
     requests: Rate<LicenceId>,
     keeping: Rate<LicenceId>,
+    /// Counts all requests of the API keys that cannot hold locks.
+    readers: Rate<LicenceId>,
     /// Counts batches before their operations are known. It is the sum of the other two limits, so
     /// it refuses no client that stays within them.
     batches: Rate<LicenceId>,
@@ -116,6 +119,7 @@ impl LicenceRate {
         Self {
             requests: Rate::new(per_second, "licence", LICENCES_MAX),
             keeping: Rate::new(keeping, "licence-holding", LICENCES_MAX),
+            readers: Rate::new(per_second, "licence-readers", LICENCES_MAX),
             batches: Rate::new(batches, "licence-batches", LICENCES_MAX),
         }
     }
@@ -129,6 +133,7 @@ impl LicenceRate {
         let rate = match purpose {
             Purpose::Acquire | Purpose::Read => &self.requests,
             Purpose::Keep => &self.keeping,
+            Purpose::OfReader => &self.readers,
             Purpose::Batch => &self.batches,
             Purpose::Pipeline => return Ok(()),
         };

@@ -1,23 +1,25 @@
 //! The connection limit of a node, and its eviction policy.
 
 mod authenticated;
-mod lock_clients;
 mod retries;
+mod share;
 mod unauthenticated;
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
+use evermind_admission::{FairShare, Refusal, limits};
 use evermind_lock::command::LicenceId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::authenticated::Authenticated;
-use self::lock_clients::{LockClient, LockClients, Role};
 use self::retries::Retries;
+use self::share::Share;
 use self::unauthenticated::Unauthenticated;
 use super::rate_limit::network;
 
@@ -42,18 +44,21 @@ const UNAUTHENTICATED_SHARE: usize = 50;
 ///    /64) with the most unauthenticated connections, and evicts its longest-idle one. One address
 ///    therefore cannot lock others out.
 /// 2. If unauthenticated connections use fewer slots than [`UNAUTHENTICATED_SHARE`] reserves for
-///    them, the longest-idle authenticated connection of any address is evicted instead.
+///    them, an idle authenticated connection is evicted instead. The node prefers one whose key cannot
+///    hold locks, then one beyond its licence's share, and then the longest-idle one.
 ///
 /// A connection is never evicted while it serves a request with a valid key, because an acquire may
 /// wait for minutes.
 ///
 /// Evicting a client that holds a lock would only make it connect again, and evict the next one. So
-/// new clients are turned away earlier: see [`Slot::is_surplus`].
+/// new clients are turned away earlier: see [`Slot::check_room`].
 pub(crate) struct Slots {
     max: usize,
     /// New lock clients are turned away once this many slots are reserved. At most `max`.
     lock_max: usize,
-    retries: Mutex<Retries>,
+    shares: FairShare,
+    /// Each licence has its own schedule, so that its crowd defers no other licence.
+    retries: Mutex<HashMap<LicenceId, Retries>>,
     /// The number of authenticated requests answered so far. A logical clock for `idle_since`.
     answers: AtomicU64,
     state: Mutex<State>,
@@ -67,7 +72,6 @@ struct State {
     /// Unauthenticated connections, ordered by their last activity.
     unauthenticated: Unauthenticated,
     authenticated: Authenticated,
-    lock_clients: LockClients,
     /// Connections beyond the limit, which may only make health checks, ordered by age.
     health: Unauthenticated,
     last_order: u64,
@@ -98,7 +102,7 @@ pub(crate) struct Slot {
     connection: Arc<Connection>,
     is_health: bool,
     /// Only the connection's own task locks it, and before [`Slots::state`].
-    lock_client: Mutex<Option<LockClient>>,
+    share: Mutex<Share>,
 }
 
 impl Slots {
@@ -108,7 +112,8 @@ impl Slots {
         Self {
             max,
             lock_max,
-            retries: Mutex::new(Retries::new(lock_max)),
+            shares: FairShare::new(limits::connections(lock_max)),
+            retries: Mutex::default(),
             answers: AtomicU64::default(),
             state: Mutex::default(),
         }
@@ -154,13 +159,16 @@ impl Slots {
             slots: Arc::clone(self),
             connection,
             is_health,
-            lock_client: Mutex::default(),
+            share: Mutex::default(),
         }
     }
 
     /// Returns the connections that are reserved for lock clients, and their limit.
     pub(crate) fn usage(&self) -> (usize, usize) {
-        (self.state.lock().lock_clients.reserved(), self.lock_max)
+        (
+            self.shares.total().units / limits::CONNECTION_UNITS,
+            self.lock_max,
+        )
     }
 
     /// Returns `true` if accepting should pause until evicted connections have closed.
@@ -228,24 +236,29 @@ impl Slot {
         2 * self.slots.state.lock().used < self.slots.lock_max
     }
 
-    /// Returns `true` during the connection's first lock request, if the node was crowded. Such a
-    /// request may keep or release a lock, but not acquire one.
-    pub(crate) fn is_surplus(&self) -> bool {
-        let client = *self.lock_client.lock();
-        client.is_some_and(|client| client.role == Role::Surplus)
+    /// Fails for a new client whose licence has used up its share. Such a client may read, keep or
+    /// release a lock, but not acquire one.
+    pub(crate) fn check_room(&self) -> Result<(), (LicenceId, Refusal)> {
+        self.share.lock().check_room()
     }
 
     /// Books a retry for a client that is turned away, and returns its pause, from 1 s to 60 s.
-    pub(crate) fn book_retry(&self) -> Duration {
-        self.slots.retries.lock().book(Instant::now())
+    pub(crate) fn book_retry(&self, licence: LicenceId) -> Duration {
+        let mut retries = self.slots.retries.lock();
+        let own = retries
+            .entry(licence)
+            .or_insert_with(|| Retries::new(self.slots.lock_max));
+        own.book(Instant::now())
     }
 
-    /// Records that the current request, whose key was accepted, is for the locks of `licence`.
-    pub(crate) fn use_for_locks(&self, licence: LicenceId) {
-        self.lock_client.lock().get_or_insert_with(|| {
-            let clients = &mut self.slots.state.lock().lock_clients;
-            clients.join(licence, self.slots.lock_max)
-        });
+    /// Counts the connection towards the share of `licence`, whose key was accepted and may hold
+    /// locks. If a request that `is_for_locks` succeeds, the client is admitted even without room.
+    pub(crate) fn count_for(&self, licence: LicenceId, is_for_locks: bool) {
+        let mut share = self.share.lock();
+        if !share.is_counted() {
+            share.begin_request(&self.slots.shares, licence, is_for_locks);
+            self.rank_for_eviction(&share);
+        }
     }
 
     pub(crate) fn has_key(&self) -> bool {
@@ -282,34 +295,36 @@ impl Slot {
         match self.connection.phase() {
             IDLE | BUSY if is_rejected => self.drop_key(),
             BUSY => {
-                if let Some(client) = &mut *self.lock_client.lock()
-                    && client.role != Role::Holder
-                {
-                    let clients = &mut self.slots.state.lock().lock_clients;
-                    clients.end_first_request(client);
-                }
+                let mut share = self.share.lock();
+                share.end_request();
                 // Stored before the phase changes, because eviction compares idle connections by
                 // this value.
                 let now = 1 + self.slots.answers.fetch_add(1, Ordering::Relaxed);
                 self.connection.idle_since.store(now, Ordering::Relaxed);
                 self.connection.change_phase(BUSY, IDLE);
+                if !share.is_counted() {
+                    self.rank_for_eviction(&share);
+                }
             }
             // An unauthenticated request does not reset the idle time of an authenticated
             // connection. It keeps the connection open, though, even after its key was deleted.
-            IDLE => self.leave_lock_clients(),
+            IDLE => {
+                let mut share = self.share.lock();
+                share.leave();
+                self.rank_for_eviction(&share);
+            }
             EVICTED => {}
             _ => self.touch(),
         }
     }
 
-    fn leave_lock_clients(&self) {
-        if let Some(client) = self.lock_client.lock().take() {
-            self.slots.state.lock().lock_clients.remove(client);
-        }
+    fn rank_for_eviction(&self, share: &Share) {
+        let mut state = self.slots.state.lock();
+        state.authenticated.rank(&self.connection, share);
     }
 
     fn drop_key(&self) {
-        self.leave_lock_clients();
+        *self.share.lock() = Share::default();
         let mut state = self.slots.state.lock();
         if state.authenticated.remove(&self.connection) {
             let order = state.next_order();
@@ -341,7 +356,6 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.leave_lock_clients();
         let mut state = self.slots.state.lock();
         if state.unauthenticated.remove(&self.connection)
             || state.authenticated.remove(&self.connection)

@@ -14,10 +14,11 @@ use evermind_protocol::Code;
 
 use super::pipeline::{self, Intent, Pipeline};
 use crate::admission::Purpose;
+use crate::admission::batches::READERS;
 use crate::admission::slots::Slot;
 use crate::backend::Backend;
 use crate::contract::problem::Problem;
-use crate::request::auth::{Admitted, authenticate_key, check_key, check_token};
+use crate::request::auth::{Admitted, authenticate_key, check_acquire, check_key, check_token};
 use crate::request::connection::{ClientConnection, full};
 use crate::request::state::AppState;
 use crate::tokens::Token;
@@ -40,6 +41,8 @@ struct Login {
     api_key: Box<[u8]>,
     key_id: KeyId,
     tenant: TenantId,
+    /// The refusal of every lock command, if the key lacks the permission `acquire`.
+    forbidden: Option<Refusal>,
     token: Option<Arc<Token>>,
 }
 
@@ -79,6 +82,27 @@ impl<B: Backend> GatewayClient<B> {
         self.login.as_ref().map(|login| &login.tenant)
     }
 
+    /// Returns the id of the connection's API key; `None` without a valid key.
+    pub fn key_id(&self) -> Option<KeyId> {
+        self.login.as_ref().map(|login| login.key_id)
+    }
+
+    /// Returns `true` if the connection has logged in with an API key that is no longer valid. That
+    /// does not apply to a token, which another trust rule may accept.
+    pub fn is_revoked(&self) -> bool {
+        let login = self.login.as_ref().filter(|login| login.token.is_none());
+        login.is_some_and(|login| check_key(&self.state, login.key_id).is_err())
+    }
+
+    /// Fails if the connection has an API key without the permission `acquire`.
+    pub fn check_acquire(&self) -> Result<(), Problem> {
+        let forbidden = self
+            .login
+            .as_ref()
+            .and_then(|login| login.forbidden.clone());
+        forbidden.map_or(Ok(()), |refusal| Err(refusal.into()))
+    }
+
     /// Returns the time until the connection's token expires, when the connection must be closed;
     /// `None` unless it logged in with a JSON Web Token.
     pub fn expires_in(&self) -> Option<Duration> {
@@ -94,6 +118,7 @@ impl<B: Backend> GatewayClient<B> {
         self.login = Some(Login {
             api_key: api_key.into(),
             key_id: caller.id,
+            forbidden: check_acquire(&caller).err(),
             tenant: caller.tenant,
             token,
         });
@@ -129,8 +154,13 @@ impl<B: Backend> GatewayClient<B> {
         // Every command counts as activity, so that a health check protects from eviction.
         self.slot.accept_key();
         self.slot.end_request(false);
+        let queue = if login.forbidden.is_some() {
+            &READERS
+        } else {
+            &login.tenant
+        };
         // Unlike a batch, a pipeline cannot be refused as a whole. Its socket applies backpressure.
-        self.state.batches.wait_to_start(&login.tenant, cost).await;
+        self.state.batches.wait_to_start(queue, cost).await;
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::command::Action;
+use evermind_lock::command::{Action, KeyId};
 use evermind_lock::conditional::{Compared, Conditional, Steps, Target, TargetState};
 use evermind_lock::names::{Owner, TenantId};
 use evermind_lock::outcome::{Decision, Outcome};
@@ -16,7 +16,7 @@ use crate::admission::slots::Slot;
 use crate::backend::{Backend, Clock};
 use crate::contract::problem::Problem;
 use crate::metrics::http as metrics;
-use crate::request::auth::{Admitted, may_acquire};
+use crate::request::auth::{Admitted, check_acquire, prefix_of};
 use crate::request::respond::{self, refused};
 use crate::request::state::AppState;
 
@@ -54,9 +54,10 @@ impl<B: Backend> Pipeline<B> {
         count: usize,
     ) -> Result<Self, Problem> {
         let caller = &admitted.caller;
+        check_acquire(caller)?;
         let permits = state
             .batches
-            .reserve(&caller.tenant, count, may_acquire(caller))
+            .reserve(&caller.tenant, count)
             .inspect_err(|problem| state.refusal_log.note(caller.licence, problem))?;
         Ok(Self {
             state: Arc::clone(state),
@@ -71,6 +72,16 @@ impl<B: Backend> Pipeline<B> {
         &self.admitted.caller.tenant
     }
 
+    /// Returns the id of the connection's API key.
+    pub fn key_id(&self) -> KeyId {
+        self.admitted.caller.id
+    }
+
+    /// Returns the prefix of the connection's API key; empty if it has none.
+    pub fn prefix(&self) -> &str {
+        prefix_of(&self.admitted.caller)
+    }
+
     /// Returns a function that reads this node's copy of the tenant's locks, which may be stale.
     ///
     /// A lock that the API key may not use reads as free, so that a script learns nothing of it.
@@ -78,11 +89,10 @@ impl<B: Backend> Pipeline<B> {
         let state = Arc::clone(&self.state);
         let caller = &self.admitted.caller;
         let tenant = caller.tenant.clone();
-        let may_acquire = may_acquire(caller);
         let prefix = caller.terms.as_ref().and_then(|terms| terms.prefix.clone());
         move |target| {
             let prefix = prefix.as_ref().map_or("", |prefix| prefix.as_str());
-            if !may_acquire || !target.key.as_str().starts_with(prefix) {
+            if !target.key.as_str().starts_with(prefix) {
                 return TargetState::Free;
             }
             let found = state.find_local(|table| Some(table.target_state(&tenant, target)));
@@ -96,15 +106,19 @@ impl<B: Backend> Pipeline<B> {
     }
 
     /// Counts a command for the rate limit and for the tenant's operations in progress, or fails
-    /// with 429.
+    /// with 429. An acquire also needs room in its licence's share of the connections.
     pub fn admit(&mut self, intent: Intent) -> Result<(), Problem> {
         let caller = &self.admitted.caller;
-        // A key that cannot hold locks must not displace extends or releases.
-        let purpose = match intent {
-            Intent::Extend | Intent::Release if may_acquire(caller) => Purpose::Keep,
-            _ => Purpose::Acquire,
+        // Holders read their locks before they renew or release them.
+        let purpose = if intent == Intent::Acquire {
+            Purpose::Acquire
+        } else {
+            Purpose::Keep
         };
-        let admitted = self.state.policy.check_rate(caller.licence, purpose);
+        let admitted = match self.slot.check_room() {
+            Err((_, refusal)) if intent == Intent::Acquire => Err(refusal.into()),
+            _ => self.state.policy.check_rate(caller.licence, purpose),
+        };
         admitted
             .and_then(|()| self.permits.add(purpose))
             .inspect_err(|problem| self.state.refusal_log.note(caller.licence, problem))

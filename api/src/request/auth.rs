@@ -6,8 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_admission::{FairShare, Permit, Usage};
-use evermind_lock::command::{KeyHash, KeyId, LicenceId};
+use evermind_admission::{FairShare, FairShareKey, Permit, Usage};
+use evermind_lock::command::{KeyHash, KeyId};
 use evermind_lock::key_terms::{Permission, Permissions};
 use evermind_lock::licence::FoundKey;
 use evermind_lock::names::{Key, Owner};
@@ -51,8 +51,8 @@ impl Admitted {
 /// The result of checking a request's API key, before the body is read.
 pub(crate) enum Authentication {
     Admitted(Admitted),
-    /// The API key cannot be checked now, or its licence is inactive. The error is reported only
-    /// after the body is read, because the body's `softFail` field can change the HTTP status.
+    /// The API key cannot be checked now, may not use locks, or its licence is inactive. The error is
+    /// reported only after the body is read, because its `softFail` field can change the HTTP status.
     Deferred(Problem),
 }
 
@@ -123,18 +123,28 @@ pub(crate) async fn authenticate_key<B: Backend>(
     // 2. Apply the limits of the licence, before the body is read: a request that never sends its
     //    body counts too.
     let note = |problem: &Problem| state.refusal_log.note(caller.licence, problem);
+    let is_for_locks = matches!(purpose, Purpose::Acquire | Purpose::Keep | Purpose::Batch);
+    // A key that cannot hold locks must use neither the rate nor the queues of those that do.
+    let forbidden = check_acquire(&caller).err().filter(|_| is_for_locks);
+    let rated_as = if may_acquire(&caller) || purpose == Purpose::Pipeline {
+        purpose
+    } else {
+        Purpose::OfReader
+    };
     state
         .policy
-        .check_rate(caller.licence, purpose)
+        .check_rate(caller.licence, rated_as)
         .inspect_err(note)?;
     if !caller.status.is_active() {
         return Ok(Authentication::Deferred(Refusal::LicenceInactive.into()));
     }
-    let permit = admit(&state.requests, caller.licence, purpose).inspect_err(note)?;
+    if let Some(refusal) = forbidden {
+        return Ok(Authentication::Deferred(refusal.into()));
+    }
+    let permit = admit(&state.requests, &caller, purpose).inspect_err(note)?;
     connection.accept_key()?;
-    if matches!(purpose, Purpose::Acquire | Purpose::Keep | Purpose::Batch) && may_acquire(&caller)
-    {
-        connection.use_for_locks(caller.licence);
+    if may_acquire(&caller) {
+        connection.count_for(caller.licence, is_for_locks);
     }
     if purpose == Purpose::Acquire {
         connection.check_room().inspect_err(note)?;
@@ -195,13 +205,18 @@ pub(crate) fn check_token<B: Backend>(
 }
 
 /// Admits a request, or refuses it with 429 if its licence is at the concurrency limit.
-fn admit(requests: &FairShare, licence: LicenceId, purpose: Purpose) -> Result<Permit, Problem> {
+fn admit(requests: &FairShare, caller: &FoundKey, purpose: Purpose) -> Result<Permit, Problem> {
+    let key = if may_acquire(caller) {
+        FairShareKey::Licence(caller.licence)
+    } else {
+        FairShareKey::Readers(caller.licence)
+    };
     let permit = match purpose {
-        Purpose::Acquire => requests.take_long_lived(licence),
-        _ => requests.take(licence),
+        Purpose::Acquire => requests.take_long_lived(key.clone()),
+        _ => requests.take(key.clone()),
     };
     permit.map_err(|refusal| {
-        let Usage { units, long_lived } = requests.usage(licence);
+        let Usage { units, long_lived } = requests.usage(key);
         let message = refusal.message();
         let detail = format!("{message} ({units} requests, including {long_lived} acquires)");
         Problem::new(Problem::from(refusal).code(), detail).retry_after(Duration::from_secs(1))
@@ -260,8 +275,13 @@ pub(crate) fn prefix_of(caller: &FoundKey) -> &str {
 
 /// Returns `true` if the caller's API key may hold locks.
 pub(crate) fn may_acquire(caller: &FoundKey) -> bool {
+    check_acquire(caller).is_ok()
+}
+
+/// Fails unless the caller's API key may hold locks.
+pub(crate) fn check_acquire(caller: &FoundKey) -> Result<(), Refusal> {
     let terms = caller.terms.as_ref();
-    terms.is_none_or(|terms| terms.permissions.allow(Permission::Acquire))
+    terms.map_or(Ok(()), |terms| terms.check(Permission::Acquire, None))
 }
 
 pub(crate) fn permissions_of<B: Backend>(state: &AppState<B>, caller: &FoundKey) -> Permissions {

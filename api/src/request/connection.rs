@@ -29,21 +29,22 @@ impl ClientConnection {
         Err(full())
     }
 
-    /// Counts the connection as a client that uses the locks of `licence`.
-    pub(crate) fn use_for_locks(&self, licence: LicenceId) {
+    /// Counts the connection towards the share of `licence`: see [`Slot::count_for`].
+    pub(crate) fn count_for(&self, licence: LicenceId, is_for_locks: bool) {
         if let Some(slot) = &self.slot {
-            slot.use_for_locks(licence);
+            slot.count_for(licence, is_for_locks);
         }
     }
 
     /// Fails if the node has no room for another client of the request's licence. Each failure
     /// books a retry, so call this once for a request.
     pub(crate) fn check_room(&self) -> Result<(), Problem> {
-        let Some(slot) = self.slot.as_ref().filter(|slot| slot.is_surplus()) else {
+        let Some(slot) = &self.slot else {
             return Ok(());
         };
-        let detail = "this node has no room for more clients, and keeps its last connections for those that hold locks: retry later, or raise the node's CPU limit or its --max-connections";
-        Err(Problem::new(Code::LimitReached, detail).retry_after(slot.book_retry()))
+        slot.check_room().map_err(|(licence, refusal)| {
+            Problem::from(refusal).retry_after(slot.book_retry(licence))
+        })
     }
 }
 

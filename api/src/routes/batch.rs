@@ -34,7 +34,7 @@ use crate::contract::problem::Problem;
 use crate::operations::acquire::{Acquired, IfQueued, acquire};
 use crate::operations::{held, parse, session};
 use crate::request::acceptance::Acceptance;
-use crate::request::auth::{Authentication, authenticate, may_acquire};
+use crate::request::auth::{Authentication, authenticate};
 use crate::request::body;
 use crate::request::extract::connection;
 #[cfg(test)]
@@ -124,19 +124,16 @@ pub(crate) async fn decide<B: Backend>(
         return Err(problem);
     }
 
-    // 4. Reserve memory for the response, while the batch can still fail as a whole. A key that
-    //    cannot hold locks must not displace extends or releases.
-    let may_hold = may_acquire(key);
+    // 4. Reserve memory for the response, while the batch can still fail as a whole.
     let permits = state
         .batches
-        .reserve(&key.tenant, operations.len(), may_hold)
+        .reserve(&key.tenant, operations.len())
         .inspect_err(|problem| state.refusal_log.note(key.licence, problem))?;
 
     // 5. Start the operations in order, and encode their results in order. Only a valid operation
     //    counts as in progress.
     let permits = Mutex::new(permits);
     let reserve = |purpose| {
-        let purpose = if may_hold { purpose } else { Purpose::Acquire };
         let added = permits.lock().add(purpose);
         added.inspect_err(|problem| state.refusal_log.note(key.licence, problem))
     };

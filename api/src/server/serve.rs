@@ -163,7 +163,7 @@ async fn connection<S: Socket>(
             let is_key_refused = response.extensions().get::<KeyRefused>().is_some();
             // Not the status, which `softFail` changes.
             let is_error = response.extensions().get::<Code>().is_some();
-            let is_turned_away = is_error && slot.is_surplus();
+            let is_turned_away = is_error && slot.check_room().is_err();
             slot.end_request(is_key_refused || is_turned_away);
             mutant!(ConnectionClosedSilently, one in 50: slot.close_without_eviction());
             phase.begin_response();

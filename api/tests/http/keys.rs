@@ -269,7 +269,7 @@ async fn an_operator_creates_a_key_of_the_built_in_licence() {
 }
 
 #[tokio::test]
-async fn a_replacement_that_loses_its_precedence_is_reported_during_an_outage_too() {
+async fn an_overlap_is_refused_during_an_outage_of_the_issuer_too() {
     let server = Server::start(Answer::Apply).await;
     let create = async |subject: &str, mut body: serde_json::Value| {
         let issuer = "https://127.0.0.1:1";
@@ -279,15 +279,13 @@ async fn a_replacement_that_loses_its_precedence_is_reported_during_an_outage_to
     };
     let narrow = create("repo:acme/app", json!({})).await;
     let wide = create("repo:acme/*", json!({ "permissions": ["force"] })).await;
-    let renamed = json!({ "name": "app", "replaces": narrow["id"] });
-    let tightened = json!({ "permissions": ["read"], "replaces": narrow["id"] });
-    let lost = format!("NOW ACTS AS {}", wide["id"].as_str().unwrap());
-    for (body, part) in [(renamed, "the older of the two"), (tightened, &lost)] {
-        let created = create("repo:acme/app", body).await;
-        let warning = created["warning"].as_str().unwrap();
-        assert!(warning.contains(part), "{warning}");
-        assert!(warning.contains("could not be fetched"), "{warning}");
-    }
+    let warning = narrow["warning"].as_str().unwrap();
+    assert!(warning.contains("could not be fetched"), "{warning}");
+    assert_eq!(wide["code"], "cluster_conflict", "{wide}");
+    assert!(
+        wide.to_string().contains(narrow["id"].as_str().unwrap()),
+        "{wide}"
+    );
 }
 
 #[tokio::test]
@@ -299,4 +297,19 @@ async fn an_expired_key_does_not_use_the_rate_of_its_licence() {
         let reply = server.lock("acquire", &key, json!({"key": "k"})).await;
         assert_eq!(reply.error(), (401, "unauthorized"));
     }
+}
+
+#[tokio::test]
+async fn a_read_only_key_uses_neither_the_rate_of_its_licence_nor_the_log() {
+    let server = Server::start(Answer::Apply).await.with_rate_limit(1);
+    let reader = server.key_with(json!({"permissions": ["read"]})).await;
+    let holder = server.key_with(json!({})).await;
+    let commands = server.fake.commands();
+    let lock = json!({"key": "k", "uuid": "u"});
+    for operation in ["release", "acquire"].repeat(10) {
+        let reply = server.lock(operation, &reader, lock.clone()).await;
+        assert!(matches!(reply.status, 403 | 429), "{}", reply.status);
+    }
+    assert_eq!(server.fake.commands(), commands);
+    assert_eq!(server.lock("acquire", &holder, lock).await.status, 200);
 }

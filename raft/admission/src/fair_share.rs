@@ -49,6 +49,11 @@ impl FairShare {
         self.0.lock().usage(&key.into())
     }
 
+    /// Returns the units that all tenants hold.
+    pub fn total(&self) -> Usage {
+        self.0.lock().total()
+    }
+
     fn permit(&self, key: FairShareKey, is_long_lived: bool) -> Permit {
         Permit(Source::FairShare(FairShareUnits {
             ledger: Arc::clone(&self.0),

@@ -17,6 +17,9 @@ pub enum FairShareKey {
     Tenant(TenantId),
     /// A licence, which the pool treats as a separate tenant.
     Licence(LicenceId),
+    /// The API keys of a licence that cannot hold locks, and must not displace those that can. They get
+    /// at most a quarter of the shared units.
+    Readers(LicenceId),
     /// All users of an admin token together.
     Operators,
 }
@@ -70,6 +73,10 @@ impl Ledger {
         self.by_key.get(key).copied().unwrap_or_default()
     }
 
+    pub(crate) fn total(&self) -> Usage {
+        self.total
+    }
+
     /// Fails unless `key` may take `units` more units.
     pub(crate) fn check(
         &self,
@@ -82,7 +89,11 @@ impl Ledger {
         let fits = if *key == FairShareKey::Operators {
             usage.units + units <= capacity.operators
         } else {
-            usage.units + units <= capacity.tenant_max.unwrap_or(usize::MAX)
+            let key_max = match key {
+                FairShareKey::Readers(_) => capacity.shared.map(|shared| shared.div_ceil(4)),
+                _ => capacity.tenant_max,
+            };
+            usage.units + units <= key_max.unwrap_or(usize::MAX)
                 && self.is_fair(usage, units, is_long_lived)
         };
         fits.then_some(()).ok_or(self.limit.refusal)

@@ -28,6 +28,35 @@ const fn fair(shared: usize, reserved_per_tenant: usize) -> Capacity {
     }
 }
 
+/// The units of [`connections`] that a connection takes during its first request, which may be a long
+/// wait.
+pub const CONNECTION_UNITS: usize = 2;
+
+/// The units that a connection takes afterwards. If one of three nodes fails, each other node gets
+/// half as many holders again.
+pub const HOLDER_UNITS: usize = 3;
+
+/// Returns the limit on the HTTP and Redis connections of API keys that may hold locks, for a node that
+/// can serve `max` of them.
+///
+/// One licence can use the whole node. The fair share applies only beyond that, where the other
+/// licences get up to half of the connections that were kept free for a failover.
+pub const fn connections(max: usize) -> FairShareLimit {
+    let units = max.saturating_mul(CONNECTION_UNITS);
+    FairShareLimit {
+        name: "HTTP and Redis connections of API keys with the `acquire` permission; each counts 2 in its first request, and then 3. Only acquires are refused",
+        key: "licence",
+        capacity: Capacity {
+            // A connection needs only its first unit to fit.
+            fair_from: units.saturating_add(CONNECTION_UNITS - 1),
+            ..fair(units.saturating_add(units / 4), HOLDER_UNITS)
+        },
+        refusal: Refusal::LimitReached(
+            "this node has no room for more clients, and keeps its last connections for those that hold locks: retry later, or raise the node's CPU limit or its --max-connections",
+        ),
+    }
+}
+
 /// Returns the limit on concurrent requests for a node with `connections` client connections.
 ///
 /// A connection cannot be evicted while it serves an authenticated request, so these requests must
@@ -42,7 +71,7 @@ pub const fn requests(connections: usize) -> FairShareLimit {
     let reserved = connections * 3 / 100;
     let unreserved = connections - reserved;
     FairShareLimit {
-        name: "requests with an API key in progress, counted before the body is read",
+        name: "requests with an API key in progress, counted before the body is read; keys without the `acquire` permission have a share of their own, of at most a quarter",
         key: "licence",
         capacity: Capacity {
             free_per_used: 4,
@@ -90,13 +119,6 @@ pub const RESPONSE_BLOCK_BYTES: usize = 4 * 1024;
 pub const BATCH_RESPONSES: FairShareLimit = FairShareLimit {
     name: "4 KiB blocks of unwritten responses to batches; a running batch counts one for each operation",
     capacity: fair(2 * BATCHED_SHARED, BATCHED_RESERVED_PER_TENANT),
-    ..BATCHED_ACQUIRES
-};
-
-/// Responses to the batches of API keys that cannot hold locks, which must not displace releases.
-pub const READER_BATCH_RESPONSES: FairShareLimit = FairShareLimit {
-    name: "such blocks for API keys without the `acquire` permission, whose operations all count as acquires",
-    capacity: fair(2_048, BATCHED_RESERVED_PER_TENANT),
     ..BATCHED_ACQUIRES
 };
 

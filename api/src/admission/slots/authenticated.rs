@@ -1,11 +1,12 @@
 //! Authenticated connections.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::share::Share;
 use super::{Connection, EVICTED, IDLE};
 
 /// The number of eviction candidates that one scan of all connections collects.
@@ -16,13 +17,15 @@ const CANDIDATES_MAX: usize = 64;
 /// connections although one has become idle.
 pub(super) const SEARCH_PAUSE: Duration = Duration::from_millis(10);
 
-/// Busy and idle authenticated connections. The longest-idle connection is evicted first; a busy
-/// connection is never evicted.
+/// Busy and idle authenticated connections. Those outside any licence's share are evicted first, and
+/// then the longest-idle one. A busy connection is never evicted.
 ///
 /// A request only updates atomics of its own connection. The eviction order is computed on demand.
 #[derive(Default)]
 pub(super) struct Authenticated {
     all: HashMap<u64, Arc<Connection>>,
+    /// The connections outside any share, by [`Share::may_hold`] and then by their age.
+    uncounted: BTreeSet<(bool, u64)>,
     /// The next connections to evict, each with its `idle_since` at the time of the scan.
     candidates: VecDeque<(u64, Arc<Connection>)>,
     /// The time of the last scan that found no idle connection.
@@ -35,11 +38,32 @@ impl Authenticated {
     }
 
     pub(super) fn remove(&mut self, connection: &Connection) -> bool {
+        self.unrank(connection.order());
         self.all.remove(&connection.order()).is_some()
     }
 
-    /// Removes the longest-idle connection, and marks it as [`EVICTED`].
+    /// Notes whether a connection is evicted before the longest-idle one.
+    pub(super) fn rank(&mut self, connection: &Connection, share: &Share) {
+        let order = connection.order();
+        self.unrank(order);
+        if !share.is_counted() && self.all.contains_key(&order) {
+            self.uncounted.insert((share.may_hold(), order));
+        }
+    }
+
+    fn unrank(&mut self, order: u64) {
+        self.uncounted.remove(&(false, order));
+        self.uncounted.remove(&(true, order));
+    }
+
+    /// Removes an idle connection, and marks it as [`EVICTED`].
     pub(super) fn evict_one(&mut self) -> Option<Arc<Connection>> {
+        // A busy connection is added again at the end of its request.
+        while let Some((_, order)) = self.uncounted.pop_first() {
+            if self.all[&order].change_phase(IDLE, EVICTED) {
+                return self.all.remove(&order);
+            }
+        }
         self.next_candidate().or_else(|| {
             let now = Instant::now();
             let pause = |at| now.duration_since(at) < SEARCH_PAUSE;
@@ -81,6 +105,6 @@ impl Authenticated {
 
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.all.is_empty() && self.uncounted.is_empty()
     }
 }

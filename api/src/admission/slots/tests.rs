@@ -65,10 +65,11 @@ fn too_many_closing_connections_stop_accepting() {
     assert!(!slots.is_clearing());
 }
 
-/// Begins a request with a valid key.
+/// Begins a request with a valid key. Each connection has a licence of its own, and so has room.
 fn begin_with_key(slot: &Slot) {
     slot.begin_request();
     assert!(slot.accept_key(), "evicted");
+    slot.count_for(LicenceId(slot.connection.order()), true);
 }
 
 fn assert_empty(slots: &Slots) {
@@ -81,7 +82,7 @@ fn assert_empty(slots: &Slots) {
                 && connections.count == 0
         );
     }
-    assert!(state.authenticated.is_empty() && state.lock_clients.is_empty());
+    assert!(state.authenticated.is_empty() && slots.usage().0 == 0);
 }
 
 #[test]
@@ -191,22 +192,39 @@ fn newcomers_have_a_share_of_the_slots_while_idle_connections_have_keys() {
     assert_empty(&slots);
 }
 
+/// Opens a connection, and serves one request. Also returns `true` if it had room for an acquire.
+fn connect(slots: &Arc<Slots>, licence: u64, is_for_locks: bool) -> (Slot, bool) {
+    let slot = slots.take(address(1));
+    assert!(slot.begin_request() && slot.accept_key());
+    slot.count_for(LicenceId(licence), is_for_locks);
+    let has_room = slot.check_room().is_ok();
+    slot.end_request(false);
+    (slot, has_room)
+}
+
 #[test]
-fn a_crowded_node_still_has_room_for_a_smaller_licence() {
-    let slots = Arc::new(Slots::new(9, 9));
-    let mut taken = Vec::new();
-    let is_surplus = |licence| {
-        let slot = slots.take(address(1));
-        begin_with_key(&slot);
-        slot.use_for_locks(LicenceId(licence));
-        let is_surplus = slot.is_surplus();
-        slot.end_request(is_surplus);
-        taken.push(slot);
-        is_surplus
-    };
-    let found = [1, 1, 1, 1, 1, 1, 1, 2, 2].map(is_surplus);
-    assert_eq!(found[5..], [false, true, false, false]);
-    assert_eq!(slots.usage(), (12, 9));
-    drop(taken);
-    assert_empty(&slots);
+fn a_crowd_on_any_route_neither_turns_away_nor_evicts_another_licence() {
+    for is_for_locks in [true, false] {
+        let slots = Arc::new(Slots::new(300, 300));
+        let mut others: Vec<_> = (2..20)
+            .chain([1; 12])
+            .map(|licence| connect(&slots, licence, true))
+            .collect();
+        let crowd: Vec<_> = (0..900).map(|_| connect(&slots, 0, is_for_locks)).collect();
+        assert_eq!(crowd.iter().filter(|(_, has_room)| *has_room).count(), 170);
+        assert_eq!(slots.usage(), (300, 300));
+        for (slot, _) in &crowd {
+            slot.book_retry(LicenceId(0));
+        }
+
+        others.extend((0..12).map(|_| connect(&slots, 1, true)));
+        assert!(
+            others
+                .iter()
+                .all(|(slot, has_room)| *has_room && !is_evicted(slot))
+        );
+        assert_eq!(others[0].0.book_retry(LicenceId(1)).as_secs(), 1);
+        drop((others, crowd));
+        assert_empty(&slots);
+    }
 }

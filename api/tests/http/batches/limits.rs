@@ -118,7 +118,8 @@ async fn a_read_only_key_does_not_displace_releases() {
     (server.fake.state).send_modify(|state| state.answer = Answer::Grant);
     let app = app(server.fake.clone());
     let keep_alive = json!({ "op": "keepAlive", "body": { "session": format!("evs_{CLIENT}") } });
-    let _responses = unread(&app, reader["apiKey"].as_str().unwrap(), keep_alive).await;
+    let response = unwritten(&app, reader["apiKey"].as_str().unwrap(), &[keep_alive]).await;
+    assert_eq!(response.status(), 403);
     let results = results_of(&app, &acme, &[release("a")]).await;
     assert_eq!(statuses(&results), [200]);
 }
@@ -153,27 +154,21 @@ async fn a_long_list_of_forced_releases_is_left_to_a_single_keep_alive() {
 #[tokio::test]
 async fn unread_errors_are_bounded_in_bytes() {
     let server = Server::start(Answer::Apply).await;
-    let body = json!({ "licenceKey": LICENCE_KEY, "permissions": ["read"] });
-    let reader = server.post("/api-key", body.to_string()).await.json();
     let app = app(server.fake.clone());
     let invalid = vec![json!(0); 256];
-    for (key, bytes_max) in [
-        (reader["apiKey"].as_str().unwrap(), 4 << 20),
-        (API_KEY, 64 << 20),
-    ] {
-        let mut unread = Vec::new();
-        let mut bytes = 0;
-        loop {
-            let response = unwritten(&app, key, &invalid).await;
-            if response.status() == 429 {
-                break;
-            }
-            bytes += axum::body::HttpBody::size_hint(response.body()).lower();
-            assert!(bytes <= bytes_max);
-            unread.push(response);
+    let bytes_max = 64 << 20;
+    let mut unread = Vec::new();
+    let mut bytes = 0;
+    loop {
+        let response = unwritten(&app, API_KEY, &invalid).await;
+        if response.status() == 429 {
+            break;
         }
-        assert!(bytes > bytes_max / 8, "{bytes}");
-        drop(unread);
-        assert_eq!(unwritten(&app, key, &invalid).await.status(), 200);
+        bytes += axum::body::HttpBody::size_hint(response.body()).lower();
+        assert!(bytes <= bytes_max);
+        unread.push(response);
     }
+    assert!(bytes > bytes_max / 8, "{bytes}");
+    drop(unread);
+    assert_eq!(unwritten(&app, API_KEY, &invalid).await.status(), 200);
 }

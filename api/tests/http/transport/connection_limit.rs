@@ -209,8 +209,7 @@ async fn connections_from_one_address_do_not_displace_a_newcomer_from_another() 
         flood.push(server.connect().await);
     }
     assert_eq!(server.get("/livez").await.status, 200);
-    newcomer.write_all(acquire().as_bytes()).await.unwrap();
-    assert_eq!(read_one(&mut newcomer).await.status, 200);
+    read_lock(&mut newcomer).await;
 }
 
 #[tokio::test]

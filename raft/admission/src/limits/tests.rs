@@ -31,6 +31,12 @@ fn pool_row(limit: FairShareLimit) -> String {
     let share = match capacity.tenant_max {
         Some(max) => format!("at most {}", number(max)),
         None if capacity.fair_from == 0 => "its fair share".to_owned(),
+        None if capacity.long_lived_fair_from == 0 => {
+            format!(
+                "its fair share, once the pool has {}",
+                number(capacity.fair_from)
+            )
+        }
         None => format!(
             "one for every {} that remain free, once the node has {} requests or {} acquires",
             capacity.free_per_used,
@@ -66,11 +72,11 @@ fn round_robin_row(limit: RoundRobinLimit) -> String {
 
 fn tables() -> String {
     let pools = [
+        connections(10_000),
         requests(10_000),
         BATCHED_ACQUIRES,
         BATCHED_RELEASES,
         BATCH_RESPONSES,
-        READER_BATCH_RESPONSES,
         LIST_RESPONSES,
         QUEUED_LISTINGS,
         SUBSCRIBERS,
