@@ -152,7 +152,7 @@ fn other_commands_change_nothing(cluster: &TestCluster) {
         "SET kept/a w",
         "SET kept/b w PX 600000",
         "SETEX kept/b 600 w",
-        "GETDEL kept/a",
+        "GETSET kept/a w",
         "RENAME kept/a kept/b",
         "MSET kept/a w kept/b w",
         "HSET kept/b field w",

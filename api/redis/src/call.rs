@@ -1,12 +1,14 @@
-//! A command, a script or a transaction, and the conditional actions that decide it. Does no I/O.
+//! A command, a script or a transaction, and the conditional actions that decide it.
 //!
 //! [`Call::plan`] runs the call on a copy of the locks that may be stale. If the planned writes are
 //! applied, the copy was right. Otherwise [`Call::verify`] runs it on the true states.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use evermind_api::Intent;
+use evermind_lock::command::KeyId;
 use evermind_lock::conditional::{Compared, Effect, Expected, Step, Steps, Target, TargetState};
 use evermind_lock::names::{LockValue, TenantId};
 
@@ -14,8 +16,9 @@ use crate::commands::Command;
 use crate::error::Error;
 use crate::multi::{Queue, Watched};
 use crate::names;
+use crate::renewal;
 use crate::resp::Reply;
-use crate::scripts::{Interpreters, Script};
+use crate::scripts::{Script, ScriptPool};
 use crate::transaction::{BufferedKey, Transaction, View};
 
 type Words<'a> = &'a [&'a [u8]];
@@ -34,11 +37,14 @@ pub(crate) enum Body<'a> {
     Invalid(Error),
 }
 
-/// The interpreters that may run a call's script.
+/// The place where a call's script runs.
 #[derive(Clone, Copy)]
 pub(crate) struct Host<'a> {
-    pub(crate) interpreters: &'a Interpreters,
+    pub(crate) scripts: &'a ScriptPool,
     pub(crate) tenant: &'a TenantId,
+    pub(crate) key: KeyId,
+    /// The longest wait for one run.
+    pub(crate) timeout: Duration,
 }
 
 /// The result of a run on a copy of the locks.
@@ -64,6 +70,8 @@ pub(crate) struct Call<'a> {
     declared: Vec<Target>,
     /// True once the call has run with all keys free.
     is_probed: bool,
+    /// The cluster time of the call's first entry, in ms.
+    began_ms: Option<u64>,
 }
 
 impl<'a> Call<'a> {
@@ -72,13 +80,14 @@ impl<'a> Call<'a> {
             Body::Script { keys, .. } => keys,
             _ => &[],
         };
-        let declared = names.iter().map(|name| names::target(database, name));
+        let declared = names.iter().map(|name| names::target(database, "", name));
         Self {
             body,
             database,
             declared: declared.filter_map(Result::ok).collect(),
             targets: BTreeMap::new(),
             is_probed: false,
+            began_ms: None,
         }
     }
 
@@ -101,8 +110,12 @@ impl<'a> Call<'a> {
     pub(crate) fn intent(&self, steps: Option<&Steps>) -> Intent {
         let steps = steps.map_or(&[][..], Steps::as_slice);
         let has = |is_match: fn(&Step) -> bool| steps.iter().any(is_match);
+        // As for the quota, a try that only renews or releases its lock is no attempt.
+        let is_attempt = |step: &Step| {
+            step.may_grant() && matches!(step.effect, Effect::Read | Effect::Create { .. })
+        };
         match &self.body {
-            _ if has(Step::may_grant) => Intent::Acquire,
+            _ if has(is_attempt) => Intent::Acquire,
             _ if has(|step| step.effect == Effect::Release) => Intent::Release,
             _ if has(|step| step.effect != Effect::Read) => Intent::Extend,
             Body::Command(command, _) => command.intent,
@@ -113,13 +126,17 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Runs the call on `view`.
-    pub(crate) fn plan(&mut self, host: Host<'_>, view: &View) -> Plan {
-        let (tx, reply) = self.run(host, view.clone(), false);
+    /// Runs the call on `view`. Fails if its script cannot run in time.
+    pub(crate) async fn plan(&mut self, host: Host<'_>, view: &View) -> Result<Plan, Error> {
+        let (tx, reply) = self.run(host, view.clone(), false).await?;
         if !self.is_probed && !tx.only_releases() {
+            self.find_tries(host, view, &tx).await?;
             self.is_probed = true;
-            self.find_tries(host, view, &tx);
         }
+        Ok(self.compare_and_set(&tx, reply))
+    }
+
+    fn compare_and_set(&mut self, tx: &Transaction, reply: Reply) -> Plan {
         for target in tx.keys().keys() {
             self.targets.entry(target.clone()).or_default();
         }
@@ -154,19 +171,24 @@ impl<'a> Call<'a> {
 
     /// Notes the locks that the call acquires if all keys are free. Its writes do not show that:
     /// after a restore, the acquire of a client whose old grant is back looks like a renewal.
-    fn find_tries(&mut self, host: Host<'_>, view: &View, first: &Transaction) {
+    async fn find_tries(
+        &mut self,
+        host: Host<'_>,
+        view: &View,
+        first: &Transaction,
+    ) -> Result<(), Error> {
         let probe;
         let is_probe = first.keys().values().all(BufferedKey::was_free)
             && !matches!(self.body, Body::Exec(..));
         let tx = if is_probe {
             first
         } else {
-            evermind_lock::mutant!(AbsentRunSkipped: return);
+            evermind_lock::mutant!(AbsentRunSkipped: return Ok(()));
             let all_free = View {
                 read: Arc::new(|_| TargetState::Free),
-                ..*view
+                ..view.clone()
             };
-            probe = self.run(host, all_free, true).0;
+            probe = self.run(host, all_free, true).await?.0;
             &probe
         };
         for (target, key) in tx.keys() {
@@ -178,64 +200,68 @@ impl<'a> Call<'a> {
                 self.targets.insert(target.clone(), Some(tried));
             }
         }
+        Ok(())
     }
 
-    /// Runs the call on the states that its last action has found. Returns a plan without steps if
-    /// the reply is final, and `None` if the call must be planned again.
-    pub(crate) fn verify(&self, host: Host<'_>, compared: &Compared, wall_ms: u64) -> Option<Plan> {
+    /// Runs the call on the states that its last action has found, with the rest of `view`. That action
+    /// has made no change, or is the `prolongation`. Returns a plan without steps if the reply is final,
+    /// and `None` if the call must be planned again. Fails if its script cannot run in time.
+    pub(crate) async fn verify(
+        &mut self,
+        host: Host<'_>,
+        view: &View,
+        compared: &Compared,
+        prolongation: Option<&Steps>,
+    ) -> Result<Option<Plan>, Error> {
         // The outcome of a duplicate has no states.
         if compared.states.len() != self.targets.len() {
-            return None;
+            return Ok(None);
         }
+        let began_ms = *self.began_ms.get_or_insert(compared.now_ms);
         let targets = self.targets.keys().cloned();
         let states: BTreeMap<_, _> = targets.zip(compared.states.iter().cloned()).collect();
         let view = View {
             read: Arc::new(move |target| states.get(target).cloned().unwrap_or(TargetState::Free)),
             now_ms: compared.now_ms,
-            wall_ms,
+            ..view.clone()
         };
-        let (tx, reply) = self.run(host, view, false);
+        let (tx, reply) = self.run(host, view, false).await?;
         if !tx.keys().keys().all(|key| self.targets.contains_key(key)) {
-            return None;
+            return Ok(None);
         }
-        let steps = if tx.has_writes() {
-            Some(self.prolongation(&tx)?)
-        } else {
-            None
-        };
-        Some(Plan { steps, reply })
+        let is_complete = |steps| renewal::is_complete(&tx, steps, &compared.states, began_ms);
+        if !tx.has_writes() || prolongation.is_some_and(is_complete) {
+            return Ok(Some(Plan { steps: None, reply }));
+        }
+        if !self.is_probed || self.targets.len() == 1 || self.targets.values().any(Option::is_some)
+        {
+            return Ok(None);
+        }
+        let steps = renewal::prolongation(&tx, self.targets.keys(), prolongation);
+        Ok(steps.is_some().then_some(Plan { steps, reply }))
     }
 
-    /// Returns an action without conflicts for a run on true states that only renews several locks.
-    ///
-    /// Redisson's watchdog renews all locks of its process together. If other threads keep taking
-    /// and releasing some of them, no compare-and-set would ever match, and the rest would expire.
-    fn prolongation(&self, tx: &Transaction) -> Option<Steps> {
-        if !self.is_probed || self.targets.len() == 1 {
-            return None;
-        }
-        let steps = self.targets.iter().map(|(target, tried)| {
-            let key = tx.keys().get(target);
-            let is_renewal = tried.is_none() && target.receipt.is_none();
-            is_renewal.then_some(Step {
-                target: target.clone(),
-                expected: Expected::Any,
-                effect: key.map_or(Some(Effect::Read), BufferedKey::as_prolongation)?,
-                try_lease_ms: None,
-            })
-        });
-        Steps::try_from(steps.collect::<Option<Vec<_>>>()?).ok()
-    }
-
-    fn run(&self, host: Host<'_>, view: View, is_probe: bool) -> (Transaction, Reply) {
+    async fn run(
+        &self,
+        host: Host<'_>,
+        view: View,
+        is_probe: bool,
+    ) -> Result<(Transaction, Reply), Error> {
         let mut tx = Transaction::new(view, self.database);
         let reply = match &self.body {
             Body::Command(command, args) => command.run(&mut tx, args),
             Body::Script { script, keys, args } => {
+                let owned =
+                    |words: Words<'_>| words.iter().map(|word| word.to_vec()).collect::<Vec<_>>();
+                let script = script.clone();
+                let keys = owned(keys);
+                let args = owned(args);
                 let reply;
-                (tx, reply) = host
-                    .interpreters
-                    .with(host.tenant, |lua| lua.run(script, keys, args, tx));
+                (tx, reply) = (host.scripts)
+                    .run(host.tenant, host.key, host.timeout, move |lua| {
+                        lua.run(&script, &keys, &args, tx)
+                    })
+                    .await?;
                 reply
             }
             Body::Watch(names) => names
@@ -250,6 +276,6 @@ impl<'a> Call<'a> {
             tx.roll_back();
             Reply::Error(error)
         });
-        (tx, reply)
+        Ok((tx, reply))
     }
 }

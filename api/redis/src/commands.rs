@@ -7,6 +7,7 @@ mod string;
 use evermind_api::Intent::{self, Acquire, Extend, Read, Release};
 use evermind_lock::conditional::{Effect, TargetState};
 
+use self::expiry::Time::{At, In};
 use self::expiry::Unit::{Milliseconds, Seconds};
 use crate::data::{self, Data};
 use crate::error::{Error, quoted};
@@ -43,8 +44,10 @@ static COMMANDS: &[Command] = &[
     command("get", (1, 1), Read, string::get),
     command("set", (2, MANY), Extend, string::set),
     command("del", (1, MANY), Release, delete),
-    command("pexpire", (2, MANY), Extend, |tx, args| expiry::expire(tx, args, Milliseconds)),
-    command("expire", (2, MANY), Extend, |tx, args| expiry::expire(tx, args, Seconds)),
+    command("pexpire", (2, MANY), Extend, |tx, args| expiry::expire(tx, args, In(Milliseconds), "pexpire")),
+    command("expire", (2, MANY), Extend, |tx, args| expiry::expire(tx, args, In(Seconds), "expire")),
+    command("pexpireat", (2, MANY), Extend, |tx, args| expiry::expire(tx, args, At(Milliseconds), "pexpireat")),
+    command("expireat", (2, MANY), Extend, |tx, args| expiry::expire(tx, args, At(Seconds), "expireat")),
     command("persist", (1, 1), Extend, expiry::persist),
     command("pttl", (1, 1), Read, |tx, args| expiry::remaining(tx, args, Milliseconds)),
     command("ttl", (1, 1), Read, |tx, args| expiry::remaining(tx, args, Seconds)),
@@ -59,9 +62,22 @@ static COMMANDS: &[Command] = &[
     command("psetex", (3, 3), Extend, |tx, args| string::set_ex(tx, args, Milliseconds, "psetex")),
     command("mget", (1, MANY), Read, string::get_all),
     command("getrange", (3, 3), Read, string::get_range),
+    command("strlen", (1, 1), Read, string::length),
+    command("getex", (1, MANY), Extend, string::get_ex),
+    command("getdel", (1, 1), Release, string::get_and_delete),
+    command("getset", (2, 2), Extend, |tx, args| string::set(tx, &[args[0], args[1], b"GET"])),
+    command("type", (1, 1), Read, type_of),
     command("hexists", (2, 2), Read, hash::exists),
     command("hget", (2, 2), Read, hash::get),
-    command("hset", (3, MANY), Extend, hash::set),
+    command("hset", (3, MANY), Extend, |tx, args| hash::set(tx, args, "hset")),
+    command("hmset", (3, MANY), Extend, |tx, args| hash::set(tx, args, "hmset").map(|_| Reply::OK)),
+    command("hsetnx", (3, 3), Acquire, hash::set_if_absent),
+    command("hdel", (2, MANY), Release, hash::delete),
+    command("hmget", (2, MANY), Read, hash::get_several),
+    command("hlen", (1, 1), Read, hash::length),
+    command("hkeys", (1, 1), Read, |tx, args| hash::list(tx, args, |(field, _)| field)),
+    command("hvals", (1, 1), Read, |tx, args| hash::list(tx, args, |(_, value)| value)),
+    command("hgetall", (1, 1), Read, hash::get_all),
     command("hincrby", (3, 3), Extend, hash::increment),
     command("evermind.token", (2, 2), Read, token),
     command("publish", (2, 2), Read, publish),
@@ -101,6 +117,18 @@ fn delete(tx: &mut Transaction, names: Args<'_>) -> Result<Reply, Error> {
         count += i64::from(tx.key(name)?.delete());
     }
     Ok(Reply::Integer(count))
+}
+
+/// `TYPE key`. As for `GET`, a lock of the HTTP API is a string.
+fn type_of(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let key = tx.key(args[0])?;
+    Ok(Reply::status(
+        match key.value().as_ref().map(Data::decode) {
+            Some(Data::Hash { .. }) => "hash",
+            _ if key.exists() => "string",
+            _ => "none",
+        },
+    ))
 }
 
 /// `DELEX key [IFEQ value]`
@@ -154,9 +182,10 @@ fn publish(_: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
     Ok(Reply::Integer(0))
 }
 
-#[allow(clippy::unnecessary_wraps, reason = "the signature of a command")]
-fn time(tx: &mut Transaction, _: Args<'_>) -> Result<Reply, Error> {
-    let wall_ms = tx.wall_ms();
-    let parts = [wall_ms / 1_000, wall_ms % 1_000 * 1_000];
-    Ok(Reply::Array(parts.map(Reply::text).into()))
+/// `TIME`. A lock that keeps a deadline in its value would have two holders if the clocks of two nodes
+/// differed.
+fn time(_: &mut Transaction, _: Args<'_>) -> Result<Reply, Error> {
+    Err(Error::NotALock(
+        "the nodes have no common TIME; give the key an expiry, and read its PTTL",
+    ))
 }

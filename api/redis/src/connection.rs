@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use evermind_api::{Backend, GatewayClient, Problem, Socket};
 use tokio::io::AsyncReadExt as _;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 pub(crate) use self::listener::Listener;
 use self::output::Close;
@@ -114,6 +114,7 @@ async fn receive<B: Backend, S: Socket>(
 ) -> Result<(), Close> {
     let limits = session.listener.gateway.limits();
     let body_timeout = limits.body_timeout;
+    let idle_timeout = limits.idle_timeout;
     let has_key = session.client.tenant().is_some();
     let mut deadline = (!has_key).then(|| Instant::now() + limits.unauthenticated_idle_timeout);
     let expires_in = session.client.expires_in();
@@ -139,6 +140,10 @@ async fn receive<B: Backend, S: Socket>(
             },
             () = timed_out => return Err(Close),
             () = listener.stopping.cancelled() => return Err(Close),
+            // A revoked licence would otherwise keep its share of the connections.
+            () = sleep(idle_timeout) => if session.client.is_revoked() {
+                return Err(Close);
+            },
             notice = session.subscriptions.next_notice(listener) => publish(session, notice).await?,
         }
     }

@@ -1,17 +1,19 @@
 //! The parts of the listener that do no I/O, for the targets in `tests/fuzz/`.
 
-use std::num::NonZeroU32;
+use std::cell::RefCell;
 use std::sync::Arc;
 
+use evermind_lock::command::KeyId;
 use evermind_lock::conditional::{Compared, Steps, Target, TargetState};
 use evermind_lock::names::TenantId;
+use futures_util::FutureExt as _;
 
 use crate::call::{Body, Call, Host, Plan};
 use crate::commands::Command;
 use crate::error::Error;
 use crate::multi::{Queue, Watched};
 use crate::resp::{self, Protocol, Reply};
-use crate::scripts::{Interpreters, Script, sha1_of};
+use crate::scripts::{SCRIPT_TIMEOUT, Script, ScriptPool, sha1_of};
 use crate::transaction::View;
 
 /// The words of a command, and the number of its bytes.
@@ -76,13 +78,14 @@ pub struct Answer {
 
 /// The interpreters of one tenant.
 pub struct Runner {
-    interpreters: Interpreters,
+    scripts: ScriptPool,
     tenant: TenantId,
 }
 
 /// A call that was run on a copy of the locks.
 pub struct Planned<'a> {
-    call: Call<'a>,
+    call: RefCell<Call<'a>>,
+    view: View,
     /// The action to propose; `None` if the answer is final.
     pub steps: Option<Steps>,
     /// The reply on that copy.
@@ -93,7 +96,7 @@ impl Runner {
     /// Returns a runner that has no interpreter yet.
     pub fn new(tenant: TenantId) -> Self {
         Self {
-            interpreters: Interpreters::new(NonZeroU32::MIN),
+            scripts: ScriptPool::inline(),
             tenant,
         }
     }
@@ -109,12 +112,14 @@ impl Runner {
             read: Arc::new(read),
             now_ms,
             wall_ms: now_ms,
+            prefix: Arc::default(),
         };
         let mut call = Call::new(request.body(), 0);
-        let Plan { steps, reply } = call.plan(self.host(), &view);
+        let Plan { steps, reply } = at_once(call.plan(self.host(), &view));
         let answer = answer(&call, &reply);
         Planned {
-            call,
+            call: RefCell::new(call),
+            view,
             steps,
             answer,
         }
@@ -127,18 +132,25 @@ impl Runner {
         planned: &Planned<'_>,
         compared: &Compared,
     ) -> Option<(Answer, Option<Steps>)> {
-        let Plan { steps, reply } = planned
-            .call
-            .verify(self.host(), compared, compared.now_ms)?;
-        Some((answer(&planned.call, &reply), steps))
+        let call = &mut *planned.call.borrow_mut();
+        let Plan { steps, reply } =
+            at_once(call.verify(self.host(), &planned.view, compared, None))?;
+        Some((answer(call, &reply), steps))
     }
 
     fn host(&self) -> Host<'_> {
         Host {
-            interpreters: &self.interpreters,
+            scripts: &self.scripts,
+            key: KeyId(1),
+            timeout: SCRIPT_TIMEOUT,
             tenant: &self.tenant,
         }
     }
+}
+
+fn at_once<T>(run: impl Future<Output = Result<T, Error>>) -> T {
+    let result = run.now_or_never().and_then(Result::ok);
+    result.expect("an inline script never waits")
 }
 
 fn answer(call: &Call<'_>, reply: &Reply) -> Answer {

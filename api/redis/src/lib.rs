@@ -7,8 +7,8 @@
 //! contract.
 //!
 //! The modules are layered, lowest first: `error`, `resp` (the wire format), `names` and `data`
-//! (keys and values), `transaction`, `commands`, `scripts` and `multi`, `call`, `rounds`,
-//! `sentinel`, `connection`, `serve`.
+//! (keys and values), `transaction`, `commands`, `scripts` and `multi`, `renewal`, `call`,
+//! `rounds`, `sentinel`, `connection`, `serve`.
 
 mod call;
 mod commands;
@@ -20,6 +20,7 @@ mod error;
 pub mod fuzzing;
 mod multi;
 mod names;
+mod renewal;
 mod resp;
 mod rounds;
 mod scripts;
@@ -27,5 +28,6 @@ mod sentinel;
 mod serve;
 mod transaction;
 
+pub use scripts::ScriptPool;
 pub use sentinel::member_address;
 pub use serve::serve;

@@ -27,24 +27,32 @@ pub(crate) fn lock_key(database: u16, name: &[u8]) -> Result<Key, Error> {
     key.map_err(|error| Error::Limit(format!("the key of a lock {error}")))
 }
 
-/// Returns the lock or the receipt that the Redis key `name` stands for.
-pub(crate) fn target(database: u16, name: &[u8]) -> Result<Target, Error> {
+/// Returns the lock or the receipt that the Redis key `name` stands for, given the `prefix` of the API
+/// key.
+pub(crate) fn target(database: u16, prefix: &str, name: &[u8]) -> Result<Target, Error> {
     let Some(lock) = lock_of_receipt(name) else {
         return lock_key(database, name).map(Target::from);
+    };
+    // The locks `a` and `{a}` have the same receipts, and the API key may allow only one of them.
+    let bare = lock_key(database, without_added_braces(lock).unwrap_or(lock))?;
+    let key = if bare.as_str().starts_with(prefix) {
+        bare
+    } else {
+        lock_key(database, lock)?
     };
     let hash = digest(&SHA256, name);
     let id = hash.as_ref().first_chunk().expect("a SHA-256 has 32 bytes");
     Ok(Target {
-        key: lock_key(database, lock)?,
+        key,
         receipt: Some(ReceiptId(*id)),
     })
 }
 
-/// Parses `redisson_unlock_latch:{lock}:id`. Redisson omits the braces if the lock has its own.
+/// Returns the middle of `redisson_unlock_latch:{lock}:id`. Redisson omits the braces if the lock has
+/// its own.
 fn lock_of_receipt(name: &[u8]) -> Option<&[u8]> {
     let rest = name.strip_prefix(RECEIPT)?;
-    let lock = &rest[..rest.iter().rposition(|byte| *byte == b':')?];
-    Some(without_added_braces(lock).unwrap_or(lock))
+    Some(&rest[..rest.iter().rposition(|byte| *byte == b':')?])
 }
 
 /// Returns the name inside `{name}`, if Redisson may have added those braces. It adds them only to a
@@ -70,7 +78,10 @@ mod tests {
             ("redisson_unlock_latch:1f", None),
             ("job:1f", None),
         ] {
-            assert_eq!(lock_of_receipt(name.as_bytes()), lock.map(str::as_bytes));
+            let found = target(0, "", name.as_bytes()).unwrap();
+            assert_eq!(found.receipt.map(|_| found.key.as_str()), lock);
         }
+        let braced = target(0, "{crt:", b"redisson_unlock_latch:{crt:a}:1f").unwrap();
+        assert_eq!(braced.key.as_str(), "{crt:a}");
     }
 }

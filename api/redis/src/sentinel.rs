@@ -79,7 +79,7 @@ impl Topology {
                 let others = self.members.iter().filter(|other| other.node != self.own);
                 let others = others.map(|other| {
                     let name = format!("{:040x}", other.node);
-                    Reply::Map(describe(other, &name, "sentinel"))
+                    Reply::map(describe(other, &name, "sentinel"))
                 });
                 Ok(Reply::Array(others.collect()))
             }
@@ -96,7 +96,7 @@ impl Topology {
             ("num-other-sentinels", Reply::text(self.members.len() - 1)),
             ("quorum", Reply::text(self.members.len() / 2 + 1)),
         ]);
-        Ok(Reply::Map(fields))
+        Ok(Reply::map(fields))
     }
 }
 

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use crate::connection::{self, Listener};
+use crate::scripts::ScriptPool;
 
 /// Serves Redis clients until `shutdown` resolves. Then it stops accepting connections, closes each
 /// after the commands that it has received, and returns when all are closed, or after
@@ -18,10 +19,11 @@ use crate::connection::{self, Listener};
 pub async fn serve<B: Backend>(
     mut listener: impl Listen,
     gateway: Gateway<B>,
+    scripts: ScriptPool,
     port: u16,
     shutdown: impl Future<Output = ()>,
 ) {
-    let shared = Arc::new(Listener::new(gateway.clone(), port));
+    let shared = Arc::new(Listener::new(gateway.clone(), scripts, port));
     let connections = TaskTracker::new();
     let accepting = gateway.accept(&mut listener, |opening, client| {
         connections.spawn(connection::serve(opening, client, Arc::clone(&shared)));

@@ -22,6 +22,8 @@ pub(crate) struct View {
     pub(crate) now_ms: u64,
     /// Unix time, in ms.
     pub(crate) wall_ms: u64,
+    /// The prefix of the API key; empty if it has none.
+    pub(crate) prefix: Arc<str>,
 }
 
 /// One run of a command, a script or a `MULTI` block.
@@ -47,7 +49,7 @@ impl Transaction {
 
     /// Returns the Redis key `name`, for a command that reads it.
     pub(crate) fn key(&mut self, name: &[u8]) -> Result<&mut BufferedKey, Error> {
-        self.target(names::target(self.database, name)?)
+        self.target(names::target(self.database, &self.view.prefix, name)?)
     }
 
     pub(crate) fn target(&mut self, target: Target) -> Result<&mut BufferedKey, Error> {
@@ -62,11 +64,24 @@ impl Transaction {
         }
     }
 
-    /// Returns the Redis key `name`, for a command that writes it whatever its state. Only a cache
-    /// does that without reading the key first.
-    pub(crate) fn key_to_overwrite(&mut self, name: &[u8]) -> Result<&mut BufferedKey, Error> {
-        let target = names::target(self.database, name)?;
-        self.keys.get_mut(&target).ok_or(Error::NotALock(
+    /// Returns the Redis key `name`, for a command that writes the value or the field `holder` whatever
+    /// the key's state. Only a cache does that, unless it has read the key first, or renews its own lock.
+    pub(crate) fn key_to_overwrite(
+        &mut self,
+        name: &[u8],
+        holder: &[u8],
+    ) -> Result<&mut BufferedKey, Error> {
+        let target = names::target(self.database, &self.view.prefix, name)?;
+        let was_read = self.keys.contains_key(&target);
+        let key = self.target(target)?;
+        if was_read
+            || key
+                .value()
+                .is_some_and(|value| Data::decode(&value).holder() == holder)
+        {
+            return Ok(key);
+        }
+        Err(Error::NotALock(
             "a write without a condition stores data; keep that data in Redis",
         ))
     }

@@ -134,18 +134,7 @@ impl Found<'_> {
             (Effect::Read, _)
             | (Effect::Create { .. }, TargetState::Free)
             | (Effect::Update { .. } | Effect::Release, TargetState::Stored { .. }) => true,
-            (
-                Effect::Prolong {
-                    fencing_token,
-                    expires_at_ms,
-                    ..
-                },
-                found,
-            ) => {
-                found.fencing_token() == Some(*fencing_token)
-                    || state.now_ms <= *expires_at_ms
-                    || crate::mutant!(ProlongAfterExpiry)
-            }
+            (Effect::Prolong { .. }, _) => return true,
             (Effect::Release, TargetState::Foreign { .. }) => crate::mutant!(DeleteEndsNativeGrant),
             _ => false,
         };

@@ -163,15 +163,9 @@ pub enum Effect {
     },
     /// Releases a stored lock, or deletes a receipt that exists.
     Release,
-    /// Renews a grant that the client has read earlier, as if at that time. If the lock still has
-    /// the grant, its remaining time becomes at least `lease_ms`. Otherwise nothing changes, and the
-    /// step matches only until `expires_at_ms`, because the grant must then have been released.
-    /// Changes no receipt.
+    /// Raises the remaining time of a stored lock to at least `lease_ms`. The step always matches: it
+    /// is skipped if its target is a receipt, is not stored, or is not as expected.
     Prolong {
-        /// The fencing token of the grant.
-        fencing_token: u64,
-        /// The expiry that the client has read.
-        expires_at_ms: u64,
         /// The least remaining time.
         lease_ms: u64,
     },
@@ -190,7 +184,7 @@ impl Effect {
     /// Returns the remaining time that the effect sets, if any, in ms.
     pub fn lease_ms(&self) -> Option<u64> {
         match self {
-            Self::Create { lease_ms, .. } | Self::Prolong { lease_ms, .. } => Some(*lease_ms),
+            Self::Create { lease_ms, .. } | Self::Prolong { lease_ms } => Some(*lease_ms),
             Self::Update { lease_ms, .. } => *lease_ms,
             Self::Read | Self::Release => None,
         }

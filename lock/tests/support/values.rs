@@ -62,7 +62,7 @@ fn expected(text: &str) -> Result<Expected, String> {
     })
 }
 
-/// `read`, `release`, `create,VALUE,MS`, `update,VALUE,MS` or `prolong,TOKEN,EXPIRY,MS`. In an
+/// `read`, `release`, `create,VALUE,MS`, `update,VALUE,MS` or `prolong,MS`. In an
 /// update, `-` keeps a part.
 fn effect(text: &str) -> Result<Effect, String> {
     Ok(match text.split(',').collect::<Vec<_>>()[..] {
@@ -76,9 +76,7 @@ fn effect(text: &str) -> Result<Effect, String> {
             value: (text != "-").then(|| value(text)).transpose()?,
             lease_ms: (ms != "-").then(|| number(ms)).transpose()?,
         },
-        ["prolong", token, expiry, ms] => Effect::Prolong {
-            fencing_token: number(token)?,
-            expires_at_ms: number(expiry)?,
+        ["prolong", ms] => Effect::Prolong {
             lease_ms: number(ms)?,
         },
         _ => return Err(format!("not an effect: {text}")),

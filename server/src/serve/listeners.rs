@@ -77,9 +77,11 @@ impl Listeners {
             let port = redis.advertised_port;
             tracing::info!(address = %redis.bound, advertised_port = port, "accepting Redis clients");
             let shutdown = shutdown.clone();
+            let scripts = evermind_redis::ScriptPool::start(gateway.limits().parallelism);
             servers.spawn(evermind_redis::serve(
                 redis.listener,
                 gateway,
+                scripts,
                 port,
                 shutdown,
             ));

@@ -139,6 +139,14 @@ fn permissions_and_prefixes_apply(cluster: &TestCluster) {
         assert_error(&reader.call(command), "NOPERM", "acquire");
         assert_error(&team.call(command), "NOPERM", "prefix");
     }
+    for command in [
+        "EVAL return 0",
+        "SCRIPT LOAD return",
+        "EVALSHA 00 0",
+        "SCRIPT EXISTS 00",
+    ] {
+        assert_error(&reader.call(command), "NOPERM", "acquire");
+    }
     assert_eq!(team.call("SET team/a v NX PX 600000"), Reply::ok());
     assert_error(&team.call("DEL team/a held"), "NOPERM", "prefix");
     assert_eq!(usual.call("EXISTS team/a held free"), Reply::Integer(2));

@@ -111,11 +111,12 @@ fn a_try_above_the_rate_limit_has_no_effect(cluster: &TestCluster) {
     for refusal in &refusals {
         assert_error(refusal, "TRYAGAIN", "");
     }
-    // Extends and releases have a limit of their own, which polling does not use up.
+    // A holder's commands have a limit of their own, which polling does not use up.
     for _ in 0..20 {
         for _ in 0..50 {
             redis.call("SET k0 other NX PX 600000");
         }
+        assert_eq!(redis.call("GET k0"), Reply::text("v"));
         assert_eq!(redis.call("SET k0 v IFEQ v PX 600000"), Reply::ok());
     }
     let granted = i64::try_from(keys.len() - refusals.len()).unwrap();
@@ -123,7 +124,7 @@ fn a_try_above_the_rate_limit_has_no_effect(cluster: &TestCluster) {
     assert_eq!(released, Reply::Integer(granted));
 }
 
-/// At the limit, a new connection evicts the one that has been idle longest, of either protocol.
+/// At the limit, a new connection of either protocol evicts the oldest one beyond its licence's share.
 fn both_listeners_share_the_connection_limit(cluster: &TestCluster) {
     let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
@@ -137,11 +138,23 @@ fn both_listeners_share_the_connection_limit(cluster: &TestCluster) {
         );
         connection
     };
+    let share = (2 * limit).div_ceil(3);
+    let mut counted: Vec<Connection> = (0..share).map(|_| cluster.redis(FEW_FILES)).collect();
     let mut oldest = open_http();
-    let mut redis: Vec<Connection> = (0..limit).map(|_| cluster.redis(FEW_FILES)).collect();
+    let mut surplus: Vec<Connection> = (0..limit).map(|_| cluster.redis(FEW_FILES)).collect();
     assert!(oldest.closes_by(Instant::now() + REPLY_TIMEOUT));
-    assert_eq!(redis[0].call("PING"), Reply::text("PONG"));
+    assert!(surplus[0].is_over());
     let _newest = open_http();
-    assert!(redis[1].is_over());
-    assert_eq!(redis[0].call("PING"), Reply::text("PONG"));
+
+    assert_eq!(counted[0].call("SET crowded v NX PX 600000"), Reply::ok());
+    let last = surplus.last_mut().unwrap();
+    assert_error(
+        &last.call("SET other v NX PX 600000"),
+        "TRYAGAIN",
+        "no room",
+    );
+    assert_eq!(last.call("SET crowded v IFEQ v PX 600000"), Reply::ok());
+    let licence = cluster.licence("small", &json!({}));
+    let mut small = cluster.redis_with(FEW_FILES, &cluster.make_key(ATTACKED, &licence));
+    assert_eq!(small.call("SET other v NX PX 600000"), Reply::ok());
 }

@@ -18,6 +18,7 @@ fn calls_at_different_nodes_are_atomic() {
     concurrent_additions_to_a_lease_are_all_kept(cluster);
     concurrent_transactions_lose_no_update(cluster);
     a_watchdog_does_not_starve_behind_busy_locks(cluster);
+    a_renewal_and_a_takeover_never_both_succeed(cluster);
     a_try_on_an_old_copy_succeeds_and_is_one_attempt(cluster);
     a_failed_try_aborts_no_transaction(cluster);
     a_token_belongs_to_one_grant_and_one_value(cluster);
@@ -127,6 +128,38 @@ fn a_watchdog_does_not_starve_behind_busy_locks(cluster: &TestCluster) {
             });
         }
     });
+}
+
+/// The release of the second lock makes the renewal conflict, and the takeover follows that entry.
+fn a_renewal_and_a_takeover_never_both_succeed(cluster: &TestCluster) {
+    const RENEW: &str = "
+        local function renew(key)
+          return redis.call('get', key) == 'me' and redis.call('pexpire', key, 600000) or 0
+        end
+        renew(KEYS[2])
+        return renew(KEYS[1])";
+    const TAKE_OVER: &str = "
+        if redis.call('pttl', KEYS[1]) > 300000 then return 0 end
+        redis.call('set', KEYS[1], 'you', 'px', 600000)
+        return 1";
+    let [mut worker, mut watchdog, mut standby] =
+        [cluster.leader(); 3].map(|node| cluster.redis(node));
+    for round in 0..20 {
+        let [long, short] = &["long", "short"].map(|name| format!("{name}-{round}"));
+        for key in [long, short] {
+            assert_eq!(
+                worker.call(&format!("SET {key} me NX PX 200000")),
+                Reply::ok()
+            );
+        }
+        worker.send(&encode(&["DEL", short])).unwrap();
+        watchdog
+            .send(&encode(&["EVAL", RENEW, "2", long, short]))
+            .unwrap();
+        let taken = integer(standby.eval(TAKE_OVER, long, ""));
+        assert_eq!(integer(watchdog.receive().unwrap()) + taken, 1);
+        worker.receive().unwrap();
+    }
 }
 
 /// A follower learns of a release later than the leader's client does. It then takes the lock for

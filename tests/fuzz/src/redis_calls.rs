@@ -212,7 +212,7 @@ pub(crate) fn writes(steps: Option<&Steps>) -> Vec<(Target, Effect)> {
     let write = |step: &Step| {
         let effect = match &step.effect {
             Effect::Read => return None,
-            Effect::Prolong { lease_ms, .. } => Effect::Update {
+            Effect::Prolong { lease_ms } => Effect::Update {
                 value: None,
                 lease_ms: Some(*lease_ms),
             },

@@ -10,7 +10,7 @@ const ARGS: [&[u8]; 4] = [b"v", b"1000", b"w", b"redisson_unlock_latch:{c}:1"];
 
 /// A script that uses every table which outlasts a call.
 const NEXT_SCRIPT: Request<'static> = Request::Script(
-    b"return {#KEYS, #ARGV, redis.call('time'), server.LOG_NOTICE, ('a'):upper(), string.len('a'),
+    b"return {#KEYS, #ARGV, redis.call('select', 0), server.LOG_NOTICE, ('a'):upper(), string.len('a'),
         math.max(1, '2'), table.concat({1, 2}), tostring(1), (pcall(error))}",
     &[],
     &[],

@@ -1,6 +1,6 @@
 """Random commands that Evermind and Redis must answer alike. Each function returns one command."""
 
-from .differential_round import DATABASES
+from .differential_round import DATABASES, STEP_MS
 from .resp import Reply
 
 
@@ -13,15 +13,22 @@ def any_error(reply):
     return Reply("-", b"") if reply.is_error else reply
 
 
+def expiry(r, key):
+    """Returns an option of `SET` and `GETEX`, and its time."""
+    name, unit_ms = r.random.choice([("PX", 1), ("PX", 1), ("EX", 1000), ("PXAT", 1), ("EXAT", 1000)])
+    return name, r.deadline(unit_ms) if name.endswith("AT") else r.lease([key], unit_ms)
+
+
 def set_with_condition(r):
     key = r.key()
     condition = r.random.choice(["NX", "NX", "NX", "XX", "IFEQ"])
-    unit, unit_ms = r.random.choice([("PX", 1), ("PX", 1), ("EX", 1000), ("", 0)])
+    unit, time = expiry(r, key) if r.chance(0.75) else ("", 0)
     options = [[r.any_case(condition), r.value(key)] if condition == "IFEQ" else [r.any_case(condition)]]
     if unit:
-        options.append([r.any_case(unit), r.lease([key], unit_ms)])
+        options.append([r.any_case(unit), time])
     elif r.chance(0.5):
         options.append([r.any_case("KEEPTTL")])
+    options += [[r.any_case("GET")]] * r.chance(0.2)
     r.random.shuffle(options)
     return r.command(f"SET {condition} {unit}".strip(), "SET", key, r.value(key), *sum(options, []))
 
@@ -32,8 +39,10 @@ def set_with_random_options(r):
     conditions = [["NX"], ["XX"], ["IFEQ", r.value(key)]]
     times = [["PX", r.long_time()], ["PX", r.long_time()], ["EX", r.long_time(1000)], ["KEEPTTL"]]
     invalid = [["PX", r.not_positive()], ["EX", r.not_positive()], ["PX", r.not_an_integer()], ["EX", 2**63 - 1]]
+    times += [["PXAT", r.deadline()], ["EXAT", r.deadline(1000)]]
+    invalid += [["PXAT", r.not_positive()], ["EXAT", 2**63 - 1], ["PERSIST"]]
     options = [r.random.choice(conditions)]
-    options += r.random.choices(conditions + times + invalid + [["SOON"], [""]], k=r.random.randint(1, 3))
+    options += r.random.choices(conditions + times + invalid + [["GET"], ["SOON"], [""]], k=r.random.randint(1, 3))
     r.random.shuffle(options)
     # Another condition after IFEQ is a deliberate difference.
     if ["NX"] in options or ["XX"] in options:
@@ -68,10 +77,23 @@ def on_one_key(r):
     return r.command(name, name, r.key(), time_unit_ms=unit_ms)
 
 
+def on_a_whole_value(r):
+    name = r.random.choice(["GETDEL", "STRLEN", "TYPE", "HLEN", "HKEYS", "HVALS", "HGETALL"])
+    return r.command(name, name, r.key())
+
+
+def get_and_expire(r):
+    key = r.key()
+    options = [expiry(r, key), ["PERSIST"], ["PXAT", 1], ["EX", r.not_positive()], ["KEEPTTL"], ["NX"], ["GET"]]
+    chosen = r.random.choices(options, [12, 3, 1, 1, 1, 1, 1], k=r.random.choice([0, 1, 1, 1, 2]))
+    return r.command("GETEX", "GETEX", key, *(word for option in chosen for word in option))
+
+
 def on_part_of_a_key(r):
     offsets = r.random.choices([0, 1, 5, 2_000, -1, -3, -2_000, 2**63 - 1, -(2**63), "x"], k=2)
     field = r.random.choice(["owner", "1", ""])
-    name, *args = r.random.choice([["GETRANGE", *offsets], ["HGET", field], ["HEXISTS", field], ["PERSIST"]])
+    on_hashes = [["HGET", field], ["HEXISTS", field], ["HMGET", field, "7"], ["HDEL", "7", field]]
+    name, *args = r.random.choice([["GETRANGE", *offsets], ["PERSIST"], *on_hashes])
     return r.command(name, name, r.key(), *args)
 
 
@@ -80,13 +102,20 @@ def set_all_or_none(r):
 
 
 def expire(r):
-    name, unit_ms = r.random.choice([("PEXPIRE", 1), ("EXPIRE", 1000)])
+    name, unit_ms = r.random.choice([("PEXPIRE", 1), ("EXPIRE", 1000), ("PEXPIREAT", 1), ("EXPIREAT", 1000)])
     key = r.key()
     if r.chance(0.1):
         return r.command(f"{name} with an invalid time", name, key, r.not_an_integer())
     if r.chance(0.2):
         return r.command(f"{name} into the past", name, key, r.not_positive())
-    return r.command(name, name, key, r.lease([key], unit_ms))
+    return r.command(name, name, key, r.deadline(unit_ms) if name.endswith("AT") else r.lease([key], unit_ms))
+
+
+def expire_with_options(r):
+    options = r.random.choices(["NX", "XX", "GT", "LT"], k=r.random.choice([1, 1, 2]))
+    # Timing would decide between two equal leases. So this one is unique: far above the others, or in the past.
+    lease_ms = r.not_positive() if r.chance(0.3) else (2_000 + r.serial() * 7_919 % 40_000) * STEP_MS
+    return r.command("PEXPIRE with options", "PEXPIRE", r.key(), lease_ms, *map(r.any_case, options))
 
 
 # The numbers of arguments that are wrong for each command.
@@ -97,7 +126,9 @@ WRONG_COUNTS = {
     "PTTL": [0, 2], "PING": [2], "ECHO": [0, 2], "SELECT": [0, 2], "EVAL": [0, 1], "EVALSHA": [0, 1], "AUTH": [0],
     "CLIENT": [0], "SCRIPT": [0], "SUBSCRIBE": [0], "PSUBSCRIBE": [0], "MSETNX": [0, 1, 3], "MSET": [0, 1, 3],
     "GETRANGE": [2, 4], "HGET": [1, 3], "HEXISTS": [1, 3], "HSET": [2, 4], "HINCRBY": [2, 4], "PERSIST": [0, 2],
-    "WATCH": [0], "MGET": [0],
+    "WATCH": [0], "MGET": [0], "EXPIREAT": [0, 1], "PEXPIREAT": [0, 1], "GETEX": [0], "GETDEL": [0, 2],
+    "GETSET": [1, 3], "STRLEN": [0, 2], "TYPE": [0, 2], "HMSET": [2, 4], "HSETNX": [2, 4], "HDEL": [1], "HMGET": [1],
+    "HLEN": [0, 2], "HKEYS": [0, 2], "HVALS": [0, 2], "HGETALL": [0, 2],
 }
 # fmt: on
 
@@ -152,7 +183,10 @@ COMMANDS = {
     on_one_key: 10,
     on_part_of_a_key: 4,
     set_all_or_none: 1,
-    expire: 4,
+    on_a_whole_value: 5,
+    get_and_expire: 3,
+    expire: 6,
+    expire_with_options: 3,
     wrong_arity: 1,
     on_the_connection: 3,
     with_other_wording: 0.5,

@@ -1,8 +1,8 @@
 """Generates Lua scripts that must behave alike in Evermind and in Redis.
 
 A script gets at least one key, two values, a small integer and a time in ms. The grammar stays clear of the
-documented differences: it reads a key before overwriting it, gives a hash one field, concatenates no float,
-and lets no error end a script after a write.
+documented differences: it reads a key before overwriting it, gives a hash one field, and lets no error
+end a script after a write.
 """
 
 import re
@@ -93,6 +93,9 @@ class Grammar:
     def reading(self):
         on_strings = ["<call>('get', <key>)", "<call>('GETRANGE', <key>, <integer>, <integer>)"]
         on_hashes = ["<call>('hget', <key>, <field>)", "<call>('hexists', <key>, <field>)"]
+        on_strings += ["<call>('strlen', <key>)", "<call>('getex', <key>)", "redis.call('type', <key>)"]
+        on_hashes += [f"<call>('{name}', <key>)" for name in ("hlen", "hkeys", "hvals", "hgetall")]
+        on_hashes += ["<call>('hmget', <key>, <field>, <field>)"]
         times = ["steps(redis.call('pttl', <key>))", "steps(redis.call('ttl', <key>) * 1000)"]
         return self._pick([*on_strings * 2, *on_hashes, *times, "redis.call('exists', unpack(KEYS))"])
 
@@ -103,6 +106,12 @@ class Grammar:
                 "redis.call('SET', <key>, <value>, <expiry>, 'NX')",
                 "redis.call('set', <key>, <value>, 'xx', <lease>)",
                 "<call>('set', <key>, <value>, 'ifeq', <value>, <lease>)",
+                "<call>('set', <key>, <value>, 'nx', 'get', <expiry>)",
+                "<call>('getex', <key>, <expiry>)",
+                "<call>('getdel', <key>)",
+                "<call>('hdel', <key>, <field>)",
+                "redis.call('pexpire', <key>, <time>, 'nx')",
+                "redis.call('pexpire', <key>, <time>, 'xx')",
                 "redis.call('setnx', <key>, <value>)",
                 "redis.call('msetnx', <key>, <value>, <key>, <value>)",
                 "<call>('delex', <key>, 'ifeq', <value>)",
@@ -120,6 +129,7 @@ class Grammar:
             [
                 "note(redis.call('set', read(<key>), <value>))",
                 "note(redis.call('set', read(<key>), <value>, <lease>))",
+                "note(<call>('getset', read(<key>), <value>))",
                 "note(redis.call('psetex', read(<key>), <time>, <value>))",
                 "note(redis.call('setex', read(<key>), <time> / 1000, <value>))",
                 "note(redis.call('mset', read(<key>), <value>, read(<key>), <value>))",
@@ -129,7 +139,8 @@ class Grammar:
         )
 
     def hash_writing(self):
-        write = self._pick(["'hset', key, f, <string>", "'hset', key, f, n", "'hincrby', key, f, <integer>"])
+        sets = [f"'{name}', key, f, <string>" for name in ("hset", "hmset", "hsetnx")]
+        write = self._pick([*sets, "'hset', key, f, n", "'hincrby', key, f, <integer>"])
         # A new hash needs an expiry.
         expire = f"redis.call('pexpire', key, {self.time()})"
         # A string key passes this test too, and the write then fails.
@@ -166,6 +177,7 @@ class Grammar:
         nested = ["(<integer> + <integer>)", "(<integer> - <integer>)", "(<integer> * <integer> % 1000 + 1)"]
         nested += ["(<integer> % 5)", "(<integer> % -3)", "math.abs(<integer>)", "string.len(<string>)"]
         nested += ["math.max(<integer>, <integer>)", "math.min(<integer>, <integer>, 3)", "redis.call('exists', <key>)"]
+        nested += ["(string.find(<string>, <string>, <integer>, true) or 0)"]
         nested += ["math.floor(<integer> / 4)", "(math.ceil(<integer> / 4) + 1)"]
         return self._pick(simple, nested)
 
@@ -182,10 +194,10 @@ class Grammar:
 
     def string(self):
         simple = ["s", "text(ARGV[1])", "text(ARGV[2])", "''", "'OK'", '"a\\0\\r\\n\\255"', "[[two words]]"]
-        nested = ["text(<string> .. <string>)", "text(<string> .. <integer>)", "text(<reading>)", "type(<anything>)"]
+        nested = ["text(<string> .. <string>)", "text(<string> .. <number>)", "text(<reading>)", "type(<anything>)"]
         nested += ["tostring(<number>)", "tostring(<condition>)", "tostring(nil)", "tostring(tonumber(<numeral>))"]
         nested += ["string.upper(<string>)", "(<string>):lower()", "string.sub(<string>, <integer>, <integer>)"]
-        nested += ["(<string>):sub(<integer>)", "text(table.concat({<string>, <integer>}, ', '))"]
+        nested += ["(<string>):sub(<integer>)", "text(table.concat({<string>, <number>}, ', '))"]
         return self._pick(simple, nested)
 
     def condition(self):

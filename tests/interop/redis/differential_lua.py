@@ -14,6 +14,12 @@ ALIKE = [
     "return {math.floor('7.5'), math.max('1', 2), math.abs('-3'), math.floor(2^60), '10' + 5, -7 % 3, 5.5 % 2}",
     "return {string.sub('abcdef', 4 / 2, '4'), table.concat({2, 0.5, 'a'}, ' '), math.min(ARGV[1], 1000)}",
     "local sum = 0 for i = '1', ARGV[1] / 10000 do sum = sum + i end return sum",
+    "return {tonumber('7.5', 10), tonumber(7, 10), tonumber(11, 2), tonumber('z', 36), tonumber('2', 2) or 'no'}",
+    # Numbers as text.
+    "return {4 / 2 .. '', 1 .. 2, 'a' .. 2^53 .. 'b' .. 100000000000000, 'a' .. (1 .. 6 / 2) .. -0.5}",
+    "return {table.concat({4 / 2, 1e15}, 6 / 2), string.len(4 / 2), string.sub(40 / 2, -1), string.upper(1e15)}",
+    "return {'a..b', 'a\\'..b', [=[a]]..b]=], --[[ ' ]] 4 / 2 .. '', -- '\n 6 / 2 .. ''}",
+    "return {{('a.b'):find('.', 1, true)}, {('abab'):find('b', -1)}, {('a'):find('', 5)}, {string.find(12, 4 / 2)}}",
     # Numbers as arguments.
     *(
         f"redis.call('set', KEYS[1], {number}, 'nx', 'px', 30000) return redis.call('get', KEYS[1])"
@@ -30,7 +36,7 @@ ALIKE = [
     "return {type(redis.call('get', KEYS[1])), type(redis.call('hget', KEYS[1], 'f')), redis.call('pttl', KEYS[1])}",
     "local reply = redis.call('set', KEYS[1], 'v', 'nx', 'px', 30000) return {type(reply), reply.ok, reply}",
     "redis.call('set', KEYS[1], 'v', 'nx', 'px', 30000) return redis.call('pttl', KEYS[1]) > 29000",
-    "local now = redis.call('time') return {#now, type(now[1]), type(now[2])}",
+    "redis.call('set', KEYS[1], 'v', 'nx', 'px', 30000) return type(redis.pcall('get', KEYS[1]).err)",
     "return redis.pcall('pexpire', KEYS[1], 'soon').err",
     "return {pcall(redis.call, 'pexpire', KEYS[1], 'soon')}",
     "return {pcall(error, {err = 'MINE boom'})}",
@@ -56,13 +62,6 @@ ALIKE = [
 
 # For each deliberate difference: a script, and the replies of Redis and of Evermind.
 DIFFERENT = {
-    "a whole float is concatenated with .0": ("return 4 / 2 .. ''", Reply("$", b"2"), Reply("$", b"2.0")),
-    "table.concat also writes a whole float with .0": (
-        "return table.concat({4 / 2})",
-        Reply("$", b"2"),
-        Reply("$", b"2.0"),
-    ),
-    "a position with a fraction is an error": ("return ('abc'):sub(5 / 2)", Reply("$", b"bc"), ERROR),
     "a command gets a float without an exponent": (
         "redis.call('set', 'float', 1e-7, 'nx') return redis.call('get', 'float')",
         Reply("$", b"1e-7"),

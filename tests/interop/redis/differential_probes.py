@@ -1,8 +1,6 @@
 """Fixed conversations on new connections: the commands that change or end a connection, and the deliberate
 differences that the random commands avoid."""
 
-import time
-
 from .differential_commands import error_code
 from .differential_lua import ALIKE, DIFFERENT
 from .resp import Connection, Reply
@@ -23,9 +21,6 @@ def stable_part(name, reply):
     if name == "INFO":
         fields = (b"redis_mode:", b"role:", b"loading:", b"cluster_enabled:", b"maxmemory_policy:")
         return sorted(line for line in reply.value.split(b"\r\n") if line.startswith(fields))
-    if name == "TIME":
-        seconds, micros = (int(part.value) for part in reply.value)
-        return [part.type for part in reply.value], abs(seconds - time.time()) < 600, 0 <= micros < 1_000_000
     return reply.type if name in ("CLIENT ID", "INFO server") else reply
 
 
@@ -38,7 +33,7 @@ def conversations(password):
     yield ["HELLO 3 AUTH default wrong", "GET a", f"HELLO 3 AUTH default {password}", "GET a", "HELLO 2", "GET a"]
     for protocol in 2, 3:
         hello = f"HELLO {protocol} AUTH default {password} SETNAME worker"
-        yield [hello, "CLIENT GETNAME", "CLIENT ID", "HELLO", "INFO", "TIME", "MULTI", "DISCARD", "QUIT"]
+        yield [hello, "CLIENT GETNAME", "CLIENT ID", "HELLO", "INFO", "MULTI", "DISCARD", "QUIT"]
         yield [hello, "MULTI", "SET a", "EXEC", "EXEC"]
         yield [hello, "SUBSCRIBE +switch-master", "PING", "PING a", "PSUBSCRIBE *", "UNSUBSCRIBE", "PUNSUBSCRIBE *"]
         yield [hello, "UNSUBSCRIBE", "PUNSUBSCRIBE", "UNSUBSCRIBE +sdown", "PING"]
@@ -46,6 +41,11 @@ def conversations(password):
         yield [hello, "MULTI", "MULTI", "WATCH a", "GET a", "EXEC", "MULTI", "SET leaked 1 NX", "QUIT"]
         yield [hello, "UNWATCH", "WAIT 0 0"]
         yield [hello, "EXISTS leaked", "SCRIPT EXISTS", ["SCRIPT", "LOAD", "return ("]]
+        for renewal in "SET own a EX 900", "SETEX own 900 a", "PSETEX own 900000 a", "GETSET own a", "MSET own a":
+            yield [hello, "SET own a NX EX 600", renewal, "EXPIRE own 800 GT", "PERSIST own", "GETDEL own"]
+        enter = ["MULTI", "HSETNX own a 1", "EXPIRE own 600", "EXEC"]
+        for renewal in "HSET own a 2", "HMSET own a 2", "HINCRBY own a 1", "HSETNX own a 2":
+            yield [hello, *enter, renewal, "HGETALL own", "EXPIRE own 800 NX", "HDEL own a", "TYPE own"]
         for source in ALIKE:
             yield [hello, ["EVAL", source, 1, "scripted", 30_000], "DEL scripted"]
 
@@ -65,7 +65,7 @@ def differences(password):
         "the empty key is an error in database 0": ([["GET", ""]], NULL, Reply("-", b"LIMIT")),
         "DELIFEQ, from Valkey, exists; it is compared with DELEX IFEQ": (["DELIFEQ a 1"], ERROR, Reply(":", 0)),
         "the user name is ignored": ([f"AUTH anyone {password}"], Reply("-", b"WRONGPASS"), OK),
-        "TIME, ROLE, MULTI, EXEC and DISCARD ignore surplus arguments": (["MULTI now"], ERROR, OK),
+        "ROLE, MULTI, EXEC and DISCARD ignore surplus arguments": (["MULTI now"], ERROR, OK),
         "HELLO answers NOPROTO to a version that is no number": (["HELLO three"], ERROR, Reply("-", b"NOPROTO")),
         "INFO has few fields, and in RESP3 is no verbatim string": (["HELLO 3", "INFO server"], "=", "$"),
         "a client's name may have spaces": ([["CLIENT", "SETNAME", "two words"]], ERROR, OK),

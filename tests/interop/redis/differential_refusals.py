@@ -9,35 +9,43 @@ from .differential_round import KEYS_PER_COMMAND_MAX
 DAYS_367_S = 367 * 86_400
 
 
-def stores_data(r, key, value):
+def stores_data(r, key, _value):
+    # No key has this value or field, so no write is a renewal.
+    value = "cached"
     seconds = r.long_time(1000)
     plain = [["SET", key, value], ["SET", key, value, "EX", seconds]]
     plain += [["SETEX", key, seconds, value], ["PSETEX", key, r.long_time(), value], ["MSET", key, value]]
-    plain += [["HSET", key, "owner", value], ["HINCRBY", key, "owner", 1]]
+    plain += [["GETSET", key, value], *([name, key, value, 1] for name in ("HSET", "HMSET", "HINCRBY"))]
     in_scripts = [["EVAL", "return redis.call(unpack(ARGV))", 0, *words] for words in plain]
     return [*plain, *in_scripts, *((["MULTI"], words, ["EXEC"]) for words in plain)]
 
 
 def other_set_options(_r, key, value):
-    options = [["NX", "GET"], ["NX", "EXAT", 2**32], ["NX", "PXAT", 2**42], ["IFNE", value]]
-    return [["SET", key, value, *words] for words in [*options, ["IFDEQ", "0" * 16], ["IFDNE", "0" * 16]]]
+    return [["SET", key, value, *words] for words in (["IFNE", value], ["IFDEQ", "0" * 16], ["IFDNE", "0" * 16])]
+
+
+def past_deadlines(_r, key, value):
+    return [["SET", key, value, condition, name, 1] for condition in ("NX", "XX") for name in ("PXAT", "EXAT")]
+
+
+def clock(_r, key, _value):
+    in_scripts = after_a_write(key, "redis.call('time')", "redis.pcall('time')")
+    return [["TIME"], (["MULTI"], ["DEL", key], ["TIME"], ["EXEC"]), *in_scripts]
 
 
 def contradicting_conditions(_r, key, value):
     return [["SET", key, value, "IFEQ", value, *second] for second in (["NX"], ["XX"], ["IFEQ", "other"])]
 
 
-def other_conditions(r, key, value):
-    deletes = [["DELEX", key, "IFNE", value], *(["DELEX", key, name, "0" * 16] for name in ("IFDEQ", "IFDNE", "IF"))]
-    options = ["NX", "XX", "GT", "LT"]
-    return deletes + [[name, key, r.long_time(), option] for name in ("EXPIRE", "PEXPIRE") for option in options]
+def other_conditions(_r, key, value):
+    return [["DELEX", key, "IFNE", value], *(["DELEX", key, name, "0" * 16] for name in ("IFDEQ", "IFDNE", "IF"))]
 
 
 def other_commands(_r, key, value):
-    on_key = [[name, key] for name in ("INCR", "GETDEL", "TYPE", "KEYS", "STRLEN", "HGETALL")]
-    with_value = [[name, key, value] for name in ("APPEND", "GETSET", "HDEL", "LPUSH", "SADD", "PUBLISH")]
+    on_key = [[name, key] for name in ("INCR", "KEYS", "PEXPIRETIME")]
+    with_value = [[name, key, value] for name in ("APPEND", "LPUSH", "SADD", "PUBLISH")]
     on_server = [["FLUSHDB"], ["FLUSHALL"], ["DBSIZE"], ["SCRIPT", "FLUSH"], ["CLIENT", "LIST"], ["COMMAND", "COUNT"]]
-    return [*on_key, *with_value, *on_server, ["PEXPIREAT", key, 1]]
+    return [*on_key, *with_value, *on_server]
 
 
 def invalid_keys(r, key, value):
@@ -73,6 +81,14 @@ def other_globals(_r, key, _value):
     return after_a_write(key, *(f"return {name}('1')" for name in [*names, "setmetatable", "loadstring", "next"]))
 
 
+def patterns(_r, key, _value):
+    return after_a_write(key, "return string.find('a-b', 'a-')", "return ('a'):find('^a')")
+
+
+def integer_errors(_r, key, _value):
+    return after_a_write(key, "return 1 % 0", "return ('abc'):sub(5 / 2)")
+
+
 def other_commands_in_scripts(_r, key, _value):
     commands = ["'incr', KEYS[1]", "'lpush', 'list', 1", "'publish', 'released', 1", "'set', 'unread', 1"]
     return after_a_write(key, *(f"redis.{call}({words})" for words in commands for call in ("call", "pcall")))
@@ -80,7 +96,8 @@ def other_commands_in_scripts(_r, key, _value):
 
 def second_fields(_r, key, _value):
     first = "redis.call('del', KEYS[1]) redis.call('exists', KEYS[1]) redis.call('hset', KEYS[1], 'a', 1)"
-    return after_a_write(key, *(f"{first} redis.pcall('{name}', KEYS[1], 'b', 1)" for name in ("hset", "hincrby")))
+    names = ["hset", "hmset", "hsetnx", "hincrby"]
+    return after_a_write(key, *(f"{first} redis.pcall('{name}', KEYS[1], 'b', 1)" for name in names))
 
 
 def maps(_r, key, _value):
@@ -103,16 +120,20 @@ def other_channels(_r, _key, _value):
 
 
 REFUSALS = {
-    "a write without a condition to a key that was not read": stores_data,
-    "SET with GET, EXAT, PXAT, IFNE, IFDEQ or IFDNE": other_set_options,
+    "a write without a condition to a key that was not read, and has another value or field": stores_data,
+    "SET with an EXAT or PXAT in the past": past_deadlines,
+    "TIME": clock,
+    "SET with IFNE, IFDEQ or IFDNE": other_set_options,
     "SET with IFEQ and then another condition": contradicting_conditions,
-    "DELEX with a condition other than IFEQ; EXPIRE and PEXPIRE with NX, XX, GT or LT": other_conditions,
+    "DELEX with a condition other than IFEQ": other_conditions,
     "a command that no lock needs": other_commands,
     "a key that is longer than 512 bytes, is not UTF-8, or has a control character": invalid_keys,
     "a value of more than 1,024 bytes": long_values,
     "more than 128 keys in one command or script": too_many_keys,
     "an expiry of more than 366 days": long_expiries,
     "a script that uses another global": other_globals,
+    "a pattern in string.find": patterns,
+    "an error that only the integers of Lua 5.4 cause": integer_errors,
     "a script that calls another command": other_commands_in_scripts,
     "a second field of a hash": second_fields,
     "a new hash without an expiry": maps,

@@ -5,6 +5,7 @@ alone until both servers' clocks have passed that lease.
 """
 
 import itertools
+import time
 from dataclasses import dataclass
 from typing import Callable
 
@@ -71,6 +72,10 @@ class Round:
     def long_time(self, unit_ms=1):
         """Returns 2 to 20 h. The steps of 10 min are far larger than the tolerance for remaining times."""
         return self.random.randrange(12, 121) * STEP_MS // unit_ms
+
+    def deadline(self, unit_ms=1):
+        """Returns the Unix time at which a long lease ends."""
+        return (int(time.time() * 1000) + self.long_time()) // unit_ms
 
     def lease(self, keys, unit_ms=1):
         if unit_ms == 1 and self.chance(0.04) and self.may_expire(keys):

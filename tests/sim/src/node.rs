@@ -237,7 +237,14 @@ impl Machine {
 
     fn spawn_redis_listener(&self, gateway: Gateway<Node>) {
         let listener = self.net.listen(self.id, REDIS_PORT).expect("a free port");
-        let serving = evermind_redis::serve(listener, gateway, REDIS_PORT, std::future::pending());
+        let scripts = evermind_redis::ScriptPool::inline();
+        let serving = evermind_redis::serve(
+            listener,
+            gateway,
+            scripts,
+            REDIS_PORT,
+            std::future::pending(),
+        );
         tokio::spawn(serving);
     }
 }

@@ -1,16 +1,19 @@
 //! The commands on locks whose value is a string.
 
+mod options;
+
 use evermind_lock::limits::NO_EXPIRY;
 
+use self::options::{Condition, Expiry, Options};
 use super::Args;
-use super::expiry::{Unit, lease_ms};
+use super::expiry::{Time, Unit};
 use crate::data::Data;
 use crate::error::Error;
 use crate::resp::{Reply, integer};
 use crate::transaction::{BufferedKey, Transaction};
 
 /// The reply to `GET` for a lock that was acquired over HTTP. Clients take null for a free lock.
-const NATIVE_VALUE: &[u8] = b"(held through the Evermind API)";
+pub(super) const NATIVE_VALUE: &[u8] = b"(held through the Evermind API)";
 
 /// Returns the string that a Redis client has stored, if any.
 fn stored(key: &mut BufferedKey) -> Result<Option<Vec<u8>>, Error> {
@@ -61,31 +64,68 @@ pub(super) fn get_range(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, E
     Ok(Reply::Bulk(part.unwrap_or_default().to_vec()))
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Condition<'a> {
-    Absent,
-    Present,
-    Equal(&'a [u8]),
+/// `STRLEN key`
+pub(super) fn length(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let text = shown(tx.key(args[0])?)?.unwrap_or_default();
+    Ok(Reply::Integer(
+        i64::try_from(text.len()).expect("a value is short"),
+    ))
 }
 
-#[derive(Clone, Copy)]
-enum Expiry<'a> {
-    In(&'a [u8], Unit),
-    Kept,
+/// `GETDEL key`
+pub(super) fn get_and_delete(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let value = get(tx, args)?;
+    tx.key(args[0])?.delete();
+    Ok(value)
 }
 
-/// `SET key value [NX | XX | IFEQ value] [EX seconds | PX milliseconds | KEEPTTL]`
+/// `GETEX key [EX seconds | PX ms | EXAT time | PXAT time | PERSIST]`
+pub(super) fn get_ex(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
+    let Options {
+        condition: None,
+        expiry,
+        has_get: false,
+    } = Options::parse(&args[1..], b"PERSIST")?
+    else {
+        return Err(Error::Syntax);
+    };
+    let value = get(tx, args)?;
+    let lease_ms = match expiry.filter(|_| value != Reply::Null) {
+        Some(Expiry::Given(word, time)) => time.lease_ms(tx, word, "getex")?,
+        Some(Expiry::Keyword) => NO_EXPIRY,
+        None => return Ok(value),
+    };
+    tx.key(args[0])?.set_lease(lease_ms);
+    Ok(value)
+}
+
+/// `SET key value [NX | XX | IFEQ value] [GET] [EX seconds | PX ms | EXAT time | PXAT time | KEEPTTL]`
 pub(super) fn set(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
-    let (condition, expiry) = options(&args[2..])?;
+    let Options {
+        condition,
+        expiry,
+        has_get,
+    } = Options::parse(&args[2..], b"KEEPTTL")?;
     let lease_ms = match expiry {
-        Some(Expiry::In(word, unit)) => Some(lease_ms(word, unit, "set")?),
-        Some(Expiry::Kept) => None,
+        Some(Expiry::Given(word, time)) => Some(time.lease_ms(tx, word, "set")?),
+        Some(Expiry::Keyword) => None,
         None => Some(NO_EXPIRY),
     };
+    // Redis reports success for a lock that it does not keep.
+    if lease_ms == Some(0) {
+        return Err(Error::Limit(
+            "the expiry has passed by the clock of this node".into(),
+        ));
+    }
     let data = Data::String(args[1]).checked()?;
     let key = match condition {
         Some(_) => tx.key(args[0])?,
-        None => tx.key_to_overwrite(args[0])?,
+        None => tx.key_to_overwrite(args[0], args[1])?,
+    };
+    let old = if has_get {
+        Some(shown(key)?.map_or(Reply::Null, Reply::Bulk))
+    } else {
+        None
     };
     let applies = match condition {
         Some(Condition::Absent) if evermind_lock::mutant!(TryTakesEqualValue) => {
@@ -97,46 +137,10 @@ pub(super) fn set(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> 
         None => true,
     };
     if !applies {
-        return Ok(Reply::Null);
+        return Ok(old.unwrap_or(Reply::Null));
     }
     key.put(data, lease_ms)?;
-    Ok(Reply::OK)
-}
-
-fn options(words: Args<'_>) -> Result<(Option<Condition<'_>>, Option<Expiry<'_>>), Error> {
-    let unit_of = |expiry| match expiry {
-        Expiry::In(_, unit) => Some(unit),
-        Expiry::Kept => None,
-    };
-    let mut condition = None;
-    let mut expiry = None;
-    let mut words = words.iter().copied();
-    while let Some(option) = words.next() {
-        let mut operand = || words.next().ok_or(Error::Syntax);
-        let earlier_condition = condition;
-        let earlier_unit = expiry.map(unit_of);
-        match option.to_ascii_uppercase().as_slice() {
-            b"NX" => condition = Some(Condition::Absent),
-            b"XX" => condition = Some(Condition::Present),
-            b"IFEQ" => condition = Some(Condition::Equal(operand()?)),
-            b"PX" => expiry = Some(Expiry::In(operand()?, Unit::Milliseconds)),
-            b"EX" => expiry = Some(Expiry::In(operand()?, Unit::Seconds)),
-            b"KEEPTTL" => expiry = Some(Expiry::Kept),
-            b"GET" | b"EXAT" | b"PXAT" | b"IFNE" | b"IFDEQ" | b"IFDNE" => {
-                return Err(Error::NotALock(
-                    "SET takes NX, XX or IFEQ, and PX, EX or KEEPTTL",
-                ));
-            }
-            _ => return Err(Error::Syntax),
-        }
-        // As in Redis, an option may be repeated, but not contradicted.
-        if earlier_condition.is_some_and(|earlier| Some(earlier) != condition)
-            || earlier_unit.is_some_and(|earlier| Some(earlier) != expiry.map(unit_of))
-        {
-            return Err(Error::Syntax);
-        }
-    }
-    Ok((condition, expiry))
+    Ok(old.unwrap_or(Reply::OK))
 }
 
 /// `SETEX key seconds value` and `PSETEX key ms value`
@@ -146,8 +150,8 @@ pub(super) fn set_ex(
     unit: Unit,
     command: &'static str,
 ) -> Result<Reply, Error> {
-    let lease_ms = lease_ms(args[1], unit, command)?;
-    let key = tx.key_to_overwrite(args[0])?;
+    let lease_ms = Time::In(unit).lease_ms(tx, args[1], command)?;
+    let key = tx.key_to_overwrite(args[0], args[2])?;
     key.put(Data::String(args[2]), Some(lease_ms))?;
     Ok(Reply::OK)
 }
@@ -168,8 +172,8 @@ pub(super) fn set_if_all_free(tx: &mut Transaction, args: Args<'_>) -> Result<Re
 /// `MSET key value…`
 pub(super) fn set_all(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
     let pairs = pairs(args, "mset")?;
-    for [name, _] in pairs {
-        tx.key_to_overwrite(name)?.check_writable()?;
+    for [name, value] in pairs {
+        tx.key_to_overwrite(name, value)?.check_writable()?;
     }
     for [name, value] in pairs {
         tx.key(name)?.put(Data::String(value), Some(NO_EXPIRY))?;

@@ -156,7 +156,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
         }
         self.owner = owner;
         self.output.protocol = protocol;
-        Ok(Ok(Reply::Map(vec![
+        Ok(Ok(Reply::map(vec![
             ("server", Reply::text("redis")),
             ("version", Reply::text(REDIS_VERSION)),
             ("proto", Reply::Integer(protocol as i64)),

@@ -8,13 +8,13 @@ use evermind_raft::log_throttle::LogThrottle;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
-use crate::scripts::{Interpreters, Script};
+use crate::scripts::{Script, ScriptPool};
 use crate::sentinel::Topology;
 
 pub(crate) struct Listener<B> {
     pub(super) gateway: Gateway<B>,
     pub(super) port: u16,
-    pub(super) interpreters: Interpreters,
+    pub(super) scripts: ScriptPool,
     /// The last id for `CLIENT ID`.
     pub(super) last_id: AtomicI64,
     /// Limits each warning for each tenant.
@@ -23,11 +23,11 @@ pub(crate) struct Listener<B> {
 }
 
 impl<B: Backend> Listener<B> {
-    pub(crate) fn new(gateway: Gateway<B>, port: u16) -> Self {
+    pub(crate) fn new(gateway: Gateway<B>, scripts: ScriptPool, port: u16) -> Self {
         Self {
-            interpreters: Interpreters::new(gateway.limits().parallelism),
             gateway,
             port,
+            scripts,
             last_id: AtomicI64::new(0),
             warnings: LogThrottle::new(),
             stopping: CancellationToken::new(),

@@ -1,13 +1,13 @@
 //! The commands that load, find and call scripts.
 
 use evermind_api::{Backend, Socket};
-use tokio::time::Instant;
+use evermind_lock::names::TenantId;
 
 use super::session::Session;
 use crate::call::Body;
 use crate::error::{Error, quoted};
 use crate::resp::{Reply, integer};
-use crate::scripts::{Script, parse_sha1, sha1_of};
+use crate::scripts::{SCRIPT_TIMEOUT, Script, parse_sha1, sha1_of};
 
 impl<B: Backend, S: Socket> Session<B, S> {
     /// `EVAL source count key… arg…` and `EVALSHA sha1 count key… arg…`
@@ -40,7 +40,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
                 let script = self.load(source).await?;
                 let reply = Reply::text(script.name());
                 let gateway = &self.listener.gateway;
-                let tenant = self.client.tenant().ok_or(Error::NoAuth)?;
+                let tenant = self.script_tenant()?;
                 gateway
                     .share_script(tenant, script.sha1, script.source)
                     .await;
@@ -58,8 +58,16 @@ impl<B: Backend, S: Socket> Session<B, S> {
         }
     }
 
+    /// Returns the tenant that pays for the connection's scripts. Fails if its API key cannot hold locks.
+    fn script_tenant(&self) -> Result<&TenantId, Error> {
+        self.client
+            .check_acquire()
+            .map_err(|problem| Error::from(&problem))?;
+        self.client.tenant().ok_or(Error::NoAuth)
+    }
+
     async fn find(&mut self, sha1: &[u8]) -> Result<Option<Script>, Error> {
-        let tenant = self.client.tenant().ok_or(Error::NoAuth)?;
+        let tenant = self.script_tenant()?;
         let Some(sha1) = parse_sha1(sha1) else {
             return Ok(None);
         };
@@ -69,7 +77,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
 
     /// Keeps a script at this node, if it compiles.
     async fn load(&mut self, source: &[u8]) -> Result<Script, Error> {
-        let tenant = self.client.tenant().ok_or(Error::NoAuth)?;
+        let tenant = self.script_tenant()?;
         let gateway = &self.listener.gateway;
         let sha1 = sha1_of(source);
         if let Some(source) = gateway.script(tenant, sha1) {
@@ -79,10 +87,13 @@ impl<B: Backend, S: Socket> Session<B, S> {
             sha1,
             source: source.into(),
         };
-        let interpreters = &self.listener.interpreters;
-        let _permit = interpreters.wait_for_share(tenant, Instant::now()).await?;
-        interpreters
-            .with(tenant, |lua| lua.compile(&script).map(drop))
+        let key = self.client.key_id().ok_or(Error::NoAuth)?;
+        let copy = script.clone();
+        (self.listener.scripts)
+            .run(tenant, key, SCRIPT_TIMEOUT, move |lua| {
+                lua.compile(&copy).map(drop)
+            })
+            .await?
             .inspect_err(|error| {
                 self.listener
                     .report_if_refused(&self.client, &script, error);

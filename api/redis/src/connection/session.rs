@@ -17,6 +17,7 @@ use crate::data::Data;
 use crate::multi::{Queue, Watched};
 use crate::resp::Reply;
 use crate::rounds::{Progress, Rounds};
+use crate::scripts::SCRIPT_TIMEOUT;
 
 /// A value of this many bytes is taken for a random token, which no second client has.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -62,10 +63,9 @@ impl<B: Backend, S: Socket> Session<B, S> {
             Ok(mut pipeline) => {
                 let mut rounds = Rounds {
                     pipeline: &mut pipeline,
-                    interpreters: &self.listener.interpreters,
+                    scripts: &self.listener.scripts,
                     owner: self.owner.as_ref(),
-                    began: tokio::time::Instant::now(),
-                    unpaid: Duration::ZERO,
+                    script_timeout: SCRIPT_TIMEOUT,
                 };
                 rounds.run(&mut calls).await;
                 Some(pipeline.finish())

@@ -25,7 +25,7 @@ pub(crate) enum Reply {
     NullArray,
     Array(Vec<Reply>),
     /// In RESP2, an array of names and values.
-    Map(Vec<(&'static str, Reply)>),
+    Map(Vec<(Vec<u8>, Reply)>),
     /// A message of a subscription. In RESP2, an array.
     Push(Vec<Reply>),
 }
@@ -44,6 +44,15 @@ impl Reply {
             return Err(error);
         }
         Ok(Self::Error(error))
+    }
+
+    pub(crate) fn map(entries: impl IntoIterator<Item = (&'static str, Self)>) -> Self {
+        Self::Map(
+            entries
+                .into_iter()
+                .map(|(name, value)| (name.into(), value))
+                .collect(),
+        )
     }
 
     /// Returns a bulk string.
@@ -75,7 +84,7 @@ impl Reply {
                     line(output, '*', 2 * entries.len());
                 }
                 for (name, value) in entries {
-                    bulk(output, name.as_bytes());
+                    bulk(output, name);
                     value.encode(protocol, output);
                 }
             }

@@ -14,51 +14,35 @@ pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 16;
 /// Maximum CPU time of one run. One instruction can copy or compare a long string.
 const CPU_MAX: Duration = Duration::from_millis(if cfg!(debug_assertions) { 200 } else { 10 });
 
-/// Measures the CPU time of the current thread, so that a busy machine fails no script.
-pub(super) struct Stopwatch {
-    began: Instant,
-    cpu: Duration,
-}
-
-impl Stopwatch {
-    pub(super) fn start() -> Self {
-        Self {
-            began: Instant::now(),
-            cpu: thread_cpu(),
-        }
-    }
-
-    /// Returns the CPU time beyond `limit`, if any.
-    pub(super) fn beyond(&self, limit: Duration) -> Option<Duration> {
-        // The elapsed time is an upper bound that needs no system call, and is 0 in the simulator.
-        if self.began.elapsed() <= limit {
-            return None;
-        }
-        thread_cpu().saturating_sub(self.cpu).checked_sub(limit)
-    }
-}
-
-fn thread_cpu() -> Duration {
+/// Returns the CPU time of the current thread, so that a busy machine fails no script.
+pub(super) fn thread_cpu() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
 pub(super) struct Budget {
     instructions: u32,
-    stopwatch: Stopwatch,
+    began: Instant,
+    cpu_before: Duration,
 }
 
 impl Budget {
     pub(super) fn new() -> Self {
         Self {
             instructions: 0,
-            stopwatch: Stopwatch::start(),
+            began: Instant::now(),
+            cpu_before: thread_cpu(),
         }
+    }
+
+    fn is_too_slow(&self) -> bool {
+        // The elapsed time is an upper bound that needs no system call, and is 0 in the simulator.
+        self.began.elapsed() > CPU_MAX && thread_cpu() > self.cpu_before + CPU_MAX
     }
 
     /// Counts [`INSTRUCTIONS_PER_CHECK`] instructions. Fails if the budget is used up.
     pub(super) fn spend(&mut self) -> Result<(), Error> {
         self.instructions += INSTRUCTIONS_PER_CHECK;
-        if self.instructions > INSTRUCTIONS_MAX || self.stopwatch.beyond(CPU_MAX).is_some() {
+        if self.instructions > INSTRUCTIONS_MAX || self.is_too_slow() {
             return Err(Error::ScriptRefused(format!(
                 "it needs more than {INSTRUCTIONS_MAX} instructions or {CPU_MAX:?} of CPU time"
             )));

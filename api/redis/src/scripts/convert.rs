@@ -60,8 +60,14 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
             }
             Value::Table(table)
         }
+        Reply::Map(entries) => {
+            let items = entries
+                .into_iter()
+                .flat_map(|(name, value)| [Reply::Bulk(name), value]);
+            to_lua(lua, Reply::Array(items.collect()))?
+        }
         // No command on keys has the other replies.
-        Reply::Null | Reply::NullArray | Reply::Map(_) | Reply::Push(_) => Value::Boolean(false),
+        Reply::Null | Reply::NullArray | Reply::Push(_) => Value::Boolean(false),
     })
 }
 

@@ -7,7 +7,7 @@ use mlua::chunk::ChunkMode;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Value, VmState};
 
 use super::budget::{Budget, INSTRUCTIONS_PER_CHECK};
-use super::{Script, Sha1, convert};
+use super::{Script, Sha1, concat, convert};
 use crate::commands::Command;
 use crate::error::Error;
 use crate::names;
@@ -22,7 +22,7 @@ const IDLE_MEMORY_BYTES_MAX: usize = 192 * 1024;
 const COMPILED_MAX: usize = 32;
 
 /// Precedes each source, on its first line. As locals, these cannot carry state to the next call.
-const PARAMETERS: &[u8] = b"local _ENV, KEYS, ARGV = ...; ";
+const PARAMETERS: &[u8] = b"local _ENV, KEYS, ARGV, _CONCAT = ...; ";
 
 pub(crate) struct Interpreter {
     lua: Lua,
@@ -82,7 +82,9 @@ impl Interpreter {
             let reason = format!("its source has more than {SCRIPT_BYTES_MAX} bytes");
             return Err(Error::ScriptRefused(reason));
         }
-        let chunk = self.lua.load([PARAMETERS, &script.source].concat());
+        let chunk = self
+            .lua
+            .load([PARAMETERS, &concat::rewrite(&script.source)].concat());
         let chunk = chunk.set_name("@user_script").set_mode(ChunkMode::Text);
         let function = chunk.into_function().map_err(|error| match error {
             // The parser reports this as an overflow of the C stack.
@@ -102,8 +104,8 @@ impl Interpreter {
     pub(crate) fn run(
         &mut self,
         script: &Script,
-        keys: &[&[u8]],
-        args: &[&[u8]],
+        keys: &[Vec<u8>],
+        args: &[Vec<u8>],
         tx: Transaction,
     ) -> (Transaction, Result<Reply, Error>) {
         self.lua.set_app_data(Running {
@@ -116,10 +118,17 @@ impl Interpreter {
         (tx, refusal.map_or(reply, Err))
     }
 
-    fn call(&mut self, script: &Script, keys: &[&[u8]], args: &[&[u8]]) -> Result<Reply, Error> {
+    fn call(
+        &mut self,
+        script: &Script,
+        keys: &[Vec<u8>],
+        args: &[Vec<u8>],
+    ) -> Result<Reply, Error> {
         let function = self.compile(script)?;
-        let list = |words: &[&[u8]]| {
-            let words = words.iter().map(|word| mlua::LuaString::wrap(*word));
+        let list = |words: &[Vec<u8>]| {
+            let words = words
+                .iter()
+                .map(|word| mlua::LuaString::wrap(word.as_slice()));
             self.lua.create_sequence_from(words).map_err(refusal_of)
         };
         let result = self.run.call((function, list(keys)?, list(args)?));

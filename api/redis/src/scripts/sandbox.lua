@@ -1,12 +1,17 @@
 -- Builds everything that a script can reach, and returns the function that runs a script.
 --
 -- No table that outlasts a call can be changed, and no function loops without running instructions
--- unless its work is bounded by the memory. An error from Rust is a refusal, and arrives as userdata.
+-- unless its work is bounded by the memory. No such loop makes garbage either: at the memory limit, each
+-- allocation would run a full collection. An error from Rust is a refusal, and arrives as userdata.
 
 local execute, refuse, WORDS_MAX = ...
 
 local error, pcall, select, setmetatable, tostring, type = error, pcall, select, setmetatable, tostring, type
 local find, format, sub = string.find, string.format, string.sub
+local concat, next, sort, tonumber = table.concat, next, table.sort, tonumber
+
+-- A search takes the product of both lengths. This is four times the longest value of a lock.
+local SEARCHED_BYTES_MAX = 4096
 
 -- Lua 5.1 has no integers, and the address of a table would help an exploit.
 local function to_string(value)
@@ -23,9 +28,12 @@ local function deny_write()
   error("Attempt to modify a readonly table", 2)
 end
 
-local function read_only(prefix, members)
+-- With `library`, a name that Redis does not have either is nil, as in `reply.err` for a string.
+local function read_only(prefix, members, library)
   local function missing(_, name)
-    refuse("it uses " .. prefix .. sub(to_string(name), 1, 64) .. ", which scripts do not have here")
+    if not library or library[name] then
+      refuse("it uses " .. prefix .. sub(to_string(name), 1, 64) .. ", which scripts do not have here")
+    end
   end
   return setmetatable({}, { __index = setmetatable(members, { __index = missing }), __newindex = deny_write })
 end
@@ -52,22 +60,27 @@ local function error_reply(text)
   return { err = find(text, " ", 1, true) and text or "ERR " .. text }
 end
 
-local function is_limit(failure)
-  return type(failure) == "userdata" or failure == "not enough memory"
+-- Raises an error again if Redis would not have had it, so that no script can catch it.
+local function raise_refusal(failure)
+  if type(failure) == "userdata" or failure == "not enough memory" then
+    error(failure, 0)
+  end
+  local message = type(failure) == "string" and sub(failure, 1, 256) or ""
+  if find(message, "attempt to perform 'n", 1, true) or find(message, "no integer representation", 1, true) then
+    refuse("it depends on the numbers of Lua 5.1: " .. message)
+  end
 end
 
 local function message_of(failure)
   return type(failure) == "table" and type(failure.err) == "string" and failure.err
 end
 
-local function unless_limit(ok, ...)
+local function unless_refused(ok, ...)
   if ok then
     return true, ...
   end
   local failure = ...
-  if is_limit(failure) then
-    error(failure, 0)
-  end
+  raise_refusal(failure)
   return false, message_of(failure) or failure
 end
 
@@ -96,6 +109,111 @@ local function of_numbers(choose)
   end
 end
 
+local function as_text(value)
+  return type(value) == "number" and format("%.14g", value) or value
+end
+
+-- Wraps a function whose first argument is a string, or a number that stands for one.
+local function of_text(apply)
+  return function(text, ...) return apply(as_text(text), ...) end
+end
+
+-- Lua evaluates `a .. _CONCAT .. b` from the right, and runs no other code in between: see concat.rs.
+local concat_operator, right_operand
+concat_operator = setmetatable({}, {
+  __newindex = deny_write,
+  __concat = function(left, right)
+    local is_right, value = left == concat_operator, left
+    if is_right then
+      value = right
+    end
+    local kind = type(value)
+    if kind == "number" then
+      value = format("%.14g", value)
+    elseif kind ~= "string" then
+      error("attempt to concatenate a " .. kind .. " value", 2)
+    end
+    if is_right then
+      right_operand = value
+      return left
+    end
+    return value .. right_operand
+  end,
+})
+
+-- Lua's own makes a new string for each number, in C.
+local function concat_list(list, separator, first, last)
+  if type(list) ~= "table" then
+    return concat(list)
+  end
+  first, last = (first or 1) + 0, (last or #list) + 0
+  local parts = {}
+  for index = first, last do
+    parts[index] = as_text(list[index])
+    if not parts[index] then
+      break
+    end
+  end
+  return concat(parts, as_text(separator), first, last)
+end
+
+-- In Lua 5.1, the base 10 is the same as none, and any base accepts a number.
+local function to_number(...)
+  local value, base = ...
+  if base == nil then
+    return tonumber(...)
+  elseif tonumber(base) == 10 then
+    return tonumber(value)
+  end
+  return tonumber(as_text(value), base)
+end
+
+local function precedes(a, b)
+  if type(a) == type(b) then
+    return a < b
+  end
+  return type(a) == "number"
+end
+
+-- Lua 5.4 seeds its hashes in each interpreter, so two runs could build different names for one lock.
+local function sorted_pairs(map)
+  local keys, count, is_list = {}, 0, true
+  for key in next, map do
+    count = count + 1
+    keys[count] = key
+    if key ~= count then
+      is_list = false
+      if type(key) ~= "string" and type(key) ~= "number" then
+        refuse("it calls pairs on a table with a " .. type(key) .. " as a key")
+      end
+    end
+  end
+  if not is_list then
+    sort(keys, precedes)
+  end
+  local index = 0
+  return function()
+    repeat
+      index = index + 1
+    until index > count or map[keys[index]] ~= nil
+    return keys[index], keys[index] and map[keys[index]]
+  end
+end
+
+-- A pattern can take exponential time.
+local function find_plain(text, part, first, is_plain)
+  part = as_text(part)
+  if #text > SEARCHED_BYTES_MAX or #part > SEARCHED_BYTES_MAX then
+    refuse("it calls string.find with more than " .. SEARCHED_BYTES_MAX .. " bytes")
+  elseif not is_plain and find(part, "[%^$*+?.(%[%%%-]") then
+    refuse("it uses a pattern in string.find, which scripts do not have here")
+  end
+  if first and first + 0 > #text then
+    first = #text + 1
+  end
+  return find(text, part, first, true)
+end
+
 local redis = read_only("redis.", {
   call = call_command,
   pcall = try_command,
@@ -109,7 +227,13 @@ local redis = read_only("redis.", {
   LOG_WARNING = 3,
 })
 
-local strings = read_only("string.", { len = string.len, lower = string.lower, sub = sub, upper = string.upper })
+local strings = read_only("string.", {
+  find = of_text(find_plain),
+  len = of_text(string.len),
+  lower = of_text(string.lower),
+  sub = of_text(sub),
+  upper = of_text(string.upper),
+}, string)
 getmetatable("").__index = strings
 
 local globals = read_only("", {
@@ -118,10 +242,10 @@ local globals = read_only("", {
   assert = assert,
   error = error,
   ipairs = ipairs,
-  pairs = pairs,
-  pcall = function(...) return unless_limit(pcall(...)) end,
+  pairs = sorted_pairs,
+  pcall = function(...) return unless_refused(pcall(...)) end,
   select = select,
-  tonumber = tonumber,
+  tonumber = to_number,
   tostring = to_string,
   type = type,
   unpack = table.unpack,
@@ -134,7 +258,7 @@ local globals = read_only("", {
   }),
   string = strings,
   table = read_only("table.", {
-    concat = table.concat,
+    concat = concat_list,
     getn = function(list) return #list end,
     insert = insert,
     unpack = table.unpack,
@@ -149,11 +273,11 @@ end
 
 -- Returns true and the script's result, or false and an error reply.
 return function(script, keys, args)
-  local ok, result = pcall(script, globals, keys, args)
+  local ok, result = pcall(script, globals, keys, args, concat_operator)
+  right_operand = nil
   if ok then
     return true, result
-  elseif is_limit(result) then
-    error(result, 0)
   end
+  raise_refusal(result)
   return false, sub(message_of(result) or "ERR " .. to_string(result), 1, 512)
 end

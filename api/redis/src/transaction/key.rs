@@ -59,28 +59,27 @@ impl BufferedKey {
         }
     }
 
-    /// Returns the effect in a form that has no conflicts; `None` unless it only sets a lease that
-    /// does not depend on the old one.
-    pub(crate) fn as_prolongation(&self) -> Option<Effect> {
-        match (&self.effect, &self.found) {
-            (Effect::Read, _) => Some(Effect::Read),
-            (
-                &Effect::Update {
-                    value: None,
-                    lease_ms: Some(lease_ms),
-                },
-                &TargetState::Stored {
-                    fencing_token,
-                    expires_at_ms,
-                    ..
-                },
-            ) if self.detail != Detail::Everything => Some(Effect::Prolong {
-                fencing_token,
+    /// Returns the lock's value and its new lease; `None` unless the only change replaces a finite
+    /// lease, and does not depend on it.
+    pub(crate) fn renewal(&self) -> Option<(&LockValue, u64)> {
+        let (
+            TargetState::Stored {
+                value,
                 expires_at_ms,
+                ..
+            },
+            Effect::Update {
+                value: new,
                 lease_ms,
-            }),
-            _ => None,
-        }
+            },
+        ) = (&self.found, &self.effect)
+        else {
+            return None;
+        };
+        let is_renewal = self.detail != Detail::Everything
+            && *expires_at_ms != NO_EXPIRY
+            && new.as_ref().is_none_or(|new| new == value);
+        is_renewal.then_some(value).zip(*lease_ms)
     }
 
     pub(super) fn roll_back(&mut self) {
@@ -170,8 +169,11 @@ impl BufferedKey {
         Ok(())
     }
 
-    /// Sets the remaining time. Returns `false` unless the key is stored.
+    /// Sets the remaining time, or deletes the key if that is 0. Returns `false` unless it is stored.
     pub(crate) fn set_lease(&mut self, left_ms: u64) -> bool {
+        if left_ms == 0 {
+            return self.delete();
+        }
         if !self.is_stored() {
             return false;
         }

@@ -122,13 +122,13 @@ impl<'a> Writer<'a> {
                 }
             }
             (
-                Effect::Prolong {
+                Effect::Prolong { lease_ms },
+                state @ TargetState::Stored {
                     fencing_token,
-                    lease_ms,
+                    expires_at_ms,
                     ..
                 },
-                state @ TargetState::Stored { expires_at_ms, .. },
-            ) if state.fencing_token() == Some(*fencing_token)
+            ) if found.step.expected.matches(state)
                 && t.now_ms().saturating_add(*lease_ms) > *expires_at_ms =>
             {
                 let holder = Holder::of_value(*fencing_token);

@@ -3,8 +3,8 @@
 //! A call can have several entries. Each reply needs an entry of its own between the command and
 //! the reply, which has made exactly the writes that the command makes on that entry's states. Each
 //! entry that has written needs a command of its own, with that reply or without any. So an error
-//! means no effect, and a lost connection at most one. Only a prolongation takes its reply and its
-//! writes from the states of an earlier entry.
+//! means no effect, and a lost connection at most one. Only a prolongation can be repeated, or precede
+//! an error.
 
 mod commands;
 mod entry;
@@ -38,7 +38,13 @@ pub(super) fn check(history: &History, entries: &[Entry], verdict: &mut Verdict)
     let calls_of = invert(calls.iter().map(|linked| &linked.deciding), entries.len());
     // If each side has a matching, one matching serves both (Mendelsohn and Dulmage, 1958).
     let written = (0..entries.len()).filter(|at| entries[*at].has_written());
-    for at in unmatched(written, &calls_of) {
+    let is_unexplained = |at: &usize| {
+        let prolongs = |linked: &Linked<'_>| {
+            linked.proposed.contains(at) && entries[*at].prolongs_for(linked.call)
+        };
+        !(entries[*at].has_prolonged() && calls.iter().any(prolongs))
+    };
+    for at in unmatched(written.filter(is_unexplained), &calls_of) {
         let what = format!(
             "no command with this reply, or none, writes {:?}",
             entries[at]
@@ -52,7 +58,9 @@ pub(super) fn check(history: &History, entries: &[Entry], verdict: &mut Verdict)
             // A call without a reply may have no entry, unless no other call explains a write.
             let is_possible = |at: &&usize| {
                 linked.call.reply.is_decided()
-                    || entries[**at].has_written() && calls_of[**at].len() == 1
+                    || entries[**at].has_written()
+                        && !entries[**at].has_prolonged()
+                        && calls_of[**at].len() == 1
             };
             let own = linked.deciding.iter().filter(is_possible);
             (linked.call, own.map(|at| &entries[*at]).collect())
@@ -73,13 +81,11 @@ fn link<'a>(history: &'a History, entries: &[Entry]) -> Vec<Linked<'a>> {
         let proposed: Vec<_> = all
             .filter(|at| entries[*at].is_of(call, &targets))
             .collect();
-        let mut reads: Vec<_> = proposed.iter().map(|at| &entries[*at]).collect();
-        reads.retain(|entry| !entry.has_written());
         let mut deciding = proposed.clone();
         deciding.retain(|at| {
             let entry = &entries[*at];
-            let prolongs = |read: &&Entry| entry.prolongs(call, read);
-            entry.decides(call, watched) || entry.has_prolonged() && reads.iter().any(prolongs)
+            let began_ms = entries[proposed[0]].compared.now_ms;
+            entry.decides(call, watched) || entry.has_prolonged() && entry.completes(call, began_ms)
         });
         if call.op != RedisOp::Get {
             watched.clear();

@@ -17,6 +17,16 @@ use crate::records::OptionsRecord;
 /// A step, its lock, and the state of its target before the effects.
 type Found<'a> = (&'a Step, Resource, TargetState);
 
+fn is_expected(step: &Step, state: &TargetState) -> bool {
+    match &step.expected {
+        Expected::Any => true,
+        Expected::Taken => *state != TargetState::Free,
+        Expected::Foreign => matches!(state, TargetState::Foreign { .. }),
+        Expected::Value(own) => matches!(state, TargetState::Stored { value, .. } if value == own),
+        Expected::State(expected) => expected == state,
+    }
+}
+
 impl Model {
     pub(super) fn conditional(
         &mut self,
@@ -122,25 +132,14 @@ impl Model {
             TargetState::Stored { value, .. } => Some(value),
             TargetState::Free | TargetState::Foreign { .. } => None,
         };
-        let is_expected = match &step.expected {
-            Expected::Any => true,
-            Expected::Taken => !is_free,
-            Expected::Foreign => !is_free && stored.is_none(),
-            Expected::Value(value) => stored == Some(value),
-            Expected::State(expected) => expected == state,
-        };
         let is_match = is_lock(step) && (self.connected.contains_key(lock) || self.is_frozen(lock));
         let is_allowed = match step.effect {
             Effect::Read => true,
             Effect::Create { .. } => is_free || stored.is_some() && !is_match,
             Effect::Update { .. } | Effect::Release => stored.is_some(),
-            Effect::Prolong {
-                fencing_token,
-                expires_at_ms,
-                ..
-            } => token_of(state) == Some(fencing_token) || self.now_ms <= expires_at_ms,
+            Effect::Prolong { .. } => return true,
         };
-        is_expected && is_allowed
+        is_expected(step, state) && is_allowed
     }
 
     /// Releases come last, so that no waiter gets a lock that a later step writes.
@@ -175,14 +174,7 @@ impl Model {
                         self.extend_lease(lock, &holder, change, caller.may_lease_long)?;
                     }
                 }
-                (
-                    &Effect::Prolong {
-                        fencing_token,
-                        lease_ms,
-                        ..
-                    },
-                    Some(token),
-                ) if token == fencing_token => {
+                (&Effect::Prolong { lease_ms }, Some(token)) if is_expected(step, state) => {
                     let held = self.live_holder(lock).expect("a stored lock");
                     if self.until(held.grant.expires_ms) < lease_ms {
                         let (holder, change) =

@@ -46,11 +46,11 @@ const ATTACKS: &[(&[&str], &str)] = &[
     // The stacks of Lua and of C.
     (&["local function f() return 1 + f() end f()"], MEMORY),
     (&["local function f() error(select(2, pcall(f)), 0) end f()"], "C stack overflow"),
-    (&["local function f() redis.call('time') pcall(f) end f() error('end')"], "script"),
+    (&["local function f() redis.call('mget', 'a', 'b') pcall(f) end f() error('end')"], "script"),
     // Memory, inside the interpreter and outside.
     (&["local s = 'x' while true do s = s .. s end"], MEMORY),
     (&["while true do pcall(function() local s = 'x' while true do s = s .. s end end) end"], MEMORY),
-    (&["local t while true do t = {t, unpack({}, 1, 99)} redis.call('time') end"], MEMORY),
+    (&["local t while true do t = {t, unpack({}, 1, 99)} redis.call('mget', 'a', 'b') end"], MEMORY),
     (&[ZEROS, MANY, "redis.call('exists', many(50))"], "a command with more than"),
     (&["redis.call('exists', unpack({}, 1, 600))"], "more than 512 words"),
     (&["for i = 1, 200 do redis.call('set', i, 1, 'nx') end"], "different keys"),
@@ -76,7 +76,7 @@ const ATTACKS: &[(&[&str], &str)] = &[
     (&["leak = 1"], "readonly"),
     (&["redis.call = nil"], "readonly"),
     (&["string.len = nil"], "readonly"),
-    (&["_ENV = {} return redis.call('time')"], "attempt to index"),
+    (&["_ENV = {} return redis.call('mget', 'a', 'b')"], "attempt to index"),
     (&["error({})"], "ERR table script"),
     (&["error(tostring(select))"], " function script"),
 ];

@@ -44,7 +44,11 @@ pub(crate) fn on_targets(step: &mut Step<'_>, caller: KeyId, targets: Vec<Target
         let is_careless = step.choices.percent(careless_percent);
         let value = value(step, &target, is_small);
         let (expected, effect) = if step.choices.percent(prolong_percent) {
-            (Expected::Any, prolong(step, &state, lease_ms))
+            let is_other = step.choices.percent(50);
+            (
+                expected(step, &state, is_other.then_some(&value)),
+                Effect::Prolong { lease_ms },
+            )
         } else {
             (
                 expected(step, &state, is_careless.then_some(&value)),
@@ -157,17 +161,6 @@ fn expected(step: &mut Step<'_>, state: &TargetState, guess: Option<&LockValue>)
         None => all.retain(|expected| expected.matches(state)),
     }
     step.choices.pick(&all)
-}
-
-/// Prolongs the grant in `state`, or one that has ended, and sometimes just after its expiry.
-fn prolong(step: &mut Step<'_>, state: &TargetState, lease_ms: u64) -> Effect {
-    let own = state.fencing_token().filter(|_| step.choices.percent(50));
-    let late_ms = u64::from(step.choices.percent(40));
-    Effect::Prolong {
-        fencing_token: own.unwrap_or(u64::MAX),
-        expires_at_ms: step.log.now.cluster_ms.saturating_sub(late_ms),
-        lease_ms,
-    }
 }
 
 /// Returns an effect that `state` allows, or any effect without a state.

@@ -100,38 +100,51 @@ impl Entry {
             .is_some_and(|(reply, writes)| is_reply(&reply) && self.has_made(&writes))
     }
 
-    /// Returns `true` if the entry prolongs exactly the grants that `call` renews on the states of
-    /// an `earlier` entry without writes, and the call has the reply that follows from those
-    /// states, or none.
-    pub(super) fn prolongs(&self, call: &RedisCall, earlier: &Self) -> bool {
-        if earlier.index >= self.index {
-            return false;
-        }
-        let Some((reply, mut writes)) = commands::run(call, earlier) else {
-            return false;
-        };
-        for (target, effect) in &mut writes {
-            let (
-                Effect::Update {
+    /// Returns `true` if this prolongation changes only locks that `call` renews on its states, by the
+    /// call's lease.
+    pub(super) fn prolongs_for(&self, call: &RedisCall) -> bool {
+        commands::run(call, self)
+            .is_some_and(|(_, writes)| self.renewals().all(|own| writes.contains(&own)))
+    }
+
+    /// Returns `true` if the call has the reply that follows from the states of this prolongation, or
+    /// none. Each lock that the call renews there must have its lease from then on, counted from
+    /// `began_ms` at the earliest.
+    pub(super) fn completes(&self, call: &RedisCall, began_ms: u64) -> bool {
+        let has_lease =
+            |write @ (target, effect): &(Target, Effect)| match (effect, self.state(target)) {
+                (
+                    Effect::Update {
+                        value: None,
+                        lease_ms: Some(lease_ms),
+                    },
+                    Some(TargetState::Stored { expires_at_ms, .. }),
+                ) => {
+                    self.renewals().any(|own| own == *write)
+                        || *expires_at_ms >= began_ms + lease_ms
+                }
+                _ => false,
+            };
+        self.prolongs_for(call)
+            && commands::run(call, self).is_some_and(|(reply, writes)| {
+                (call.reply.is_unknown() || call.reply == reply) && writes.iter().all(has_lease)
+            })
+    }
+
+    /// The steps of a prolongation that were not skipped, as the updates that they stand for.
+    fn renewals(&self) -> impl Iterator<Item = (Target, Effect)> {
+        let matching = self
+            .found()
+            .filter(|(step, state)| step.expected.matches(state));
+        matching
+            .filter(|(step, _)| step.effect != Effect::Read)
+            .map(|(step, _)| {
+                let update = Effect::Update {
                     value: None,
-                    lease_ms: Some(lease_ms),
-                },
-                Some(&TargetState::Stored {
-                    fencing_token,
-                    expires_at_ms,
-                    ..
-                }),
-            ) = (effect.clone(), earlier.state(target))
-            else {
-                return false;
-            };
-            *effect = Effect::Prolong {
-                fencing_token,
-                expires_at_ms,
-                lease_ms,
-            };
-        }
-        (call.reply.is_unknown() || call.reply == reply) && self.has_made(&writes)
+                    lease_ms: step.effect.lease_ms(),
+                };
+                (step.target.clone(), update)
+            })
     }
 
     pub(super) fn has_prolonged(&self) -> bool {
@@ -142,10 +155,8 @@ impl Entry {
         self.writes().count() == writes.len() && self.writes().all(|write| writes.contains(&write))
     }
 
-    /// Returns `true` if the entry would prolong a grant that has ended since it was read.
+    /// Returns `true` if the entry is a prolongation that skips a lock.
     pub(super) fn misses_a_grant(&self) -> bool {
-        self.found().any(|(step, state)| {
-            matches!(step.effect, Effect::Prolong { fencing_token, .. } if state.fencing_token() != Some(fencing_token))
-        })
+        self.has_prolonged() && self.renewals().count() < self.writes().count()
     }
 }

@@ -18,11 +18,7 @@ pub(super) fn count(calls: &[Linked<'_>], entries: &[Entry], verdict: &mut Verdi
             verdict.count_reached("redis prolongation");
         }
         if entry.misses_a_grant() {
-            verdict.count_reached(if entry.compared.is_applied {
-                "redis prolongation of a released grant"
-            } else {
-                "redis prolongation after an expiry"
-            });
+            verdict.count_reached("redis prolongation of an ended grant");
         }
         if !entry.compared.is_applied {
             verdict.count_reached("redis conflict");

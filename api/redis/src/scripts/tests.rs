@@ -1,0 +1,102 @@
+//! Scripts without a cluster. `tests/interop/redis/differential.py` compares them with a real Redis.
+
+use std::num::NonZeroU32;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use evermind_lock::command::KeyId;
+use evermind_lock::conditional::TargetState;
+use evermind_lock::names::TenantId;
+
+use super::interpreter::Interpreter;
+use super::*;
+use crate::error::Error;
+use crate::resp::Reply;
+use crate::transaction::{Transaction, View};
+
+fn run(source: &str) -> Result<Reply, Error> {
+    let script = Script {
+        sha1: sha1_of(source.as_bytes()),
+        source: source.as_bytes().into(),
+    };
+    let view = View {
+        read: Arc::new(|_| TargetState::Free),
+        now_ms: 0,
+        wall_ms: 0,
+        prefix: Arc::default(),
+    };
+    Interpreter::new()
+        .run(&script, &[], &[], Transaction::new(view, 0))
+        .1
+}
+
+#[test]
+fn numbers_and_strings_behave_as_in_redis() {
+    for (expression, expected) in [
+        ("'lock:' .. 6 / 2", "lock:3"),
+        ("6 / 2 .. ':' .. (1 .. 2 ^ 1) .. 0.5", "3:120.5"),
+        ("table.concat({4 / 2, 'a'}, 1.0)", "21a"),
+        ("string.upper(4 / 2)", "2"),
+        (
+            r#"'..\'..' .. "'.." .. [=[..]]..]=] .. 1.0"#,
+            "..'..'....]]..1",
+        ),
+        ("1.0 -- it's\n .. --[[ ' ]] 2.0", "12"),
+        ("(function(...) return ... .. 1.0 end)('a')", "a1"),
+        (
+            "tonumber(7, 10) .. tonumber('1.5', 10) .. tonumber(11, 2)",
+            "71.53",
+        ),
+        (
+            "(function(s) for k in pairs({0, 0, e=1, b=1, d=1, a=1, c=1}) do s = s .. k end return s end)('')",
+            "12abcde",
+        ),
+        ("tostring(('a').err)", "nil"),
+        ("string.find('a-b', '-', 1, true) .. ('ab'):find('b')", "22"),
+    ] {
+        assert_eq!(
+            run(&format!("return {expression}")),
+            Ok(Reply::text(expected)),
+            "{expression}"
+        );
+    }
+}
+
+#[test]
+fn a_difference_from_redis_cannot_be_caught() {
+    for expression in [
+        "1 % 0",
+        "('abc'):sub(3 / 2)",
+        "('a'):find('.')",
+        "redis.call('time')",
+    ] {
+        let result = run(&format!(
+            "pcall(function() return {expression} end) return 1"
+        ));
+        assert!(
+            result.is_err_and(|error| error.is_refusal()),
+            "{expression}"
+        );
+    }
+}
+
+/// At the memory limit, each conversion runs a full collection. So each must count as instructions.
+#[test]
+fn the_numbers_of_a_list_are_converted_within_the_budget() {
+    let error = run(&format!("table.concat({{{}}})", "1,".repeat(3_500))).unwrap_err();
+    assert!(error.to_string().contains("instructions"), "{error}");
+}
+
+#[tokio::test]
+async fn a_stuck_script_blocks_only_its_own_tenant() {
+    let pool = ScriptPool::start(NonZeroU32::MIN);
+    let [stuck, other] = ["stuck", "other"].map(|name| TenantId::new(name).unwrap());
+    let long = Duration::from_mins(1);
+    let (resume, resumed) = mpsc::channel();
+    let (first, ()) = tokio::join!(biased; pool.run(&stuck, KeyId(1), long, move |_| resumed.recv_timeout(long)), async {
+        assert!(pool.run(&stuck, KeyId(1), Duration::from_millis(50), |_| ()).await.is_err());
+        assert!(pool.run(&other, KeyId(2), long, |_| ()).await.is_ok());
+        resume.send(()).unwrap();
+    });
+    assert_eq!(first, Ok(Ok(())));
+}
