@@ -162,7 +162,7 @@ impl LockTable {
         };
         t.revoke_expired();
         t.expire_all_due();
-        t.expire_records();
+        t.expire_records(budget);
         let was_too_much = t.budget == 0;
         // 2. The command has the same budget again.
         if !is_expire {

@@ -233,6 +233,9 @@ pub const COMMAND_BUDGET: u32 = 16;
 /// The units of work that each log entry has for each kind of expired record, however large its
 /// backlog is. An entry adds at most one idempotency record or client, so the removal keeps up.
 pub const RETENTION_BUDGET_MIN: usize = 4;
+/// An entry with a larger budget has one part in this many for each kind of expired record. During a
+/// backlog, that removes about 8,000 records a second.
+pub const RETENTION_SHARE_DIVISOR: usize = 8;
 /// Maximum multi-key grants per log entry whose keys are offered to the oldest waiter after the
 /// work budget is used up. Each such waiter may take [`KEYS_PER_REQUEST_MAX`] keys.
 pub const FREE_HAND_OFFS_MAX: u32 = 4;

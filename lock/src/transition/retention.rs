@@ -5,7 +5,7 @@
 
 use super::Transition;
 use super::round::Round;
-use crate::limits::{RETENTION_BUDGET_MIN, TURNS_PER_ROUND_MAX};
+use crate::limits::{RETENTION_BUDGET_MIN, RETENTION_SHARE_DIVISOR, TURNS_PER_ROUND_MAX};
 use crate::names::TenantId;
 use crate::state::State;
 
@@ -69,13 +69,14 @@ impl Kind {
 
 impl Transition<'_> {
     /// Removes expired records. Each kind gets the budget that the work before it has left, and at
-    /// least [`RETENTION_BUDGET_MIN`]. Within a kind, tenants take turns.
+    /// least its share of `entry_budget`. Within a kind, tenants take turns.
     #[inline]
-    pub(crate) fn expire_records(&mut self) {
+    pub(crate) fn expire_records(&mut self, entry_budget: u32) {
         crate::mutant!(CleanupStarved: if self.budget == 0 { return });
+        let share = (entry_budget as usize / RETENTION_SHARE_DIVISOR).max(RETENTION_BUDGET_MIN);
         let mut budget = self.budget as usize;
         for kind in KINDS {
-            budget = budget.max(RETENTION_BUDGET_MIN);
+            budget = budget.max(share);
             let mut round = Round::new(self.log_index);
             while budget > 0 && kind.is_due(self.state, None) {
                 let tenant = round.next(

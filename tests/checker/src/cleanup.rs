@@ -116,10 +116,10 @@ fn expiring_claims(lock: &LockRecord, now_ms: u64) -> Vec<(&'static str, u64)> {
     let mut claims = Vec::new();
     match &lock.grants {
         GrantsRecord::One(grant) if grant.expires_ms < now_ms => {
-            claims.push(("grant", grant.token))
+            claims.push(("grant", grant.token));
         }
         GrantsRecord::Delayed(until_ms, token) if *until_ms < now_ms => {
-            claims.push(("delay", *token))
+            claims.push(("delay", *token));
         }
         GrantsRecord::Many(all) => {
             let held = all.holders.iter();

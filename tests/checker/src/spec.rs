@@ -244,7 +244,7 @@ impl Model {
         self.left = budget;
         self.end_expired_licences(last_wall_ms);
         self.end_due();
-        self.end_records();
+        self.end_records(budget);
         if !is_expire {
             self.left = budget;
             self.readers_left = budget.saturating_mul(2);

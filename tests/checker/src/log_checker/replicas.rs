@@ -21,7 +21,7 @@ pub(super) fn check(
     if !end.tables.is_empty() {
         let mut cleanup = CleanupRule::default();
         let replayed = TableState::replay_with(committed, |index, table| {
-            cleanup.check(index, table, verdict)
+            cleanup.check(index, table, verdict);
         });
         let specified = replay.model.records();
         if let Some(what) = difference(&replayed.records, &specified) {

@@ -10,6 +10,7 @@ use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::{EventDetails, FreezeEnd, LockChange};
 use evermind_lock::names::{Key, Resource, TenantId};
 use evermind_lock::outcome::{Limit, Missing, Outcome, Refusal};
+use evermind_lock::record::RecordKey;
 
 use super::Model;
 use super::limits::shares::has_room;
@@ -17,7 +18,7 @@ use super::limits::{
     FREEZE_MS_MAX, FREEZES_MAX, FREEZES_PER_TENANT_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_TENANT_MAX,
 };
 use crate::freezes::is_over;
-use crate::records::FreezeRecord;
+use crate::records::{FreezeRecord, TableRecord};
 
 impl Model {
     /// The stored freezes, including those whose time is up.
@@ -53,6 +54,14 @@ impl Model {
             .collect();
         expired.sort_unstable();
         expired
+    }
+
+    pub(super) fn freeze_records(&self) -> impl Iterator<Item = (RecordKey, TableRecord)> {
+        let targets = self.freezes.clone().into_iter();
+        let sweeps = self.sweeps.clone().into_iter();
+        targets
+            .map(|(id, target)| (RecordKey::Freeze(id), TableRecord::Freeze(target)))
+            .chain(sweeps.map(|(id, sweep)| (RecordKey::Sweep(id), TableRecord::Sweep(sweep))))
     }
 
     fn freeze_view(&self, id: &FreezeId, freeze: &FreezeRecord) -> FreezeView {

@@ -232,16 +232,7 @@ impl Model {
         records.extend(self.claim_records());
         records.extend(self.logout_records());
         records.extend(self.trust_rule_records());
-        records.extend(self.freezes.iter().map(|(id, target)| {
-            let record = TableRecord::Freeze(target.clone());
-            (RecordKey::Freeze(id.clone()), record)
-        }));
-        records.extend(self.sweeps.iter().map(|(tenant, sweep)| {
-            (
-                RecordKey::Sweep(tenant.clone()),
-                TableRecord::Sweep(sweep.clone()),
-            )
-        }));
+        records.extend(self.freeze_records());
         records.extend(self.receipts.iter().map(|(key, (value, expires_at_ms))| {
             let record = TableRecord::Receipt(value.clone(), *expires_at_ms);
             (RecordKey::Receipt(key.clone()), record)

@@ -85,3 +85,17 @@ fn the_rule_reports_each_kind_that_stands_still() {
     }
     assert_eq!(verdict.count(Check::CleanupProgress), 4, "{verdict}");
 }
+
+#[test]
+fn a_backlog_leaves_an_eighth_of_the_budget_to_the_records() {
+    let mut both = overdue();
+    both.table = both.table.with_budget(ApplyBudget {
+        expire: 160,
+        command: 1,
+    });
+    both.model = both.model.with_budget(160, 1);
+    let before = both.table.idempotency_keys();
+    both.apply(Action::Expire);
+    assert!(both.model.is_behind());
+    assert_eq!(before - both.table.idempotency_keys(), 20);
+}

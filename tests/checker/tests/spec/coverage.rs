@@ -149,7 +149,7 @@ impl Missing {
                     }
                 }
                 TableRecord::Sweep(sweep) if sweep.last_key.is_some() => {
-                    self.reach(&"Stored Locks")
+                    self.reach(&"Stored Locks");
                 }
                 TableRecord::Sweep(_) => self.reach(&"Stored Waiters"),
                 _ => {}

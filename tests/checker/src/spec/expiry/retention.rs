@@ -21,21 +21,24 @@ impl Subject {
 }
 
 impl Model {
-    pub(in crate::spec) fn end_records(&mut self) {
+    pub(in crate::spec) fn end_records(&mut self, budget: u32) {
+        let least = WORK_MIN.max(budget / 8);
         let left = self.left;
         for ends in [Ends::Idempotency, Ends::Client, Ends::ForcedRelease] {
-            self.end_in_turn(|model| {
+            self.end_in_turn(least, |model| {
                 let due = model.deadlines.range((ends, 0, 0)..(ends, model.now_ms, 0));
                 due.map(|(_, subject)| subject.clone()).collect()
             });
         }
-        self.end_in_turn(|model| model.expired_pins().map(Subject::Lock).collect());
+        self.end_in_turn(least, |model| {
+            model.expired_pins().map(Subject::Lock).collect()
+        });
         self.left = left;
     }
 
     /// `expired` returns the records of one kind, earliest first.
-    fn end_in_turn(&mut self, expired: impl Fn(&Self) -> Vec<Subject>) {
-        self.left = self.left.max(WORK_MIN);
+    fn end_in_turn(&mut self, least: u32, expired: impl Fn(&Self) -> Vec<Subject>) {
+        self.left = self.left.max(least);
         loop {
             let all = expired(self);
             if all.is_empty() {
