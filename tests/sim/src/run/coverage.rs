@@ -179,6 +179,11 @@ const POOL_USAGE: &str = "lock/src/state/tenant_usage.rs";
 const EXEMPT: &[(&str, &str)] = &[
     // Reads have no log entry.
     ("Forbidden Read", "tests/sim/src/clients/directed/rare.rs"),
+    // A node refuses such a key before it proposes anything.
+    (
+        "Forbidden Acquire",
+        "lock/tests/scripts/accounts/limited-keys",
+    ),
     // All simulated nodes run one binary.
     ("Member TooOld", "lock/tests/scripts/cluster/members"),
     // The network has at most six machines.
