@@ -10,6 +10,9 @@ use evermind_lock::names::TenantId;
 
 use crate::limit::{FairShareLimit, Refusal};
 
+/// The factor by which the share of [`FairShareKey::Readers`] is smaller than that of a licence.
+const READERS_DIVISOR: usize = 4;
+
 /// The owner of units of a [`FairShare`](crate::FairShare).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FairShareKey {
@@ -18,7 +21,7 @@ pub enum FairShareKey {
     /// A licence, which the pool treats as a separate tenant.
     Licence(LicenceId),
     /// The API keys of a licence that cannot hold locks, and must not displace those that can. They get
-    /// at most a quarter of the shared units.
+    /// at most a quarter of the shared units, and in a crowded pool a quarter of those that remain free.
     Readers(LicenceId),
     /// All users of an admin token together.
     Operators,
@@ -90,20 +93,23 @@ impl Ledger {
             usage.units + units <= capacity.operators
         } else {
             let key_max = match key {
-                FairShareKey::Readers(_) => capacity.shared.map(|shared| shared.div_ceil(4)),
+                FairShareKey::Readers(_) => capacity
+                    .shared
+                    .map(|shared| shared.div_ceil(READERS_DIVISOR)),
                 _ => capacity.tenant_max,
             };
             usage.units + units <= key_max.unwrap_or(usize::MAX)
-                && self.is_fair(usage, units, is_long_lived)
+                && self.is_fair(key, units, is_long_lived)
         };
         fits.then_some(()).ok_or(self.limit.refusal)
     }
 
-    fn is_fair(&self, usage: Usage, units: usize, is_long_lived: bool) -> bool {
+    fn is_fair(&self, key: &FairShareKey, units: usize, is_long_lived: bool) -> bool {
         let capacity = &self.limit.capacity;
         let Some(shared) = capacity.shared else {
             return true;
         };
+        let usage = self.usage(key);
         // If the last unit fits, all do.
         let earlier = units.saturating_sub(1);
         let total = self.total.units + earlier;
@@ -112,8 +118,12 @@ impl Ledger {
         // Waiting acquires do not count against the releases that would end them.
         let exempt = if is_long_lived { 0 } else { usage.long_lived };
         let own = usage.units - exempt + earlier;
+        let free_per_used = match key {
+            FairShareKey::Readers(_) => READERS_DIVISOR,
+            _ => 1,
+        };
         !is_crowded
-            || own * capacity.free_per_used + total < shared
+            || own * free_per_used + total < shared
             || own < capacity.reserved_per_tenant && total < shared + capacity.reserved
     }
 

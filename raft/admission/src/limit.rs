@@ -38,9 +38,8 @@ pub struct FairShareLimit {
 pub struct Capacity {
     /// The units that all tenants share. `None` leaves only the limit `tenant_max`.
     pub shared: Option<usize>,
-    /// The fair share: a tenant may use one unit for every `free_per_used` free shared units.
-    pub free_per_used: usize,
-    /// The total usage from which the fair share is enforced.
+    /// The total usage from which the fair share is enforced: a tenant may then use as many units as
+    /// remain free.
     pub fair_from: usize,
     /// The number of long-lived units from which the fair share is enforced for further such units.
     pub long_lived_fair_from: usize,

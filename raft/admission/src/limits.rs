@@ -18,7 +18,6 @@ const RESERVED_TENANTS: usize = 128;
 const fn fair(shared: usize, reserved_per_tenant: usize) -> Capacity {
     Capacity {
         shared: Some(shared),
-        free_per_used: 1,
         fair_from: 0,
         long_lived_fair_from: 0,
         reserved: RESERVED_TENANTS * reserved_per_tenant,
@@ -60,8 +59,9 @@ pub const fn connections(max: usize) -> FairShareLimit {
 /// Returns the limit on concurrent requests for a node with `connections` client connections.
 ///
 /// A connection cannot be evicted while it serves an authenticated request, so these requests must
-/// not take every connection. The fair share applies from 92 % of the connections. Acquires can
-/// wait for minutes, so for them it applies from 87 %, and connections remain for releases. Of the
+/// not take every connection. The fair share applies from 77 % of the connections, which leaves
+/// another licence at least 3.5 % of them for its renewals. Acquires can wait for minutes, so for
+/// them it applies from 72 %, and connections remain for releases. Of the
 /// last 5 %, 3 % are reserved for a licence's first acquire and first other request, and 2 % remain
 /// for operators and for clients that have not sent a key yet.
 ///
@@ -74,9 +74,8 @@ pub const fn requests(connections: usize) -> FairShareLimit {
         name: "requests with an API key in progress, counted before the body is read; keys without the `acquire` permission have a share of their own, of at most a quarter",
         key: "licence",
         capacity: Capacity {
-            free_per_used: 4,
-            fair_from: unreserved - connections / 20,
-            long_lived_fair_from: unreserved - connections / 10,
+            fair_from: unreserved - connections / 5,
+            long_lived_fair_from: unreserved - connections / 4,
             reserved,
             ..fair(unreserved - connections / 50, 1)
         },

@@ -20,7 +20,8 @@ pub(super) const SEARCH_PAUSE: Duration = Duration::from_millis(10);
 /// Busy and idle authenticated connections. Those outside any licence's share are evicted first, and
 /// then the longest-idle one. A busy connection is never evicted.
 ///
-/// A request only updates atomics of its own connection. The eviction order is computed on demand.
+/// A request on a connection within its share only updates that connection's atomics. The order of
+/// those connections is computed on demand.
 #[derive(Default)]
 pub(super) struct Authenticated {
     all: HashMap<u64, Arc<Connection>>,

@@ -93,8 +93,8 @@ async fn a_waiting_connection_keeps_its_slot() {
 }
 
 #[tokio::test]
-async fn the_waits_of_one_licence_leave_10_percent_of_the_connections() {
-    let server = Server::with_slots(Answer::Wait, 10).await;
+async fn the_waits_of_one_licence_leave_a_quarter_of_the_connections() {
+    let server = Server::with_slots(Answer::Wait, 12).await;
     let mut waiting = waits(&server, 9).await;
     let acquire = post("/lock/acquire", &right_headers(), BODY);
     let mut stream = server.send(acquire).await;
@@ -216,9 +216,9 @@ async fn connections_from_one_address_do_not_displace_a_newcomer_from_another() 
 async fn heads_without_bodies_leave_slots_for_others() {
     let body = "host: t\r\ncontent-length: 11";
     for (path, protected) in [
-        ("/lock/acquire", 18),
-        ("/lock/extend", 19),
-        ("/lock/release", 19),
+        ("/lock/acquire", 15),
+        ("/lock/extend", 16),
+        ("/lock/release", 16),
         ("/api-key", 0),
     ] {
         let server = Server::with_slots(Answer::Grant, 20).await;

@@ -19,14 +19,45 @@ fn one_licence_leaves_connections_to_others_and_can_release_while_it_waits() {
     let pool = FairShare::new(requests(20));
     let one = LicenceId(1);
     let mut acquires: Vec<_> = from_fn(|| pool.take_long_lived(one).ok()).collect();
-    assert_eq!(acquires.len(), 18);
-    let release = pool.take(one).unwrap();
-    assert!(pool.take(one).is_err());
+    assert_eq!(acquires.len(), 15);
+    let releases: Vec<_> = from_fn(|| pool.take(one).ok()).collect();
+    assert_eq!(releases.len(), 3);
     let others = pool.take_long_lived(LicenceId(2)).unwrap();
-    drop((acquires.pop(), others));
+    drop((acquires.pop(), releases, others));
     assert!(pool.take_long_lived(one).is_ok());
-    drop((acquires, release));
+    drop(acquires);
     assert!(pool.0.lock().is_empty());
+}
+
+#[test]
+fn a_licence_that_takes_all_it_can_in_any_order_leaves_room_for_a_burst_of_renewals() {
+    let hostile = LicenceId(1);
+    for connections in [128, 400, 10_000] {
+        for order in ["awr", "arw", "war", "wra", "raw", "rwa"] {
+            let pool = FairShare::new(requests(connections));
+            let take = |kind| match kind {
+                'a' => pool.take_long_lived(hostile),
+                'w' => pool.take(hostile),
+                _ => pool.take(FairShareKey::Readers(hostile)),
+            };
+            let take_all = |kind| from_fn(move || take(kind).ok());
+            let _crowd: Vec<_> = order.chars().flat_map(take_all).collect();
+            let renewals: Vec<_> = from_fn(|| pool.take(LicenceId(2)).ok()).collect();
+            assert!(
+                renewals.len() >= connections * 35 / 1_000,
+                "{} of {connections} connections remain after {order}",
+                renewals.len()
+            );
+        }
+    }
+}
+
+#[test]
+fn keys_that_cannot_hold_locks_get_a_quarter_of_the_requests() {
+    let pool = FairShare::new(requests(10_000));
+    let readers = FairShareKey::Readers(LicenceId(1));
+    let reads: Vec<_> = from_fn(|| pool.take(readers.clone()).ok()).collect();
+    assert_eq!(reads.len(), 9_500 / 4);
 }
 
 #[test]

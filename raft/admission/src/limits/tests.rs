@@ -38,8 +38,7 @@ fn pool_row(limit: FairShareLimit) -> String {
             )
         }
         None => format!(
-            "one for every {} that remain free, once the node has {} requests or {} acquires",
-            capacity.free_per_used,
+            "its fair share, once the node has {} requests or {} acquires",
             number(capacity.fair_from),
             number(capacity.long_lived_fair_from),
         ),
