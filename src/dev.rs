@@ -61,7 +61,8 @@ pub(crate) struct Args {
     #[arg(help = "IP address to listen on", long_help)]
     host: IpAddr,
     /// Persistent data directory, reused on the next start. Each start creates a new API key and
-    /// admin token; earlier API keys stay valid [default: a temporary directory]
+    /// admin token; earlier API keys stay valid. The directory of a `backup restore` needs
+    /// `evermind serve` instead [default: a temporary directory]
     #[arg(long, value_name = "DIR")]
     #[arg(help = "Keep the data in this directory", long_help)]
     data_dir: Option<PathBuf>,

@@ -3,6 +3,7 @@
 mod backups;
 mod cluster;
 mod finding;
+mod freezes;
 mod issuers;
 mod machine;
 mod majority;

@@ -1,26 +1,30 @@
 //! `evermind freeze`: stops new grants on a key or a prefix.
 
 mod add;
+mod change;
 mod holders;
 mod reserve;
 pub(crate) mod show;
 mod target;
+mod terms;
+mod wait;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
 use evermind_client::{Client, Code, Error, Freeze, FreezeTarget};
-use evermind_process::exit::Failure;
+use evermind_process::exit::{Failure, NO_SUCH};
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
 use self::holders::Holders;
 use self::target::Target;
+pub(crate) use self::terms::parse_id;
 use crate::admin::tenant::Found;
 use crate::cli::client_error::to_failure;
 use crate::cli::help;
-use crate::cli::output::Output;
+use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::lock::admin::Scope;
 
@@ -31,6 +35,7 @@ const COVERING_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// A freeze takes effect at once, and needs no running process. Current holders can finish, and
 /// waiters keep their positions. When the freeze ends, the queues continue in order.
+/// `evermind lock admit` lets one waiter pass, such as a rollback.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = help::FREEZE_TABLE)]
 pub(crate) struct Args {
@@ -43,14 +48,18 @@ enum Command {
     Add(add::Args),
     /// List the freezes and their waiters
     ///
-    /// With KEY or --prefix, lists only the freezes that cover such a lock.
+    /// With KEY or --prefix, lists only the freezes that cover such a lock, and exits with 3 if
+    /// there is none.
     List(Selection),
+    Change(change::Args),
     /// End your own freeze, or a colleague's
     ///
-    /// Ends the freeze of exactly this key or prefix, and lists the freezes that still apply.
+    /// Ends one freeze, and lists the freezes that still apply. A script should pass the --id that
+    /// `freeze add` has printed. KEY, --prefix and --all select the only freeze of exactly that
+    /// target, whoever has added it.
     ///
     /// Needs an API key with the permission `freeze`, or the admin token and --tenant.
-    Remove(Selection),
+    Remove(change::Choice),
 }
 
 #[derive(Debug, clap::Args)]
@@ -65,61 +74,63 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     match &args.command {
         Command::Add(args) if args.any_of.is_empty() => add::run(args),
         Command::Add(args) => single_threaded()?.block_on(reserve::run(args)),
-        Command::List(args) => list(args),
-        Command::Remove(args) => remove(args),
+        Command::List(args) => single_threaded()?.block_on(list(args)),
+        Command::Change(args) => single_threaded()?.block_on(change::change(args)),
+        Command::Remove(args) => single_threaded()?.block_on(change::remove(args)),
     }
 }
 
-fn list(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
+async fn list(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
     let target = target.given()?.unwrap_or(FreezeTarget::All);
-    let list = async |client: &Client| {
-        let read = client.freezes(scope.tenant.as_deref(), target);
-        let response = progress::wait_for(client, NO_RESPONSE_YET, read).await?;
-        let freezes = response.value.freezes;
-        let mut text = show::table(&freezes);
-        if !scope.json && !freezes.is_empty() {
-            let holders = Holders {
-                client,
-                tenant: scope.tenant.as_deref(),
-                target,
-            };
-            text += &holders.waiting_behind(&freezes).await;
-        }
-        let output = Output {
-            json: response.body,
-            text,
-        };
-        let nothing = freezes.is_empty().then_some("no freezes");
-        Ok(Found {
-            output,
-            nothing,
-            cursor: None,
-        })
+    let tenant = scope.tenant.as_deref();
+    let client = &scope.client()?.fail_fast();
+    let search = scope.search();
+    let read = progress::wait_for(client, NO_RESPONSE_YET, client.freezes(tenant, target));
+    let response = match read.await {
+        Ok(response) => response,
+        Err(error) => return search.print(scope.json, Err(error), to_failure).await,
     };
-    scope.run(list, to_failure)
+    let freezes = response.value.freezes;
+    let mut output = Output {
+        json: response.body,
+        text: show::table(&freezes),
+    };
+    if freezes.is_empty() && target != FreezeTarget::All {
+        search.check().await?;
+        output.text.clear();
+        output::print(scope.json, Ok(output), to_failure)?;
+        // This is an answer, so a script's log gets no line `error:`.
+        say!(
+            "evermind: no freeze covers {target} in {}",
+            tenant_name(client, tenant).await
+        );
+        return Ok(NO_SUCH.into());
+    }
+    if !scope.json && !freezes.is_empty() {
+        let holders = Holders {
+            client,
+            tenant,
+            target,
+        };
+        output.text += &holders.waiting_behind(&freezes).await;
+    }
+    let found = Found {
+        output,
+        nothing: freezes.is_empty().then_some("no freezes"),
+        cursor: None,
+    };
+    search.print(scope.json, Ok(found), to_failure).await
 }
 
-fn remove(Selection { target, scope }: &Selection) -> Result<ExitCode, Failure> {
-    let (target, tenant) = (target.required()?, scope.tenant.as_deref());
-    let remove = async |client: &Client| {
-        let removal = client.remove_freeze(tenant, target);
-        let response = progress::wait_for(client, NO_RESPONSE_YET, removal).await?;
-        let remaining = show::section("These freezes still apply", &response.value.remaining);
-        let output = Output {
-            json: response.body,
-            text: format!("ended the freeze of {target}\n{remaining}"),
-        };
-        Ok(output.into())
-    };
-    scope.run(remove, |error| match &error {
-        Error::Refused(problem) if !problem.remaining.is_empty() => {
-            let other = problem.remaining[0].target();
-            let command = show::remove_command(tenant, other);
-            let hint = format!("`{command}` ends the freeze of {other}");
-            to_failure(error).hint(hint)
-        }
-        _ => failure(error),
-    })
+/// Describes the tenant of `--tenant`, or else of the credentials. A JWT cannot read its tenant.
+async fn tenant_name(client: &Client, tenant: Option<&str>) -> String {
+    if let Some(tenant) = tenant {
+        return format!("the tenant {tenant:?}");
+    }
+    match tokio::time::timeout(COVERING_TIMEOUT, client.tenant()).await {
+        Ok(Ok(Some(tenant))) => format!("the tenant {tenant:?}"),
+        _ => "the tenant of the API key".to_owned(),
+    }
 }
 
 /// Returns the freezes that cover a key of `target`, for a command that shows them beside its own
@@ -145,22 +156,32 @@ pub(crate) fn under(prefix: &str) -> FreezeTarget<'_> {
     }
 }
 
-/// Returns the freeze of exactly this target.
+/// Returns the freeze of `target` that has this id, unless it has ended.
 async fn find(
     client: &Client,
     tenant: Option<&str>,
     target: FreezeTarget<'_>,
+    id: &str,
 ) -> Result<Option<Freeze>, Error> {
     let freezes = client.freezes(tenant, target).await?.value.freezes;
-    Ok(freezes.into_iter().find(|freeze| freeze.target() == target))
+    Ok(freezes
+        .into_iter()
+        .find(|freeze| freeze.id == id && freeze.target() == target))
 }
 
-/// Works like [`to_failure`], for the change of a freeze.
-fn failure(error: Error) -> Failure {
+/// Writes to stderr, so that a script gets only the id from stdout.
+fn say_lines(text: &str) {
+    for line in text.lines() {
+        say!("{line}");
+    }
+}
+
+/// Works like [`to_failure`], for a change of the freeze `id`.
+fn failure(error: Error, id: &str) -> Failure {
     let hint = match &error {
-        _ if error.is_outcome_unknown() => {
-            "when the cluster is available, `evermind freeze list` shows whether the change took effect"
-        }
+        _ if error.is_outcome_unknown() => &format!(
+            "the change may still take effect: when the cluster is available, repeat the command with --id {id}"
+        ),
         Error::Refused(problem)
             if problem.code == Code::Forbidden && !problem.is_outside_prefix =>
         {

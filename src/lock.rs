@@ -1,8 +1,9 @@
 //! `evermind lock`: the lock API for shells, and commands that run under a lock.
 
 pub(crate) mod admin;
+pub(crate) mod admit;
 pub(crate) mod elect;
-mod explain;
+pub(crate) mod explain;
 mod force;
 mod history;
 mod list;
@@ -19,7 +20,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
-use evermind_client::{AcquireRequest, Client, Error, Grant, Mode, ReleaseOptions, Response, Wait};
+use evermind_client::{
+    AcquireRequest, Client, Code, Error, Grant, Mode, ReleaseOptions, Response, TRUST_MAX, Wait,
+};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
@@ -38,6 +41,10 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 const ACQUIRE_LEASE: Duration = Duration::from_secs(10);
 /// The default lease of `lock run`, with which a job survives an interruption of 10 s.
 const RUN_LEASE: Duration = Duration::from_secs(30);
+
+const OTHER_GRANT: &str = "nothing was released, because the uuid does not hold the grant with this --token; `evermind lock show` prints the current token";
+
+const LONG_AFTER: &str = "the lock was not released: repeat the command with --after 24h or less; a longer time needs an exclusive lock without a session, and an API key with the permission `long_lease`";
 
 /// Run a command under a lock; acquire, release and show locks
 #[derive(Debug, clap::Args)]
@@ -87,8 +94,14 @@ enum Command {
         /// Holder uuid, as printed by `lock acquire`
         #[arg(long)]
         uuid: String,
-        /// Release the lock now, but let no client acquire it for this long (up to 366d) or until
-        /// its lease expires, whichever comes first; the command returns immediately
+        /// Fencing token of the grant to release, as printed by `lock acquire`. If the uuid holds
+        /// another grant or waits, nothing changes, and the exit code is 3
+        #[arg(long, value_name = "N")]
+        #[arg(help = "Fencing token of the grant to release", long_help)]
+        token: Option<std::num::NonZeroU64>,
+        /// Release the lock now, but let no client acquire it for this long (up to 366d), whatever
+        /// its lease was. The time ends early with the lock's --max-hold or session. More than 24h
+        /// needs an exclusive lock without a session, and the permission `long_lease`
         #[arg(long, value_parser = duration::parse_hold_time, value_name = "TIME")]
         #[arg(help = "Keep the lock closed for this long", long_help)]
         after: Option<Duration>,
@@ -118,6 +131,7 @@ enum Command {
     Break(force::Args),
     /// Remove a waiter from a lock's queue
     Evict(admin::Evict),
+    Admit(admit::Args),
     /// Change the number of permits of a semaphore, even in use
     Limit(admin::Limit),
     /// Stream lock events until interrupted
@@ -175,9 +189,10 @@ struct AcquireArgs {
     #[arg(long)]
     #[arg(help_heading = help::WAITING)]
     fifo: bool,
-    /// Holder id: 1 to 128 visible ASCII characters [default: random]
+    /// Holder id: 1 to 128 visible ASCII characters. `lock run` adds a unique suffix; to continue
+    /// the lock of an earlier `lock acquire`, pass --adopt to `lock run` [default: random]
     #[arg(long)]
-    #[arg(help = "Holder id [default: random]", long_help)]
+    #[arg(help = "Holder id; see `run --adopt` [default: random]", long_help)]
     uuid: Option<String>,
     /// Owner label shown to other clients; defaults to user@host:pid, or the subject of a JWT
     #[arg(long, value_name = "TEXT")]
@@ -199,11 +214,9 @@ fn parse_object(text: &str) -> Result<Object, String> {
 }
 
 impl AcquireArgs {
-    /// Returns `--lease`, or else the time closest to `default` that `min_hold` and `--max-hold`
-    /// allow.
-    fn lease(&self, default: Duration, min_hold: Option<Duration>) -> Duration {
-        let covering = default.max(min_hold.unwrap_or_default());
-        let derived = covering.min(self.share.max_hold.unwrap_or(Duration::MAX));
+    /// Returns `--lease`, or else the time closest to `default` that `--max-hold` allows.
+    fn lease(&self, default: Duration) -> Duration {
+        let derived = default.min(self.share.max_hold.unwrap_or(Duration::MAX));
         self.lease.unwrap_or(derived)
     }
 
@@ -211,10 +224,12 @@ impl AcquireArgs {
     fn request(&self) -> AcquireRequest {
         if self.any_of
             && let [key] = self.keys.as_slice()
-            && (key.contains(',') || key.contains(".."))
+            && (key.contains([',', '*']) || key.contains(".."))
         {
             say!("warning: the pool has only one member, {key:?}");
-            say!("hint: pass each member as a separate argument; `sh` may not expand braces");
+            say!(
+                "hint: pass each member as a separate argument; a pool has no patterns, and `sh` may not expand braces"
+            );
         }
         let api = Wait::default();
         let wait = match (self.retry_attempts, self.retry_delay, self.retry_jitter) {
@@ -229,7 +244,7 @@ impl AcquireArgs {
         AcquireRequest {
             keys: (!self.any_of).then(|| self.keys.clone()),
             any_of: self.any_of.then(|| self.keys.clone()),
-            lease_ms: Some(duration::as_ms(self.lease(ACQUIRE_LEASE, None))),
+            lease_ms: Some(duration::as_ms(self.lease(ACQUIRE_LEASE))),
             uuid: self.uuid.clone(),
             fifo: self.fifo,
             owner: self.owner.clone(),
@@ -248,6 +263,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     match &args.command {
         Command::Run(args) => single_threaded()?.block_on(run::run(args)),
         Command::Show { target, stale } => explain::run(target, *stale),
+        Command::Admit(args) => single_threaded()?.block_on(admit::run(args)),
         Command::Break(args) => force::run(args),
         Command::Watch(args) => single_threaded()?.block_on(watch::run(args)),
         Command::Watchdog => run::watchdog::run(),
@@ -256,10 +272,22 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Command::Acquire { common, .. }
         | Command::Extend { common, .. }
         | Command::Release { common, .. } => {
+            if let Command::Acquire { lock, .. } = &args.command {
+                lock.share.check_long("--lease", lock.lease)?;
+            }
             let client = common.connection.client()?.fail_fast();
             let outcome = single_threaded()?.block_on(execute(&client, &args.command));
             output::print(common.json, outcome, |error| match args.command {
                 Command::Acquire { .. } => to_failure_of_acquire(error, to_failure),
+                Command::Release { after, .. }
+                    if after > Some(TRUST_MAX)
+                        && matches!(error.code(), Some(Code::Forbidden | Code::InvalidRequest)) =>
+                {
+                    to_failure(error).hint(LONG_AFTER)
+                }
+                Command::Release { .. } if error.code() == Some(&Code::GrantEnded) => {
+                    to_failure(error).hint(OTHER_GRANT)
+                }
                 _ => to_failure_of_holder(error),
             })
         }
@@ -344,6 +372,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
         Command::Release {
             key,
             uuid,
+            token,
             after,
             outcome,
             message,
@@ -353,12 +382,16 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
                 after: after.unwrap_or_default(),
                 outcome: outcome.clone().map(Into::into),
                 outcome_message: message.clone().unwrap_or_default(),
+                fencing_token: token.map(u64::from),
             };
             let release = client.release_with(key, uuid, &options);
             let response = progress::wait_for(client, NO_RESPONSE_YET, release).await?;
-            let closed = after.map_or_else(String::new, |after| {
-                let after = duration::show(duration::as_ms(after));
-                format!("closed for {after}, or until its lease expires\n")
+            let closed_ms = response.value.closed_for_ms;
+            if closed_ms.is_none() && !options.after.is_zero() {
+                say!("warning: the cluster has not confirmed --after, so the lock may be free");
+            }
+            let closed = closed_ms.map_or_else(String::new, |ms| {
+                format!("closed for {}\n", duration::show(ms))
             });
             (response.body, format!("released {key}\n{closed}"))
         }
@@ -396,17 +429,15 @@ mod tests {
     }
 
     #[test]
-    fn the_default_lease_fits_the_minimum_and_the_maximum_hold() {
-        for (line, min_hold_s, lease_s) in [
-            ("acquire k", None, 30),
-            ("acquire k", Some(2), 30),
-            ("acquire k", Some(60), 60),
-            ("acquire k --max-hold 5s", None, 5),
-            ("acquire k --max-hold 1h", Some(60), 60),
-            ("acquire k --lease 3s", Some(60), 3),
+    fn the_default_lease_fits_the_maximum_hold() {
+        for (line, lease_s) in [
+            ("acquire k", 30),
+            ("acquire k --max-hold 5s", 5),
+            ("acquire k --max-hold 1h", 30),
+            ("acquire k --lease 3s", 3),
         ] {
             let lock = Cli::parse_from(line.split(' ')).lock;
-            let lease = lock.lease(RUN_LEASE, min_hold_s.map(Duration::from_secs));
+            let lease = lock.lease(RUN_LEASE);
             assert_eq!(lease.as_secs(), lease_s, "{line}");
         }
     }

@@ -178,6 +178,12 @@ mod tests {
             ("freeze add k --for 3d", "--until TIME"),
             ("lock nightly ./job", "evermind lock run KEY -- COMMAND"),
             ("lock showx k", "'show'"),
+            ("lock wait k", "'waiters'"),
+            ("lock renew deploy/web", "'extend'"),
+            ("cluster health", "'ok-to-stop'"),
+            ("logs", "'audit'"),
+            ("whoami", "'context'"),
+            ("lock list --owner ann", "'--prefix'"),
             ("lock get k", "evermind lock show"),
             ("lock status k", "evermind lock show"),
             ("lock list deploy/", "--prefix TEXT"),
@@ -197,9 +203,15 @@ mod tests {
             ("members", "'evermind cluster'"),
             ("cluster members", "'evermind cluster'"),
             ("restore --from f", "evermind backup restore"),
+            ("backup restore f", "--from FILE"),
+            ("keys create team", "--name TEXT"),
+            ("lock run k --force -- true", "evermind lock admit"),
+            ("lock run k --cooldown 1h -- true", "--min-hold TIME"),
+            ("lock admit k", "evermind lock waiters"),
         ] {
             let message = parse(line).expect_err(line);
             assert!(message.contains(tip), "{line}: {message}");
+            assert!(!message.contains("watchdog"), "{line}: {message}");
             assert_eq!(message.matches("tip:").count(), 1, "{line}: {message}");
         }
     }

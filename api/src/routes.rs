@@ -1,5 +1,6 @@
 //! The routes. A handler turns one request into a response or a problem.
 
+pub(crate) mod admit;
 pub(crate) mod audit;
 pub(crate) mod batch;
 pub(crate) mod bypass;
@@ -81,9 +82,11 @@ documented_routes! {
     "/v1/batch" => post(batch::decide);
     "/v1/locks" => get(read::locks), patch(lock_admin::set_limit), delete(lock_admin::release);
     "/v1/locks/{key}" => get(read::lock);
-    "/v1/freezes" => get(freezes::list), post(freezes::add), delete(freezes::remove);
+    "/v1/freezes" => get(freezes::list), post(freezes::add);
+    "/v1/freezes/{id}" => patch(freezes::change), delete(freezes::remove);
     "/v1/waiters" => get(lock_admin::waiters);
     "/v1/waiters/{ticket}" => delete(lock_admin::evict);
+    "/v1/waiters/{ticket}/admit" => post(admit::waiter);
     "/v1/blockers" => get(deadlocks::blockers);
     "/v1/deadlocks" => get(deadlocks::list);
     "/v1/sessions" => get(session_admin::list), post(sessions::open);
@@ -106,9 +109,11 @@ documented_routes! {
     "/admin/licences/{id}/usage" => get(licences::usage);
     "/admin/locks/{identity}" =>
         get(lock_admin::locks), patch(lock_admin::set_limit), delete(lock_admin::release);
-    "/admin/freezes/{identity}" => get(freezes::list), post(freezes::add), delete(freezes::remove);
+    "/admin/freezes/{identity}" => get(freezes::list), post(freezes::add);
+    "/admin/freezes/{identity}/{id}" => patch(freezes::change), delete(freezes::remove);
     "/admin/waiters/{identity}" => get(lock_admin::waiters);
     "/admin/waiters/{identity}/{ticket}" => delete(lock_admin::evict);
+    "/admin/waiters/{identity}/{ticket}/admit" => post(admit::waiter);
     "/admin/blockers/{identity}" => get(deadlocks::blockers_of_any);
     "/admin/deadlocks" => get(deadlocks::list_all);
     "/admin/sessions" => get(session_admin::list_all);

@@ -77,6 +77,8 @@ cases! {
         freezes::sweep_passes_frozen_waits, freezes::expire_all_freezes;
     Action::AddFreeze(_) => freezes::freeze_suspends_heavy_waits;
     Action::RemoveFreeze(_) => freezes::unfreeze_10000_queues, freezes::unfreeze_heavy_waits;
+    Action::ChangeFreeze(_) => freezes::change_freeze_of_10000_queues;
+    Action::AdmitWaiter(_) => freezes::admit_heavy_wait;
     Action::CreateLicence(_) => admin::create_licence;
     Action::UpdateLicence(_) => admin::renew_licence;
     Action::RevokeLicence(_) => admin::revoke_licence;

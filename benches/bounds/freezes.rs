@@ -1,11 +1,14 @@
 //! The most expensive states and inputs of freezes.
 
-use evermind_lock::command::{Action, AddFreeze, RemoveFreeze};
-use evermind_lock::freeze::{FreezeId, FreezeTarget};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use evermind_lock::command::{Action, AddFreeze, AdmitWaiter, ChangeFreeze, Release, RemoveFreeze};
+use evermind_lock::freeze::{FreezeKey, FreezeTarget};
 use evermind_lock::limits::{
-    FREEZES_PER_TENANT_MAX, KEY_BYTES_MAX, NO_EXPIRY, PREFIX_FREEZES_PER_TENANT_MAX,
+    FREEZE_ID_BYTES_MAX, FREEZES_PER_TENANT_MAX, KEY_BYTES_MAX, NO_EXPIRY,
+    PREFIX_FREEZES_PER_TENANT_MAX,
 };
-use evermind_lock::names::{Key, Reason};
+use evermind_lock::names::{FreezeId, Key, Owner, Reason};
 use evermind_lock::outcome::Outcome;
 
 use crate::pools;
@@ -14,25 +17,31 @@ use crate::world::{SHORT_MS, Tenant, World, key, long_key, text};
 
 const QUEUES: usize = 10_000;
 
-fn id(tenant: &Tenant, target: FreezeTarget) -> FreezeId {
-    let tenant = tenant.id.clone();
-    FreezeId { tenant, target }
+/// Each target has one freeze here, whose id is a hash of the target.
+fn freeze_key(tenant: &Tenant, target: &FreezeTarget) -> FreezeKey {
+    let hash =
+        BuildHasherDefault::<DefaultHasher>::new().hash_one((target.is_prefix(), target.text()));
+    FreezeKey {
+        tenant: tenant.id.clone(),
+        id: FreezeId::new(&format!("{hash:0FREEZE_ID_BYTES_MAX$}")).unwrap(),
+    }
 }
 
 fn add(tenant: &Tenant, target: FreezeTarget, duration_ms: u64) -> Action {
     Action::AddFreeze(AddFreeze {
         caller: None,
-        id: id(tenant, target),
+        key: freeze_key(tenant, &target),
+        target,
         owner: None,
         reason: Reason::new("sale").unwrap(),
         duration_ms,
-        replaces: false,
+        is_exclusive: true,
     })
 }
 
 fn remove_all(tenant: &Tenant) -> Action {
-    let id = id(tenant, FreezeTarget::All);
-    Action::RemoveFreeze(RemoveFreeze { caller: None, id })
+    let key = freeze_key(tenant, &FreezeTarget::All);
+    Action::RemoveFreeze(RemoveFreeze { caller: None, key })
 }
 
 /// Returns a tenant that has room for two more prefixes. The others match no key, and differ from
@@ -92,7 +101,8 @@ pub(crate) fn expire_all_freezes(w: &mut World) -> Action {
     for _ in 0..32 {
         let tenant = w.tenant();
         let freeze = |number| add(&tenant, FreezeTarget::Key(long_key(number)), SHORT_MS);
-        (0..FREEZES_PER_TENANT_MAX).find(|number| w.apply(freeze(*number)) != Outcome::Done);
+        (0..FREEZES_PER_TENANT_MAX)
+            .find(|number| matches!(w.apply(freeze(*number)), Outcome::Refused(_)));
     }
     Action::Expire
 }
@@ -114,4 +124,49 @@ pub(crate) fn unfreeze_heavy_waits(w: &mut World) -> Action {
 pub(crate) fn pool_meets_all_prefixes(w: &mut World) -> Action {
     let tenant = tenant_with_prefixes(w);
     Action::Acquire(pools::request(w, &tenant, key_set(0)))
+}
+
+pub(crate) fn change_freeze_of_10000_queues(w: &mut World) -> Action {
+    Action::ChangeFreeze(ChangeFreeze {
+        caller: None,
+        key: freeze_key(&frozen_queues(w, NO_EXPIRY), &FreezeTarget::All),
+        owner: None,
+        reason: None,
+        duration_ms: Some(1),
+    })
+}
+
+/// Every prefix of the tenant covers every key of the waiter, and the admission names them all.
+pub(crate) fn admit_heavy_wait(w: &mut World) -> Action {
+    let tenant = w.tenant();
+    let (held, wait) = w.crowded_keys(&tenant, &tenant, None);
+    let mut freezes = Vec::new();
+    for number in 0..PREFIX_FREEZES_PER_TENANT_MAX {
+        let zeros = Key::new(&"0".repeat(1 + number % 32)).unwrap();
+        let mut action = add(&tenant, FreezeTarget::Prefix(zeros), NO_EXPIRY);
+        if let Action::AddFreeze(add) = &mut action {
+            add.key.id = FreezeId::new(&text(number, FREEZE_ID_BYTES_MAX)).unwrap();
+            add.is_exclusive = false;
+            freezes.push(add.key.id.clone());
+        }
+        w.must(action);
+    }
+    w.must(Action::Release(Release {
+        caller: held.caller,
+        keys: held.claim.lock_keys(),
+        holder: held.holder,
+        fencing_token: None,
+        after_ms: 0,
+        outcome: None,
+        idempotency: None,
+    }));
+    w.drain();
+    let resource = tenant.resource(key(0));
+    Action::AdmitWaiter(AdmitWaiter {
+        caller: None,
+        ticket: w.table.ticket(&resource, &wait.holder).unwrap(),
+        resource,
+        freezes,
+        admitted_by: Owner::new("ann").unwrap(),
+    })
 }

@@ -140,6 +140,7 @@ pub(crate) fn release(held: Acquire) -> Action {
         caller: held.caller,
         keys: held.claim.lock_keys(),
         holder: held.holder,
+        fencing_token: None,
         after_ms: 0,
         idempotency: None,
         outcome: None,

@@ -127,6 +127,7 @@ fn release(w: &mut World, held: &Acquire) {
         caller: held.caller,
         keys: held.claim.lock_keys(),
         holder: held.holder,
+        fencing_token: None,
         after_ms: 0,
         idempotency: None,
         outcome: None,

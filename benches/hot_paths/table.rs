@@ -122,6 +122,7 @@ fn release_of(key: &Key, holder: &Holder) -> Action {
         caller: CALLER,
         keys: key.clone().into(),
         holder: holder.clone(),
+        fencing_token: None,
         after_ms: 0,
         idempotency: None,
         outcome: None,

@@ -551,3 +551,25 @@ tests:
             exp_annotations: {summary: n1 has refused a Lua script of a Redis client}
       - eval_time: 25m
         alertname: EvermindRedisScriptRefused
+
+  # A freeze is 24 hours old at 10 min, and is removed at 21 min. n2 is cut off, and still has it.
+  - interval: 1m
+    input_series:
+      - series: evermind_indefinite_freeze_age_seconds{job="evermind",instance="n1"}
+        values: 85800+60x20 0x9
+      - series: evermind_indefinite_freeze_age_seconds{job="evermind",instance="n2"}
+        values: 85800+60x30
+      - series: evermind_has_leader{job="evermind",instance="n1"}
+        values: 1x30
+      - series: evermind_has_leader{job="evermind",instance="n2"}
+        values: 0x30
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: EvermindFreezeForgotten
+      - eval_time: 20m
+        alertname: EvermindFreezeForgotten
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind}
+            exp_annotations: {summary: A freeze without an end has been in force for 1d 0h 10m 0s}
+      - eval_time: 25m
+        alertname: EvermindFreezeForgotten

@@ -1,7 +1,7 @@
 //! Change tracking for incremental checkpoints.
 
 use crate::description::ClaimId;
-use crate::freeze::FreezeId;
+use crate::freeze::FreezeKey;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::logout::LoginGroup;
 use crate::names::{Resource, TenantId};
@@ -30,7 +30,7 @@ pub struct Changes {
     pub(crate) sessions: Changed<SessionId>,
     pub(crate) pinned_limits: Changed<Resource>,
     pub(crate) logouts: Changed<LoginGroup>,
-    pub(crate) freezes: Changed<FreezeId>,
+    pub(crate) freezes: Changed<FreezeKey>,
     pub(crate) receipts: Changed<ReceiptKey>,
     pub(crate) sweeps: Changed<TenantId>,
 }

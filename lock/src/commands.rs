@@ -11,6 +11,7 @@ use crate::transition::Transition;
 mod abandon;
 mod accounts;
 mod acquire;
+mod admit;
 mod attach;
 mod classify;
 mod conditional;
@@ -61,6 +62,10 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::KeepSessions(all) => return Ok(session::keep_all(t, all)),
         Action::ForceRelease(force) => return force::release(t, force),
         Action::SetLimit(set) => return force::set_limit(t, set),
+        Action::AddFreeze(add) => return freeze::add(t, add),
+        Action::ChangeFreeze(change) => return freeze::change(t, change),
+        Action::RemoveFreeze(remove) => return freeze::remove(t, remove),
+        Action::AdmitWaiter(admission) => return admit::run(t, admission),
         Action::CreateLicence(create) => {
             let created = state.accounts.create(create, state.wall_ms);
             return created.map(Outcome::LicenceCreated);
@@ -94,8 +99,6 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::JoinMember(join) => return state.cluster.join(join).map(Outcome::MemberAdded),
         Action::CloseSession(close) => session::force_close(t, close)?,
         Action::EvictWaiter(evict) => force::evict(t, evict)?,
-        Action::AddFreeze(add) => freeze::add(t, add)?,
-        Action::RemoveFreeze(remove) => freeze::remove(t, remove)?,
         Action::AddApiKey { hash, tenant } => accounts::add_api_key(t, hash, &tenant)?,
         Action::UpdateLicence(update) => accounts::update_licence(t, update)?,
         Action::RewindDate(wall_ms) => accounts::rewind_date(t, wall_ms)?,

@@ -46,6 +46,7 @@
 //!     caller: KeyId(1),
 //!     keys: Key::new("backup")?.into(),
 //!     holder: Holder::new("first")?,
+//!     fencing_token: None,
 //!     after_ms: 0,
 //!     outcome: None,
 //!     idempotency: None,

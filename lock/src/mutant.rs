@@ -279,6 +279,10 @@ mutants! {
     FreezeMissesLaterKeys = "freeze-misses-later-keys": "only the first key of a multi-key request is checked for a freeze";
     PoolTakesFrozenMember = "pool-takes-frozen-member": "a request for a pool can get a frozen member";
     FreezeLostOverSnapshot = "freeze-lost-over-snapshot": "loading a snapshot drops the freezes";
+    EndedFreezeRevived = "ended-freeze-revived": "a late copy of an addition revives a removed freeze";
+    AdmissionPassesAnyFreeze = "admission-passes-any-freeze": "an admission also passes the freezes that it does not name";
+    AdoptionGrants = "adoption-grants": "an adoption of a grant that has ended acquires the lock again";
+    AfterEndsWithLease = "after-ends-with-lease": "a release with a delay frees the lock when its lease ends";
     ExpiryNotCompared = "expiry-not-compared": "a script that has read `PTTL` is applied although the expiry has changed since";
     AbsentRunSkipped = "absent-run-skipped": "a Redis command is not run with its keys absent, so a try on a held lock is not taken for a try";
     ReceiptLostOverSnapshot = "receipt-lost-over-snapshot": "loading a snapshot drops the receipts";

@@ -377,7 +377,7 @@ impl State {
         !self.locks.index.grantable.is_empty()
             || self.has_cancelled_requests()
             || self.has_ended_session(None)
-            || !self.freezes.unswept.is_empty()
+            || !self.freezes.index.unswept.is_empty()
     }
 
     /// Returns the earliest expiry of a lease, session, freeze or queue entry. Deduplication records are

@@ -24,7 +24,9 @@ mod snapshot;
 mod snapshot_tests;
 
 pub use acceptance::Acceptable;
-pub use deadlocks::{Blockers, DEADLOCK_EDGES_MAX, Deadlocks, Party, PartyKind, WaitEdge};
+pub use deadlocks::{
+    Blockers, DEADLOCK_EDGES_MAX, Deadlocks, FrozenWait, Party, PartyKind, WaitEdge,
+};
 pub use read::AttachmentState;
 pub use restored::Restoration;
 pub use snapshot::{RestoreError, TableView};

@@ -248,7 +248,7 @@ async fn serve(
     };
     let (app, gateway) = App::with_gateway(node.clone(), limits, access);
     let app = app.in_region(&config.region);
-    reload::apply(reloads, app.clone());
+    reload::apply(reloads, app.clone(), node.clone());
     let closed = async { _ = closed.await };
     let mut servers = listeners.spawn(app, gateway, closed);
     tokio::select! {

@@ -70,6 +70,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     if args.out.symlink_metadata().is_ok() {
         if args.if_missing {
             say!("{out} exists: nothing was changed");
+            warn_of_lost_context(args);
             return Ok(ExitCode::SUCCESS);
         }
         return Err(Failure::usage(format!("{out} already exists")).hint(
@@ -110,6 +111,18 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
     output::write(&next_steps(args, &contexts::path()?))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// A lost context is no error, because the nodes can start and serve without it.
+fn warn_of_lost_context(args: &Args) {
+    let out = args.out.display();
+    let name = &args.context;
+    if Contexts::load().is_ok_and(|all| !all.by_name.contains_key(name)) {
+        say!("warning: {out} exists, but its context `{name}` with the admin token does not");
+        say!(
+            "hint: restore the contexts file; or, for a new CA and admin token, stop all nodes, delete {out} and run this command again"
+        );
+    }
 }
 
 fn check(nodes: &[PeerAddress], redis_port: Option<u16>) -> Result<(), Failure> {

@@ -236,7 +236,7 @@ async fn show(client: &Client, id: &str) -> Result<(String, String), Error> {
 }
 
 /// Fetches all licences, and returns them both as raw JSON and parsed.
-pub(super) async fn all_pages(client: &Client) -> Result<(Vec<Value>, Vec<LicenceInfo>), Error> {
+pub(crate) async fn all_pages(client: &Client) -> Result<(Vec<Value>, Vec<LicenceInfo>), Error> {
     let mut bodies = Vec::new();
     let mut licences = Vec::new();
     let mut cursor = None;

@@ -76,7 +76,7 @@ impl Search<'_> {
             Err(error) => error,
         };
         let is_missing = matches!(&error, Error::Refused(problem) if problem.reserved.is_none()
-            && problem.freeze.is_none() && problem.remaining.is_empty()
+            && problem.freeze.is_none()
             && matches!(problem.code, Code::LockNotFound | Code::WaiterNotFound | Code::FreezeNotFound));
         let is_invalid = error.code() == Some(&Code::InvalidRequest);
         match output::print(json, Err(error), failure) {

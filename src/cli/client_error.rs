@@ -7,6 +7,7 @@ use evermind_process::exit::{
 
 use super::duration::{as_ms, show};
 use super::lock_held;
+use super::target::DEFAULT_URLS;
 
 /// Converts a client error to a message, a hint and an exit code.
 #[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
@@ -24,17 +25,14 @@ pub(crate) fn to_failure(error: Error) -> Failure {
             "the command of --api-key-command or EVERMIND_API_KEY_COMMAND must print only an API key or a JWT, and exit with 0",
         ),
         Error::MaybeCreated { .. } => (UNAVAILABLE, MAYBE_CREATED),
-        Error::MaybeRemoved { .. } => (UNAVAILABLE, SEE_FREEZES),
         Error::NoMajority { answered, .. } if !answered.is_empty() => (UNAVAILABLE, NO_MAJORITY),
         Error::Authority(_) => (
             USAGE,
             "set --ca-file or EVERMIND_CA_FILE to a PEM file, such as the output of `evermind context ca`",
         ),
         error if let Some(cause) = error.connect_error() => (UNAVAILABLE, connect_hint(cause)),
-        Error::Unreachable { .. } | Error::NoMajority { .. } => (
-            UNAVAILABLE,
-            "check that the cluster is running at the addresses in --url or EVERMIND_BASE_URL; `evermind dev` starts a local one",
-        ),
+        Error::Unreachable { endpoint, .. } => (UNAVAILABLE, unreachable_hint(Some(endpoint))),
+        Error::NoMajority { silent, .. } => (UNAVAILABLE, unreachable_hint(silent.first())),
         Error::Unavailable { .. } => (
             UNAVAILABLE,
             "check the node behind this proxy, or list all nodes in --url or EVERMIND_BASE_URL",
@@ -87,6 +85,17 @@ fn message(error: &Error) -> String {
         ),
         // The hint of the command replaces the hint of the library.
         Error::Refused(problem) if problem.code == Code::WrongCluster => problem.message.clone(),
+        Error::Refused(problem)
+            if matches!(
+                problem.code,
+                Code::FreezeIdInUse | Code::FreezeEnded | Code::NotAdmissible
+            ) =>
+        {
+            let fault = problem.message.rsplit_once("; hint: ");
+            fault
+                .map_or(&*problem.message, |(fault, _)| fault)
+                .to_owned()
+        }
         error => error.to_string(),
     };
     if let Error::Refused(problem) = error
@@ -144,7 +153,7 @@ const TOKEN_REFUSED: &str = "use a current token that matches a trust rule of th
 
 const OUTSIDE_PREFIX: &str = "name a lock under the API key's prefix, pass that prefix as --prefix if the command has the flag, or use an API key without a prefix";
 
-const FROZEN: &str = "ask the owner of the freeze, or wait for its end with --wait; `evermind freeze list` shows the freezes";
+const FROZEN: &str = "ask the owner of the freeze, whom `evermind freeze list` shows; or wait with --wait, until the freeze ends or `evermind lock admit` lets the request pass";
 
 const SEE_FREEZES: &str = "`evermind freeze list` shows the current freezes";
 
@@ -153,6 +162,15 @@ const RESERVED: &str = "`evermind lock waiters` shows the locks that this reques
 /// The hint shown when the cluster has no quorum. The request may still take effect, because a
 /// former leader may have appended it to the Raft log.
 const NO_MAJORITY: &str = "start the other nodes, or check the network between them; the requested change may still take effect once a majority is up. New nodes need `evermind cluster bootstrap`";
+
+/// `node` starts with the URL of a node that did not respond.
+fn unreachable_hint(node: Option<&String>) -> &'static str {
+    if node.is_some_and(|node| DEFAULT_URLS.iter().any(|url| node.starts_with(url))) {
+        "check that the cluster is running at the addresses in --url or EVERMIND_BASE_URL; `evermind dev` starts a local one"
+    } else {
+        "check that the cluster is running at the addresses in the context, --url or EVERMIND_BASE_URL; on a node, run `evermind healthcheck --config node.toml` or `evermind doctor --config node.toml`"
+    }
+}
 
 fn connect_hint(cause: ConnectError) -> &'static str {
     match cause {
@@ -239,8 +257,20 @@ fn of_code(code: Code) -> (u8, &'static str) {
             NOT_HELD,
             "the lock was granted, but has since expired or been released: acquire it again",
         ),
-        Code::AlreadyFrozen => (NOT_ACQUIRED, SEE_FREEZES),
+        Code::FreezeConflict => (NOT_ACQUIRED, SEE_FREEZES),
+        Code::FreezeIdInUse => (
+            NOT_ACQUIRED,
+            "pass another --id, or change that freeze with `evermind freeze change --id ID`",
+        ),
+        Code::FreezeEnded => (
+            NO_SUCH,
+            "`evermind freeze add` adds a new freeze, which needs a new id",
+        ),
         Code::FreezeNotFound => (NO_SUCH, SEE_FREEZES),
+        Code::NotAdmissible => (
+            NOT_ACQUIRED,
+            "nothing was changed: `evermind lock show` prints the holders and the queue; repeat the command when the way is clear",
+        ),
         Code::InvalidRequest | Code::BodyTooLarge => (USAGE, "see --help for the allowed values"),
         Code::Unauthorized => (
             REFUSED,
@@ -264,7 +294,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         ),
         Code::Forbidden => (
             REFUSED,
-            "`evermind keys list` shows the permissions of each API key; `evermind keys create --allow PERMISSION` creates a key with more",
+            "`evermind keys list` shows the permissions of each API key; `evermind keys create --allow PERMISSION` creates a key with only that permission, so repeat --allow for `acquire`, `read` and any other that it needs",
         ),
         Code::LicenceInactive | Code::LicenceUnknown => {
             (REFUSED, "ask the cluster's operator for an active licence")
@@ -329,7 +359,10 @@ mod tests {
             ("max_hold", 3),
             ("lock_not_found", 3),
             ("grant_ended", 3),
-            ("already_frozen", 75),
+            ("freeze_conflict", 75),
+            ("freeze_id_in_use", 75),
+            ("freeze_ended", 3),
+            ("not_admissible", 75),
             ("freeze_not_found", 3),
             ("invalid_request", 2),
             ("body_too_large", 2),
@@ -386,6 +419,20 @@ mod tests {
                 connect_error: Some(cause),
             });
             assert!(failure.hint.is_some_and(|hint| hint.contains(word)));
+        }
+    }
+
+    #[test]
+    fn a_development_cluster_is_suggested_only_for_its_own_addresses() {
+        for (endpoint, is_dev) in [(DEFAULT_URLS[2], true), ("https://a.example:7600", false)] {
+            let failure = to_failure(Error::Unreachable {
+                endpoint: endpoint.to_owned(),
+                why: String::new(),
+                connect_error: None,
+            });
+            let hint = failure.hint.unwrap();
+            assert_eq!(hint.contains("evermind dev"), is_dev, "{hint}");
+            assert_eq!(hint.contains("doctor --config"), !is_dev, "{hint}");
         }
     }
 

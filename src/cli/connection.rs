@@ -16,7 +16,7 @@ use super::help;
 use super::key_command::{self, API_KEY_COMMAND};
 use super::known_cluster;
 use super::running_dev::RunningDev;
-use super::target::{CONTEXT_VARIABLE, Selection, Target, URL_VARIABLE};
+use super::target::{CONTEXT_VARIABLE, DEFAULT_URLS, Selection, Target, URL_VARIABLE};
 
 /// Response timeout for commands that query every node.
 pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(3);
@@ -246,11 +246,17 @@ pub(crate) struct Connection {
 impl Connection {
     /// Reads the API key from a flag, or else from a variable, or else from the context.
     pub(crate) fn api_key(&self) -> Result<String, Failure> {
-        let saved = &self.nodes.target()?.saved.api_key;
+        let target = self.nodes.target()?;
+        let saved = &target.saved.api_key;
         let key = self.given_api_key()?.or_else(|| saved.clone());
         key.filter(|key| !key.is_empty()).ok_or_else(|| {
-            let hint = "set --api-key-file or EVERMIND_API_KEY, or select a context; `evermind keys create` creates a key, and `evermind dev` starts a local cluster that needs neither. `lock run` passes the key to its command only with --pass-api-key";
-            self.nodes.missing("API key", "--api-key-file", hint)
+            let dev = if target.urls == DEFAULT_URLS {
+                ", and `evermind dev` starts a local cluster that needs neither"
+            } else {
+                ""
+            };
+            let hint = format!("set --api-key-file or EVERMIND_API_KEY, or select a context; `evermind keys create` creates a key{dev}. `lock run` passes the key to its command only with --pass-api-key");
+            self.nodes.missing("API key", "--api-key-file", &hint)
         })
     }
 

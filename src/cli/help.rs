@@ -57,7 +57,7 @@ Exit codes:
   3    the lock is not held, or not by this uuid; the session has ended
   69   no node is reachable, there is no leader, or the outcome is unknown
   75   not acquired: the wait timed out or was evicted, or a limit was reached;
-       run: only that the lock is held or frozen
+       run: only that the lock is held or frozen; admit: the way is not clear
   76   run: the lock or session was lost, and the command was terminated
   77   the API key or its licence was rejected, or the quota is used up
   126  run: the command cannot be executed
@@ -70,10 +70,10 @@ Exit codes:
   0    success
   1    any other error
   2    invalid arguments
-  3    remove: this key or prefix has no freeze of its own
+  3    no such freeze, or it has ended; list: no freeze covers KEY or --prefix
   69   no node is reachable, there is no leader, or the outcome is unknown
-  75   add: nothing was changed, because there already is a freeze, no member of
-       the pool is free, or a limit was reached
+  75   add: nothing was changed, because another freeze has this --id, no member
+       of the pool is free, or a limit was reached
   76   add --wait: the freeze ended during the wait
   77   the API key or the admin token was rejected
   124  add --wait: the freeze stays in place, but a holder may still be running";
@@ -83,7 +83,7 @@ pub(crate) const RUN_TABLE: &str = "\
 Exit codes:
   1    any other error, or background processes were terminated after --linger
   2    invalid arguments
-  3    the session has expired or was closed
+  3    the session has expired or was closed, or the grant to adopt has ended
   69   the cluster is unavailable, a limit was reached, or the lock stayed held
   75   the lock is held or frozen; the command did not run
   76   the lock or session was lost, and the command was terminated

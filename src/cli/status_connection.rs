@@ -48,7 +48,7 @@ impl StatusConnection {
                 (Ok(None), false) if saved.admin_token.is_some() => true,
                 (Ok(None), false) if saved.api_key.is_some() => false,
                 (Ok(None), false) => {
-                    let hint = "select a context with `evermind context use`, or set --admin-token-file or --api-key-file; `evermind dev` starts a local cluster that needs neither";
+                    let hint = "select a context with `evermind context use`, or set --admin-token-file or --api-key-file; on a node, `evermind healthcheck --config node.toml` and `evermind doctor --config node.toml` need neither";
                     return Err(nodes.missing(
                         "admin token or API key",
                         "--admin-token-file",

@@ -16,7 +16,7 @@ pub(crate) const URL_VARIABLE: &str = "EVERMIND_BASE_URL";
 pub(crate) const CONTEXT_VARIABLE: &str = "EVERMIND_CONTEXT";
 
 /// The nodes of `evermind dev` on its default ports.
-const DEFAULT_URLS: [&str; 3] = [
+pub(super) const DEFAULT_URLS: [&str; 3] = [
     "http://127.0.0.1:7601",
     "http://127.0.0.1:7602",
     "http://127.0.0.1:7603",

@@ -5,6 +5,8 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Command, Error};
 
+use super::help;
+
 /// Unknown flags, a flag that the command must have for the tip to apply, and the tip.
 const TIPS: &[(&[&str], &str, &str)] = &[
     (
@@ -33,9 +35,24 @@ const TIPS: &[(&[&str], &str, &str)] = &[
         "use '--until TIME' for the end of the freeze",
     ),
     (
+        &["-m", "--message", "--comment"],
+        "reason",
+        "use '--reason TEXT' for the reason that other clients see",
+    ),
+    (
         &["--force", "-f"],
         "outcome",
         "'evermind lock break KEY' releases the lock of another client",
+    ),
+    (
+        &["--force", "-f"],
+        "adopt",
+        "to pass a freeze, queue with '--wait TIME' and run 'evermind lock admit'; 'evermind lock break KEY' releases the lock of another client",
+    ),
+    (
+        &["--cooldown", "--cool-down"],
+        "min-hold",
+        "use '--min-hold TIME' to keep the lock for at least this long",
     ),
     (
         URL_FLAGS,
@@ -95,7 +112,8 @@ pub(crate) fn parse(cli: &mut Command, words: &[OsString]) -> Result<ArgMatches,
     while let Some(subcommand) = rest.next().and_then(|word| command.find_subcommand(word)) {
         command = subcommand;
     }
-    if let Some(tip) = tip(command, &error) {
+    let tip = tip(command, &error, words).map(str::to_owned);
+    if let Some(tip) = tip.or_else(|| choices(command, &error)) {
         error.remove(ContextKind::SuggestedArg);
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(
@@ -107,6 +125,27 @@ pub(crate) fn parse(cli: &mut Command, words: &[OsString]) -> Result<ArgMatches,
         error.remove(ContextKind::Suggested);
     }
     Err(error)
+}
+
+/// Lists the visible commands or flags that could replace an unknown word.
+///
+/// For commands, this replaces clap's suggestions, which include hidden and unrelated commands.
+fn choices(command: &Command, error: &Error) -> Option<String> {
+    if error.kind() == ErrorKind::InvalidSubcommand {
+        let visible = command.get_subcommands().filter(|one| !one.is_hide_set());
+        let names: Vec<_> = visible.map(Command::get_name).collect();
+        return Some(format!("the commands are '{}'", names.join("', '")));
+    }
+    let is_unknown_flag = error.kind() == ErrorKind::UnknownArgument && is_long_flag(error);
+    if !is_unknown_flag || error.get(ContextKind::SuggestedArg).is_some() {
+        return None;
+    }
+    let names: Vec<_> = command
+        .get_arguments()
+        .filter(|flag| !flag.is_hide_set() && flag.get_help_heading() != Some(help::CONNECTION))
+        .filter_map(Arg::get_long)
+        .collect();
+    Some(format!("the flags include '--{}'", names.join("', '--")))
 }
 
 fn is_long_flag(error: &Error) -> bool {
@@ -141,11 +180,12 @@ fn subcommand_tip(word: &str) -> Option<&'static str> {
     })
 }
 
-fn tip(command: &Command, error: &Error) -> Option<&'static str> {
+fn tip(command: &Command, error: &Error, words: &[OsString]) -> Option<&'static str> {
     if let Some(word) = error.get(ContextKind::InvalidSubcommand) {
         let word = word.to_string();
-        // Unless the word is a mistyped subcommand, it is probably a key.
-        let is_key = error.get(ContextKind::SuggestedSubcommand).is_none();
+        let starts_command =
+            |word: &OsString| word == "--" || word.as_encoded_bytes().starts_with(b"./");
+        let is_key = word.contains(['/', ':']) || words.iter().any(starts_command);
         return match (command.get_name(), word.as_str()) {
             ("evermind", word) => subcommand_tip(word),
             ("lock", word) => subcommand_tip(word).or(is_key.then_some(RUN)),
@@ -179,6 +219,12 @@ fn tip(command: &Command, error: &Error) -> Option<&'static str> {
     if matches!(name, "list" | "top") && has("prefix") && !word.starts_with('-') {
         return Some("use '--prefix TEXT' for the locks whose names start with this text");
     }
+    if name == "create" && has("name") && !word.starts_with('-') {
+        return Some("use '--name TEXT' for the display name");
+    }
+    if name == "restore" && has("from") && !word.starts_with('-') {
+        return Some("use '--from FILE' for the backup");
+    }
     let runs_command = command.get_arguments().any(Arg::is_last_set);
     (runs_command && error.get(ContextKind::SuggestedArg).is_none()).then_some(COMMAND_LAST)
 }
@@ -187,6 +233,9 @@ fn tip(command: &Command, error: &Error) -> Option<&'static str> {
 fn missing_argument_tip(missing: &str) -> Option<&'static str> {
     if missing.contains("<COMMAND>") {
         return Some(COMMAND_LAST);
+    }
+    if missing.contains("--ticket") {
+        return Some("'evermind lock waiters KEY' shows the ticket of each waiting request");
     }
     missing.contains("--uuid").then_some(
         "'evermind lock acquire' prints the uuid; without it, 'evermind lock break KEY' frees the lock",

@@ -32,7 +32,7 @@ pub(super) const SIGHTS: [(&str, &str); 6] = [
     (jobs::DEPLOYMENT, "pipelines wait in a queue"),
     (environments::FROZEN, "a deploy freeze"),
     (environments::POOL[0], "one of a pool of three environments"),
-    (scheduled::FAILING, "a job that sometimes fails"),
+    (scheduled::FAILING, "a job that always fails"),
     (jobs::CACHE, "its lease is too short, so it gets advice"),
     (sessions::ACCOUNTS[0], "two sessions deadlock"),
 ];
@@ -65,7 +65,7 @@ impl Demo {
     /// Ends the freeze, the locks and the sessions, so that a data directory does not keep them.
     pub(super) async fn stop(mut self) {
         self.tasks.shutdown().await;
-        let removal = self.client.remove_freeze(None, environments::FREEZE);
+        let removal = environments::unfreeze(&self.client);
         let _ = timeout(REMOVAL_TIMEOUT, removal).await;
         self.client.close().await;
     }

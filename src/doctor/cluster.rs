@@ -77,6 +77,9 @@ pub(super) async fn check(
             findings.push(super::redis::check(newest, distance).await);
         }
     }
+    if has_committed {
+        findings.extend(super::freezes::check(&client, is_operator).await);
+    }
     findings.extend(clocks(&client).await);
     let may_be_up = majority::may_be_up(&views);
     let mut silent: Vec<_> = views

@@ -1,29 +1,26 @@
 //! The clients that still hold a lock under a new freeze, and their queues.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::fmt::Write as _;
 
 use evermind_client::{
     Client, Code, Error, Freeze, FreezeTarget, HistoryQuery, HistoryRecord, LockInfo, LockOf,
 };
-use evermind_process::exit::{Failure, LOST, TIMED_OUT};
 use futures_util::future::try_join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::show::arguments;
-use super::{COVERING_TIMEOUT, find};
-use crate::cli::client_error::to_failure;
-use crate::cli::{duration, progress, table};
+use super::{COVERING_TIMEOUT, tenant_name};
+use crate::cli::{duration, table};
+use crate::lock::admit;
 use crate::lock::show::{self, shown};
 
 /// Maximum locks that are shown.
-const LOCKS_MAX: usize = 20;
+pub(super) const LOCKS_MAX: usize = 20;
 /// Maximum waiters that are shown for each lock.
 const QUEUE_MAX: u32 = 10;
 /// Maximum records of the history that are searched for waiters. The open ones come first.
 const RECORDS_MAX: u32 = 1_000;
-/// The pause between two listings of the holders, and so the delay after the last release.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Holders<'a> {
     pub(super) client: &'a Client,
@@ -70,7 +67,7 @@ impl Holders<'_> {
     /// Returns a warning if the target is probably a mistake, because no client has used it.
     pub(super) async fn doubt(&self) -> Option<String> {
         let target = self.target;
-        if target == FreezeTarget::All || !self.records(target, 1).await?.is_empty() {
+        if !self.records(target, 1).await?.is_empty() {
             return None;
         }
         if let FreezeTarget::Key(key) = target {
@@ -84,8 +81,9 @@ impl Holders<'_> {
                 ));
             }
         }
+        let tenant = tenant_name(self.client, self.tenant).await;
         Some(format!(
-            "the history knows no lock for {target}, so this freeze may stop nothing; compare it with the keys in `evermind lock list`"
+            "the history knows no lock for {target} in {tenant}, so this freeze may stop nothing\nhint: compare it with the keys in `evermind lock list`; to freeze the locks of another team, pass --tenant with its TENANT from `evermind licences list`"
         ))
     }
 
@@ -126,64 +124,29 @@ impl Holders<'_> {
         let mut rows = Vec::new();
         for (key, page) in keys.iter().zip(&pages) {
             rows.extend(page.value.waiters.iter().map(|waiter| {
-                let (owner, waited) = (waiter.owner.as_deref(), waiter.waited_ms);
-                vec![(*key).to_owned(), shown(owner), duration::show(waited)]
+                vec![
+                    (*key).to_owned(),
+                    waiter.ticket.to_string(),
+                    shown(waiter.owner.as_deref()),
+                    duration::show(waiter.waited_ms),
+                ]
             }));
         }
         if rows.is_empty() {
             return Ok(String::new());
         }
-        let table = table::render(&["KEY", "OWNER", "WAITED"], &rows);
+        let table = table::render(&["KEY", "TICKET", "OWNER", "WAITED"], &rows);
         let mut text = format!("\nWaiting:\n{table}");
         if all.len() > keys.len() || pages.iter().any(|page| page.value.cursor.is_some()) {
             text += "and more: see `evermind lock waiters KEY`\n";
         }
+        let admit = admit::command(self.tenant, "KEY", None);
+        let _ = writeln!(text, "To let one waiter pass: {admit}");
         Ok(text)
     }
 
-    /// Waits until no client holds a lock under the freeze. It outlasts an outage of the cluster.
-    pub(super) async fn wait(&self, limit: Duration) -> Result<(), Failure> {
-        let began = Instant::now();
-        loop {
-            let state = match progress::next_item(self.client, self.poll()).await {
-                Ok((false, _)) => {
-                    return Err(Failure::new("the freeze ended during the wait")
-                        .hint("new holders can start: add the freeze again, with a later --until if it expired")
-                        .code(LOST));
-                }
-                Ok((true, None)) => return Ok(()),
-                Ok((true, Some(lock))) => {
-                    format!("{} still holds {}", show::holder(&lock), lock.key)
-                }
-                Err(error) if error.is_temporary() => format!("its holders are unknown: {error}"),
-                Err(error) => {
-                    let mut failure = to_failure(error);
-                    let start = "the freeze stays in place, but its holders cannot be read: ";
-                    failure.message.insert_str(0, start);
-                    return Err(failure);
-                }
-            };
-            let left = limit.saturating_sub(began.elapsed());
-            if left.is_zero() {
-                let message = format!("--wait has passed: the freeze stays in place, but {state}");
-                return Err(Failure::new(message)
-                    .hint("to wait again, repeat the command with --replace; `evermind freeze remove` ends the freeze")
-                    .code(TIMED_OUT));
-            }
-            sleep(left.min(POLL_INTERVAL)).await;
-        }
-    }
-
-    /// Returns `true` if the freeze still exists, and the first lock that is in use.
-    async fn poll(&self) -> Result<(bool, Option<LockInfo>), Error> {
-        // In this order, the freeze proves that no client got a lock after the locks were read.
-        let first = self.running(1).await?.into_iter().next();
-        let freeze = find(self.client, self.tenant, self.target).await?;
-        Ok((freeze.is_some(), first))
-    }
-
     /// Returns the first locks that are in use: all of them, or at least `enough`.
-    async fn running(&self, enough: usize) -> Result<Vec<LockInfo>, Error> {
+    pub(super) async fn running(&self, enough: usize) -> Result<Vec<LockInfo>, Error> {
         let prefix = match self.target {
             FreezeTarget::All => "",
             FreezeTarget::Prefix(prefix) => prefix,
@@ -207,7 +170,7 @@ impl Holders<'_> {
         }
     }
 
-    fn lock<'a>(&'a self, key: &'a str) -> LockOf<'a> {
+    pub(super) fn lock<'a>(&'a self, key: &'a str) -> LockOf<'a> {
         LockOf {
             identity: self.tenant,
             key,

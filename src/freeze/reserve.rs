@@ -6,16 +6,19 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{AcquireRequest, Client, Code, Error, FreezeRequest, FreezeTarget, Wait};
+use evermind_client::{
+    AcquireRequest, Client, Code, Error, Freeze, FreezeRequest, FreezeTarget, Moment, Wait,
+    new_freeze_id,
+};
 use evermind_process::exit::Failure;
-use evermind_process::say;
+use evermind_process::{escape, say};
 use futures_util::FutureExt as _;
 
 use super::add::Args;
 use super::target::checked;
-use super::{failure, find, show};
+use super::{failure, find, say_lines, show};
 use crate::cli::client_error::to_failure;
-use crate::cli::output::{self, Output};
+use crate::cli::output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::lock::run::{Signals, die_of, fatal_signal};
 use crate::lock::waiting;
@@ -54,31 +57,60 @@ impl From<Failure> for Stop {
 
 async fn reserve(args: &Args, client: &Client, signals: &mut Signals) -> Result<(), Stop> {
     let json = args.scope.json;
-    let wait = Wait::lasting(args.wait.unwrap_or(Wait::default().duration_max()));
-    let acquire = AcquireRequest {
+    let earlier = tokio::select! {
+        earlier = progress::wait_for(client, NO_RESPONSE_YET, find_earlier(args, client)) => earlier,
+        signal = fatal_signal(signals) => return Err(Stop::Interrupted(signal)),
+    };
+    match earlier {
+        Ok(None) => {}
+        Ok(Some((member, freeze))) => return Ok(print(json, member, &freeze)?),
+        Err(error) => return Ok(output::print(json, Err(error), to_failure).map(drop)?),
+    }
+    let wait = args.wait.unwrap_or(Wait::default().duration_max());
+    let until = Moment::now().plus(wait);
+    // All members get one id, so that a late copy of a refused request cannot reserve a second one.
+    let id = args.id.clone().unwrap_or_else(new_freeze_id);
+    let mut acquire = AcquireRequest {
         key: None,
         any_of: Some(args.any_of.clone()),
         fifo: true,
         owner: args.owner(),
-        ..AcquireRequest::new("", LEASE).with_wait(wait)
+        ..AcquireRequest::new("", LEASE)
     };
-    let attempt = async |request: &AcquireRequest| client.lock(request).await;
-    let granted = tokio::select! {
-        granted = waiting::acquire(client, &acquire, attempt) => granted,
-        signal = fatal_signal(signals) => return Err(Stop::Interrupted(signal)),
-    };
-    let lock = match granted {
-        Ok(lock) => lock,
-        Err(error) => return Ok(output::print(json, Err(error), to_failure).map(drop)?),
-    };
-    let member = lock.key().to_owned();
-    let request = args.request(FreezeTarget::Key(&member), None)?;
+    let mut conflicts = 0;
+    let (member, added, is_lost) = loop {
+        acquire = acquire.with_wait(Wait::lasting(until.left()));
+        let attempt = async |request: &AcquireRequest| client.lock(request).await;
+        let granted = tokio::select! {
+            granted = waiting::acquire(client, &acquire, attempt) => granted,
+            signal = fatal_signal(signals) => return Err(Stop::Interrupted(signal)),
+        };
+        let lock = match granted {
+            Ok(lock) => lock,
+            Err(error) => return Ok(output::print(json, Err(error), to_failure).map(drop)?),
+        };
+        let member = lock.key().to_owned();
+        let request = FreezeRequest {
+            exclusive: true,
+            ..args.request(&id, FreezeTarget::Key(&member))?
+        };
 
-    // A signal does not cancel this request, because its outcome would then be unknown.
-    let added =
-        progress::wait_for(client, NO_RESPONSE_YET, client.add_freeze(None, &request)).await;
-    let may_exist = added.as_ref().err().is_none_or(Error::is_outcome_unknown);
-    let is_lost = matches!(lock.release().await, Err(Error::Lost(_)));
+        // A signal does not cancel this request, because its outcome would then be unknown.
+        let added =
+            progress::wait_for(client, NO_RESPONSE_YET, client.add_freeze(None, &request)).await;
+        let is_lost = matches!(lock.release().await, Err(Error::Lost(_)));
+        let code = added.as_ref().err().and_then(Error::code);
+        if code != Some(&Code::FreezeConflict) || conflicts == args.any_of.len() {
+            break (member, added, is_lost);
+        }
+        // Somebody has frozen the member since its grant, so the next acquire skips it.
+        conflicts += 1;
+    };
+    // An id that the user has chosen may belong to another freeze.
+    let may_exist = added
+        .as_ref()
+        .err()
+        .is_none_or(|error| args.id.is_none() && (conflicts > 0 || error.is_outcome_unknown()));
     let outcome = match fatal_signal(signals).now_or_never() {
         Some(signal) => Err(Stop::Interrupted(signal)),
         None if is_lost => Err(Stop::Failed(
@@ -87,53 +119,63 @@ async fn reserve(args: &Args, client: &Client, signals: &mut Signals) -> Result<
             ))
             .hint("repeat the command"),
         )),
-        None => {
-            let summary = added.as_ref().map(|it| args.summary("froze", &it.value));
-            let summary = summary.unwrap_or_default();
-            let output = added.map(|response| Output {
-                json: response.body,
-                text: format!("{member}\n"),
-            });
-            let printed = output::print(json, output, refusal);
-            printed.map(|_| say_lines(&summary)).map_err(Stop::Failed)
+        None => match added {
+            Ok(response) => print(json, &member, &response.value),
+            Err(error) => output::print(json, Err(error), |error| refusal(error, &id)).map(drop),
         }
+        .map_err(Stop::Failed),
     };
     if outcome.is_err() && may_exist {
-        undo(client, &member, &request).await;
+        undo(client, &id).await;
     }
     outcome
 }
 
-/// Writes to stderr, so that a script gets only the member from stdout.
-fn say_lines(text: &str) {
-    for line in text.lines() {
-        say!("{line}");
-    }
-}
-
-fn refusal(error: Error) -> Failure {
-    if error.code() == Some(&Code::AlreadyFrozen) {
-        return to_failure(error).hint("repeat the command, which then skips this member");
-    }
-    failure(error)
-}
-
-/// Removes the freeze that `request` has added, if it has.
-async fn undo(client: &Client, member: &str, request: &FreezeRequest) {
-    let target = FreezeTarget::Key(member);
-    let removal = async {
-        // After an unknown outcome, the freeze can be that of a colleague.
-        let is_own = find(client, None, target).await?.is_some_and(|freeze| {
-            freeze.reason == request.reason
-                && (request.owner.is_none() || freeze.owner == request.owner)
-        });
-        if is_own {
-            client.remove_freeze(None, target).await?;
-        }
-        Ok::<(), Error>(())
+/// Returns the member and the freeze that an earlier run with the same `--id` has reserved.
+async fn find_earlier<'a>(
+    args: &'a Args,
+    client: &Client,
+) -> Result<Option<(&'a str, Freeze)>, Error> {
+    let Some(id) = &args.id else {
+        return Ok(None);
     };
-    if let Err(error) = progress::wait_for(client, "removing the freeze", removal).await {
-        say!("warning: {target} may still be frozen: {error}");
-        say!("hint: run `{}`", show::remove_command(None, target));
+    let owner = args.owner();
+    for member in &args.any_of {
+        if let Some(freeze) = find(client, None, FreezeTarget::Key(member), id).await? {
+            let is_same =
+                freeze.reason == args.reason && (owner.is_none() || freeze.owner == owner);
+            return Ok(is_same.then_some((member.as_str(), freeze)));
+        }
+    }
+    Ok(None)
+}
+
+fn print(json: bool, member: &str, freeze: &Freeze) -> Result<(), Failure> {
+    if json {
+        return output::line(&serde_json::to_string(freeze).unwrap_or_default());
+    }
+    // The fields are escaped one by one, so that the tab between them stays.
+    let line = [freeze.id.as_str(), member].map(escape::line).join("\t");
+    output::unescaped((line + "\n").as_bytes())?;
+    say_lines(&show::summary("froze", None, freeze));
+    Ok(())
+}
+
+fn refusal(error: Error, id: &str) -> Failure {
+    if !error.is_outcome_unknown() {
+        return failure(error, id);
+    }
+    let remove = show::remove_command(None, id);
+    to_failure(error).hint(format!("a member may still become frozen: when the cluster is available, run `{remove}`, and reserve again"))
+}
+
+/// Removes the freeze of a failed reservation, if it exists.
+async fn undo(client: &Client, id: &str) {
+    let removal = client.remove_freeze(None, id);
+    if let Err(error) = progress::wait_for(client, "removing the freeze", removal).await
+        && error.code() != Some(&Code::FreezeNotFound)
+    {
+        say!("warning: a member may still be frozen: {error}");
+        say!("hint: run `{}`", show::remove_command(None, id));
     }
 }

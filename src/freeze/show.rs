@@ -1,13 +1,16 @@
 //! Freezes as text.
 
+use std::time::{Duration, SystemTime};
+
 use evermind_client::{Freeze, FreezeTarget};
+use humantime::format_rfc3339_seconds;
 
 use crate::cli::shell::quote;
 use crate::cli::{duration, table};
 use crate::lock::show::shown;
 
 /// The header of a [`row`].
-pub(crate) const HEADER: [&str; 5] = ["TARGET", "AGE", "LEFT", "OWNER", "REASON"];
+pub(crate) const HEADER: [&str; 6] = ["ID", "TARGET", "AGE", "LEFT", "OWNER", "REASON"];
 
 /// Names a target in a column: `key phone/7`, `prefix deploy/` or `all keys`.
 pub(crate) fn label(target: FreezeTarget<'_>) -> String {
@@ -20,6 +23,7 @@ pub(crate) fn label(target: FreezeTarget<'_>) -> String {
 
 pub(crate) fn row(freeze: &Freeze) -> Vec<String> {
     vec![
+        freeze.id.clone(),
         label(freeze.target()),
         duration::show(freeze.frozen_for_ms),
         duration::left(freeze.expires_in_ms.unwrap_or_default(), freeze.no_expiry),
@@ -67,30 +71,44 @@ pub(super) fn arguments(target: FreezeTarget<'_>) -> String {
     }
 }
 
-/// Returns the command that ends the freeze of `target`. It is safe to paste, although another
-/// client has chosen the target.
-pub(crate) fn remove_command(tenant: Option<&str>, target: FreezeTarget<'_>) -> String {
+/// Describes a new or changed freeze. `verb` is the start of the first line.
+pub(super) fn summary(verb: &str, tenant: Option<&str>, freeze: &Freeze) -> String {
+    let end = freeze.expires_in_ms.map(|ms| {
+        let time = format_rfc3339_seconds(SystemTime::now() + Duration::from_millis(ms));
+        format!("{time}, in {}", duration::show(ms))
+    });
+    format!(
+        "{verb} {}\nowner   {}\nreason  {}\nends    {}\nto end the freeze: {}\n",
+        freeze.target(),
+        shown(freeze.owner.as_deref()),
+        freeze.reason,
+        end.as_deref().unwrap_or("only when it is removed"),
+        remove_command(tenant, &freeze.id),
+    )
+}
+
+/// Returns the command that ends a freeze.
+pub(crate) fn remove_command(tenant: Option<&str>, id: &str) -> String {
     let tenant = tenant.map(|tenant| format!("--tenant {} ", quote(tenant)));
     let tenant = tenant.unwrap_or_default();
-    format!("evermind freeze remove {tenant}{}", arguments(target))
+    format!("evermind freeze remove {tenant}--id {}", quote(id))
 }
 
 #[cfg(test)]
 mod tests {
     use evermind_client::FreezeTarget::{All, Key, Prefix};
 
-    use super::remove_command;
+    use super::arguments;
 
     #[test]
-    fn the_command_that_ends_a_freeze_is_safe_to_paste() {
-        for (tenant, target, arguments) in [
-            (None, All, "--all"),
-            (None, Key("a; rm b"), "'a; rm b'"),
-            (None, Prefix("-a"), "--prefix=-a"),
-            (Some("shop"), Key("--all"), "--tenant shop -- --all"),
+    fn the_arguments_of_a_target_are_safe_to_paste() {
+        for (target, expected) in [
+            (All, "--all"),
+            (Key("a; rm b"), "'a; rm b'"),
+            (Prefix("-a"), "--prefix=-a"),
+            (Key("--all"), "-- --all"),
         ] {
-            let expected = format!("evermind freeze remove {arguments}");
-            assert_eq!(remove_command(tenant, target), expected);
+            assert_eq!(arguments(target), expected);
         }
     }
 }

@@ -3,11 +3,12 @@
 use std::process::ExitCode;
 
 use evermind_api::BOOTSTRAP_TENANT;
-use evermind_client::{Client, Code, Error, LockOf, WaiterInfo};
+use evermind_client::{Client, Code, Error, FreezeTarget, LockOf, WaiterInfo};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
+use super::admit;
 use super::show::shown;
 use crate::admin::tenant::{Found, Search};
 use crate::cli::admin_connection::AdminToken;
@@ -16,6 +17,7 @@ use crate::cli::duration;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::table;
+use crate::freeze;
 
 /// The lock to administer, and the credentials to use.
 #[derive(Debug, clap::Args)]
@@ -121,7 +123,10 @@ impl Target {
         if !is_same_lock {
             return Err(refusal);
         }
-        say!("evermind: the API key lacks the permission `force`; using the admin token");
+        // An admission needs both permissions.
+        let lacks_freeze = refusal.to_string().contains("`freeze`");
+        let permission = if lacks_freeze { "freeze" } else { "force" };
+        say!("evermind: the API key lacks the permission `{permission}`; using the admin token");
         change(&operator, lock).await
     }
 }
@@ -179,6 +184,14 @@ pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Found, Er
     let page = client.waiters(args.target.lock(), args.cursor.as_deref(), args.page_size);
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
     let nothing = response.value.waiters.is_empty().then_some("no waiters");
+    if nothing.is_none() && !args.target.scope.json {
+        let LockOf { identity, key } = args.target.lock();
+        let freezes = freeze::covering(client, identity, FreezeTarget::Key(key)).await;
+        if !freezes.is_empty() || response.value.waiters.iter().any(|it| it.suspended) {
+            let admit = admit::command(identity, key, None);
+            say!("hint: a freeze is in the way; `{admit}` lets one waiter pass");
+        }
+    }
     let output = Output {
         text: waiters_table(&response.value.waiters),
         json: response.body,
@@ -201,7 +214,6 @@ pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
             shown(waiter.owner.as_deref()),
             duration::show(waiter.waited_ms),
             if waiter.connected { "yes" } else { "no" }.to_owned(),
-            if waiter.fifo { "yes" } else { "no" }.to_owned(),
         ];
         let keys = waiter.keys.as_ref().map(|keys| keys.join(", "));
         let keys = keys.or_else(|| Some(format!("any of {}", waiter.any_of.as_ref()?.join(", "))));
@@ -214,7 +226,7 @@ pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
         row
     };
     let rows: Vec<_> = waiters.iter().map(row).collect();
-    let mut header = vec!["TICKET", "OWNER", "WAITED", "CONNECTED", "FIFO"];
+    let mut header = vec!["TICKET", "OWNER", "WAITED", "CONNECTED"];
     header.extend(has_keys.then_some("WAITS FOR"));
     table::render(&header, &rows)
 }

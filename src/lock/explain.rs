@@ -4,19 +4,20 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use evermind_client::{
-    Blockers, Client, Code, Deadlock, Error, Freeze, LockInfo, Mode, WaitEdge, WaitParty,
+    Blockers, Client, Code, Deadlock, Error, Freeze, FrozenWait, LockInfo, Mode, WaitEdge,
+    WaitParty,
 };
 use evermind_process::exit::{Failure, NOT_HELD};
 use evermind_process::say;
 
 use super::admin::{self, Target};
-use super::show;
+use super::{admit, show};
 use crate::cli::client_error::to_failure;
 use crate::cli::duration;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::shell::quote;
-use crate::freeze::show::{remove_command, sentence as freeze_sentence};
+use crate::freeze::show::{remove_command, sentence as freeze_sentence, who_and_why};
 
 /// Maximum waiters that are shown.
 const QUEUE_MAX: u32 = 10;
@@ -39,7 +40,7 @@ pub(super) fn run(target: &Target, is_stale: bool) -> Result<ExitCode, Failure> 
 fn without_holder(target: &Target, freeze: Option<&Freeze>) -> Failure {
     let key = &target.key;
     if let Some(freeze) = freeze {
-        let remove = remove_command(target.scope.tenant.as_deref(), freeze.target());
+        let remove = remove_command(target.scope.tenant.as_deref(), &freeze.id);
         let freeze = freeze_sentence(freeze);
         return Failure::new(format!("the lock {key:?} has no holder, and {freeze}"))
             .hint(format!("`{remove}` ends the freeze"));
@@ -103,23 +104,24 @@ async fn explain(client: &Client, target: &Target, may_have_queue: bool) -> Stri
         }
         Ok(text)
     };
-    let blockers = async {
-        let blockers = client.blockers(target.lock()).await?;
-        Ok(reasons(target, &blockers.value))
-    };
-    let (queue, blockers) = tokio::join!(queue, blockers);
+    let (queue, blockers) = tokio::join!(queue, client.blockers(target.lock()));
     let warn = |error: Error| {
         say!("warning: cannot explain the waits: {error}");
         String::new()
     };
-    queue.unwrap_or_else(warn) + &blockers.unwrap_or_else(warn)
+    let mut text = queue.unwrap_or_else(warn);
+    if !text.is_empty() && blockers.as_ref().is_ok_and(|it| it.value.freeze.is_some()) {
+        let admit = admit::command(target.scope.tenant.as_deref(), &target.key, None);
+        let _ = writeln!(text, "To let one waiter pass: {admit}");
+    }
+    text + &blockers.map_or_else(warn, |it| reasons(target, &it.value))
 }
 
 /// Describes a lock's freeze, and the pool from which the lock was granted.
 fn kind(target: &Target, lock: &LockInfo) -> String {
     let mut text = String::new();
     if let Some(freeze) = &lock.freeze {
-        let remove = remove_command(target.scope.tenant.as_deref(), freeze.target());
+        let remove = remove_command(target.scope.tenant.as_deref(), &freeze.id);
         let _ = writeln!(text, "\nNo new grants: {}", freeze_sentence(freeze));
         let _ = writeln!(text, "To end the freeze: {remove}");
     }
@@ -161,6 +163,19 @@ fn reasons(target: &Target, blockers: &Blockers) -> String {
         if blockers.truncated {
             text += "  and more\n";
         }
+    }
+    for wait in &blockers.frozen_waits {
+        let admit = admit::command(
+            target.scope.tenant.as_deref(),
+            &wait.key,
+            wait.waiter.ticket,
+        );
+        let _ = writeln!(
+            text,
+            "\nThe lock stays held, because {}",
+            frozen_sentence(wait)
+        );
+        let _ = writeln!(text, "To let it finish: {admit}");
     }
     match &blockers.deadlock {
         Some(deadlock) => text += &deadlock_text(target, deadlock, blockers.deadlocked),
@@ -220,6 +235,16 @@ fn sentence(
     }
 }
 
+/// Describes a holder that waits for a freeze.
+pub(crate) fn frozen_sentence(wait: &FrozenWait) -> String {
+    format!(
+        "{} itself waits for {}, and {}",
+        name(&wait.waiter),
+        wait.key,
+        who_and_why(&wait.freeze)
+    )
+}
+
 /// Names a holder or a waiter by its owner label, or else by its number.
 fn name(party: &WaitParty) -> String {
     let number = party.ticket.map(|ticket| format!("ticket {ticket}"));
@@ -239,7 +264,11 @@ fn name(party: &WaitParty) -> String {
 
 /// Returns a `lock` command that is safe to paste: another client has chosen the key.
 pub(super) fn command(target: &Target, verb: &str, key: &str) -> String {
-    let tenant = target.scope.tenant.as_deref();
+    command_in(target.scope.tenant.as_deref(), verb, key)
+}
+
+/// Works like [`command`], given the value of `--tenant`.
+pub(super) fn command_in(tenant: Option<&str>, verb: &str, key: &str) -> String {
     let tenant = tenant.map(|tenant| format!(" --tenant {}", quote(tenant)));
     let end = if key.starts_with('-') { " --" } else { "" };
     let tenant = tenant.unwrap_or_default();

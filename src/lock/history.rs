@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use evermind_client::{Client, Error, HistoryQuery};
 use evermind_process::exit::Failure;
+use evermind_process::say;
 use humantime::parse_duration;
 
 pub(super) use self::listing::whole_seconds;
@@ -76,13 +77,20 @@ async fn list(client: &Client, args: &Args) -> Result<Found, Error> {
         cursor: args.cursor.as_deref(),
     };
     let response = progress::wait_for(client, NO_RESPONSE_YET, client.history(&query)).await?;
-    let page = response.value;
+    let mut page = response.value;
+    if args.failed {
+        // A freeze explains a wait, but no failure.
+        page.freezes.clear();
+    }
     let nothing = if args.failed {
         "no failed runs"
     } else {
         "no records"
     };
     let nothing = (page.records.is_empty() && page.cursor.is_none()).then_some(nothing);
+    if nothing.is_some() && args.key.as_deref().is_some_and(|key| key.ends_with('/')) {
+        say!("hint: KEY names one lock; for every lock under a prefix, pass --prefix instead");
+    }
     let output = Output {
         text: listing::text(&page, args.key.is_none()),
         json: response.body,

@@ -19,16 +19,17 @@ mod signals;
 mod terminal;
 pub(super) mod watchdog;
 
+use std::cell::Cell;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use evermind_client::{AcquireRequest, Client, Error, LockGuard, Moment, Session, TRUST_MAX};
+use evermind_client::{AcquireRequest, Client, Code, Error, LockGuard, Moment, Session, TRUST_MAX};
 use evermind_lock::limits::HOLDER_BYTES_MAX;
 use evermind_process::exit::{self, Failure};
 use evermind_process::say;
 
-use self::held::{Begun, Held};
+use self::held::{Begun, Ending, Held};
 pub(crate) use self::job::fatal_signal;
 use self::job::{Job, not_begun};
 pub(crate) use self::options::JobOptions;
@@ -85,15 +86,26 @@ pub(super) struct Args {
     /// Command to run, after --
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<std::ffi::OsString>,
-    /// Use --uuid as given, to take over a lock already held under that uuid. By default a unique
-    /// suffix is added, so that two commands with the same --uuid never run at once. Pass the same
-    /// --max-hold and --lock-delay as the holder did
+    /// Continue the grant that --uuid already holds, for example from `lock acquire` in an earlier
+    /// stage. Never waits: if that grant has ended, exits with 3 without starting the command. Pass
+    /// the same keys, mode, --max-hold and --lock-delay as the holder did
     #[arg(long, requires = "uuid")]
-    #[arg(help = "Take over a lock that --uuid already holds", long_help)]
+    #[arg(help = "Continue the grant that --uuid already holds", long_help)]
     adopt: bool,
-    /// Keep others from acquiring the lock for at least this long after the grant. `lock run`
-    /// still exits as soon as the command does. The lease must be at least as long, so the default
-    /// lease grows to this time
+    /// Fencing token that the adopted grant must have, as printed by `lock acquire`. Without it, a
+    /// later grant to the same uuid is adopted too
+    #[arg(long, value_name = "N", requires = "adopt")]
+    #[arg(help = "Fencing token of the grant to adopt", long_help)]
+    token: Option<std::num::NonZeroU64>,
+    /// Leave the adopted lock held for a later stage, even if the command fails. At least --lease is
+    /// then left, as far as --max-hold allows. Fails if the cluster does not confirm that
+    #[arg(long, requires = "adopt", conflicts_with = "min_hold")]
+    #[arg(help = "Leave the adopted lock held for a later stage", long_help)]
+    keep: bool,
+    /// Keep others from acquiring the lock for at least this long after the command's start. `lock
+    /// run` still exits as soon as the command does. The lock stays closed even if the command
+    /// fails; `lock break` opens it early. If `lock run` is killed, the lock ends with its lease.
+    /// More than 24h needs an exclusive lock and the permission `long_lease`
     #[arg(long, value_parser = duration::parse_hold_time, value_name = "TIME")]
     #[arg(help = "Keep the lock for at least this long", long_help)]
     min_hold: Option<Duration>,
@@ -121,10 +133,10 @@ pub(super) struct Args {
     #[arg(help_heading = help::COMMAND)]
     #[arg(help = "Exit code if the lock is busy", long_help)]
     conflict_exit_code: u8,
-    /// Print nothing if the command is skipped because the lock is held or frozen
+    /// Print nothing if the command is skipped because the lock is held. A freeze is still reported
     #[arg(long, short)]
     #[arg(help_heading = help::COMMAND)]
-    #[arg(help = "Print nothing if the lock is busy", long_help)]
+    #[arg(help = "Print nothing if the lock is held", long_help)]
     quiet: bool,
     #[command(flatten)]
     options: JobOptions,
@@ -147,6 +159,8 @@ impl Args {
             lock,
             command,
             adopt: false,
+            token: None,
+            keep: false,
             min_hold: None,
             session: None,
             describe: false,
@@ -166,7 +180,7 @@ impl Args {
             Some(_) => ACQUIRE_LEASE,
             None => RUN_LEASE,
         };
-        self.lock.lease(default, self.min_hold)
+        self.lock.lease(default)
     }
 }
 
@@ -188,11 +202,8 @@ fn check_times(args: &Args, lease: Duration) -> Result<(), Failure> {
         let failure = Failure::usage("--min-hold must not exceed --max-hold");
         return Err(failure.hint("lower --min-hold, or raise --max-hold"));
     }
-    if args.min_hold.is_some_and(|min_hold| min_hold > lease) {
-        return Err(Failure::usage("--min-hold must not exceed --lease").hint(
-            "raise or omit --lease: nothing extends the lease after the command has exited",
-        ));
-    }
+    args.lock.share.check_long("--lease", args.lock.lease)?;
+    args.lock.share.check_long("--min-hold", args.min_hold)?;
     if let Some(max_hold) = args.lock.share.max_hold {
         args.options.check_grace(max_hold, "--max-hold")?;
     }
@@ -203,10 +214,11 @@ fn check_times(args: &Args, lease: Duration) -> Result<(), Failure> {
 }
 
 pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
-    let lease = args.lock.lease(RUN_LEASE, args.min_hold);
+    let lease = args.lock.lease(RUN_LEASE);
     check_times(args, lease)?;
     let mut request = args.lock.request();
     request.lease_ms = Some(duration::as_ms(lease));
+    request.fencing_token = args.token.map(u64::from);
     if let Some(uuid) = request.uuid.as_ref().filter(|_| !args.adopt) {
         check_room_for_suffix(uuid)?;
     }
@@ -225,6 +237,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         request.owner = owner::unless_jwt(&args.connection, std::process::id());
     }
     let joined = OnceLock::new();
+    let is_frozen = Cell::new(false);
     let begin = async {
         let session = match &args.session {
             Some(id) => {
@@ -247,7 +260,8 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         let length = length.min(TRUST_MAX);
         let guard = acquire(args, &client, session, &request)
             .await
-            .map_err(|error| to_failure_of_acquire(error, not_begun))?;
+            .inspect_err(|error| is_frozen.set(error.freeze().is_some()))
+            .map_err(|error| not_acquired(args, error))?;
         let set = vec![
             // Lock names cannot contain newlines.
             ("EVERMIND_LOCK_KEY", guard.keys().join("\n")),
@@ -256,6 +270,11 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         ];
         let held = Held::Lock {
             guard,
+            ending: match (args.keep, args.adopt) {
+                (true, _) => Ending::Keep(lease),
+                (false, true) => Ending::ReleaseIfStarted,
+                (false, false) => Ending::Release,
+            },
             closed_until: Moment::now().plus(args.min_hold.unwrap_or_default()),
             session: session.map(|session| session.lease().clone()),
         };
@@ -268,7 +287,8 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         joined: &joined,
     };
     match job.run(&client, Box::pin(begin)).await {
-        Err(held) if held.code == exit::NOT_ACQUIRED && args.quiet => {
+        // Under a freeze, no other client does the work.
+        Err(held) if held.code == exit::NOT_ACQUIRED && args.quiet && !is_frozen.get() => {
             Ok(args.conflict_exit_code.into())
         }
         Err(held) if held.code == exit::NOT_ACQUIRED => Err(held.code(args.conflict_exit_code)),
@@ -282,9 +302,11 @@ async fn acquire(
     session: Option<&Session>,
     request: &AcquireRequest,
 ) -> Result<LockGuard, Error> {
+    if args.adopt {
+        return progress::wait_for(client, NO_RESPONSE_YET, Box::pin(client.adopt(request))).await;
+    }
     let attempt = async |request: &AcquireRequest| match session {
         Some(session) => session.lock(request).await,
-        None if args.adopt => client.adopt(request).await,
         None => client.lock(request).await,
     };
     // A wait with a time limit may end in a skip, so --quiet omits its progress messages too.
@@ -308,6 +330,29 @@ async fn acquire(
     Ok(guard)
 }
 
+fn not_acquired(args: &Args, error: Error) -> Failure {
+    match error.code() {
+        Some(Code::GrantEnded) if args.adopt => {
+            let keys = args.lock.keys.join(", ");
+            let token = args
+                .token
+                .map(|token| format!(" with fencing token {token}"));
+            let message = format!(
+                "the command did not start, because this uuid does not hold {keys}{}",
+                token.unwrap_or_default()
+            );
+            let hint = "another client may have had the lock since: start again from `evermind lock acquire`; `evermind lock history KEY` shows how the grant ended";
+            Failure::new(message).hint(hint).code(exit::NOT_HELD)
+        }
+        _ if args.adopt => not_begun(error),
+        Some(Code::LockHeld) if args.lock.uuid.is_some() && error.freeze().is_none() => {
+            let hint = "if this --uuid already holds the lock, pass --adopt; `evermind lock show` prints the holders and the queue";
+            not_begun(error).hint(hint)
+        }
+        _ => to_failure_of_acquire(error, not_begun),
+    }
+}
+
 /// Truncates a command line to 160 characters, so that it fits in lock metadata when JSON-escaped.
 fn shortened(mut line: String) -> String {
     const CHARS_MAX: usize = 160;
@@ -327,5 +372,5 @@ fn check_room_for_suffix(uuid: &str) -> Result<(), Failure> {
     Err(Failure::usage(format!(
         "--uuid is limited to {most} characters here, because a unique suffix is added"
     ))
-    .hint("shorten --uuid, or pass --adopt to use it without a suffix"))
+    .hint("shorten --uuid, or pass --adopt if it already holds the lock"))
 }

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use clap::builder::RangedI64ValueParser;
+use evermind_client::TRUST_MAX;
+use evermind_process::exit::Failure;
 
 use crate::cli::{duration, help};
 
@@ -34,6 +36,22 @@ pub(super) struct ShareArgs {
     #[arg(conflicts_with_all = ["shared", "limit"])]
     #[arg(help = "Time for which an expired lock stays closed", long_help)]
     pub(super) lock_delay: Option<Duration>,
+}
+
+impl ShareArgs {
+    /// Fails if `time`, the value of `flag`, is too long for a lock with several holders.
+    pub(super) fn check_long(&self, flag: &str, time: Option<Duration>) -> Result<(), Failure> {
+        let (other, hint) = match (self.shared, self.limit) {
+            _ if time <= Some(TRUST_MAX) => return Ok(()),
+            (false, None) => return Ok(()),
+            (true, _) => ("--shared", "shorten the time, or take an exclusive lock"),
+            (false, Some(_)) => (
+                "--limit",
+                "use a pool with one lock for each holder, such as --any-of slot/1 slot/2",
+            ),
+        };
+        Err(Failure::usage(format!("{flag} must not exceed 24h with {other}")).hint(hint))
+    }
 }
 
 fn permits() -> RangedI64ValueParser<u32> {

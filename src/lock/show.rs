@@ -113,7 +113,6 @@ pub(crate) fn table(locks: &[LockInfo]) -> String {
             duration::left(lock.expires_in_ms, lock.no_expiry),
             held_for(lock.held_for_ms),
             lock.waiting.to_string(),
-            if lock.fifo { "yes" } else { "no" }.to_owned(),
         ];
         if has_modes {
             row.push(share(lock));
@@ -122,7 +121,7 @@ pub(crate) fn table(locks: &[LockInfo]) -> String {
         row
     };
     let rows: Vec<_> = locks.iter().map(row).collect();
-    let mut header = vec!["KEY", "TOKEN", "LEFT", "HELD", "WAITING", "FIFO"];
+    let mut header = vec!["KEY", "TOKEN", "LEFT", "HELD", "WAITING"];
     if has_modes {
         header.push("MODE");
     }

@@ -99,6 +99,9 @@ async fn track(
                 *reason.lock() = None;
                 if freeze != last_freeze {
                     say!("evermind: {start}: {freeze}");
+                    say!(
+                        "hint: `evermind freeze list` shows the ticket of this request, with which `evermind lock admit` can let it pass"
+                    );
                     last_freeze = freeze;
                 }
             }

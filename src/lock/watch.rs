@@ -155,7 +155,10 @@ fn text(event: &LockEvent, time: SystemTime) -> String {
             (None, None) => "no expiry".to_owned(),
         };
         let (owner, why) = (shown(freeze.owner.as_deref()), &freeze.reason);
-        return format!("{time}  {kind:<14}  {target}  {owner} ({why})  {end}");
+        return format!(
+            "{time}  {kind:<14}  {target}  {owner} ({why})  {end}  {}",
+            freeze.id
+        );
     }
     let key = key.clone().unwrap_or_default();
     let lock = match identity {

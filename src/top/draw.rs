@@ -102,10 +102,11 @@ fn summary(picture: &Picture, width: u16) -> Text<'static> {
         [] => return text,
         [only] => format!("FREEZE: {}", sentence(only)),
         several => {
-            let targets: Vec<_> = several
+            let mut targets: Vec<_> = several
                 .iter()
                 .map(|freeze| label(freeze.target()))
                 .collect();
+            targets.dedup();
             format!(
                 "FREEZES (see `evermind freeze list`): {}",
                 targets.join(", ")

@@ -117,8 +117,8 @@ fn nodes_that_only_this_machine_cannot_reach_are_no_outage() {
 fn freezes_are_named_while_they_last() {
     let mut top = Top::new(100, 24, &three());
     let freeze = |field: &str, target: &str| {
-        let freeze = json!({ field: target, "owner": "ann", "reason": "sale", "frozenFor": 1,
-            "noExpiry": true });
+        let freeze = json!({ "id": "f", field: target, "owner": "ann", "reason": "sale",
+            "frozenFor": 1, "noExpiry": true });
         from_value(freeze).unwrap()
     };
     top.picture.freezes.push(freeze("prefix", "c/"));

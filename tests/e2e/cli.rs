@@ -1,5 +1,6 @@
 //! The subcommands of `evermind`.
 
+mod across_processes;
 mod bench_command;
 mod contexts;
 mod dev;

@@ -31,7 +31,7 @@ string_enum! {
         Downgraded = "downgraded",
         /// The limit of a semaphore was changed to `limit`.
         LimitChanged = "limit_changed",
-        /// A freeze that covers a watched key was added or replaced.
+        /// A freeze that covers a watched key was added or changed.
         Frozen = "frozen",
         /// A freeze that covered a watched key was removed, or has expired.
         Unfrozen = "unfrozen",

@@ -18,6 +18,17 @@ pub enum FreezeTarget<'a> {
     Key(&'a str),
 }
 
+impl<'a> FreezeTarget<'a> {
+    /// Reads the fields `key` and `prefix` of a response.
+    pub(crate) fn of(key: Option<&'a str>, prefix: Option<&'a str>) -> Self {
+        match (key, prefix) {
+            (Some(key), _) => Self::Key(key),
+            (None, None | Some("")) => Self::All,
+            (None, Some(prefix)) => Self::Prefix(prefix),
+        }
+    }
+}
+
 /// Shows `every key`, `the prefix "deploy/"` or `the key "phone/7"`.
 impl fmt::Display for FreezeTarget<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -36,6 +47,12 @@ impl fmt::Display for FreezeTarget<'_> {
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "prefix": "deploy/", "reason": "the sale", "expiresIn": 259200000 }))))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct FreezeRequest {
+    /// The id of the freeze, which is unique in the tenant: 1 to 64 letters, digits, `.`, `_` and
+    /// `-`, starting with a letter or a digit. A request with an id is safe to repeat. The default
+    /// is a random id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 64, pattern = "^[A-Za-z0-9][A-Za-z0-9._-]*$"))]
+    pub id: Option<String>,
     /// The lock key to freeze: 1 to 512 bytes of UTF-8 without control characters. It cannot
     /// contain `*` or end in `/`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,12 +83,11 @@ pub struct FreezeRequest {
     #[serde(default, deserialize_with = "millis::<1, LONG_LEASE_MS_MAX, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
     pub expires_in_ms: Option<u64>,
-    /// If true, and the target already has a freeze, sets the owner, the reason and the end of that
-    /// freeze. No grant can happen in between.
+    /// If true, the request fails with `freeze_conflict` if exactly this target has another freeze.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "flag")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
-    pub replace: bool,
+    pub exclusive: bool,
     /// If true, most errors are returned with HTTP status 200.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "flag")]
@@ -95,11 +111,45 @@ impl FreezeRequest {
     }
 }
 
-/// A freeze. While it covers a key, that key gets no new grant. Current holders are not affected.
+/// A request to change a freeze. An omitted field stays as it is, and at least one is required.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(examples(json!({ "expiresIn": 3600000 }))))]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ChangeFreezeRequest {
+    /// The new reason: 1 to 256 bytes of UTF-8 without control characters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 256, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub reason: Option<String>,
+    /// The new owner: 1 to 128 bytes of UTF-8 without control characters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 128, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub owner: Option<String>,
+    /// The new time until the freeze ends, in ms: at most 366 days.
+    #[serde(rename = "expiresIn", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "millis::<1, LONG_LEASE_MS_MAX, _>")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
+    pub expires_in_ms: Option<u64>,
+    /// Instead of `expiresIn`: if true, the freeze lasts until it is removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(deserialize_with = "flag")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
+    pub no_expiry: bool,
+    /// If true, most errors are returned with HTTP status 200.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(deserialize_with = "flag")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
+    pub soft_fail: bool,
+}
+
+/// A freeze. While it covers a key, that key gets no new grant, except for an admitted waiter.
+/// Current holders are not affected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Freeze {
+    /// The id, by which the freeze is changed, removed or passed.
+    pub id: String,
     /// Set if the freeze covers one key: that key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
@@ -114,7 +164,7 @@ pub struct Freeze {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub owner: Option<String>,
-    /// The time since the target became frozen, in ms. A replacement does not reset it.
+    /// The time since the freeze was added, in ms.
     #[serde(rename = "frozenFor")]
     pub frozen_for_ms: u64,
     /// The time until the freeze ends, in ms. Absent if `noExpiry` is true.
@@ -129,11 +179,7 @@ pub struct Freeze {
 impl Freeze {
     /// Returns the keys that the freeze covers.
     pub fn target(&self) -> FreezeTarget<'_> {
-        match (self.key.as_deref(), self.prefix.as_deref()) {
-            (Some(key), _) => FreezeTarget::Key(key),
-            (None, None | Some("")) => FreezeTarget::All,
-            (None, Some(prefix)) => FreezeTarget::Prefix(prefix),
-        }
+        FreezeTarget::of(self.key.as_deref(), self.prefix.as_deref())
     }
 }
 
@@ -142,7 +188,7 @@ impl Freeze {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FreezeList {
     /// The freezes, at most 1024: first those of prefixes and then those of keys, each in byte
-    /// order.
+    /// order and then by id.
     pub freezes: Vec<Freeze>,
 }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::events::EndReason;
+use crate::freezes::FreezeTarget;
 use crate::job_outcome::JobOutcome;
 use crate::lock_mode::LockMode;
 use crate::metadata::Metadata;
@@ -41,6 +42,10 @@ pub struct HistoryRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub granted_ms: Option<u64>,
+    /// The name of the caller that admitted the request during a freeze, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub admitted_by: Option<String>,
     /// The time at which an exclusive grant became a shared one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
@@ -104,6 +109,49 @@ impl HistoryRecord {
     }
 }
 
+/// The time for which one freeze was in force. The fields that end in `Ms` are cluster times.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct HistoryFreeze {
+    /// The id of the freeze.
+    pub id: String,
+    /// The frozen key. Exactly one of `key` and `prefix` is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub key: Option<String>,
+    /// The frozen prefix; empty for a freeze of every key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub prefix: Option<String>,
+    /// The latest reason for the freeze.
+    pub reason: String,
+    /// The latest owner of the freeze, if it had one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub owner: Option<String>,
+    /// The time at which the freeze was added. It can be before `completeSinceMs`.
+    pub started_ms: u64,
+    /// The wall-clock time of `startedMs`, in RFC 3339 format. It is an estimate if the freeze is
+    /// older than the history.
+    pub started_at: String,
+    /// The time at which the freeze ended. Absent while the freeze is in force.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub ended_ms: Option<u64>,
+    /// The wall-clock time of `endedMs`, in RFC 3339 format.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub ended_at: Option<String>,
+}
+
+impl HistoryFreeze {
+    /// Returns the keys that the freeze covered.
+    pub fn target(&self) -> FreezeTarget<'_> {
+        FreezeTarget::of(self.key.as_deref(), self.prefix.as_deref())
+    }
+}
+
 /// A page of the history of a lock or a prefix. All pages of one listing show the state at the
 /// first page's `eventCursor`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,6 +161,12 @@ pub struct HistoryPage {
     /// The open records by `grantedMs` or else `queuedMs`, and then the ended records by `endedMs`.
     /// Both are newest first.
     pub records: Vec<HistoryRecord>,
+    /// The freezes that covered a requested key within the requested times, at most 1024: the
+    /// freezes in force by `startedMs`, and then the ended freezes by `endedMs`, both newest first.
+    /// Only the first page lists them, and they may be newer than `eventCursor`.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub freezes: Vec<HistoryFreeze>,
     /// The current cluster time in ms: the time of the last log entry, plus the time since the node
     /// applied that entry.
     pub cluster_ms: u64,

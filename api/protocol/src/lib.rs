@@ -14,6 +14,7 @@
     reason = "`ToSchema` does not accept separators in the numbers of its attributes"
 )]
 
+mod admit;
 mod api_keys;
 mod audit;
 mod batch;
@@ -41,6 +42,7 @@ mod string_enum;
 mod trust_rules;
 mod wait;
 
+pub use admit::*;
 pub use api_keys::*;
 pub use audit::*;
 pub use batch::*;

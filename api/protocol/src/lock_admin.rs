@@ -10,7 +10,7 @@ use crate::metadata::Metadata;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Waiter, bound = ""))]
 pub struct WaiterInfo<S = String, M = Metadata> {
-    /// The waiter's sequence number, needed to evict it. Tickets are unique in the cluster and
+    /// The waiter's sequence number, needed to evict or admit it. Tickets are unique in the cluster and
     /// increase in queue order.
     pub ticket: u64,
     /// The time spent in the queue so far, in ms.
@@ -71,7 +71,7 @@ pub struct WaitParty {
     #[serde(rename = "heldFor", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub held_for_ms: Option<u64>,
-    /// Set for a waiting request: its sequence number, needed to evict it.
+    /// Set for a waiting request: its sequence number, needed to evict or admit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub ticket: Option<u64>,
@@ -121,6 +121,18 @@ pub struct Deadlock {
     pub cycle: Vec<WaitEdge>,
 }
 
+/// A waiting request that a freeze blocks, while its session holds another lock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct FrozenWait {
+    /// The first frozen key of the request.
+    pub key: String,
+    /// The waiting request. It has the `session` of a holder in the chain.
+    pub waiter: WaitParty,
+    /// The freeze of `key` that ends last.
+    pub freeze: Freeze,
+}
+
 /// The holders and waiters that block a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -129,6 +141,10 @@ pub struct Blockers {
     /// which the lock is reserved. The children of an edge are the waits of its `blocker`, unless
     /// they appear earlier in the chain. Empty for a free lock.
     pub chain: Vec<WaitEdge>,
+    /// The first 10 requests with which holders in `chain` wait for a freeze. Such a holder cannot
+    /// finish until its request is admitted, or the freeze ends. Absent if there are none.
+    #[serde(rename = "frozenWaits", default, skip_serializing_if = "Vec::is_empty")]
+    pub frozen_waits: Vec<FrozenWait>,
     /// True if edges were left out of `chain`, which has at most 100 edges, and at most 10 holders
     /// of one lock. Holders that wait come first.
     pub truncated: bool,

@@ -25,6 +25,7 @@ const FENCING_TOKEN_MAX: u64 = (1 << 53) - 1;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "lease": 30000 })), bound = ""))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[allow(clippy::struct_excessive_bools, reason = "the fields of the JSON")]
 pub struct AcquireRequest<S = String, M = Metadata> {
     /// The lock key: 1 to 512 bytes of UTF-8 without control characters. Each tenant has
     /// its own key space.
@@ -139,6 +140,17 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     #[serde(default, deserialize_with = "millis::<0, 600_000, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 600000))]
     pub wait_ms: Option<u64>,
+    /// If true, the request only returns the grant that `uuid` already holds, and otherwise fails
+    /// with `grant_ended`. It never makes a new grant, and never waits. Requires `uuid`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(deserialize_with = "flag")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
+    pub adopt: bool,
+    /// The fencing token that the adopted grant must have. Requires `adopt`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "number::<1, FENCING_TOKEN_MAX, _, _>")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64))]
+    pub fencing_token: Option<u64>,
 }
 
 impl AcquireRequest {
@@ -280,9 +292,16 @@ pub struct ReleaseRequest<S = String> {
     /// The uuid that holds or waits for the lock.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
     pub uuid: S,
-    /// Delays the next grant: no client can acquire the lock for this many ms, up to 366 days. The
-    /// delay ends early if the lock's lease or session ends. The releasing client stops holding the
-    /// lock immediately.
+    /// The fencing token of the grant. If the uuid now holds another grant of the lock, or waits
+    /// for it, the request fails with `grant_ended` and changes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "number::<1, FENCING_TOKEN_MAX, _, _>")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64))]
+    pub fencing_token: Option<u64>,
+    /// Delays the next grant: no client can acquire the lock for this many ms, whatever its lease
+    /// was. The delay ends early with the lock's `maxHold` or session. More than 24 h, up to 366
+    /// days, requires an exclusive lock without a session, and the `long_lease` permission. The
+    /// releasing client stops holding the lock immediately.
     #[serde(rename = "after", skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "millis::<0, LONG_LEASE_MS_MAX, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 0, maximum = 31622400000_u64))]

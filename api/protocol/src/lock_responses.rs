@@ -150,6 +150,12 @@ pub struct Released<Keys = Vec<String>> {
     /// Always null.
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::always_null))]
     pub message: (),
+    /// Set if a holder has released with `after`: the time for which the lock stays closed, in ms.
+    /// It is less than `after` if `maxHold` ends first. The lock of a session also ends with its
+    /// session.
+    #[serde(rename = "closedFor", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64, maximum = 31622400000_u64))]
+    pub closed_for_ms: Option<u64>,
 }
 
 /// A held lock. If it has several holders, the top-level fields describe the oldest holder.

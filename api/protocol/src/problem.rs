@@ -81,14 +81,11 @@ pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
     #[cfg_attr(feature = "openapi", schema(value_type = BlockingWaiter))]
     pub reserved: Option<BlockingWaiter<S>>,
     /// Set for `lock_held`, `evicted` and `lock_not_found` if a key of the acquire or the read is
-    /// frozen: the freeze that ends last. Set for `already_frozen`: the freeze of the target.
+    /// frozen: the freeze that ends last. Set for `freeze_conflict` and `not_admissible`: the
+    /// freeze that is in the way, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Freeze))]
     pub freeze: Option<Freeze>,
-    /// Set for `freeze_not_found`: the freezes of other targets that cover a key of the target.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Vec<Freeze>))]
-    pub remaining: Option<Vec<Freeze>>,
     /// Set for `limit_mismatch`: the current limit of the semaphore.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u32))]

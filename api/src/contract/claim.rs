@@ -1,6 +1,6 @@
 //! Validates the keys, mode, lease and options of an acquire.
 
-use evermind_lock::claim::{Claim, LockMode};
+use evermind_lock::claim::{Adoption, Claim, GrantSource, LockMode};
 use evermind_lock::command::{Description, LockKeys, SessionId};
 use evermind_lock::limits::{LEASE_MS_MAX, NO_EXPIRY};
 use evermind_lock::names::Owner;
@@ -32,6 +32,12 @@ pub(super) fn read(request: &Request<'_>) -> Result<Claim, Problem> {
     claim.options.session = session;
     claim.options.max_hold_ms = request.max_hold_ms;
     claim.options.lock_delay_ms = request.lock_delay_ms.unwrap_or(0);
+    if request.adopt {
+        let fencing_token = request.fencing_token;
+        claim
+            .options
+            .set_source(GrantSource::Adoption(Adoption { fencing_token }));
+    }
     claim.description = Description {
         owner: optional_name("owner", request.owner.as_deref(), Owner::new)?,
         metadata: request.metadata.map(read_metadata).transpose()?,
@@ -91,6 +97,10 @@ fn check_combination(request: &Request<'_>, mode: LockMode, lease_ms: u64) -> Re
         "`permits` requires `limit`, the semaphore's total number of permits"
     } else if request.permits > request.limit {
         "`permits` must be at most `limit`"
+    } else if request.adopt && request.uuid.is_none() {
+        "`adopt` requires `uuid`, the uuid that holds the lock"
+    } else if request.fencing_token.is_some() && !request.adopt {
+        "`fencingToken` requires `adopt`: a new grant always gets a new token"
     } else if has_delay && !is_exclusive {
         "lockDelay applies only to exclusive locks"
     } else if lease_ms > LEASE_MS_MAX && !is_exclusive {

@@ -83,7 +83,10 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
             });
             (None, None)
         }
-        LockChange::Frozen | LockChange::Used(_) | LockChange::ReleaseDeferred(_) => (None, None),
+        LockChange::Frozen
+        | LockChange::Used(_)
+        | LockChange::ReleaseDeferred(_)
+        | LockChange::Admitted(_) => (None, None),
     };
     reply
 }
@@ -131,7 +134,9 @@ pub(crate) fn kind(change: LockChange) -> EventType {
         LockChange::Frozen => EventType::Frozen,
         LockChange::Unfrozen(_) => EventType::Unfrozen,
         // The event log does not store usage events, and no query matches the default type.
-        LockChange::Used(_) | LockChange::ReleaseDeferred(_) => EventType::default(),
+        LockChange::Used(_) | LockChange::ReleaseDeferred(_) | LockChange::Admitted(_) => {
+            EventType::default()
+        }
     }
 }
 

@@ -1,33 +1,19 @@
 //! Validates the requests about freezes, and describes a freeze in responses and errors.
 
+use data_encoding::HEXLOWER;
 use evermind_lock::command::KeyId;
-use evermind_lock::freeze::{AddFreeze, FreezeId, FreezeTarget, FreezeView};
-use evermind_lock::limits::NO_EXPIRY;
-use evermind_lock::names::{Key, Owner, Reason, TenantId};
-use evermind_protocol::{Freeze, FreezeRequest};
-use serde::Deserialize;
+use evermind_lock::freeze::{
+    AddFreeze, ChangeFreeze, FreezeKey, FreezeTarget, FreezeView, Obstacle,
+};
+use evermind_lock::limits::{FREEZES_PER_ADMISSION_MAX, NO_EXPIRY};
+use evermind_lock::names::{FreezeId, Key, Owner, Reason, TenantId};
+use evermind_protocol::{AdmitWaiterRequest, ChangeFreezeRequest, Code, Freeze, FreezeRequest};
 
 use super::accounts::optional_name;
 use super::dates;
 use super::problem::Problem;
 
-/// The query of `DELETE /v1/freezes`.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct TargetQuery {
-    key: Option<String>,
-    prefix: Option<String>,
-    #[serde(default)]
-    all: bool,
-}
-
-impl TargetQuery {
-    pub(crate) fn target(&self) -> Result<FreezeTarget, Problem> {
-        target(self.key.as_deref(), self.prefix.as_deref(), self.all)
-    }
-}
-
-/// Validates the target of a change. A missing or empty one, as from an unset shell variable, never
+/// Validates the target of a freeze. A missing or empty one, as from an unset shell variable, never
 /// means every key.
 fn target(key: Option<&str>, prefix: Option<&str>, all: bool) -> Result<FreezeTarget, Problem> {
     let name = |field: &str, text: &str| {
@@ -60,23 +46,77 @@ pub(crate) fn new_freeze(
     tenant: TenantId,
     default_owner: Option<Owner>,
 ) -> Result<AddFreeze, Problem> {
-    let (key, prefix) = (request.key.as_deref(), request.prefix.as_deref());
-    let target = target(key, prefix, request.all)?;
+    let target = target(
+        request.key.as_deref(),
+        request.prefix.as_deref(),
+        request.all,
+    )?;
+    let id =
+        optional_name("id", request.id.as_deref(), FreezeId::new)?.map_or_else(random_id, Ok)?;
     let reason = Reason::new(&request.reason);
     Ok(AddFreeze {
         caller,
-        id: FreezeId { tenant, target },
+        key: FreezeKey { tenant, id },
+        target,
         owner: optional_name("owner", request.owner.as_deref(), Owner::new)?.or(default_owner),
         reason: reason.map_err(|error| Problem::invalid_name("reason", &error))?,
         duration_ms: request.expires_in_ms.unwrap_or(NO_EXPIRY),
-        replaces: request.replace,
+        is_exclusive: request.exclusive,
     })
+}
+
+fn random_id() -> Result<FreezeId, Problem> {
+    let mut bytes = [0; 6];
+    getrandom::fill(&mut bytes)?;
+    let id = format!("frz_{}", HEXLOWER.encode(&bytes));
+    Ok(FreezeId::new(&id).expect("the id has only letters, digits and `_`"))
+}
+
+/// Validates a request to change a freeze. `caller` is `None` for an operator.
+pub(crate) fn freeze_change(
+    request: &ChangeFreezeRequest,
+    caller: Option<KeyId>,
+    key: FreezeKey,
+) -> Result<ChangeFreeze, Problem> {
+    if request.no_expiry && request.expires_in_ms.is_some() {
+        return Err(Problem::invalid(
+            "`expiresIn` and `noExpiry` cannot be combined: send one of them",
+        ));
+    }
+    let duration_ms = request
+        .no_expiry
+        .then_some(NO_EXPIRY)
+        .or(request.expires_in_ms);
+    if duration_ms.is_none() && request.owner.is_none() && request.reason.is_none() {
+        return Err(Problem::invalid(
+            "one of `reason`, `owner`, `expiresIn` and `noExpiry` is required",
+        ));
+    }
+    Ok(ChangeFreeze {
+        caller,
+        key,
+        owner: optional_name("owner", request.owner.as_deref(), Owner::new)?,
+        reason: optional_name("reason", request.reason.as_deref(), Reason::new)?,
+        duration_ms,
+    })
+}
+
+/// Validates the ids of the freezes that an admission passes.
+pub(crate) fn passed_freezes(request: &AdmitWaiterRequest) -> Result<Vec<FreezeId>, Problem> {
+    if !(1..=FREEZES_PER_ADMISSION_MAX).contains(&request.freezes.len()) {
+        return Err(Problem::invalid(format!(
+            "freezes must have 1 to {FREEZES_PER_ADMISSION_MAX} ids; hint: `GET /v1/freezes?key=KEY` lists the freezes that cover a key"
+        )));
+    }
+    let ids: Result<_, _> = request.freezes.iter().map(|id| FreezeId::new(id)).collect();
+    ids.map_err(|error| Problem::invalid_name("each id in freezes", &error))
 }
 
 pub(crate) fn freeze_info(view: &FreezeView) -> Freeze {
     let text = || view.target.text().to_owned();
     let is_prefix = view.target.is_prefix();
     Freeze {
+        id: view.id.to_string(),
         key: (!is_prefix).then(text),
         prefix: is_prefix.then(text),
         reason: view.reason.to_string(),
@@ -102,4 +142,42 @@ pub(crate) fn freeze_text(freeze: &Freeze, wall_ms: u64) -> String {
 pub(crate) fn also_frozen(problem: Problem, freeze: Freeze, wall_ms: u64) -> Problem {
     let detail = format!("{}; {}", problem.detail(), freeze_text(&freeze, wall_ms));
     problem.explain(detail).freeze(freeze)
+}
+
+/// Names a freeze by its id, its owner and its reason.
+fn freeze_name(view: &FreezeView) -> String {
+    let owner = view.owner.as_ref();
+    let of = owner.map_or_else(String::new, |owner| format!(" of {owner}"));
+    format!("the freeze {}{of} ({})", view.id, view.reason)
+}
+
+pub(super) fn freeze_conflict(other: &FreezeView) -> Problem {
+    let freeze = freeze_info(other);
+    let detail = format!("{} already has {}", freeze.target(), freeze_name(other));
+    Problem::new(Code::FreezeConflict, detail).freeze(freeze)
+}
+
+pub(super) fn not_admissible(obstacle: Obstacle) -> Problem {
+    let refusal = |why: &str| {
+        Problem::new(
+            Code::NotAdmissible,
+            format!("the waiter was not admitted, because {why}"),
+        )
+    };
+    match obstacle {
+        Obstacle::Disconnected => refusal("its client is disconnected"),
+        Obstacle::NotFrozen => refusal("no freeze blocks it: it gets the lock in its turn"),
+        Obstacle::Freeze(other) => {
+            let why = format!("{} also blocks it", freeze_name(&other));
+            refusal(&why).freeze(freeze_info(&other))
+        }
+        Obstacle::Holder(key) => refusal(&format!(
+            "the lock {:?} is held, or still closed by a release with `after`; hint: admit it once the lock has room, or force-release the lock first",
+            key.as_str()
+        )),
+        Obstacle::LockDelay(key) => refusal(&format!(
+            "the lock {:?} is in its lock delay; hint: admit it after that delay",
+            key.as_str()
+        )),
+    }
 }

@@ -120,6 +120,7 @@ impl ExtendBody {
 pub(crate) struct ReleaseBody {
     pub(crate) keys: LockKeys,
     uuid: Holder,
+    fencing_token: Option<u64>,
     after_ms: u64,
     outcome: Option<JobOutcome>,
     pub(crate) soft_fail: bool,
@@ -130,6 +131,7 @@ impl ReleaseBody {
         Ok(Self {
             keys: key_or_keys(request.key.as_deref(), request.keys.as_deref())?,
             uuid: uuid(&request.uuid)?,
+            fencing_token: request.fencing_token,
             after_ms: request.after_ms.unwrap_or(0),
             outcome: outcome(request)?,
             soft_fail: request.soft_fail,
@@ -141,6 +143,7 @@ impl ReleaseBody {
             caller,
             keys: self.keys.clone(),
             holder: self.uuid.clone(),
+            fencing_token: self.fencing_token,
             after_ms: self.after_ms,
             outcome: self.outcome.clone(),
             idempotency,

@@ -38,7 +38,6 @@ pub(crate) struct Facts {
     pub(crate) max_hold_left: Option<u64>,
     pub(crate) reserved: Option<BlockingWaiter<Owner>>,
     pub(crate) freeze: Option<Freeze>,
-    pub(crate) remaining: Option<Vec<Freeze>>,
     pub(crate) limit: Option<u32>,
     pub(crate) delay: Option<u64>,
     pub(crate) oldest: Option<String>,
@@ -305,7 +304,6 @@ impl Problem {
                 .and_then(|facts| facts.reserved.as_ref())
                 .map(borrowed),
             freeze: facts.and_then(|facts| facts.freeze.clone()),
-            remaining: facts.and_then(|facts| facts.remaining.clone()),
             limit: facts.and_then(|facts| facts.limit),
             delay: facts.and_then(|facts| facts.delay),
             oldest: facts.and_then(|facts| facts.oldest.as_deref()),

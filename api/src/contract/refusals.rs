@@ -16,7 +16,7 @@ use evermind_protocol::{BlockingWaiter, Code};
 use evermind_raft::api::NodeError;
 
 use super::dates;
-use super::freezes::{also_frozen, freeze_info, freeze_text};
+use super::freezes::{also_frozen, freeze_conflict, freeze_info, freeze_text, not_admissible};
 use super::ids::{key_id, licence_id};
 use super::lock_replies::Config;
 use super::metadata::reason;
@@ -152,12 +152,23 @@ impl From<Refusal> for Problem {
                 Code::WaiterNotFound,
                 "no waiter for this lock has this ticket: it has left the queue, or was granted the lock",
             ),
-            Refusal::AlreadyFrozen => {
-                Problem::new(Code::AlreadyFrozen, "this key or prefix already has a freeze")
-            }
-            Refusal::FreezeNotFound => {
-                Problem::new(Code::FreezeNotFound, "this target has no freeze of its own")
-            }
+            Refusal::FreezeConflict(other) => freeze_conflict(&other),
+            Refusal::FreezeIdInUse => Problem::new(
+                Code::FreezeIdInUse,
+                "a freeze with another target, owner, reason or duration has this id; hint: choose another id, or change that freeze",
+            ),
+            Refusal::FreezeEnded => Problem::new(
+                Code::FreezeEnded,
+                "a freeze with this id was removed or has expired, and stays ended, so this request has frozen nothing; hint: add a freeze with a new id",
+            ),
+            Refusal::FreezeNotFound => Problem::new(
+                Code::FreezeNotFound,
+                "no freeze of this tenant has this id, so nothing was changed",
+            ),
+            Refusal::NotAdmissible(obstacle) => not_admissible(obstacle),
+            Refusal::AfterPastLimit => Problem::invalid(
+                "after can exceed 24 h only for an exclusive lock without a session; the lock was not released",
+            ),
             Refusal::KindMismatch => Problem::new(Code::KindMismatch, KIND_MISMATCH),
             Refusal::LimitMismatch { limit, attempts } => {
                 other_limit(limit).attempts(attempts)
@@ -332,13 +343,13 @@ fn forbidden(missing: Missing) -> Problem {
         Missing::Acquire => "the API key lacks the `acquire` permission",
         Missing::Read => "the API key lacks the `read` permission",
         Missing::LongLease => {
-            "the API key lacks the `long_lease` permission, which is required for a lease above 24 h, and for a lock without an expiry"
+            "the API key lacks the `long_lease` permission, which is required for a lease or an `after` above 24 h, and for a lock without an expiry"
         }
         Missing::Freeze => {
-            "the API key lacks the `freeze` permission, which is required to add or remove a freeze"
+            "the API key lacks the `freeze` permission, which is required to add, change or remove a freeze, and to admit a waiter"
         }
         Missing::Force => {
-            "the API key lacks the `force` permission, which is required to force-release a lock, evict a waiter, change a limit or close a session by its name"
+            "the API key lacks the `force` permission, which is required to force-release a lock, evict or admit a waiter, change a limit or close a session by its name"
         }
         Missing::Prefix => {
             "the API key is restricted to locks whose keys start with its prefix, and the request covers other locks: see `evermind keys list`"
@@ -517,9 +528,10 @@ fn limit(which: Limit) -> String {
 
 fn too_many_freezes() -> String {
     format!(
-        "limit reached: at most {} freezes of one tenant, {} of them for prefixes, and {} in the cluster; an API key with a prefix gets only half of the tenant's limits: remove unused freezes",
+        "limit reached: at most {} freezes of one tenant, {} of them for prefixes, {} for one target, and {} in the cluster; an API key with a prefix gets only half of the tenant's limits: remove unused freezes",
         limits::FREEZES_PER_TENANT_MAX,
         limits::PREFIX_FREEZES_PER_TENANT_MAX,
+        limits::FREEZES_PER_TARGET_MAX,
         limits::FREEZES_MAX,
     )
 }

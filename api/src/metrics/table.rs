@@ -51,6 +51,8 @@ metrics! {
     ACCEPTED_RELEASES = "evermind_accepted_releases" Counter [] "Releases that this node accepted before their commit",
     LEASES = "evermind_leases" Gauge [] "Number of locks and permits currently held",
     WAITERS = "evermind_waiters" Gauge [] "Number of acquires waiting in lock queues",
+    FREEZES = "evermind_freezes" Gauge [] "Number of freezes in force",
+    FREEZE_AGE = "evermind_indefinite_freeze_age_seconds" Gauge [] "Age of the oldest freeze that has no end; 0 if there is none",
     DEADLOCKS = "evermind_deadlocks" Gauge [] "Number of groups of sessions that wait for each other's locks",
     DEADLOCK_SEARCHES_INCOMPLETE = "evermind_deadlock_searches_incomplete" Gauge [] "Number of tenants with too many waits for a complete search, whose deadlocks may be missing from the count",
     LIMIT_USAGE = "evermind_limit_usage_ratio" Gauge ["limit"] "Used fraction of a cluster-wide limit, or of this node's connections for lock clients, from 0 to 1",

@@ -79,13 +79,16 @@ pub(crate) async fn release<B: Backend>(
     let releasing = pin!(releasing);
     let decision = respond::decision(state.limits.answer_margin, releasing).await;
     let Decision { log_index, outcome } = decision.map_err(soften)?;
-    if !matches!(outcome, Outcome::Released) {
-        return Err(soften(refused(state, log_index, outcome)));
-    }
+    let closed_for_ms = match outcome {
+        Outcome::Released => None,
+        Outcome::ReleaseDeferred { closed_ms } => Some(closed_ms),
+        other => return Err(soften(refused(state, log_index, other))),
+    };
     let released = Released {
         released: true,
         keys: request.keys.set().cloned(),
         message: (),
+        closed_for_ms,
     };
     Ok(Reply::new(log_index, released))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use evermind_lock::command::{KeyId, LicenceId, NodeId};
-use evermind_lock::names::{Key, NodeName, Resource, TenantId};
+use evermind_lock::names::{FreezeId, Key, NodeName, Resource, TenantId};
 use evermind_lock::outcome::Refusal;
 use evermind_protocol::Code;
 use http::request::Parts;
@@ -183,6 +183,7 @@ macro_rules! path_parameters {
 
 path_parameters! {
     TicketPath(u64) = "ticket", |text| text.parse().ok(), Refusal::WaiterNotFound;
+    FreezePath(FreezeId) = "id", |text| FreezeId::new(text).ok(), Refusal::FreezeNotFound;
     /// A licence id, such as `lic_7`.
     LicencePath(LicenceId) = "id", parse_licence_id, Refusal::LicenceNotFound;
     /// An API key id, such as `key_12`.

@@ -40,10 +40,7 @@ parameters! {
     FreezeFilter =
         query("key", name("Only include the freezes that cover this key.", KEY_BYTES_MAX, PRINTABLE)),
         query("prefix", text("Only include the freezes that cover any key with this prefix."));
-    FreezeTarget = query("key", name("The key whose freeze ends.", KEY_BYTES_MAX, PRINTABLE)),
-        query("prefix", name("The prefix whose freeze ends.", KEY_BYTES_MAX, PRINTABLE)),
-        query("all", text("If true, the freeze of every key ends. Other freezes stay.")
-            .schema_type(Type::Boolean));
+    FreezeId = path("id", text("The id of the freeze."));
     Tenant = path("identity", tenant("The tenant that the lock, freeze or session belongs to."));
     TenantFilter = query("identity", tenant("Only include the sessions of this tenant."));
     DeadlockFilter = query("identity", tenant("Only include the deadlocks of this tenant.")),
@@ -93,8 +90,8 @@ parameters! {
             .schema_type(Type::Boolean)),
         query("failing", text(
             "Only include the grant of each lock that finished last, and only if it failed: it \
-            reported a failure, or it expired or was force-released on a lock that has reported an \
-            outcome before. Unlike `outcome=failure`, this omits a lock that has run again since.")
+            reported a failure, or it expired or was force-released before its release. \
+            Unlike `outcome=failure`, this omits a lock that has run again since.")
             .schema_type(Type::Boolean));
     AuditAfter = query("after", count(
         "Only return events with a higher id. By default, the newest events are returned."));

@@ -13,7 +13,7 @@ use axum::body::Body;
 use axum::extract::{FromRequestParts, State};
 use data_encoding::HEXLOWER;
 use evermind_lock::command::{Action, AuditEntry, AuditId, KeyId, LicenceId};
-use evermind_lock::freeze::FreezeId;
+use evermind_lock::freeze::{FreezeKey, FreezeTarget};
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::limits::{AUDIT_TEXT_BYTES_MAX, NO_EXPIRY};
 use evermind_lock::names::AuditText;
@@ -175,23 +175,45 @@ impl Record {
                 .with("tenant", &close.tenant)
                 .with("session", &session_name(close.number)),
             Action::AddFreeze(add) => record
-                .with_target(&add.id)
+                .with_freeze(&add.key)
+                .with_target(Some(&add.target))
                 .with_any("owner", add.owner.as_ref().map(quoted))
                 .with_any(
                     "expiresIn",
                     Some(add.duration_ms).filter(|ms| *ms != NO_EXPIRY),
                 )
-                .with_any("replace", add.replaces.then_some(true))
+                .with_any("exclusive", add.is_exclusive.then_some(true))
                 .with("reason", &quoted(&add.reason)),
-            Action::RemoveFreeze(remove) => record.with_target(&remove.id),
+            Action::ChangeFreeze(change) => record
+                .with_freeze(&change.key)
+                .with_any("owner", change.owner.as_ref().map(quoted))
+                .with_any(
+                    "expiresIn",
+                    change
+                        .duration_ms
+                        .map(|ms| or_none((ms != NO_EXPIRY).then_some(ms))),
+                )
+                .with_any("reason", change.reason.as_ref().map(quoted)),
+            Action::RemoveFreeze(remove) => record.with_freeze(&remove.key),
+            Action::AdmitWaiter(admit) => record
+                .with("tenant", &admit.resource.tenant)
+                .with("lock", &quoted(&admit.resource.key))
+                .with("ticket", &admit.ticket),
             _ => record,
         }
     }
 
-    fn with_target(self, FreezeId { tenant, target }: &FreezeId) -> Self {
-        let name = if target.is_prefix() { "prefix" } else { "lock" };
-        self.with("tenant", tenant)
-            .with(name, &quoted(&target.text()))
+    fn with_freeze(self, key: &FreezeKey) -> Self {
+        self.with("tenant", &key.tenant).with("freeze", &key.id)
+    }
+
+    pub(super) fn with_target(self, target: Option<&FreezeTarget>) -> Self {
+        let name = if target.is_some_and(FreezeTarget::is_prefix) {
+            "prefix"
+        } else {
+            "lock"
+        };
+        self.with_any(name, target.map(|target| quoted(&target.text())))
     }
 
     fn with_terms(self, terms: &KeyTerms) -> Self {
@@ -363,12 +385,15 @@ fn joined(details: &[(&str, String)]) -> String {
 }
 
 /// Joins the name-value pairs of an audit event, and truncates values to fit its size limit. The
-/// `lock` and `prefix` values are truncated first, then the others, longest first.
+/// `lock`, `prefix` and `freezes` values are truncated first, then the others, longest first.
 fn fitted(mut details: Vec<(&str, String)>) -> String {
     let mut order: Vec<usize> = (0..details.len()).collect();
     order.sort_by_key(|at| {
         let (name, value) = &details[*at];
-        (!matches!(*name, "lock" | "prefix"), Reverse(value.len()))
+        (
+            !matches!(*name, "lock" | "prefix" | "freezes"),
+            Reverse(value.len()),
+        )
     });
     for at in order {
         let excess = joined(&details).len().saturating_sub(AUDIT_TEXT_BYTES_MAX);

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::Action;
-use evermind_lock::freeze::{AddFreeze, FreezeId, FreezeTarget, FreezeView, RemoveFreeze};
+use evermind_lock::freeze::{FreezeKey, FreezeTarget, FreezeView, RemoveFreeze};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::limits::LICENCES_MAX;
-use evermind_lock::names::{Owner, TenantId};
+use evermind_lock::names::TenantId;
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::LockTable;
-use evermind_protocol::{Code, Freeze, FreezeList, FreezeRemoved, FreezeRequest};
+use evermind_protocol::{ChangeFreezeRequest, Freeze, FreezeList, FreezeRemoved, FreezeRequest};
 use evermind_raft::api::Consistency;
 use http::{Request, Response};
 
@@ -20,11 +20,11 @@ use super::read::check_terms;
 use crate::backend::Backend;
 use crate::contract::decode;
 use crate::contract::encode::{json, json_bytes, ok};
-use crate::contract::freezes::{TargetQuery, freeze_info, freeze_text, new_freeze};
-use crate::contract::problem::{Facts, Problem};
+use crate::contract::freezes::{freeze_change, freeze_info, new_freeze};
+use crate::contract::problem::Problem;
 use crate::contract::query::FreezesQuery;
 use crate::request::auth::prefix_of;
-use crate::request::extract::{Principal, Query, TargetTenant};
+use crate::request::extract::{FreezePath, Principal, Query, TargetTenant};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::state::AppState;
@@ -33,15 +33,16 @@ use crate::request::{body, respond};
 /// Freeze a key or a prefix
 ///
 /// While a freeze covers a key, that key gets no new grant. Holders keep their locks, and waiters
-/// keep their positions. A target has one freeze, so a repeated request fails with 409
-/// `already_frozen`, unless it sets `replace`. Requires an API key with the `freeze` permission, or
-/// the admin token and an identity that a licence has.
+/// keep their positions. A target can have several freezes. A request with an `id` is safe to
+/// repeat. Requires an API key with the `freeze` permission, or the admin token and an identity
+/// that a licence has.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/freezes", operation_id = "addFreeze", tag = "lock-admin",
     request_body(content = ref("#/components/schemas/FreezeRequest")),
     responses((status = 200, description = "The target is frozen",
         body = ref("#/components/schemas/Freeze"))),
-    extensions(("x-errors" = json!("AlreadyFrozen LimitReached NotReady OutcomeUnknown"))),
+    extensions(("x-errors" = json!("FreezeConflict FreezeIdInUse FreezeEnded
+        LimitReached NotReady OutcomeUnknown"))),
 ))]
 pub(crate) async fn add<B: Backend>(
     TargetTenant(who, tenant): TargetTenant,
@@ -52,22 +53,23 @@ pub(crate) async fn add<B: Backend>(
     let bytes = body::take(request, state.limits.body_timeout).await?;
     let request: FreezeRequest = decode::body(&bytes)?;
     let soften = |problem: Problem| problem.soften(request.soft_fail);
-    let add = new_freeze(&request, who.key(), tenant, default_owner(&who)).map_err(soften)?;
-    who.may(&state, Permission::Freeze, add.id.target.text())
+    let add = new_freeze(&request, who.key(), tenant, Some(who.name())).map_err(soften)?;
+    who.may(&state, Permission::Freeze, add.target.text())
         .map_err(soften)?;
     if who.key().is_none() {
-        let checked = check_tenant(&state, &add.id.tenant).await;
+        let checked = check_tenant(&state, &add.key.tenant).await;
         checked.map_err(soften)?;
     }
-    let (id, action) = (add.id.clone(), Action::AddFreeze(add.clone()));
-    let node = Arc::clone(&state);
-    let reply = move |outcome| match outcome {
-        Outcome::Done => Ok(json(&added(&node, add))),
-        other => Err(other),
-    };
+    let action = Action::AddFreeze(add);
     let record = Record::new(sender, who.actor(), &action);
-    let decided = record.decide(&state, action, reply).await;
-    decided.map_err(|problem| soften(name_existing(&state, &id, problem)))
+    record.decide(&state, action, frozen).await.map_err(soften)
+}
+
+fn frozen(outcome: Outcome) -> Result<Response<Body>, Outcome> {
+    match outcome {
+        Outcome::Frozen(view) => Ok(json(&freeze_info(&view))),
+        other => Err(other),
+    }
 }
 
 /// Refuses a tenant that no licence has. Its freeze would succeed, and stop nothing.
@@ -83,51 +85,6 @@ async fn check_tenant<B: Backend>(state: &AppState<B>, tenant: &TenantId) -> Res
         "no licence has the tenant {:?}, so nothing was frozen; hint: `GET /admin/licences` lists the tenants",
         tenant.as_str()
     )))
-}
-
-/// Returns the subject of the caller's token, or else the name of its API key or admin token.
-fn default_owner(who: &Principal) -> Option<Owner> {
-    let own = match who {
-        Principal::Key(admitted) => admitted.default_owner().or_else(|| {
-            let name = admitted.caller.terms.as_ref()?.name.as_ref()?;
-            Owner::new(name.as_str()).ok()
-        }),
-        Principal::Operator(_) => None,
-    };
-    own.or_else(|| Owner::new(&who.actor().name()).ok())
-}
-
-/// Returns the freeze of exactly this target. A node has applied every entry that it answers for.
-fn find<B: Backend>(state: &AppState<B>, id: &FreezeId) -> Option<FreezeView> {
-    state.find_local(|table| {
-        let mut freezes = table.freezes(&id.tenant);
-        freezes.find(|freeze| freeze.target == id.target)
-    })
-}
-
-/// Describes the freeze that `add` has set, even if a later entry has already changed it.
-fn added<B: Backend>(state: &AppState<B>, add: AddFreeze) -> Freeze {
-    let current = find(state, &add.id).filter(|_| add.replaces);
-    freeze_info(&FreezeView {
-        target: add.id.target,
-        owner: add.owner,
-        reason: add.reason,
-        age_ms: current.map_or(0, |freeze| freeze.age_ms),
-        expires_in_ms: add.duration_ms,
-    })
-}
-
-/// Adds the target's freeze to an `already_frozen` error.
-fn name_existing<B: Backend>(state: &AppState<B>, id: &FreezeId, problem: Problem) -> Problem {
-    if problem.code() != Code::AlreadyFrozen {
-        return problem;
-    }
-    let Some(freeze) = find(state, id).as_ref().map(freeze_info) else {
-        return problem;
-    };
-    let text = freeze_text(&freeze, state.wall_ms());
-    let detail = format!("{text}; hint: set `replace` to change this freeze");
-    problem.explain(detail).freeze(freeze)
 }
 
 /// List the freezes
@@ -190,16 +147,48 @@ fn covering(all: &[FreezeView], text: &str, is_prefix: bool) -> Vec<Freeze> {
     found.map(freeze_info).collect()
 }
 
+/// Change a freeze
+///
+/// Changes the reason, the owner or the end of a freeze. Its target never changes, and no grant can
+/// happen in between. Requires an API key with the `freeze` permission whose prefix covers the
+/// target, or the admin token.
+#[cfg_attr(test, utoipa::path(
+    patch, path = "/v1/freezes/{id}", operation_id = "changeFreeze", tag = "lock-admin",
+    params(param::FreezeId),
+    request_body(content = ref("#/components/schemas/ChangeFreezeRequest")),
+    responses((status = 200, description = "The freeze is changed",
+        body = ref("#/components/schemas/Freeze"))),
+    extensions(("x-errors" = json!("FreezeNotFound FreezeEnded NotReady OutcomeUnknown"))),
+))]
+pub(crate) async fn change<B: Backend>(
+    TargetTenant(who, tenant): TargetTenant,
+    State(state): State<Arc<AppState<B>>>,
+    sender: Sender,
+    FreezePath(id): FreezePath,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let bytes = body::take(request, state.limits.body_timeout).await?;
+    let request: ChangeFreezeRequest = decode::body(&bytes)?;
+    let soften = |problem: Problem| problem.soften(request.soft_fail);
+    let key = FreezeKey { tenant, id };
+    let target = state.find_local(|table| table.freeze_target(&key));
+    let action = Action::ChangeFreeze(freeze_change(&request, who.key(), key).map_err(soften)?);
+    who.may(&state, Permission::Freeze, who.prefix())
+        .map_err(soften)?;
+    let record = Record::new(sender, who.actor(), &action).with_target(target.as_ref());
+    record.decide(&state, action, frozen).await.map_err(soften)
+}
+
 /// Remove a freeze
 ///
-/// Ends the freeze of exactly this target, which is one of `key`, `prefix` and `all`. The queues of
-/// its keys continue in order, unless another freeze covers them. A repeated request can end a
-/// newer freeze of the same target. Requires an API key with the `freeze` permission, or the admin
-/// token.
+/// Ends the freeze with this id. The queues of its keys continue in order, unless another freeze
+/// covers them. The request also succeeds for one hour after the end of the freeze, so it is safe to
+/// repeat. Requires an API key with the `freeze` permission whose prefix covers the target, or the
+/// admin token.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/freezes", operation_id = "removeFreeze", tag = "lock-admin",
-    params(param::FreezeTarget),
-    responses((status = 200, description = "The freeze is removed",
+    delete, path = "/v1/freezes/{id}", operation_id = "removeFreeze", tag = "lock-admin",
+    params(param::FreezeId),
+    responses((status = 200, description = "The freeze has ended",
         body = ref("#/components/schemas/RemoveFreezeResponse"))),
     extensions(("x-errors" = json!("InvalidRequest FreezeNotFound NotReady OutcomeUnknown"))),
 ))]
@@ -207,47 +196,34 @@ pub(crate) async fn remove<B: Backend>(
     TargetTenant(who, tenant): TargetTenant,
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
-    Query(query): Query<TargetQuery>,
+    FreezePath(id): FreezePath,
 ) -> Result<Response<Body>, Problem> {
-    let target = query.target()?;
-    who.may(&state, Permission::Freeze, target.text())?;
-    let id = FreezeId { tenant, target };
+    who.may(&state, Permission::Freeze, who.prefix())?;
+    let key = FreezeKey {
+        tenant: tenant.clone(),
+        id,
+    };
+    let target = state.find_local(|table| table.freeze_target(&key));
     let action = Action::RemoveFreeze(RemoveFreeze {
         caller: who.key(),
-        id: id.clone(),
+        key,
     });
-    let (node, removed) = (Arc::clone(&state), id.clone());
+    let node = Arc::clone(&state);
     let reply = move |outcome| match outcome {
-        Outcome::Done => Ok(json(&FreezeRemoved {
-            remaining: remaining(&node, &removed),
+        Outcome::Unfrozen(target) => Ok(json(&FreezeRemoved {
+            remaining: remaining(&node, &tenant, &target),
         })),
         other => Err(other),
     };
-    let record = Record::new(sender, who.actor(), &action);
-    match record.decide(&state, action, reply).await {
-        Err(problem) if problem.code() == Code::FreezeNotFound => {
-            Err(name_others(&state, &id, problem))
-        }
-        decided => decided,
-    }
+    let record = Record::new(sender, who.actor(), &action).with_target(target.as_ref());
+    record.decide(&state, action, reply).await
 }
 
-fn remaining<B: Backend>(state: &AppState<B>, id: &FreezeId) -> Vec<Freeze> {
-    let all = state.find_local(|table| Some(table.freezes(&id.tenant).collect::<Vec<_>>()));
-    let target = &id.target;
+fn remaining<B: Backend>(
+    state: &AppState<B>,
+    tenant: &TenantId,
+    target: &FreezeTarget,
+) -> Vec<Freeze> {
+    let all = state.find_local(|table| Some(table.freezes(tenant).collect::<Vec<_>>()));
     covering(&all.unwrap_or_default(), target.text(), target.is_prefix())
-}
-
-/// Adds the freezes that the caller may have meant to a `freeze_not_found` error.
-fn name_others<B: Backend>(state: &AppState<B>, id: &FreezeId, mut problem: Problem) -> Problem {
-    let remaining = remaining(state, id);
-    if let Some(other) = remaining.first() {
-        let text = freeze_text(other, state.wall_ms());
-        let detail = format!("{}, but {text}", problem.detail());
-        problem = problem.explain(detail);
-    }
-    problem.facts(Facts {
-        remaining: Some(remaining),
-        ..Facts::default()
-    })
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use evermind_advice::history::Moment;
+use evermind_advice::history::{self, FreezePeriod, Moment};
 use evermind_lock::command::KeyId;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::TenantId;
@@ -29,7 +29,8 @@ use crate::routes::read::check_terms;
 ///
 /// Every node stores the same history: up to 90 days, 1,000 ended records per lock, 16 MiB per
 /// tenant and 32 MiB in total. `completeSinceMs` reports how far back it reaches. Extends are not
-/// recorded, and acquires that were refused without a wait are only counted.
+/// recorded, and acquires that were refused without a wait are only counted. The first page
+/// also lists the freezes that covered the requested keys.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/history", operation_id = "getHistory", tag = "reads",
     params(param::KeyFilter, param::Prefix, param::HistoryFilter, param::Page),
@@ -87,7 +88,7 @@ async fn answer<B: Backend>(
     };
     let query = query.resolve(tenant, cluster, now().wall_ms)?;
     let history = state.backend.history().await?;
-    let begin = || history.begin(query);
+    let begin = || history.begin(query.clone());
     let mut reading = state.time_budget.begin(payer, begin).await;
     let page = loop {
         let step = || history.step(&mut reading);
@@ -95,7 +96,30 @@ async fn answer<B: Backend>(
             break page;
         }
     };
-    let encode = || json_bytes(&history_page(&page, cluster, now()));
+    let freezes = match query.after {
+        None => freezes(state, payer, &query).await?,
+        Some(_) => Vec::new(),
+    };
+    let encode = || json_bytes(&history_page(&page, &freezes, cluster, now()));
     let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
+}
+
+/// Reads the lock table before the history, so that a freeze that ends in between is not lost.
+async fn freezes<B: Backend>(
+    state: &AppState<B>,
+    payer: Option<&TenantId>,
+    query: &history::Query,
+) -> Result<Vec<FreezePeriod>, Problem> {
+    let read = |table: &LockTable| {
+        let now = Moment {
+            cluster_ms: table.now_ms(),
+            wall_ms: table.wall_ms(),
+        };
+        (table.freezes(&query.tenant).collect::<Vec<_>>(), now)
+    };
+    let (active, now) = respond::read_table(state, Consistency::Stale, read).await?;
+    let history = state.backend.history().await?;
+    let list = || history.freezes(query, &active, now);
+    Ok(state.time_budget.run(payer, list).await)
 }

@@ -47,6 +47,27 @@ impl Principal {
         }
     }
 
+    /// Returns the subject of the caller's token, or else the name of its API key or admin token.
+    pub(super) fn name(&self) -> Owner {
+        let own = match self {
+            Self::Key(admitted) => admitted.default_owner().or_else(|| {
+                let name = admitted.caller.terms.as_ref()?.name.as_ref()?;
+                Owner::new(name.as_str()).ok()
+            }),
+            Self::Operator(_) => None,
+        };
+        own.or_else(|| Owner::new(&self.actor().name()).ok())
+            .unwrap_or_else(|| Owner::new("operator").expect("the text is a valid label"))
+    }
+
+    /// Returns the prefix to which the caller is confined; empty if it has none.
+    pub(super) fn prefix(&self) -> &str {
+        match self {
+            Self::Key(admitted) => prefix_of(&admitted.caller),
+            Self::Operator(_) => "",
+        }
+    }
+
     pub(super) fn may_freeze<B: Backend>(&self, state: &AppState<B>) -> bool {
         match self {
             Self::Key(admitted) => {
@@ -143,10 +164,8 @@ pub(crate) async fn waiters<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<WaitersQuery>,
 ) -> Result<Response<Body>, Problem> {
-    let mut prefix = "";
     if let Principal::Key(admitted) = &who {
         check_terms(&admitted.caller, Permission::Read, resource.key.as_str())?;
-        prefix = prefix_of(&admitted.caller);
     }
     let payer = who.key().map(|_| &resource.tenant);
     let permit = state.list_responses.take(payer)?;
@@ -161,7 +180,7 @@ pub(crate) async fn waiters<B: Backend>(
         checked.map(|()| table.waiters(&resource, after, limit))
     };
     let page = respond::read_table(&state, consistency, read).await??;
-    let encode = || json_bytes(&waiters_page(&page, prefix));
+    let encode = || json_bytes(&waiters_page(&page, who.prefix()));
     let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }

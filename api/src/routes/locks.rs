@@ -110,7 +110,7 @@ pub(crate) async fn extend<B: Backend>(
         body = ref("#/components/schemas/ReleaseResponse")),
         (status = 202, description = "The leader has accepted the release. After the commit, the \
         body is its result", body = ref("#/components/schemas/ReleaseResponse"))),
-    extensions(("x-errors" = json!("NotOwner LockNotFound ForceReleased IdempotencyMismatch
+    extensions(("x-errors" = json!("NotOwner LockNotFound GrantEnded ForceReleased IdempotencyMismatch
         ClusterConflict OutcomeUnknown"))),
 ))]
 pub(crate) async fn release<B: Backend>(

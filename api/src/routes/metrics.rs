@@ -1,5 +1,6 @@
 //! `GET /metrics`, for Prometheus.
 
+mod freezes;
 mod jobs;
 mod node;
 

@@ -1,5 +1,6 @@
 //! Adding, listing and removing freezes.
 
+mod admit;
 mod effects;
 
 use serde_json::{Value, json};
@@ -18,9 +19,26 @@ async fn add(server: &Server, bearer: &str, mut body: Value) -> Reply {
         .await
 }
 
-async fn send(server: &Server, bearer: &str, method: &str, query: &str) -> Reply {
+async fn list(server: &Server, bearer: &str, query: &str) -> Reply {
     let path = format!("/v1/freezes?{query}");
-    server.call(method, &path, bearer, None).await
+    server.call("GET", &path, bearer, None).await
+}
+
+async fn change(server: &Server, bearer: &str, id: &str, body: Value) -> Reply {
+    server
+        .call(
+            "PATCH",
+            &format!("/v1/freezes/{id}"),
+            bearer,
+            Some(&body.to_string()),
+        )
+        .await
+}
+
+async fn remove(server: &Server, bearer: &str, id: &str) -> Reply {
+    server
+        .call("DELETE", &format!("/v1/freezes/{id}"), bearer, None)
+        .await
 }
 
 /// Returns the keys of a list of freezes, and its prefixes followed by `*`.
@@ -33,30 +51,34 @@ fn targets(freezes: &Value) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_target_has_one_freeze_and_every_change_is_audited() {
+async fn a_freeze_is_changed_and_removed_by_its_id_and_every_change_is_audited() {
     let server = Server::start(Answer::Apply).await;
-    let first = json!({"prefix": "deploy/", "owner": "ann", "expiresIn": 60_000});
+    let first = json!({"id": "a", "prefix": "deploy/", "owner": "ann", "expiresIn": 60_000});
     let added = add(&server, API_KEY, first).await.json();
     let expected = json!({
-        "prefix": "deploy/", "reason": "sale", "owner": "ann", "frozenFor": 0, "expiresIn": 60_000,
+        "id": "a", "prefix": "deploy/", "reason": "sale", "owner": "ann", "frozenFor": 0,
+        "expiresIn": 60_000,
     });
     assert_eq!(added, expected);
-    let second = add(&server, API_KEY, json!({"prefix": "deploy/"})).await;
-    assert_eq!(second.error(), (409, "already_frozen"));
+    let exclusive = json!({"id": "b", "prefix": "deploy/", "exclusive": true});
+    let second = add(&server, API_KEY, exclusive).await;
+    assert_eq!(second.error(), (409, "freeze_conflict"));
     assert_eq!(second.json()["freeze"], expected);
-    assert!(second.message().contains("by ann"), "{second:?}");
+    assert!(second.message().contains("of ann"), "{second:?}");
 
     server.fake.advance(500);
-    let replace = json!({"prefix": "deploy/", "reason": "outage", "replace": true});
+    let changes = json!({"reason": "outage", "noExpiry": true});
     let expected = json!({
-        "prefix": "deploy/", "reason": "outage", "owner": "key_1", "frozenFor": 500,
+        "id": "a", "prefix": "deploy/", "reason": "outage", "owner": "ann", "frozenFor": 500,
         "noExpiry": true,
     });
-    assert_eq!(add(&server, API_KEY, replace).await.json(), expected);
+    assert_eq!(
+        change(&server, API_KEY, "a", changes).await.json(),
+        expected
+    );
     let listed = server.admin("GET", "/admin/freezes/tests", None).await;
     assert_eq!(listed.json(), json!({"freezes": [expected]}));
-    let path = "/admin/freezes/tests?prefix=deploy/";
-    let removed = server.admin("DELETE", path, None).await;
+    let removed = server.admin("DELETE", "/admin/freezes/tests/a", None).await;
     assert_eq!(removed.json(), json!({"remaining": []}));
 
     let audited = server.fake.audited().into_iter();
@@ -64,10 +86,10 @@ async fn a_target_has_one_freeze_and_every_change_is_audited() {
     assert_eq!(
         audited.collect::<Vec<_>>(),
         [
-            r#"add-freeze tenant=tests prefix="deploy/" owner="ann" expiresIn=60000 reason="sale""#,
-            r#"add-freeze tenant=tests prefix="deploy/" owner="key_1" reason="sale""#,
-            r#"add-freeze tenant=tests prefix="deploy/" owner="key_1" replace=true reason="outage""#,
-            r#"remove-freeze tenant=tests prefix="deploy/""#,
+            r#"add-freeze tenant=tests freeze=a prefix="deploy/" owner="ann" expiresIn=60000 reason="sale""#,
+            r#"add-freeze tenant=tests freeze=b prefix="deploy/" owner="key_1" exclusive=true reason="sale""#,
+            r#"change-freeze tenant=tests freeze=a expiresIn=none reason="outage" prefix="deploy/""#,
+            r#"remove-freeze tenant=tests freeze=a prefix="deploy/""#,
         ]
     );
 }
@@ -85,6 +107,9 @@ async fn an_invalid_field_is_named_and_nothing_is_proposed() {
         (json!({"prefix": ""}), "prefix ", "`all`"),
         (json!({"prefix": "*"}), "prefix ", "`all`"),
         (json!({"prefix": "a".repeat(513)}), "prefix ", ""),
+        (json!({"key": "a", "id": ""}), "id ", ""),
+        (json!({"key": "a", "id": ".."}), "id ", ""),
+        (json!({"key": "a", "id": "a/b"}), "id ", ""),
         (json!({"key": "a", "reason": ""}), "reason ", ""),
         (json!({"key": "a", "reason": null}), "reason ", ""),
         (json!({"key": "a", "owner": "a\nb"}), "owner ", ""),
@@ -96,21 +121,14 @@ async fn an_invalid_field_is_named_and_nothing_is_proposed() {
         let is_explained = message.starts_with(start) && message.contains(hint);
         assert!(reply.status == 400 && is_explained, "{reply:?}");
     }
-    for query in [
-        "",
-        "key=",
-        "prefix=",
-        "all",
-        "all=false",
-        "key=a/",
-        "prefix=a*",
-        "key=a&key=b",
-        "key=a&prefix=a",
-        "prefix=&all=true",
-        "prefx=a&all=true",
+    for body in [
+        json!({}),
+        json!({"key": "b"}),
+        json!({"reason": ""}),
+        json!({"expiresIn": 1, "noExpiry": true}),
     ] {
-        let reply = send(&server, API_KEY, "DELETE", query).await;
-        assert_eq!(reply.error(), (400, "invalid_request"), "{query}");
+        let reply = change(&server, API_KEY, "a", body).await;
+        assert_eq!(reply.error(), (400, "invalid_request"), "{reply:?}");
     }
     let soft = add(&server, API_KEY, json!({"key": "a/", "softFail": true})).await;
     assert_eq!(soft.error(), (200, "invalid_request"));
@@ -121,9 +139,9 @@ async fn an_invalid_field_is_named_and_nothing_is_proposed() {
 async fn lists_and_removals_show_the_freezes_that_overlap() {
     let server = Server::start(Answer::Apply).await;
     for body in [
-        json!({"all": true}),
-        json!({"prefix": "a/"}),
-        json!({"key": "a"}),
+        json!({"id": "all", "all": true}),
+        json!({"id": "prefix", "prefix": "a/"}),
+        json!({"id": "key", "key": "a"}),
         json!({"key": "a/1"}),
     ] {
         assert_eq!(add(&server, API_KEY, body).await.status, 200);
@@ -134,20 +152,17 @@ async fn lists_and_removals_show_the_freezes_that_overlap() {
         ("key=a/2", &["*", "a/*"]),
         ("prefix=a/", &["*", "a/*", "a/1"]),
     ] {
-        let listed = send(&server, API_KEY, "GET", query).await.json();
+        let listed = list(&server, API_KEY, query).await.json();
         assert_eq!(targets(&listed["freezes"]), expected, "{query}");
     }
-    for (query, status, expected) in [
-        ("prefix=a", 404, &["*", "a/*", "a", "a/1"][..]),
-        ("all=true", 200, &["a/*", "a", "a/1"]),
-        ("key=a/2", 404, &["a/*"]),
-        ("prefix=a/", 200, &["a/1"]),
-        ("key=a", 200, &[]),
-        ("key=a", 404, &[]),
+    for (id, expected) in [
+        ("all", &["a/*", "a", "a/1"][..]),
+        ("prefix", &["a/1"]),
+        ("prefix", &["a/1"]),
+        ("key", &[]),
     ] {
-        let reply = send(&server, API_KEY, "DELETE", query).await;
-        assert_eq!(reply.status, status, "{query}");
-        assert_eq!(targets(&reply.json()["remaining"]), expected, "{query}");
+        let reply = remove(&server, API_KEY, id).await;
+        assert_eq!(targets(&reply.json()["remaining"]), expected, "{id}");
     }
 }
 
@@ -158,7 +173,7 @@ async fn an_api_key_needs_the_permission_and_stays_inside_its_prefix() {
     let blind = server.key_with(json!({"permissions": ["acquire"]})).await;
     let terms = json!({"name": "ops", "prefix": "team/", "permissions": ["freeze"]});
     let team = server.key_with(terms).await;
-    for target in [r#""prefix":"te""#, r#""key":"secret""#] {
+    for target in [r#""id":"wide","prefix":"te""#, r#""key":"secret""#] {
         let body = format!(r#"{{{target},"reason":"r"}}"#);
         let reply = server.admin("POST", "/admin/freezes/acme", Some(&body));
         assert_eq!(reply.await.status, 200);
@@ -166,17 +181,27 @@ async fn an_api_key_needs_the_permission_and_stays_inside_its_prefix() {
     let proposed = server.fake.commands().len();
     for refused in [
         add(&server, &plain, json!({"key": "a"})).await,
-        send(&server, &plain, "DELETE", "key=secret").await,
-        send(&server, &blind, "GET", "").await,
+        remove(&server, &plain, "wide").await,
+        change(&server, &plain, "wide", json!({"expiresIn": 1})).await,
+        list(&server, &blind, "").await,
         add(&server, &team, json!({"all": true})).await,
         add(&server, &team, json!({"prefix": "team"})).await,
-        send(&server, &team, "DELETE", "prefix=te").await,
-        send(&server, &team, "GET", "key=secret").await,
-        send(&server, &team, "GET", "prefix=s").await,
+        list(&server, &team, "key=secret").await,
+        list(&server, &team, "prefix=s").await,
     ] {
         assert_eq!(refused.error(), (403, "forbidden"), "{refused:?}");
     }
     assert_eq!(server.fake.commands().len(), proposed);
+    for refused in [
+        remove(&server, &team, "wide").await,
+        change(&server, &team, "wide", json!({"expiresIn": 1})).await,
+    ] {
+        assert_eq!(refused.error(), (403, "forbidden"), "{refused:?}");
+    }
+    assert_eq!(
+        remove(&server, API_KEY, "wide").await.error(),
+        (404, "freeze_not_found")
+    );
     let added = add(&server, &team, json!({"prefix": "team/"})).await;
     assert_eq!(added.json()["owner"], "ops");
     for (bearer, expected) in [
@@ -184,7 +209,7 @@ async fn an_api_key_needs_the_permission_and_stays_inside_its_prefix() {
         (plain.as_str(), &["te*", "team/*", "secret"]),
         (API_KEY, &[]),
     ] {
-        let listed = send(&server, bearer, "GET", "").await.json();
+        let listed = list(&server, bearer, "").await.json();
         assert_eq!(targets(&listed["freezes"]), expected);
     }
 }
@@ -197,7 +222,7 @@ async fn a_tenant_without_a_licence_cannot_be_frozen() {
     assert_eq!(refused.error(), (400, "invalid_request"));
     let listed = server.admin("GET", path, None).await;
     assert_eq!(listed.json()["freezes"], json!([]));
-    let path = format!("{path}?all=true");
+    let path = format!("{path}/sale");
     let removed = server.admin("DELETE", &path, None).await;
     assert_eq!(removed.error(), (404, "freeze_not_found"));
 }

@@ -83,9 +83,6 @@ async fn exactly_the_required_parameters_are_marked_required() {
                 let mut query: Vec<_> = sent.map(|name| format!("{name}=1")).collect();
                 // Otherwise the response is an endless stream.
                 query.extend(path.ends_with("/events").then(|| "wait=0".to_owned()));
-                // One of three parameters is required, which the document cannot express.
-                let needs_target = method == "delete" && path.contains("/freezes");
-                query.extend(needs_target.then(|| "all=true".to_owned()));
                 let path = format!("{path}?{}", query.join("&"));
                 // The query is checked before the body, whose absence is 415.
                 let reply = server
@@ -204,11 +201,12 @@ async fn successful_responses_have_every_documented_property() {
         ),
         (
             "POST /v1/freezes",
-            r#"{"prefix":"y","reason":"r"}"#,
+            r#"{"id":"y","prefix":"y","reason":"r"}"#,
             "Freeze",
         ),
         ("GET /v1/freezes", "", "FreezeList"),
-        ("DELETE /v1/freezes?prefix=y", "", "RemoveFreezeResponse"),
+        ("PATCH /v1/freezes/y", r#"{"expiresIn":9}"#, "Freeze"),
+        ("DELETE /v1/freezes/y", "", "RemoveFreezeResponse"),
         ("GET /v1/locks/z", "", "LockView"),
         ("GET /v1/locks/delayed", "", "LockView"),
         ("GET /v1/locks/several", "", "LockView"),
@@ -307,6 +305,10 @@ async fn bounds_are_where_they_are_documented() {
                     "extendBy"
                 };
                 body[other] = json!(body[field].is_null().then_some(1));
+            }
+            if name == "AcquireRequest" && field == "fencingToken" {
+                body["adopt"] = json!(true);
+                body["uuid"] = json!("u");
             }
             if field == "wait" {
                 body["retryAttempts"] = Value::Null;

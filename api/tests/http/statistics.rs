@@ -194,7 +194,7 @@ async fn a_scoped_key_reads_the_history_of_its_prefix_only() {
         "startedAt": "1970-01-02T00:00:00.02Z", "queuedMs": 20, "grantedMs": 40,
     });
     let expected = json!({
-        "records": [holder], "clusterMs": 2_000, "eventCursor": "c1c1c1c1-2000",
+        "records": [holder], "freezes": [], "clusterMs": 2_000, "eventCursor": "c1c1c1c1-2000",
         "completeSinceMs": 1, "completeSince": "1970-01-02T00:00:00.001Z",
         "now": "2033-05-18T03:33:20Z",
     });
@@ -214,7 +214,7 @@ async fn a_scoped_key_reads_the_history_of_its_prefix_only() {
         ("to=1970-01-02T00:00:00.019Z", json!([1])),
         ("last=60000", json!([2])),
         ("outcome=success", json!([])),
-        ("failing=true", json!([])),
+        ("failing=true", json!([1])),
     ] {
         let page = get(&format!("prefix=jobs/&{query}")).await.json();
         let records = page["records"].as_array().unwrap().iter();

@@ -121,6 +121,14 @@ groups:
         annotations:
           summary: "Sessions wait for each other's locks; deadlocks: {{ $value }}"
 
+      - alert: EvermindFreezeForgotten
+        expr: max by (job) (evermind_indefinite_freeze_age_seconds and evermind_has_leader == 1) > 24 * 3600
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: A freeze without an end has been in force for {{ $value | humanizeDuration }}
+
       - alert: EvermindCertificateExpires
         expr: evermind_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels:

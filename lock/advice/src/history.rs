@@ -2,16 +2,17 @@
 //!
 //! A record describes one request for one lock: its wait and its grant. When memory is short,
 //! records are evicted from the largest tenant, and there from the largest group of similar
-//! locks. The latest success and the latest failure of a lock go last. Every eviction raises the
-//! time from which reads report the history as complete.
+//! locks. Monitored jobs and freezes have tables of their own. Every eviction of a record raises
+//! the time from which reads report the history as complete.
 //!
-//! The history is a deterministic function of the log and of its [`Coverage`]. Nothing in it may
-//! depend on batch boundaries, slot numbers, hashes or the allocator.
+//! The history is a deterministic function of the log, of its [`Coverage`] and of the monitored
+//! prefixes. Nothing in it may depend on batch boundaries, slot numbers, hashes or the allocator.
 
 mod coverage;
+mod freezes;
 mod gaps;
 mod groups;
-mod job_index;
+mod job_prefix;
 mod jobs;
 mod lock;
 mod note;
@@ -21,13 +22,13 @@ mod record;
 mod store;
 mod time;
 
-use std::time::Duration;
-
+use evermind_lock::freeze::FreezeView;
 use parking_lot::RwLock;
 use serde::{Serialize, Serializer};
 
 pub use self::coverage::Coverage;
-pub use self::job_index::{JOB_PREFIXES_MAX, JOBS_MAX, JobPrefix};
+pub use self::freezes::FreezePeriod;
+pub use self::job_prefix::{JOB_PREFIXES_MAX, JobPrefix};
 pub use self::jobs::{Job, JobReport};
 pub use self::lock::ENDED_PER_LOCK_MAX;
 pub use self::note::{End, LogPoint, Note};
@@ -35,11 +36,10 @@ pub use self::query::{Filter, Position, Query};
 pub use self::reading::{Page, Reading};
 pub use self::record::Entry;
 use self::store::Store;
-pub use self::store::{AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_TENANT_MAX, Image};
+pub use self::store::{
+    AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_TENANT_MAX, Image, JOB_BYTES_MAX, JOBS_MAX,
+};
 pub use self::time::Moment;
-
-/// The time for which new prefixes wait for the readers. Writing an image takes far longer.
-const INDEX_WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// A node's history of locks, for one writer and many readers. It serializes as an [`Image`].
 #[derive(Debug, Default)]
@@ -100,17 +100,30 @@ impl SharedHistory {
         reading.step(&self.store.read())
     }
 
-    /// Summarises the jobs under `prefixes`, and reads no other lock. The first call with new
-    /// prefixes indexes all locks, and returns `None` if a long read is in progress.
+    /// Returns the freezes that covered a key of `query` within its times. `active` are the tenant's
+    /// freezes in the lock table at `now`, and the history must have reached that state.
+    pub fn freezes(&self, query: &Query, active: &[FreezeView], now: Moment) -> Vec<FreezePeriod> {
+        self.store.read().freezes.list(query, active, now)
+    }
+
+    /// Moves the locks under `prefixes` into the table of jobs, and all others out of it. Returns
+    /// `false` if these prefixes were monitored already.
+    pub fn monitor(&self, prefixes: &[JobPrefix]) -> bool {
+        let is_change = !self.store.read().jobs.prefixes().eq(prefixes);
+        if is_change {
+            self.store.write().monitor(prefixes);
+        }
+        is_change
+    }
+
+    /// Summarises the monitored jobs. Returns `None` until [`Self::monitor`] has set `prefixes`.
     pub fn jobs(&self, prefixes: &[JobPrefix]) -> Option<JobReport> {
         let store = self.store.read();
-        if store.jobs.prefixes == prefixes {
-            return Some(store.job_report());
-        }
-        drop(store);
-        let mut store = self.store.try_write_for(INDEX_WAIT_MAX)?;
-        store.index_jobs(prefixes);
-        Some(store.job_report())
+        store
+            .jobs
+            .prefixes()
+            .eq(prefixes)
+            .then(|| store.job_report())
     }
 }
 

@@ -161,6 +161,7 @@ impl LockRecord {
             | LockChange::DelayEnded(_)
             | LockChange::Downgraded(_)
             | LockChange::ReleaseDeferred(_)
+            | LockChange::Admitted(_)
             | LockChange::Frozen
             | LockChange::Unfrozen(_)
             | LockChange::LimitChanged(_) => {}

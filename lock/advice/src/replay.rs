@@ -273,6 +273,7 @@ impl Run<'_> {
             caller: KeyId(1),
             keys: Key::new("k").expect("`k` is a valid key").into(),
             holder: holder(number),
+            fencing_token: None,
             after_ms: 0,
             idempotency: None,
             outcome: None,

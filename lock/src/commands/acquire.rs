@@ -294,7 +294,10 @@ fn replay(
             attempts,
         } => (holder, fencing_token, attempts),
         Answer::Refused(refusal) => return Err(refusal),
-        Answer::Extended { .. } | Answer::Released | Answer::SessionOpened(_) => {
+        Answer::Extended { .. }
+        | Answer::Released
+        | Answer::ReleaseDeferred { .. }
+        | Answer::SessionOpened(_) => {
             return Ok(Outcome::Stale);
         }
     };

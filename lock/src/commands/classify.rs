@@ -1,7 +1,7 @@
 //! Classifies an acquire by the current state of its locks. Read-only.
 
 use super::request::Request;
-use crate::claim::LockMode;
+use crate::claim::{Adoption, LockMode};
 use crate::names::Resource;
 use crate::outcome::{Granted, Refusal};
 use crate::state::State;
@@ -28,6 +28,11 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
     let resource = &request.resource;
     let holder = &request.acquire.holder;
     let claim = &request.acquire.claim;
+    if let Some(adoption) = claim.options.adoption()
+        && !crate::mutant!(AdoptionGrants)
+    {
+        check_adoption(state, request, adoption)?;
+    }
     if let Some(member) = state.granted_member(resource, holder) {
         crate::mutant!(PoolRetryTakesSecondMember: if let Some(free) = free_member(state, request) { return Ok(free) });
         let (lock, grant) = state.held_by(&member, holder)?;
@@ -74,6 +79,27 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
     Ok(free.unwrap_or(Case::Busy { queue_len }))
 }
 
+/// Fails unless the holder id has the grant to adopt: on the request's first key, or from a pool with
+/// that key.
+fn check_adoption(state: &State, request: &Request<'_>, adoption: Adoption) -> Result<(), Refusal> {
+    let holder = &request.acquire.holder;
+    let member = state.granted_member(&request.resource, holder);
+    let lock = state
+        .locks
+        .get(member.as_ref().unwrap_or(&request.resource));
+    let is_named = |grant: &Grant| {
+        adoption
+            .fencing_token
+            .is_none_or(|token| token == grant.fencing_token)
+    };
+    let is_held = lock
+        .and_then(|lock| lock.grants.of(holder))
+        .is_some_and(is_named);
+    is_held
+        .then_some(())
+        .ok_or(Refusal::GrantEnded { attempts: 0 })
+}
+
 fn free_member(state: &State, request: &Request<'_>) -> Option<Case> {
     let pool = request.acquire.claim.options.keys.pool()?;
     state
@@ -98,7 +124,11 @@ fn already_holds(
         }
         // A downgraded grant has kept its lock delay, which no shared request can name.
         (LockMode::Shared, LockMode::Shared) => false,
-        (LockMode::Exclusive, LockMode::Shared) if !grant.is_long() => true,
+        (LockMode::Exclusive, LockMode::Shared)
+            if !grant.is_long() && claim.options.adoption().is_none() =>
+        {
+            true
+        }
         // Two holders that both upgrade would wait for each other.
         (LockMode::Shared, LockMode::Exclusive) => return Err(Refusal::WouldDeadlock),
         _ => return Err(Refusal::UuidInUse),

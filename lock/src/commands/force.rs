@@ -112,7 +112,7 @@ pub(super) fn set_limit(t: &mut Transition<'_>, set: SetLimit) -> Result<Outcome
 /// Checks that the caller may administer a lock. An operator may access any tenant's locks; an API
 /// key needs the permission `force`, and is confined to its own tenant. Returns the lock's full name
 /// and the authenticated caller (`None` for an operator).
-fn authorized(
+pub(super) fn authorized(
     t: &mut Transition<'_>,
     caller: Option<KeyId>,
     resource: Resource,

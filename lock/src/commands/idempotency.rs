@@ -143,6 +143,9 @@ fn replay(t: &Transition<'_>, resource: &Resource, answer: Answer) -> Result<Out
             })
         }
         Answer::Released => Ok(Outcome::Released),
+        Answer::ReleaseDeferred { until_ms } => Ok(Outcome::ReleaseDeferred {
+            closed_ms: until_ms.saturating_sub(t.now_ms()),
+        }),
         Answer::Refused(refusal) => Err(refusal),
         // These answer other operations.
         Answer::Granted { .. } | Answer::SessionOpened(_) => Ok(Outcome::Stale),

@@ -1,15 +1,16 @@
 //! Releases a lock, or cancels a wait.
 
 use super::idempotency::{HolderRequest, run_once};
-use crate::command::Release;
+use crate::command::{LockMode, Release};
 use crate::job_outcome::JobOutcome;
 use crate::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX};
 use crate::lock_event::LockChange;
 use crate::names::{Holder, Resource};
-use crate::outcome::{HeldReason, Outcome, Refusal};
+use crate::outcome::{HeldReason, Missing, Outcome, Refusal};
 use crate::request::OperationKind;
-use crate::state::Subject;
+use crate::state::accounts::Caller;
 use crate::state::dedup::record::Answer;
+use crate::state::{State, Subject};
 use crate::transition::Transition;
 
 pub(super) fn run(t: &mut Transition<'_>, release: &mut Release) -> Result<Outcome, Refusal> {
@@ -23,37 +24,91 @@ pub(super) fn run(t: &mut Transition<'_>, release: &mut Release) -> Result<Outco
         keys: &release.keys,
         holder: &release.holder,
     };
-    run_once(t, &request, release.idempotency.take(), |t, resource, _| {
-        release_lock(
-            t,
-            resource,
-            request.holder,
-            after_ms,
-            release.outcome.as_ref(),
-        )?;
-        Ok((Outcome::Released, Answer::Released))
-    })
+    run_once(
+        t,
+        &request,
+        release.idempotency.take(),
+        |t, resource, caller| {
+            if let Some(token) = release.fencing_token {
+                check_token(t.state, resource, request.holder, token)?;
+            }
+            if after_ms > LEASE_MS_MAX {
+                check_long(t.state, resource, request.holder, caller)?;
+            }
+            let outcome = release.outcome.as_ref();
+            Ok(
+                match release_lock(t, resource, request.holder, after_ms, outcome)? {
+                    None => (Outcome::Released, Answer::Released),
+                    Some(until_ms) => {
+                        let closed_ms = until_ms - t.now_ms();
+                        (
+                            Outcome::ReleaseDeferred { closed_ms },
+                            Answer::ReleaseDeferred { until_ms },
+                        )
+                    }
+                },
+            )
+        },
+    )
 }
 
+/// Fails if `holder` has a grant with another fencing token, or waits for one.
+fn check_token(
+    state: &State,
+    resource: &Resource,
+    holder: &Holder,
+    fencing_token: u64,
+) -> Result<(), Refusal> {
+    let has_other = state.locks.get(resource).is_some_and(|lock| {
+        let grant = lock.grants.of(holder);
+        grant.is_some_and(|grant| grant.fencing_token != fencing_token)
+            || lock.queue.of(holder).is_some()
+    });
+    if has_other {
+        return Err(Refusal::GrantEnded { attempts: 0 });
+    }
+    Ok(())
+}
+
+/// Fails if `holder` has a grant that may not become a long lock.
+fn check_long(
+    state: &State,
+    resource: &Resource,
+    holder: &Holder,
+    caller: &Caller,
+) -> Result<(), Refusal> {
+    let Ok((lock, grant)) = state.held_by(resource, holder) else {
+        return Ok(());
+    };
+    let options = lock.grants.options_of(grant.fencing_token);
+    if options.mode != LockMode::Exclusive || options.session.is_some() {
+        return Err(Refusal::AfterPastLimit);
+    }
+    caller
+        .allows_long_leases
+        .then_some(())
+        .ok_or(Refusal::Forbidden(Missing::LongLease))
+}
+
+/// Returns the cluster time until which the lock stays closed, if it does.
 fn release_lock(
     t: &mut Transition<'_>,
     resource: &Resource,
     holder: &Holder,
     after_ms: u64,
     outcome: Option<&JobOutcome>,
-) -> Result<(), Refusal> {
-    crate::mutant!(ReleaseOfAnothersLock: if t.end_any_grant(resource) { return Ok(()) });
+) -> Result<Option<u64>, Refusal> {
+    crate::mutant!(ReleaseOfAnothersLock: if t.end_any_grant(resource) { return Ok(None) });
     let first_event = t.state.lock_events.len();
-    let change = match t.state.held_by(resource, holder) {
+    let (change, until_ms) = match t.state.held_by(resource, holder) {
         Ok((lock, grant)) if after_ms > 0 => {
             let lead = resource.lead(lock.grants.keys()).into_owned();
-            let (anonymous, now_ms) = (Holder::released(grant.fencing_token), t.now_ms());
+            let anonymous = Holder::released(grant.fencing_token);
+            let now_ms = t.now_ms();
             let options = lock.grants.options_of(grant.fencing_token).clone();
-            let after_ms = if grant.is_long() {
-                after_ms
-            } else {
-                after_ms.min(LEASE_MS_MAX)
-            };
+            let latest_ms = lock.latest_end_ms(grant).unwrap_or(u64::MAX);
+            crate::mutant!(AfterEndsWithLease: let latest_ms = grant.expires_at_ms);
+            let until_ms = now_ms.saturating_add(after_ms).min(latest_ms).max(now_ms);
             let change = LockChange::ReleaseDeferred(grant.fencing_token);
             let subject = Subject {
                 held_ms: Some(grant.origin.held_ms(now_ms)),
@@ -65,13 +120,13 @@ fn release_lock(
                 descriptions.remove(&lead, holder);
                 descriptions.add(&lead, &anonymous, &description);
             }
-            t.state.locks.release_after(&lead, holder, after_ms, now_ms);
-            change
+            t.state.locks.release_after(&lead, holder, until_ms, now_ms);
+            (change, Some(until_ms))
         }
         Ok((_, grant)) => {
             let token = grant.fencing_token;
             t.end_grant(resource, token, LockChange::Released);
-            LockChange::Released(token)
+            (LockChange::Released(token), None)
         }
         Err(refusal) => {
             let lock = t.state.locks.get(resource);
@@ -81,12 +136,12 @@ fn release_lock(
                 return Err(refusal);
             };
             t.refuse_wait(resource, ticket, HeldReason::ReleasedWhileWaiting);
-            return Ok(());
+            return Ok(None);
         }
     };
     let events = t.state.lock_events[first_event..].iter_mut();
     for event in events.take_while(|event| event.change == change) {
         event.outcome = outcome.cloned();
     }
-    Ok(())
+    Ok(until_ms)
 }

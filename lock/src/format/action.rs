@@ -46,6 +46,8 @@ impl Action {
             | Self::Conditional(_)
             | Self::CreateTrustRule(_)
             | Self::AddFreeze(_)
+            | Self::ChangeFreeze(_)
+            | Self::AdmitWaiter(_)
             | Self::RemoveFreeze(_) => CLUSTER_VERSION_5,
             #[cfg(feature = "next-version")]
             Self::SkipToken => crate::cluster_version::CLUSTER_VERSION_6,

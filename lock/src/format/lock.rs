@@ -72,7 +72,7 @@ impl<'de> Deserialize<'de> for Holders {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::claim::{ClaimOptions, KeySelection, LockMode};
+    use crate::claim::{ClaimOptions, GrantSource, KeySelection, LockMode};
     use crate::ids::{ClientId, KeyId, LicenceId, OpId, SessionId};
     use crate::key_set::KeySet;
     use crate::limits::{
@@ -144,8 +144,8 @@ mod tests {
             lock_delay_ms: many,
             session: Some(SessionId([0xff; 16])),
             keys: KeySelection::All(keys),
-            // Only an exclusive grant has one.
-            value: None,
+            // Only an exclusive grant has a value, which is larger.
+            source: Some(Box::new(GrantSource::Admission(many))),
         };
         let grant = Grant {
             holder,

@@ -18,7 +18,7 @@ use std::fmt;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::claim::LockMode;
+use crate::claim::{Adoption, LockMode};
 use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 use crate::ids::SessionId;
 use crate::job_outcome::JobOutcome;
@@ -45,6 +45,8 @@ pub(super) enum TaggedOption {
     /// The time of an extend is the least remaining time.
     AtLeast,
     FencingToken(u64),
+    Adoption(Adoption),
+    AdmittedTicket(u64),
 }
 
 impl TaggedOption {
@@ -63,7 +65,9 @@ impl TaggedOption {
             | Self::Outcome(_)
             | Self::Value(_)
             | Self::AtLeast
-            | Self::FencingToken(_) => CLUSTER_VERSION_5,
+            | Self::FencingToken(_)
+            | Self::Adoption(_)
+            | Self::AdmittedTicket(_) => CLUSTER_VERSION_5,
         }
     }
 }

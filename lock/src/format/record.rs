@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::audit::AuditEvent;
 use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 pub use crate::description::{ClaimId, Description};
-pub use crate::freeze::{FreezeId, FreezeRecord, Sweep};
+pub use crate::freeze::{FreezeKey, FreezeRecord, Sweep};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
 pub use crate::licence::{ApiKey, Licence};
@@ -70,8 +70,8 @@ pub enum RecordKey {
     Logouts(LoginGroup),
     /// The trust rule of an API key.
     TrustRule(KeyId),
-    /// A freeze, or the remaining work of one that has ended.
-    Freeze(FreezeId),
+    /// A freeze, or the tombstone of one that has ended.
+    Freeze(FreezeKey),
     /// A receipt of a conditional action.
     Receipt(ReceiptKey),
     /// The cursor of the work that a tenant's freezes have caused.

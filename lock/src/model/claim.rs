@@ -24,17 +24,19 @@ pub struct Claim {
     /// to [`LONG_LEASE_MS_MAX`], or [`NO_EXPIRY`]. Ignored with a session.
     pub lease_ms: u64,
     /// The options, which the waiter and the grant keep.
-    #[serde(deserialize_with = "without_value")]
+    #[serde(deserialize_with = "of_acquire")]
     pub options: ClaimOptions,
     /// The owner label and metadata shown to other clients.
     pub description: Description,
 }
 
 #[inline]
-fn without_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ClaimOptions, D::Error> {
+fn of_acquire<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ClaimOptions, D::Error> {
     let options = ClaimOptions::deserialize(deserializer)?;
-    if options.value.is_some() {
-        return Err(D::Error::custom("an acquire cannot have a value"));
+    if options.source.is_some() && options.adoption().is_none() {
+        return Err(D::Error::custom(
+            "an acquire cannot have a value or an admitted ticket",
+        ));
     }
     Ok(options)
 }
@@ -151,8 +153,27 @@ pub struct ClaimOptions {
     pub session: Option<SessionId>,
     /// The keys, if there are several.
     pub keys: KeySelection,
-    /// The value of a grant that a conditional action has made. An acquire must have none.
-    pub value: Option<LockValue>,
+    /// The way to the grant, unless that is an ordinary acquire. Boxed, because it is rare.
+    pub source: Option<Box<GrantSource>>,
+}
+
+/// A way to a grant other than an ordinary acquire.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum GrantSource {
+    /// The acquire may only return a grant that its holder id already has. No waiter and no grant has
+    /// this source.
+    Adoption(Adoption),
+    /// A conditional action has made the grant, which has this value. No acquire has this source.
+    Value(LockValue),
+    /// An admission has granted the waiter with this ticket. No acquire has this source.
+    Admission(u64),
+}
+
+/// The grant that an acquire continues.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adoption {
+    /// The fencing token that the grant must have; `None` accepts any grant of the holder id.
+    pub fencing_token: Option<u64>,
 }
 
 pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
@@ -161,17 +182,45 @@ pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
     lock_delay_ms: 0,
     session: None,
     keys: KeySelection::One,
-    value: None,
+    source: None,
 };
 
 impl ClaimOptions {
+    /// Sets the way to the grant.
+    pub fn set_source(&mut self, source: GrantSource) {
+        self.source = Some(Box::new(source));
+    }
+
+    /// Returns the grant that an acquire continues, if it is an adoption.
+    #[inline]
+    pub fn adoption(&self) -> Option<Adoption> {
+        match self.source.as_deref()? {
+            GrantSource::Adoption(adoption) => Some(*adoption),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn value(&self) -> Option<&LockValue> {
+        match self.source.as_deref()? {
+            GrantSource::Value(value) => Some(value),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn admitted_ticket(&self) -> Option<u64> {
+        match self.source.as_deref()? {
+            GrantSource::Admission(ticket) => Some(*ticket),
+            _ => None,
+        }
+    }
+
     /// Returns `true` if `other` differs from these options at most in its mode and lock delay.
     pub(crate) fn has_scope_of(&self, other: &Self) -> bool {
         // Without `..`, so that a new option cannot be forgotten.
         let Self {
             mode: _,
             lock_delay_ms: _,
-            value: _,
+            source: _,
             keys,
             session,
             max_hold_ms,

@@ -10,7 +10,7 @@ pub use crate::client_operation::{ClientOperation, Settled};
 use crate::cluster_version::ClusterVersion;
 pub use crate::conditional::Conditional;
 pub use crate::description::Description;
-pub use crate::freeze::{AddFreeze, RemoveFreeze};
+pub use crate::freeze::{AddFreeze, AdmitWaiter, ChangeFreeze, RemoveFreeze};
 pub use crate::ids::{AuditId, ClientId, KeyHash, KeyId, LicenceId, NodeId, OpId, SessionId};
 pub use crate::job_outcome::JobOutcome;
 pub use crate::key_set::{KeySet, LockKeys};
@@ -208,10 +208,14 @@ pub enum Action {
     Conditional(Conditional),
     /// Creates an API key that has a trust rule in place of a secret, or replaces one.
     CreateTrustRule(Box<CreateTrustRule>),
-    /// Freezes a key or a prefix, or changes its freeze.
+    /// Freezes a key or a prefix.
     AddFreeze(AddFreeze),
     /// Ends a freeze.
     RemoveFreeze(RemoveFreeze),
+    /// Changes the owner, the reason or the end of a freeze.
+    ChangeFreeze(ChangeFreeze),
+    /// Grants one waiter in spite of freezes.
+    AdmitWaiter(AdmitWaiter),
     /// Leaves the next fencing token unused. Needs cluster version 6, which only tests have.
     #[cfg(feature = "next-version")]
     SkipToken,
@@ -258,6 +262,8 @@ impl Action {
             Action::CreateTrustRule(_) => "create-trust-rule",
             Action::AddFreeze(_) => "add-freeze",
             Action::RemoveFreeze(_) => "remove-freeze",
+            Action::ChangeFreeze(_) => "change-freeze",
+            Action::AdmitWaiter(_) => "admit-waiter",
             #[cfg(feature = "next-version")]
             Action::SkipToken => "skip-token",
         }
@@ -356,8 +362,11 @@ pub struct Release {
     pub keys: LockKeys,
     /// The id of the holder or waiter (`uuid` in the API).
     pub holder: Holder,
+    /// If set, only the grant with this fencing token is released, and no wait is cancelled.
+    pub fencing_token: Option<u64>,
     /// The delay before the released lock can be granted again, in ms; 0 frees it at once. At most
-    /// [`crate::limits::LONG_LEASE_MS_MAX`], and capped at the remaining lease.
+    /// [`crate::limits::LONG_LEASE_MS_MAX`], and capped by the grant's maximum hold time. More than
+    /// [`crate::limits::LEASE_MS_MAX`] has the requirements of a long lock.
     pub after_ms: u64,
     /// The result of the work under the lock, for its history.
     pub outcome: Option<JobOutcome>,

@@ -1,12 +1,15 @@
-//! Freezes: while a freeze covers a key, that key gets no new grant.
+//! Freezes: while a freeze covers a key, that key gets no new grant, except by an admission.
 
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::KeyId;
 use crate::limits::NO_EXPIRY;
-use crate::names::{Key, Owner, Reason, TenantId};
+use crate::names::{FreezeId, Key, Owner, Reason, TenantId};
+
+mod requests;
+
+pub use requests::{AddFreeze, AdmitWaiter, ChangeFreeze, RemoveFreeze};
 
 /// The keys of one tenant that a freeze covers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,40 +50,12 @@ impl FreezeTarget {
     }
 }
 
-/// Identifies a freeze. A target has at most one.
+/// The full name of a freeze: its tenant and its id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct FreezeId {
+pub struct FreezeKey {
     /// The tenant (lock namespace) whose keys are frozen.
     pub tenant: TenantId,
-    /// The frozen keys.
-    pub target: FreezeTarget,
-}
-
-/// A request to freeze a target, or to change its freeze.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AddFreeze {
-    /// The caller's API key, which needs the permission `freeze`, and whose tenant replaces the one
-    /// in `id`. `None` for an operator.
-    pub caller: Option<KeyId>,
-    /// The target.
-    pub id: FreezeId,
-    /// The person or program to ask about the freeze.
-    pub owner: Option<Owner>,
-    /// The reason that refused clients are told.
-    pub reason: Reason,
-    /// The time from this log entry to the end, in ms: clamped to between 1 and
-    /// [`crate::limits::FREEZE_MS_MAX`], or [`NO_EXPIRY`].
-    pub duration_ms: u64,
-    /// True to replace the owner, the reason and the end of a freeze that the target already has.
-    pub replaces: bool,
-}
-
-/// A request to end a freeze.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RemoveFreeze {
-    /// The caller, as in [`AddFreeze::caller`].
-    pub caller: Option<KeyId>,
-    /// The exact target of the freeze.
+    /// The id within the tenant.
     pub id: FreezeId,
 }
 
@@ -91,51 +66,115 @@ pub struct Freeze {
     pub owner: Option<Owner>,
     /// The reason that refused clients are told.
     pub reason: Reason,
-    /// The cluster time at which the target became frozen, in ms. A replacement keeps it.
+    /// The cluster time at which the freeze was added, in ms.
     pub since_ms: u64,
+    /// The duration that the addition or the last change of the end requested, in ms, or
+    /// [`NO_EXPIRY`].
+    pub duration_ms: u64,
     /// The cluster time after which the freeze ends, in ms, or [`NO_EXPIRY`].
     pub until_ms: u64,
 }
 
-impl Freeze {
-    /// Returns the freeze of `target` as clients see it at the cluster time `now_ms`.
-    pub fn view(&self, target: &FreezeTarget, now_ms: u64) -> FreezeView {
-        FreezeView {
-            target: target.clone(),
-            owner: self.owner.clone(),
-            reason: self.reason.clone(),
-            age_ms: now_ms.saturating_sub(self.since_ms),
-            expires_in_ms: match self.until_ms {
-                NO_EXPIRY => NO_EXPIRY,
-                until_ms => until_ms.saturating_sub(now_ms),
-            },
-        }
-    }
-}
-
 /// A freeze as clients see it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FreezeView {
+    /// The id within the tenant.
+    pub id: FreezeId,
     /// The frozen keys.
     pub target: FreezeTarget,
     /// The person or program to ask about the freeze.
     pub owner: Option<Owner>,
     /// The reason that was given.
     pub reason: Reason,
-    /// The time since the target became frozen, in ms.
+    /// The time since the freeze was added, in ms.
     pub age_ms: u64,
     /// The time until the freeze ends, in ms, or [`NO_EXPIRY`].
     pub expires_in_ms: u64,
 }
 
-/// The stored state of one target. It has a freeze, waits for a sweep, or both.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Whether a freeze is in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FreezeState {
+    /// No log entry has ended the freeze, although its time may be up.
+    Active(Freeze),
+    /// The freeze was removed, or has expired.
+    Ended {
+        /// The cluster time of the entry that ended it, in ms.
+        at_ms: u64,
+    },
+}
+
+/// The stored state of one freeze. After its end and its sweep, the record is a tombstone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FreezeRecord {
-    /// The freeze; `None` after its end.
-    pub freeze: Option<Freeze>,
+    /// The frozen keys.
+    pub target: FreezeTarget,
+    /// The terms of the freeze, or its end.
+    pub state: FreezeState,
     /// The lowest [`Sweep::number`] that includes the start or the end of the freeze; `None` once
     /// such a sweep is complete.
     pub sweep: Option<u64>,
+}
+
+impl FreezeRecord {
+    /// Returns the terms of the freeze; `None` once a log entry has ended it.
+    pub fn freeze(&self) -> Option<&Freeze> {
+        match &self.state {
+            FreezeState::Active(freeze) => Some(freeze),
+            FreezeState::Ended { .. } => None,
+        }
+    }
+
+    /// Returns `true` if the freeze has not ended, and its time is not up at the cluster time `now_ms`.
+    pub fn is_in_force(&self, now_ms: u64) -> bool {
+        self.freeze()
+            .is_some_and(|freeze| freeze.until_ms >= now_ms)
+    }
+
+    /// Returns `true` if the time of the freeze is up, but no log entry has ended it.
+    pub(crate) fn is_overdue(&self, now_ms: u64) -> bool {
+        self.freeze().is_some_and(|freeze| freeze.until_ms < now_ms)
+    }
+
+    /// Returns the time of the end, if the record is a tombstone.
+    pub(crate) fn tombstone_ms(&self) -> Option<u64> {
+        match self.state {
+            FreezeState::Ended { at_ms } if self.sweep.is_none() => Some(at_ms),
+            _ => None,
+        }
+    }
+
+    /// Returns the freeze as clients see it at the cluster time `now_ms`; `None` once a log entry has
+    /// ended it.
+    pub fn view(&self, id: &FreezeId, now_ms: u64) -> Option<FreezeView> {
+        let freeze = self.freeze()?;
+        Some(FreezeView {
+            id: id.clone(),
+            target: self.target.clone(),
+            owner: freeze.owner.clone(),
+            reason: freeze.reason.clone(),
+            age_ms: now_ms.saturating_sub(freeze.since_ms),
+            expires_in_ms: match freeze.until_ms {
+                NO_EXPIRY => NO_EXPIRY,
+                until_ms => until_ms.saturating_sub(now_ms),
+            },
+        })
+    }
+}
+
+/// The reason why a waiter cannot be admitted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Obstacle {
+    /// The waiter has no connected client.
+    Disconnected,
+    /// No freeze covers a key that the waiter would get.
+    NotFrozen,
+    /// This freeze covers such a key, and the admission does not name it.
+    Freeze(Box<FreezeView>),
+    /// The holders of this key leave no room for the waiter.
+    Holder(Key),
+    /// This key is in its lock delay.
+    LockDelay(Key),
 }
 
 /// One pass over the wait queues of a tenant, which adapts them to the freezes that had started or

@@ -114,6 +114,15 @@ pub const FREEZE_MS_MAX: u64 = LONG_LEASE_MS_MAX;
 pub const FREEZES_MAX: usize = 16_384;
 /// Maximum freezes per tenant.
 pub const FREEZES_PER_TENANT_MAX: usize = 1_024;
+/// Maximum freezes of one key or prefix.
+pub const FREEZES_PER_TARGET_MAX: usize = 32;
+/// Maximum freezes that one admission names.
+pub const FREEZES_PER_ADMISSION_MAX: usize = 128;
+/// Maximum bytes in the id of a freeze.
+pub const FREEZE_ID_BYTES_MAX: usize = 64;
+/// The time for which the id of an ended freeze is remembered, in ms (1 h). Beyond
+/// [`FREEZES_PER_TENANT_MAX`] or [`FREEZES_MAX`] such ids, the oldest is forgotten earlier.
+pub const FREEZE_TOMBSTONE_MS: u64 = 3_600_000;
 /// Maximum freezes of prefixes per tenant. Each of its grants is compared with all of them.
 pub const PREFIX_FREEZES_PER_TENANT_MAX: usize = 128;
 /// Maximum holders of a shared lock or semaphore. Further requests wait even if permits are free.

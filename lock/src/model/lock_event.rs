@@ -6,7 +6,7 @@ use crate::claim::LockMode;
 use crate::description::Description;
 use crate::freeze::FreezeView;
 pub use crate::job_outcome::JobOutcome;
-use crate::names::Resource;
+use crate::names::{Owner, Resource};
 use crate::outcome::{HeldReason, RevokeReason};
 
 /// A change to a lock or its queue. All nodes emit the same events in the same order.
@@ -36,6 +36,8 @@ pub enum EventDetails {
     Client(Description, LockMode),
     /// The freeze, as of the event.
     Freeze(FreezeView),
+    /// The name of the caller that admitted a waiter.
+    Admission(Owner),
 }
 
 /// The parameters of an acquire, for statistics.
@@ -71,7 +73,7 @@ impl LockEvent {
     pub fn description(&self) -> Option<&Description> {
         match self.details.as_deref()? {
             EventDetails::Client(description, _) => Some(description),
-            EventDetails::Freeze(_) => None,
+            EventDetails::Freeze(_) | EventDetails::Admission(_) => None,
         }
     }
 
@@ -79,7 +81,9 @@ impl LockEvent {
     pub fn mode(&self) -> LockMode {
         match self.details.as_deref() {
             Some(EventDetails::Client(_, mode)) => *mode,
-            Some(EventDetails::Freeze(_)) | None => LockMode::Exclusive,
+            Some(EventDetails::Freeze(_) | EventDetails::Admission(_)) | None => {
+                LockMode::Exclusive
+            }
         }
     }
 
@@ -87,7 +91,15 @@ impl LockEvent {
     pub fn freeze(&self) -> Option<&FreezeView> {
         match self.details.as_deref()? {
             EventDetails::Freeze(freeze) => Some(freeze),
-            EventDetails::Client(..) => None,
+            EventDetails::Client(..) | EventDetails::Admission(_) => None,
+        }
+    }
+
+    /// Returns the name of the caller that caused a [`LockChange::Admitted`].
+    pub fn admitted_by(&self) -> Option<&Owner> {
+        match self.details.as_deref()? {
+            EventDetails::Admission(name) => Some(name),
+            EventDetails::Client(..) | EventDetails::Freeze(_) => None,
         }
     }
 }
@@ -123,10 +135,13 @@ pub enum LockChange {
     /// The grant with this fencing token was released with a delay, after which it ends as
     /// `Released`. Used only for the history.
     ReleaseDeferred(u64),
-    /// A freeze was added or replaced: see [`LockEvent::freeze`].
+    /// A freeze was added or changed: see [`LockEvent::freeze`].
     Frozen,
     /// A freeze ended: see [`LockEvent::freeze`].
     Unfrozen(FreezeEnd),
+    /// The grant with this fencing token, earlier in the same entry, was made by an admission: see
+    /// [`LockEvent::admitted_by`]. Used only for the history.
+    Admitted(u64),
 }
 
 /// The reason why a freeze ended.

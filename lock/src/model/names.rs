@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::collections::{HashKey, ShardKey};
 use crate::limits::{
-    AUDIT_TEXT_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX, LICENCE_NAME_BYTES_MAX,
-    METADATA_BYTES_MAX, OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX, REASON_BYTES_MAX,
-    TENANT_BYTES_MAX,
+    AUDIT_TEXT_BYTES_MAX, FREEZE_ID_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX,
+    LICENCE_NAME_BYTES_MAX, METADATA_BYTES_MAX, OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX,
+    REASON_BYTES_MAX, TENANT_BYTES_MAX,
 };
 
 mod error;
@@ -153,6 +153,22 @@ name!(
     Reason,
     |text| (1..=REASON_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
+
+name!(
+    /// The id of a freeze, unique per tenant: `[A-Za-z0-9][A-Za-z0-9._-]{0,63}`.
+    FreezeId,
+    FreezeId,
+    |text| text.len() <= FREEZE_ID_BYTES_MAX
+        && text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
+);
+
+impl FreezeId {
+    /// Returns a placeholder that sorts before every id.
+    pub(crate) fn lowest() -> Self {
+        Self(ArcStr::new())
+    }
+}
 
 name!(
     /// The message of a job's outcome: 1 to 256 bytes of UTF-8, no control characters.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::conditional::Compared;
+use crate::freeze::{FreezeTarget, FreezeView, Obstacle};
 use crate::ids::{AuditId, KeyId, LicenceId, NodeId, OpId, SessionId};
 use crate::names::{Holder, Key, Owner, Reason, Resource};
 
@@ -86,6 +87,22 @@ pub enum Outcome {
     },
     /// The keys of a conditional action were compared, and perhaps changed.
     Compared(Compared),
+    /// The lock was released, and stays closed.
+    ReleaseDeferred {
+        /// The time from this log entry until the lock is free, in ms, unless its session ends first.
+        closed_ms: u64,
+    },
+    /// The freeze was added or changed, or existed as requested.
+    Frozen(Box<FreezeView>),
+    /// The freeze was removed, or had ended. Contains its target.
+    Unfrozen(FreezeTarget),
+    /// The waiter was admitted, and holds its lock.
+    Admitted {
+        /// The fencing token of the grant.
+        fencing_token: u64,
+        /// The holder's owner label.
+        owner: Option<Owner>,
+    },
 }
 
 impl Outcome {
@@ -150,7 +167,8 @@ pub enum Refusal {
     /// The operation was not applied, because its client has already acknowledged or abandoned the
     /// operation, or has shut down.
     OperationStale,
-    /// The request duplicates a successful one, but that grant has since expired or been released.
+    /// The request duplicates a successful one, or names a grant, but that grant has since expired or
+    /// been released.
     GrantEnded {
         /// The attempts charged to the quota by the original acquire; 0 for an extend.
         attempts: u32,
@@ -236,10 +254,19 @@ pub enum Refusal {
         /// The API key of the existing rule.
         key: KeyId,
     },
-    /// The target already has a freeze, and the request does not replace it.
-    AlreadyFrozen,
-    /// The target has no freeze of its own.
+    /// The request is exclusive, and its target already has this freeze: the one with the lowest id.
+    FreezeConflict(Box<FreezeView>),
+    /// No freeze has this id.
     FreezeNotFound,
+    /// The freeze with this id has another target, owner, reason or duration.
+    FreezeIdInUse,
+    /// The freeze with this id was removed, or has expired.
+    FreezeEnded,
+    /// The waiter cannot be admitted.
+    NotAdmissible(Obstacle),
+    /// A release would keep a lock closed for more than [`crate::limits::LEASE_MS_MAX`], but the lock
+    /// is shared, a semaphore, or part of a session.
+    AfterPastLimit,
 }
 
 /// The access right that an API key lacks.
@@ -390,7 +417,7 @@ pub enum Limit {
     /// large.
     TrustRules,
     /// A limit on freezes was reached: [`crate::limits::FREEZES_MAX`],
-    /// [`crate::limits::FREEZES_PER_TENANT_MAX`] or
+    /// [`crate::limits::FREEZES_PER_TENANT_MAX`], [`crate::limits::FREEZES_PER_TARGET_MAX`] or
     /// [`crate::limits::PREFIX_FREEZES_PER_TENANT_MAX`].
     Freezes,
 }

@@ -163,19 +163,19 @@ impl Locks {
         self.change(resource, |lock| lock.grants.downgrade(next_ticket));
     }
 
-    /// Releases a lock with a delay: transfers the grant to a placeholder holder, and shortens its
-    /// lease to at most `after_ms` from now.
+    /// Releases a lock with a delay: transfers the grant to a placeholder holder, whose lease ends
+    /// at the cluster time `until_ms`.
     pub(crate) fn release_after(
         &mut self,
         resource: &Resource,
         holder: &Holder,
-        after_ms: u64,
+        until_ms: u64,
         now_ms: u64,
     ) {
         self.change_grant(resource, holder, |grant| {
             grant.holder = Holder::released(grant.fencing_token);
-            grant.expires_at_ms = grant.expires_at_ms.min(now_ms.saturating_add(after_ms));
-            grant.length_ms = length(grant.expires_at_ms - now_ms);
+            grant.expires_at_ms = until_ms;
+            grant.length_ms = length(until_ms - now_ms);
             grant.release_on_disconnect = None;
         });
     }

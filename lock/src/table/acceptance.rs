@@ -21,6 +21,10 @@ impl LockTable {
     ///
     /// `None` is no refusal: only applying the release decides it.
     pub fn acceptable(&self, release: &Release, now: Stamp) -> Option<Acceptable> {
+        // If such a release were lost, its lock would be free earlier than the client was told.
+        if release.after_ms > 0 {
+            return None;
+        }
         let state = &self.state;
         let now_ms = now.cluster_ms.max(state.now_ms);
         let wall_ms = now
@@ -50,6 +54,9 @@ impl LockTable {
         let left_ms = state.end_ms(lock, grant).checked_sub(now_ms)?;
         crate::mutant!(LongLeaseAccepted: let left_ms = left_ms.min(ACCEPTED_LEFT_MS_MAX));
         if !(ACCEPTED_LEFT_MS_MIN..=ACCEPTED_LEFT_MS_MAX).contains(&left_ms)
+            || release
+                .fencing_token
+                .is_some_and(|token| token != grant.fencing_token)
             || release.keys.set().is_some_and(|named| Some(named) != keys)
         {
             return None;

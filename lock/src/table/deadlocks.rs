@@ -17,7 +17,7 @@ mod reader;
 mod reduction;
 mod view;
 
-pub use view::{Blockers, DEADLOCK_EDGES_MAX, Deadlocks, Party, PartyKind, WaitEdge};
+pub use view::{Blockers, DEADLOCK_EDGES_MAX, Deadlocks, FrozenWait, Party, PartyKind, WaitEdge};
 
 /// The budget of one search for deadlocks: 8,192 grants, or 2,048 waits. No entry is applied during
 /// a search, so it must not take longer than an entry may.
@@ -31,12 +31,22 @@ impl LockTable {
     /// `resource` must do. Can take milliseconds in a large table.
     pub fn blockers(&self, resource: &Resource, prefix: &str) -> Blockers {
         let reader = |steps| Reader::new(&self.state, &resource.tenant, prefix, steps);
-        let (chain, is_truncated) = chain::of(&reader(CHAIN_STEPS_MAX), &resource.key);
+        let chain_reader = reader(CHAIN_STEPS_MAX);
+        let chain = chain::of(&chain_reader, &resource.key);
+        let frozen_waits = chain.frozen_waits.into_iter().filter_map(|(key, waiter)| {
+            let freeze = self.freeze_of(&resource.with_key(&key))?;
+            Some(FrozenWait {
+                key,
+                waiter,
+                freeze,
+            })
+        });
         let reader = reader(SEARCH_STEPS_MAX);
         let found = Graph::of_lock(&reader, &resource.key).deadlock_of(&resource.key);
         Blockers {
-            chain,
-            is_truncated,
+            chain: chain.edges,
+            frozen_waits: frozen_waits.collect(),
+            is_truncated: chain.is_truncated,
             is_deadlocked: found.as_ref().is_some_and(|(_, is_member)| *is_member),
             deadlock: found.and_then(|(cycle, _)| cycle),
             is_complete: !reader.is_exhausted(),

@@ -186,16 +186,19 @@ impl TableView {
                 }
                 Record::Lock(lock) => Record::Lock(lock.restored(now_ms, &sessions)?),
                 Record::Session(session) => Record::Session(session.restored(now_ms)?),
-                Record::Freeze(record) => Record::Freeze(FreezeRecord {
-                    freeze: Some(record.freeze.filter(|freeze| freeze.until_ms >= now_ms)?),
-                    sweep: None,
-                }),
+                Record::Freeze(record) if record.is_in_force(now_ms) => {
+                    Record::Freeze(FreezeRecord {
+                        sweep: None,
+                        ..record
+                    })
+                }
                 Record::Idempotency(kept) if kept.request.is_open() => return None,
                 Record::Node(_)
                 | Record::Member(_)
                 | Record::Roster(_)
                 | Record::Client(_)
                 | Record::Logouts(_)
+                | Record::Freeze(_)
                 | Record::Sweep(_)
                 | Record::ForcedRelease(_) => return None,
                 Record::Description(description) => {

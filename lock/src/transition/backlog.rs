@@ -27,7 +27,7 @@ impl State {
         // an earlier timeout, whose waiter would get the lock.
         let routine = || self.routine(Some(tenant), self.first_urgent_ms(tenant));
         let sweep = || {
-            self.freezes.unswept.first(Some(tenant))?;
+            self.freezes.index.unswept.first(Some(tenant))?;
             Some(Work::Sweep(tenant.clone()))
         };
         crate::mutant!(CleanupStarved: let number = 0);
@@ -67,7 +67,7 @@ impl State {
     #[inline]
     fn next_in_turn(&self, round: &mut Round<Option<TenantId>>) -> Option<Work> {
         let has_cancelled = self.has_cancelled_requests();
-        if !has_cancelled && self.freezes.unswept.is_empty() && self.urgent(None).is_none() {
+        if !has_cancelled && self.freezes.index.unswept.is_empty() && self.urgent(None).is_none() {
             let first = self.routine(None, self.now_ms)?;
             // A round of one tenant has the same result, at a higher cost.
             if self.has_one_backlog() && round.skip() {
@@ -105,7 +105,7 @@ impl Transition<'_> {
     fn perform(&mut self, work: Work, copied: &mut Vec<Resource>) {
         match work {
             Work::Lock(due) => self.process(due, copied),
-            Work::FreezeEnd(id) => self.end_freeze(&id, FreezeEnd::Expired),
+            Work::FreezeEnd(key) => self.end_freeze(&key, FreezeEnd::Expired),
             Work::Sweep(tenant) => self.sweep(&tenant),
             Work::Cancelled(resource, ticket) => self.expire_due_wait(&resource, ticket),
             Work::Revoked(key) => self.end_wait_of_key(key),

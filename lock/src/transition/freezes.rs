@@ -5,7 +5,7 @@
 //! later visits the waiters and the parked queues, a few in each log entry.
 
 use super::Transition;
-use crate::freeze::{FreezeId, FreezeView};
+use crate::freeze::{FreezeKey, FreezeState, FreezeView};
 use crate::key_set::KeySet;
 use crate::lock_event::{AcquireParams, EventDetails, FreezeEnd, LockChange, LockEvent};
 use crate::names::{Resource, TenantId};
@@ -94,17 +94,16 @@ impl Transition<'_> {
     }
 
     /// Ends a freeze, and requests the sweep that lets its queues continue.
-    pub(crate) fn end_freeze(&mut self, id: &FreezeId, why: FreezeEnd) {
+    pub(crate) fn end_freeze(&mut self, key: &FreezeKey, why: FreezeEnd) {
         self.spend();
-        let sweep = self.state.freezes.next_sweep(&id.tenant, self.log_index);
-        let ended = self.state.freezes.change(id, |record| {
-            record.sweep = Some(sweep);
-            record.freeze.take()
-        });
-        let freeze = ended.expect("only a stored freeze is ended");
-        let view = freeze.view(&id.target, self.now_ms());
+        let now_ms = self.now_ms();
+        let mut record = self.state.freezes.records()[key].clone();
+        let view = record.view(&key.id, now_ms).expect("a freeze ends once");
+        record.state = FreezeState::Ended { at_ms: now_ms };
+        record.sweep = Some(self.state.freezes.next_sweep(&key.tenant, self.log_index));
+        self.state.freezes.put(key, record);
         self.state
-            .note_freeze(&id.tenant, LockChange::Unfrozen(why), view);
+            .note_freeze(&key.tenant, LockChange::Unfrozen(why), view);
     }
 
     /// Ends the overdue freezes of a lock, and unparks it ahead of the sweep, so that a command sees
@@ -114,14 +113,13 @@ impl Transition<'_> {
             return;
         }
         let now_ms = self.now_ms();
-        let overdue = self.state.freezes.covering(resource).filter(|(_, record)| {
-            let freeze = record.freeze.as_ref();
-            freeze.is_some_and(|freeze| freeze.until_ms < now_ms)
-        });
+        let covering = self.state.freezes.covering(resource);
+        let overdue = covering.filter(|(_, record)| record.is_overdue(now_ms));
         let overdue: Vec<_> = overdue.map(|(id, _)| id.clone()).collect();
         for id in overdue {
             if self.may_clean(1) {
-                self.end_freeze(&id, FreezeEnd::Expired);
+                let tenant = resource.tenant.clone();
+                self.end_freeze(&FreezeKey { tenant, id }, FreezeEnd::Expired);
             }
         }
         self.unpark_early(resource);

@@ -1,9 +1,10 @@
 //! Creation and removal of grants.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::Transition;
-use crate::claim::LockMode;
+use crate::claim::{GrantSource, LockMode};
 use crate::ids::{KeyId, OpId, SessionId};
 use crate::key_set::KeySet;
 use crate::lock_event::{AcquireParams, LockChange, WaitEnd};
@@ -169,6 +170,24 @@ impl Transition<'_> {
             }
         }
         answer
+    }
+
+    /// Grants a connected waiter whose locks have room for it, whatever their queues and freezes are.
+    /// For a pool, `resource` is the member to grant.
+    pub(crate) fn grant_out_of_turn(&mut self, resource: &Resource, ticket: u64) {
+        let lead = self.state.locks.lead_of_wait(resource, ticket);
+        let lead = lead.as_ref().unwrap_or(resource);
+        let waiter = self.leave(lead, ticket).expect("the ticket waits");
+        let mut waiter = Arc::unwrap_or_clone(waiter);
+        waiter
+            .options
+            .get_or_insert_default()
+            .set_source(GrantSource::Admission(ticket));
+        self.spend_keys(waiter.key_count());
+        match waiter.pool() {
+            Some(_) => self.grant_member(lead, resource, &waiter, None),
+            None => self.grant(lead, &waiter, Some(ticket), None),
+        };
     }
 
     /// Returns the member that a waiter gets now, if it waits for a pool.

@@ -3,7 +3,7 @@
 use std::ops::Bound::{Excluded, Unbounded};
 
 use super::Transition;
-use crate::freeze::{FreezeId, Sweep};
+use crate::freeze::{FreezeKey, Sweep};
 use crate::names::{Resource, TenantId};
 use crate::state::State;
 
@@ -33,11 +33,11 @@ impl State {
         (next.tenant == *tenant).then(|| next.clone())
     }
 
-    fn next_swept_target(&self, tenant: &TenantId, sweep: &Sweep) -> Option<FreezeId> {
-        let (_, number, target) = self.freezes.unswept.first(Some(tenant))?;
-        (number <= sweep.number).then(|| FreezeId {
+    fn next_swept_freeze(&self, tenant: &TenantId, sweep: &Sweep) -> Option<FreezeKey> {
+        let (_, number, id) = self.freezes.index.unswept.first(Some(tenant))?;
+        (number <= sweep.number).then(|| FreezeKey {
             tenant: tenant.clone(),
-            target: target.clone(),
+            id: id.clone(),
         })
     }
 }
@@ -52,9 +52,10 @@ impl Transition<'_> {
         let running = freezes.sweeps().get(tenant).cloned();
         let mut sweep = running.unwrap_or_else(|| Sweep {
             number: freezes
+                .index
                 .unswept
                 .last_deadline(tenant)
-                .expect("a target waits"),
+                .expect("a freeze waits"),
             tickets: 0..self.state.locks.next_ticket(),
             last_key: None,
         });
@@ -69,14 +70,14 @@ impl Transition<'_> {
             sweep.last_key = Some(lock.key);
         } else {
             self.spend();
-            if let Some(id) = self.state.next_swept_target(tenant, &sweep) {
-                self.state.freezes.change(&id, |record| record.sweep = None);
+            if let Some(key) = self.state.next_swept_freeze(tenant, &sweep) {
+                self.state.freezes.mark_swept(&key);
             }
         }
-        let has_target = self.state.next_swept_target(tenant, &sweep).is_some();
+        let has_freeze = self.state.next_swept_freeze(tenant, &sweep).is_some();
         self.state
             .freezes
-            .set_sweep(tenant, has_target.then_some(sweep));
+            .set_sweep(tenant, has_freeze.then_some(sweep));
     }
 
     /// A waiter whose freeze has ended during the sweep stays suspended until the next one. It would

@@ -1,5 +1,6 @@
 //! One scenario for each bug.
 
+use evermind_lock::claim::{Adoption, GrantSource};
 use evermind_lock::command::Action;
 use evermind_lock::mutant::Mutant;
 use evermind_lock::outcome::Outcome;
@@ -254,6 +255,35 @@ fn an_operation_has_the_outcome_of_another() {
         let mut scenario = Scenario::begins();
         scenario.acquire_numbered("ann", 1, 1);
         granted(&scenario.acquire_numbered("ben", 2, 1)).is_some()
+    });
+    assert_eq!((right, wrong), (false, true));
+}
+
+#[test]
+fn an_adoption_acquires_an_expired_lock_again() {
+    let (right, wrong) = run_twice(Mutant::AdoptionGrants, || {
+        let mut scenario = Scenario::begins();
+        scenario.acquire("ann", 0);
+        let Action::Acquire(mut adopt) = acquire("ann", 0, None) else {
+            unreachable!("it is an acquire");
+        };
+        let source = GrantSource::Adoption(Adoption {
+            fencing_token: None,
+        });
+        adopt.claim.options.set_source(source);
+        scenario.at(20_000).next(Action::Acquire(adopt));
+        scenario.is_held()
+    });
+    assert_eq!((right, wrong), (false, true));
+}
+
+#[test]
+fn a_release_with_after_frees_the_lock_with_its_lease() {
+    let (right, wrong) = run_twice(Mutant::AfterEndsWithLease, || {
+        let mut scenario = Scenario::begins();
+        scenario.acquire("ann", 0);
+        scenario.release_after("ann", 3_600_000);
+        scenario.at(20_000).acquire("ben", 0).granted().is_some()
     });
     assert_eq!((right, wrong), (false, true));
 }

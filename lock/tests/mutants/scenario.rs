@@ -133,12 +133,17 @@ impl Scenario {
     }
 
     pub(crate) fn release(&mut self, holder: &str) -> Outcome {
+        self.release_after(holder, 0)
+    }
+
+    pub(crate) fn release_after(&mut self, holder: &str, after_ms: u64) -> Outcome {
         self.next(Action::Release(Release {
             caller: KeyId(1),
             keys: key().into(),
             holder: uuid(holder),
             idempotency: None,
-            after_ms: 0,
+            fencing_token: None,
+            after_ms,
             outcome: None,
         }))
     }
@@ -164,6 +169,7 @@ impl Scenario {
             keys: key().into(),
             holder: uuid(holder),
             idempotency: Some(operation),
+            fencing_token: None,
             after_ms: 0,
             outcome: None,
         }));
@@ -279,7 +285,7 @@ fn key() -> Key {
     Key::new("boiler").expect("allowed")
 }
 
-fn resource() -> Resource {
+pub(crate) fn resource() -> Resource {
     Resource {
         tenant: tenant(),
         key: key(),

@@ -1,12 +1,17 @@
 //! Freezes with more queues and targets than a script can have.
 
 use evermind_lock::limits::{
-    ANSWER_COST, EXPIRE_BUDGET, FREEZES_PER_TENANT_MAX, PREFIX_FREEZES_PER_TENANT_MAX,
+    ANSWER_COST, EXPIRE_BUDGET, FREEZES_PER_TARGET_MAX, FREEZES_PER_TENANT_MAX,
+    PREFIX_FREEZES_PER_TENANT_MAX,
 };
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 use evermind_lock::table::ApplyBudget;
 
 use crate::support::log::Log;
+
+fn is_frozen(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Frozen(_))
+}
 
 #[test]
 fn the_end_of_a_freeze_over_10000_queues_takes_bounded_entries() {
@@ -44,17 +49,46 @@ fn a_tenant_has_a_bounded_number_of_freezes() {
     let mut log = Log::new();
     let full = Outcome::Refused(Refusal::LimitReached(Limit::Freezes));
     for number in 0..PREFIX_FREEZES_PER_TENANT_MAX {
-        assert_eq!(log.own(&format!("freeze {number}/* x")).0, Outcome::Done);
+        assert!(is_frozen(&log.own(&format!("freeze {number}/* x")).0));
     }
     assert_eq!(log.own("freeze * x").0, full);
     for number in PREFIX_FREEZES_PER_TENANT_MAX..FREEZES_PER_TENANT_MAX {
-        assert_eq!(log.own(&format!("freeze {number} x")).0, Outcome::Done);
+        assert!(is_frozen(&log.own(&format!("freeze {number} x")).0));
     }
     assert_eq!(log.own("freeze more x").0, full);
-    assert_eq!(log.own("freeze 0/* y replace").0, Outcome::Done);
-    assert_eq!(log.own("freeze * x tenant=other").0, Outcome::Done);
-    assert_eq!(log.own("unfreeze 0/*").0, Outcome::Done);
-    assert_eq!(log.own("freeze more x").0, Outcome::Done);
+    assert!(is_frozen(&log.own("change-freeze 0/* reason=y").0));
+    assert!(is_frozen(&log.own("freeze * x tenant=other").0));
+    log.own("unfreeze 0/*");
+    assert!(is_frozen(&log.own("freeze more x").0));
+}
+
+#[test]
+fn an_api_key_with_a_prefix_leaves_room_on_its_own_target() {
+    let mut log = Log::new();
+    log.own("issue-key 1 9 only=freeze prefix=a");
+    for (ids, caller) in [(0..100, " by=2"), (100..200, "")] {
+        let added = ids.filter(|id| is_frozen(&log.own(&format!("freeze a x id={id}{caller}")).0));
+        assert_eq!(added.count(), FREEZES_PER_TARGET_MAX / 2);
+    }
+}
+
+#[test]
+fn ended_freezes_prevent_no_freeze_and_the_oldest_is_forgotten_first() {
+    let mut log = Log::new();
+    for id in 0..=FREEZES_PER_TENANT_MAX {
+        log.now_ms += 1;
+        assert!(is_frozen(&log.own(&format!("freeze * x id={id}")).0));
+        log.own(&format!("unfreeze {id}"));
+    }
+    assert_eq!(
+        log.own("freeze * x id=1").0,
+        Outcome::Refused(Refusal::FreezeEnded)
+    );
+    assert_eq!(
+        log.own("unfreeze 0").0,
+        Outcome::Refused(Refusal::FreezeNotFound)
+    );
+    log.table.check_invariants();
 }
 
 #[test]
@@ -62,7 +96,7 @@ fn only_a_freeze_with_an_end_needs_ticks() {
     let mut log = Log::new();
     log.own("freeze a x");
     assert!(!log.table.needs_ticks());
-    log.own("freeze a x replace for=500");
+    log.own("change-freeze a for=500");
     assert!(log.table.needs_ticks());
     assert_eq!(log.table.next_deadline_ms(), Some(501));
 }
@@ -72,9 +106,9 @@ fn an_api_key_with_a_prefix_leaves_room_for_a_wider_freeze() {
     let mut log = Log::new();
     log.own("issue-key 1 9 only=freeze prefix=a/");
     let mut add = |number| log.own(&format!("freeze a/{number}/* x by=2")).0;
-    let added = (0..).take_while(|number| add(*number) == Outcome::Done);
+    let added = (0..).take_while(|number| is_frozen(&add(*number)));
     assert_eq!(added.count(), PREFIX_FREEZES_PER_TENANT_MAX / 2);
-    assert_eq!(log.own("freeze * incident").0, Outcome::Done);
+    assert!(is_frozen(&log.own("freeze * incident").0));
 }
 
 #[test]
@@ -91,9 +125,9 @@ fn endless_sweeps_delay_neither_a_hand_off_nor_another_sweep() {
     log.run("acquire z waiter window=60000");
     log.now_ms = 2_000;
     let mut granted = 0;
-    for _ in 0..20 {
-        granted += log.own("freeze a/x toggle").1.len();
-        granted += log.own("unfreeze a/x").1.len();
+    for number in 0..20 {
+        granted += log.own(&format!("freeze a/x toggle id={number}")).1.len();
+        granted += log.own(&format!("unfreeze {number}")).1.len();
     }
     assert!(log.has_backlog());
     assert_eq!(granted, 2);

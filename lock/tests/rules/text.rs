@@ -43,6 +43,10 @@ pub(crate) fn outcome_text(outcome: &Outcome) -> String {
             expires_in_ms,
         } => format!("extended, token {fencing_token}, {expires_in_ms} ms left"),
         Outcome::Compared(compared) => crate::support::values::compared_text(compared),
+        Outcome::ReleaseDeferred { closed_ms } => format!("released, closed for {closed_ms} ms"),
+        Outcome::Frozen(freeze) => format!("frozen {}", crate::support::freezes::text(freeze)),
+        Outcome::Unfrozen(_) => "unfrozen".to_owned(),
+        Outcome::Admitted { fencing_token, .. } => format!("admitted, token {fencing_token}"),
         Outcome::Refused(Refusal::LockHeld {
             reason,
             attempts,

@@ -1,6 +1,7 @@
 //! The log entries that the lines of a script mean.
 
 use evermind_lock::audit::AuditEntry;
+use evermind_lock::claim::{Adoption, GrantSource};
 use evermind_lock::command::{
     Acquire, Action, AuditId, ChangeMember, Claim, CloseSession, CreateLicence, Description,
     EvictWaiter, Extend, ForceRelease, JobOutcome, KeyId, LeaseChange, LicenceId, LockKeys,
@@ -62,6 +63,12 @@ fn claim(line: &Line<'_>) -> Result<Claim, String> {
     claim.options.session = line.given("session")?.map(session);
     claim.options.max_hold_ms = line.given("hold")?;
     claim.options.lock_delay_ms = line.option("delay", 0)?;
+    if words.contains(&"adopt") {
+        let fencing_token = line.given("token")?;
+        claim
+            .options
+            .set_source(GrantSource::Adoption(Adoption { fencing_token }));
+    }
     claim.description = description(line);
     Ok(claim)
 }
@@ -154,6 +161,8 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
         }),
         "freeze" => crate::support::freezes::add(line)?,
         "unfreeze" => crate::support::freezes::remove(line)?,
+        "change-freeze" => crate::support::freezes::change(line)?,
+        "admit-waiter" => crate::support::freezes::admit(line)?,
         "evict" => Action::EvictWaiter(EvictWaiter {
             caller: line.given("by")?.map(KeyId),
             resource: line.resource(1)?,
@@ -182,6 +191,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             caller: line.caller()?,
             keys: keys(line)?,
             holder: line.holder(2)?,
+            fencing_token: line.given("token")?,
             after_ms: line.option("after", 0)?,
             outcome: line.options.get("failed").map(|message| JobOutcome {
                 is_success: false,
@@ -306,6 +316,7 @@ pub(crate) fn key_terms(line: &Line<'_>) -> Result<KeyTerms, String> {
             Some(&"read") => Permissions::of([Permission::Read]),
             Some(&"force") => Permissions::of([Permission::Force]),
             Some(&"freeze") => Permissions::of([Permission::Freeze]),
+            Some(&"force,freeze") => Permissions::of([Permission::Force, Permission::Freeze]),
             Some(_) => Permissions::of([Permission::Acquire]),
         },
     })

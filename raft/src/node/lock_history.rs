@@ -12,7 +12,7 @@ mod recorder;
 
 use std::sync::Arc;
 
-use evermind_advice::history::{Coverage, LogPoint, SharedHistory};
+use evermind_advice::history::{Coverage, JobPrefix, LogPoint, SharedHistory};
 use evermind_lock::lock_event::LockEvent;
 use evermind_storage::blocking::{BlockingExecutor, offload};
 use evermind_storage::codec;
@@ -38,6 +38,8 @@ pub(crate) struct LockHistory {
     /// Notified when a peer may have a better history.
     pub(crate) in_doubt: Notify,
     queue: Mutex<Queue>,
+    /// The monitored prefixes. Until they are set, the prefixes in the history's image apply.
+    job_prefixes: Mutex<Option<Arc<[JobPrefix]>>>,
     /// Held during file operations, so never locked on the async runtime.
     recorder: Mutex<Recorder>,
     status: watch::Sender<Status>,
@@ -71,6 +73,7 @@ impl LockHistory {
             records,
             in_doubt: Notify::new(),
             queue: Mutex::new(queue),
+            job_prefixes: Mutex::default(),
             status: watch::Sender::default(),
             work: Notify::new(),
             executor,
@@ -87,6 +90,12 @@ impl LockHistory {
     /// Continues after `point`, because a snapshot has replaced the entries up to it.
     pub(crate) fn skip_to(&self, point: LogPoint) {
         self.queue.lock().skip_to(point);
+        self.work.notify_one();
+    }
+
+    /// Sets the prefixes of the monitored jobs, before the next notes are recorded.
+    pub(crate) fn monitor(&self, prefixes: &[JobPrefix]) {
+        *self.job_prefixes.lock() = Some(prefixes.into());
         self.work.notify_one();
     }
 
@@ -190,7 +199,8 @@ impl LockHistory {
         let Some(notes) = self.queue.lock().take() else {
             return;
         };
-        if recorder.apply(&notes) {
+        let job_prefixes = self.job_prefixes.lock().clone();
+        if recorder.apply(&notes, job_prefixes.as_deref()) {
             self.in_doubt.notify_one();
         }
         self.publish();

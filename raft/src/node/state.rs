@@ -99,6 +99,7 @@ fn concerns(entry: &Applied, follower: NodeId) -> bool {
         Outcome::Granted(_)
             | Outcome::Extended { .. }
             | Outcome::Released
+            | Outcome::ReleaseDeferred { .. }
             | Outcome::Compared(_)
             | Outcome::SessionOpen { .. }
             | Outcome::SessionsKept(_)

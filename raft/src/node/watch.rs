@@ -61,7 +61,7 @@ impl LockEventLog {
         for (log_index, event) in events.drain(..) {
             if matches!(
                 event.change,
-                LockChange::Used(_) | LockChange::ReleaseDeferred(_)
+                LockChange::Used(_) | LockChange::ReleaseDeferred(_) | LockChange::Admitted(_)
             ) {
                 continue;
             }

@@ -439,6 +439,7 @@ fn sample_commands() -> Vec<evermind_lock::command::Command> {
         caller: KeyId(1),
         keys: key.into(),
         holder,
+        fencing_token: None,
         after_ms: 0,
         idempotency: None,
         outcome: None,

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use evermind_protocol::{
     AcquireRequest, BatchOp, ClusterIdentity, ExtendRequest, Extended, Grant, LockInfo, LocksPage,
-    Released,
+    Released, Wait,
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::Serialize;
@@ -46,6 +46,7 @@ pub use backup::Backup;
 pub use events::{
     HistoryQuery, Leader, LeaderChange, LeaderObserver, LockEvents, ReceivedEvent, Watch,
 };
+pub use freezes::new_freeze_id;
 pub use held::{HeldLock, Lease, LockGuard, Session};
 pub use lock_admin::LockOf;
 pub use sessions::SessionsOf;
@@ -171,6 +172,30 @@ impl Client {
         self.change_lease(key, uuid, change).await
     }
 
+    /// Makes the remaining lease of the grant with `fencing_token` at least `lease`, as far as its
+    /// maximum hold allows. `Duration::MAX` removes the expiry. The lease is never shortened.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Client::set_lease`], and [`Code::GrantEnded`](crate::Code::GrantEnded) if
+    /// `uuid` holds another grant.
+    pub async fn renew(
+        &self,
+        key: &str,
+        uuid: &str,
+        fencing_token: u64,
+        lease: Duration,
+    ) -> Result<Response<Extended>, Error> {
+        let no_expiry = lease == Duration::MAX;
+        let change = ExtendRequest {
+            at_least_ms: (!no_expiry).then(|| as_ms(lease)),
+            no_expiry,
+            fencing_token: Some(fencing_token),
+            ..ExtendRequest::default()
+        };
+        self.change_lease(key, uuid, change).await
+    }
+
     async fn change_lease(
         &self,
         key: &str,
@@ -198,12 +223,16 @@ impl Client {
         self.release_after(key, uuid, Duration::ZERO).await
     }
 
-    /// Releases a lock, but keeps it closed to all clients for `after` (up to 366 days), or until
-    /// its lease expires if that is earlier. Returns immediately; `uuid` no longer holds the lock.
+    /// Releases a lock, but keeps it closed to all clients for `after` (up to 366 days), whatever
+    /// its lease was. The time ends early with the lock's maximum hold or its session, and the
+    /// response has it in `closed_for_ms`. Returns immediately; `uuid` no longer holds the lock.
     ///
     /// # Errors
     ///
-    /// The errors of [`Client::release`].
+    /// The errors of [`Client::release`]. More than 24 h fails with
+    /// [`Code::Forbidden`](crate::Code::Forbidden) without the permission `long_lease`, and with
+    /// [`Code::InvalidRequest`](crate::Code::InvalidRequest) unless the lock is exclusive and has
+    /// no session. `uuid` then still holds the lock.
     pub async fn release_after(
         &self,
         key: &str,
@@ -390,6 +419,10 @@ impl Client {
 /// Clears `soft_fail`, because the client recognizes a refusal by its status.
 fn normalized(mut request: AcquireRequest) -> AcquireRequest {
     request.soft_fail = false;
+    if request.adopt {
+        // With a wait, the client would sit out a hold-off, and retry a grant that has ended.
+        request = request.with_wait(Wait::lasting(Duration::ZERO));
+    }
     if request.no_expiry || request.lease_ms == Some(u64::MAX) {
         (request.lease_ms, request.no_expiry) = (None, true);
     }

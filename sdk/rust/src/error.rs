@@ -101,20 +101,11 @@ pub enum Error {
         /// The target of the redirect. Empty if the response has none.
         location: String,
     },
-    /// Creating an API key, a licence or a freeze has an unknown outcome, and is not safe to repeat.
+    /// Creating an API key or a licence has an unknown outcome, and is not safe to repeat.
     #[error("{what} may or may not have been created: {endpoint}: {why}")]
     MaybeCreated {
-        /// The object being created: `an API key`, `a licence` or `a freeze`.
+        /// The object being created: `an API key` or `a licence`.
         what: &'static str,
-        /// The endpoint that got the request.
-        endpoint: String,
-        /// The failure that left the outcome unknown, such as a timeout.
-        why: String,
-    },
-    /// Removing a freeze has an unknown outcome. List the freezes before you repeat the call, which
-    /// could otherwise end a newer freeze of the same target.
-    #[error("the freeze may or may not have been removed: {endpoint}: {why}")]
-    MaybeRemoved {
         /// The endpoint that got the request.
         endpoint: String,
         /// The failure that left the outcome unknown, such as a timeout.
@@ -156,6 +147,15 @@ impl Error {
         }
     }
 
+    /// Returns the freeze that is in the way. A frozen lock is refused with [`Code::LockHeld`] even
+    /// if it has no holder, so check this before you skip work as a duplicate.
+    pub fn freeze(&self) -> Option<&Freeze> {
+        match self {
+            Error::Refused(problem) => problem.freeze.as_ref(),
+            _ => None,
+        }
+    }
+
     /// Returns `true` if the same call may succeed later: the cluster or the token provider is
     /// unavailable, or a limit was reached. A held lock does not count as temporary.
     pub fn is_temporary(&self) -> bool {
@@ -193,9 +193,7 @@ impl Error {
     /// response. A write may then have taken effect, or may take effect when the cluster recovers.
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
-            Error::Unavailable { .. } | Error::MaybeCreated { .. } | Error::MaybeRemoved { .. } => {
-                true
-            }
+            Error::Unavailable { .. } | Error::MaybeCreated { .. } => true,
             Error::NoMajority { answered, .. } => !answered.is_empty(),
             Error::Unreachable { why, .. } => why.ends_with(MAY_HAVE_EFFECT),
             _ => self.code() == Some(&Code::OutcomeUnknown),
@@ -360,11 +358,9 @@ pub struct Problem {
     /// reserved for a waiting request that acquires several keys at once. Describes that request.
     pub reserved: Option<BlockingWaiter>,
     /// Set for [`Code::LockHeld`], [`Code::Evicted`] and [`Code::LockNotFound`] if a key of the
-    /// acquire or the read is frozen: the freeze that ends last. Set for [`Code::AlreadyFrozen`]:
-    /// the freeze of the target.
+    /// acquire or the read is frozen: the freeze that ends last. Set for [`Code::FreezeConflict`]
+    /// and [`Code::NotAdmissible`]: the freeze that is in the way, if any.
     pub freeze: Option<Freeze>,
-    /// For [`Code::FreezeNotFound`]: the freezes of other targets that cover a key of the target.
-    pub remaining: Vec<Freeze>,
     /// True for [`Code::Forbidden`] if the request covers locks outside the API key's prefix.
     pub is_outside_prefix: bool,
     /// True for [`Code::LimitReached`] if the snapshot of an event stream exceeds 4 MiB, which no
@@ -445,7 +441,6 @@ impl Problem {
             delay_ms: None,
             reserved: None,
             freeze: None,
-            remaining: Vec::new(),
             is_outside_prefix: false,
             is_snapshot_too_large: false,
             body: String::from_utf8_lossy(body).into_owned(),
@@ -473,7 +468,6 @@ impl Problem {
             delay_ms: parsed.delay,
             reserved: parsed.reserved,
             freeze: parsed.freeze,
-            remaining: parsed.remaining.unwrap_or_default(),
             is_outside_prefix: parsed.outside_prefix.unwrap_or_default(),
             is_snapshot_too_large: parsed.snapshot_too_large.unwrap_or_default(),
             ..problem

@@ -27,6 +27,8 @@
 //! | elect a leader, and follow it | [`Client::campaign`], [`Client::observe_leader`] |
 //! | follow changes of locks | [`Client::watch`] |
 //! | stop new grants on a key or a prefix | [`Client::add_freeze`], [`Client::remove_freeze`] |
+//! | let one waiter pass a freeze | [`Client::admit_waiter`] |
+//! | continue the lock of another process | [`Client::adopt`] |
 //! | see who held a lock | [`Client::history`] |
 //! | log in with a short-lived JWT | [`Client::from_key_file`], [`Client::from_token_provider`] |
 //! | manage a lease yourself | [`Client::acquire`], [`Client::extend`], [`Client::release`] |
@@ -67,8 +69,8 @@
 //! The client retries a failed request during the wait of an acquire, and then for
 //! [5 s](Client::with_timeout). Each operation has a number, in the headers `Evermind-Client` and
 //! `Evermind-Operation`, so the cluster applies a retried operation only once. A request that
-//! creates an API key or a licence, or changes a freeze, has no number. The client retries such a
-//! request only if nothing was done.
+//! creates an API key or a licence has no number. The client retries such a request only if
+//! nothing was done.
 //!
 //! After a restore from a backup, the client moves on to the new cluster as soon as one of its nodes
 //! responds, and never returns to the old cluster: see [`Client::cluster_identity`].
@@ -122,7 +124,7 @@ mod verdict;
 
 pub use client::{
     Backup, Client, HeldLock, HistoryQuery, Leader, LeaderChange, LeaderObserver, Lease,
-    LockEvents, LockGuard, LockOf, ReceivedEvent, Session, SessionsOf, Watch,
+    LockEvents, LockGuard, LockOf, ReceivedEvent, Session, SessionsOf, Watch, new_freeze_id,
 };
 pub use client_certificate::ClientCertificate;
 pub use clock::{DRIFT_DIVISOR, Moment, TRUST_MAX, deadline, format_ms};
@@ -140,3 +142,8 @@ pub use resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
 pub use response::Response;
 pub use telemetry::{AcquireOutcome, Telemetry, TelemetryEvent};
 pub use tls::{Trust, tls_config};
+
+/// Compiles the example in the README.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

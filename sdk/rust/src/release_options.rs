@@ -9,14 +9,19 @@ use crate::clock::as_ms;
 /// The options of a release. The default frees the lock at once, and records no outcome.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReleaseOptions {
-    /// The time for which the lock stays closed to all clients, up to 366 days. It ends earlier if
-    /// the lease or the session ends.
+    /// The time for which the lock stays closed to all clients, up to 366 days. It ends early with
+    /// the lock's maximum hold or its session, but not with its lease. More than 24 h needs an
+    /// exclusive lock without a session, and the permission `long_lease`.
     pub after: Duration,
     /// The result of the work, for the lock's history.
     pub outcome: Option<JobOutcome>,
     /// A note on `outcome`, which every reader of the lock can see. It is cut to 256 bytes, and
     /// control characters become spaces. It is ignored if it is empty, or without `outcome`.
     pub outcome_message: String,
+    /// The fencing token of the grant to release. If the uuid holds another grant or waits, the
+    /// release fails with [`Code::GrantEnded`](crate::Code::GrantEnded). The guard of an adopted
+    /// lock always sends its own token.
+    pub fencing_token: Option<u64>,
 }
 
 impl ReleaseOptions {
@@ -37,7 +42,7 @@ impl ReleaseOptions {
         }
     }
 
-    /// Keeps the lock closed to all clients for `after` (up to 366 days), within its lease.
+    /// Keeps the lock closed to all clients for [`after`](Self::after), whatever its lease was.
     #[must_use]
     pub fn with_after(self, after: Duration) -> Self {
         Self { after, ..self }
@@ -49,6 +54,7 @@ impl ReleaseOptions {
         ReleaseRequest {
             key: Some(key),
             uuid: uuid.to_owned(),
+            fencing_token: self.fencing_token,
             after_ms: Some(as_ms(self.after)).filter(|ms| *ms > 0),
             outcome: self.outcome.clone(),
             outcome_message: (self.outcome.is_some() && !message.is_empty()).then_some(message),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use evermind_api::{AdminTokens, App, JobPrefix, MetricsAccess};
 use evermind_process::exit::Failure;
+use evermind_raft::node::Node;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
 
@@ -85,10 +86,11 @@ impl Reloader {
     }
 }
 
-/// Applies the current settings to `app`, and again after each reload.
-pub(super) fn apply(mut reloads: watch::Receiver<Reloaded>, app: App) {
+/// Applies the current settings to `app` and `node`, and again after each reload.
+pub(super) fn apply(mut reloads: watch::Receiver<Reloaded>, app: App, node: Node) {
     let set = move |new: Reloaded| {
         app.reload(new.admin, new.metrics, new.rate_limit);
+        node.monitor_jobs(&new.job_prefixes);
         app.monitor_jobs(new.job_prefixes);
     };
     set(reloads.borrow_and_update().clone());

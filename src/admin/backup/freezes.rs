@@ -69,6 +69,7 @@ fn from_view(view: &FreezeView) -> Freeze {
     let (text, is_prefix) = (view.target.text(), view.target.is_prefix());
     let no_expiry = view.expires_in_ms == NO_EXPIRY;
     Freeze {
+        id: view.id.to_string(),
         key: (!is_prefix).then(|| text.to_owned()),
         prefix: is_prefix.then(|| text.to_owned()),
         reason: view.reason.as_str().to_owned(),

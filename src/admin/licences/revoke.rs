@@ -33,7 +33,7 @@ pub(in crate::admin) async fn revoke(
     if !freezes.is_empty() {
         json["freezes"] = json!(freezes);
         let title = format!(
-            "These freezes of its tenant have no end; `evermind freeze remove --tenant {tenant}` ends one"
+            "These freezes of its tenant have no end; `evermind freeze remove --tenant {tenant} --id ID` ends one"
         );
         text += &show::section(&title, &freezes);
     }

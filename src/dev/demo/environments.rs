@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_client::{AcquireRequest, FreezeRequest, FreezeTarget, Wait};
+use evermind_client::{AcquireRequest, Client, Error, FreezeRequest, FreezeTarget};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -10,7 +10,9 @@ use super::{Demo, hold, request};
 
 pub(super) const POOL: [&str; 3] = ["staging/a", "staging/b", "staging/c"];
 pub(super) const FROZEN: &str = "deploy/payments";
-pub(super) const FREEZE: FreezeTarget<'static> = FreezeTarget::Key(FROZEN);
+const FREEZE: FreezeTarget<'static> = FreezeTarget::Key(FROZEN);
+/// The start of the ids of the demo's freezes, which tells them from a user's freezes.
+const ID_PREFIX: &str = "demo-";
 
 pub(super) fn start(demo: &mut Demo) {
     pool(demo);
@@ -31,11 +33,13 @@ fn pool(demo: &mut Demo) {
     }
 }
 
-/// A freeze, which returns some time after a user has ended it, and a pipeline that it refuses.
+/// A freeze, which returns some time after a user has ended it, and a pipeline that waits for it.
 fn freeze(demo: &mut Demo) {
     demo.repeat(30.0..=30.0, |client| async move {
         let request = FreezeRequest {
+            id: Some(format!("{ID_PREFIX}{:08x}", fastrand::u32(..))),
             owner: Some("maria".to_owned()),
+            exclusive: true,
             ..FreezeRequest::new(FREEZE, "the audit is not complete")
         };
         // The request is refused if an earlier round or run has left its freeze.
@@ -47,7 +51,16 @@ fn freeze(demo: &mut Demo) {
     });
     demo.repeat(10.0..=20.0, |client| async move {
         let request = request(FROZEN, "ci-payments", &Value::Null);
-        let request = request.with_wait(Wait::lasting(Duration::ZERO));
         hold(client.lock(&request).await?, 1.0..=2.0).await
     });
+}
+
+/// Removes the demo's freeze, even if an earlier run has added it.
+pub(super) async fn unfreeze(client: &Client) -> Result<(), Error> {
+    for freeze in client.freezes(None, FREEZE).await?.value.freezes {
+        if freeze.id.starts_with(ID_PREFIX) {
+            client.remove_freeze(None, &freeze.id).await?;
+        }
+    }
+    Ok(())
 }

@@ -1,6 +1,5 @@
 //! The demo's cron jobs. Two machines start each run, and one of them skips it.
 
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use evermind_client::{Client, Error, ReleaseOptions, Wait};
@@ -20,24 +19,19 @@ pub(super) fn start(demo: &mut Demo) {
         ("cron/purge-carts", 35.0),
         ("cron/refresh-rates", 15.0),
     ] {
-        let runs = AtomicU32::new(0);
-        demo.repeat(pause_s..=pause_s, move |client| {
-            // The first run fails, so that there is a failure to look at from the start.
-            let fails = key == FAILING && runs.fetch_add(1, Ordering::Relaxed).is_multiple_of(4);
-            async move {
-                join_all(["cron-1", "cron-2"].map(|owner| run(&client, key, owner, fails))).await;
-                Ok(())
-            }
+        demo.repeat(pause_s..=pause_s, move |client| async move {
+            join_all(["cron-1", "cron-2"].map(|owner| run(&client, key, owner))).await;
+            Ok(())
         });
     }
 }
 
-async fn run(client: &Client, key: &str, owner: &str, fails: bool) -> Result<(), Error> {
+async fn run(client: &Client, key: &str, owner: &str) -> Result<(), Error> {
     sleep(random(&(0.0..=0.5))).await;
     let request = request(key, owner, &Value::Null).with_wait(Wait::lasting(Duration::ZERO));
     let lock = client.lock(&request).await?;
     sleep(random(&(1.0..=4.0))).await;
-    let options = if fails {
+    let options = if key == FAILING {
         ReleaseOptions::failure("exit code 1")
     } else {
         ReleaseOptions::success()

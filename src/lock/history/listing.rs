@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_client::{EndReason, HistoryPage, HistoryRecord};
+use evermind_client::{EndReason, HistoryFreeze, HistoryPage, HistoryRecord};
 use humantime::parse_rfc3339;
 
 use crate::cli::{duration, table};
@@ -16,15 +16,30 @@ pub(in crate::lock) fn whole_seconds(time: &str) -> String {
 /// Returns the time since a request finished, by the cluster's wall clock. Cluster time would omit
 /// an outage. Returns `None` if the request has not finished.
 pub(super) fn age(page: &HistoryPage, record: &HistoryRecord) -> Option<Duration> {
+    time_since(page, record.finished_at()?)
+}
+
+fn time_since(page: &HistoryPage, date: &str) -> Option<Duration> {
     let now = parse_rfc3339(page.now.as_ref()?).ok()?;
-    let finished = parse_rfc3339(record.finished_at()?).ok()?;
+    let finished = parse_rfc3339(date).ok()?;
     Some(now.duration_since(finished).unwrap_or_default())
+}
+
+fn ago(page: &HistoryPage, date: Option<&str>) -> String {
+    let age_ms = date
+        .and_then(|date| time_since(page, date))
+        .map(duration::as_ms);
+    age_ms.map_or_else(|| shown(None), |ms| format!("{} ago", duration::show(ms)))
 }
 
 pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
     let has_modes = page.records.iter().any(|record| mode(record).is_some());
     let has_outcomes = page.records.iter().any(|record| record.outcome.is_some());
     let has_refusals = page.records.iter().any(|record| record.refused.is_some());
+    let has_admissions = page
+        .records
+        .iter()
+        .any(|record| record.admitted_by.is_some());
     let span = |from_ms: Option<u64>, to_ms: Option<u64>| {
         let to_ms = to_ms.unwrap_or(page.cluster_ms);
         from_ms.map_or_else(
@@ -33,8 +48,7 @@ pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
         )
     };
     let row = |record: &HistoryRecord| {
-        let age_ms = age(page, record).map(duration::as_ms);
-        let ended = age_ms.map_or_else(|| shown(None), |ms| format!("{} ago", duration::show(ms)));
+        let ended = ago(page, record.finished_at());
         let mut row = vec![whole_seconds(&record.started_at), ended];
         row.extend(has_keys.then(|| record.key.clone()));
         row.extend([
@@ -45,6 +59,7 @@ pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
         row.extend(has_modes.then(|| mode(record).unwrap_or_else(|| "exclusive".to_owned())));
         row.extend(has_refusals.then(|| record.refused.unwrap_or(0).to_string()));
         row.extend([state(record), shown(record.owner.as_deref())]);
+        row.extend(has_admissions.then(|| shown(record.admitted_by.as_deref())));
         row.extend(has_outcomes.then(|| outcome(record)));
         row
     };
@@ -54,13 +69,35 @@ pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
     header.extend(has_modes.then_some("MODE"));
     header.extend(has_refusals.then_some("REFUSED"));
     header.extend(["STATE", "OWNER"]);
+    header.extend(has_admissions.then_some("ADMITTED BY"));
     header.extend(has_outcomes.then_some("OUTCOME"));
     let rows: Vec<_> = page.records.iter().map(row).collect();
     format!(
-        "{}\ncomplete since {}; grants and waits that began earlier may be missing\n",
+        "{}\n{}complete since {}; grants and waits that began earlier may be missing\n",
         table::render(&header, &rows),
+        freezes(page),
         whole_seconds(&page.complete_since)
     )
+}
+
+/// Formats the table of freezes and an empty line, or nothing if there is no freeze.
+fn freezes(page: &HistoryPage) -> String {
+    if page.freezes.is_empty() {
+        return String::new();
+    }
+    let row = |freeze: &HistoryFreeze| {
+        vec![
+            whole_seconds(&freeze.started_at),
+            ago(page, freeze.ended_at.as_deref()),
+            freeze.id.clone(),
+            freeze.target().to_string(),
+            shown(freeze.owner.as_deref()),
+            freeze.reason.clone(),
+        ]
+    };
+    let rows: Vec<_> = page.freezes.iter().map(row).collect();
+    let header = ["FROZEN", "ENDED", "FREEZE", "TARGET", "OWNER", "REASON"];
+    table::render(&header, &rows) + "\n"
 }
 
 /// Describes the mode of a request, unless it was exclusive throughout.

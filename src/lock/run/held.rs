@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use evermind_client::{
-    Client, Code, Error, Lease, LockGuard, Moment, ReleaseOptions, Session, SessionResponse,
+    Client, Code, Error, HeldLock, Lease, LockGuard, Moment, ReleaseOptions, Session,
+    SessionResponse, TRUST_MAX,
 };
 
 /// The time limit of the keep-alive that checks a session before it is closed.
@@ -15,6 +16,16 @@ pub(super) enum Released {
     /// The cluster reports that the lock or the session had already ended.
     HadEnded(String),
     Failed(Error),
+    /// The cluster has refused the rest of `--min-hold`, and so the release.
+    HoldRefused {
+        refusal: Error,
+        /// True if a second release has closed the lock for 24 h.
+        is_closed: bool,
+    },
+    /// The lock is left to another process.
+    Kept,
+    /// The last renewal for `--keep` has failed.
+    NotKept(Error),
     /// No release was sent.
     Abandoned,
 }
@@ -28,9 +39,21 @@ pub(super) struct Begun {
     pub(super) set: Vec<(&'static str, String)>,
 }
 
+/// The fate of a lock after its command.
+#[derive(Clone, Copy)]
+pub(super) enum Ending {
+    Release,
+    /// An adopted grant stays if the supervisor could not start. A missing program is different:
+    /// it counts as a command that has exited with 127.
+    ReleaseIfStarted,
+    /// The lock stays held for at least this long.
+    Keep(Duration),
+}
+
 pub(super) enum Held {
     Lock {
         guard: LockGuard,
+        ending: Ending,
         /// The time until which the lock stays closed after its release.
         closed_until: Moment,
         /// The lease of the session that holds the lock, or `None` if the lock has its own lease.
@@ -94,18 +117,42 @@ impl Held {
     }
 
     /// Releases the lock or closes the session. `result` is `None` if the command did not start.
-    pub(super) async fn release(self, result: Option<ReleaseOptions>) -> Released {
+    pub(super) async fn release(self, client: &Client, result: Option<ReleaseOptions>) -> Released {
         let (ended, outcome) = match self {
             Self::Lock {
                 guard,
+                ending,
                 closed_until,
                 ..
             } => {
-                let options = match result {
-                    Some(result) => result.with_after(closed_until.left()),
-                    None => ReleaseOptions::failure("the command did not start"),
+                let options = match (ending, result) {
+                    (Ending::Keep(lease), _) => return keep(client, guard, lease).await,
+                    (Ending::ReleaseIfStarted, None) => {
+                        // Dropping it would release it.
+                        std::mem::forget(guard);
+                        return Released::Kept;
+                    }
+                    (_, Some(result)) => result.with_after(closed_until.left()),
+                    (Ending::Release, None) => ReleaseOptions::failure("the command did not start"),
                 };
-                (None, guard.release_with(options).await)
+                let is_long = options.after > TRUST_MAX;
+                let lock = HeldLock::clone(&guard);
+                match guard.release_with(options.clone()).await {
+                    Err(error) if is_long && error.code() == Some(&Code::Forbidden) => {
+                        // Otherwise the job could run again as soon as its short lease has expired.
+                        let options = ReleaseOptions {
+                            after: TRUST_MAX,
+                            fencing_token: Some(lock.fencing_token()),
+                            ..options
+                        };
+                        let release = client.release_with(lock.key(), lock.uuid(), &options);
+                        return Released::HoldRefused {
+                            refusal: error,
+                            is_closed: release.await.is_ok(),
+                        };
+                    }
+                    outcome => (None, outcome),
+                }
             }
             Self::Session(session, client) => {
                 (ended(&client, &session).await, session.close().await)
@@ -120,6 +167,16 @@ impl Held {
             (None, Err(error)) => Released::Failed(error),
         }
     }
+}
+
+/// Confirms the grant, and leaves it to the next stage with a full lease.
+async fn keep(client: &Client, guard: LockGuard, lease: Duration) -> Released {
+    // Dropping it would release it.
+    let guard = std::mem::ManuallyDrop::new(guard);
+    let renewal = client.renew(guard.key(), guard.uuid(), guard.fencing_token(), lease);
+    renewal
+        .await
+        .map_or_else(Released::NotKept, |_| Released::Kept)
 }
 
 /// Asks for a loss since the last keep-alive, because the response to a close does not report it.

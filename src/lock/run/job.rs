@@ -63,7 +63,9 @@ impl Job<'_> {
         let held_until = outcome.as_ref().ok().and_then(|outcome| outcome.held_until);
         let in_time = held_until.is_some_and(|end| Moment::now() < end);
         // The release comes first, because writing to stderr may block.
-        let (mut ended, mut is_left_held) = (None, false);
+        let mut ended = None;
+        let mut is_left_held = false;
+        let mut success_code = 0;
         let released = if outcome
             .as_ref()
             .is_ok_and(|it| !it.leftovers.stuck.is_empty())
@@ -73,10 +75,14 @@ impl Job<'_> {
             let result = outcome
                 .as_ref()
                 .map(|it| it.for_history(self.options.linger));
-            granted.held.release(result.ok()).await
+            Box::pin(granted.held.release(client, result.ok())).await
         };
         match released {
-            Released::Yes => {}
+            Released::Yes | Released::Kept => {}
+            Released::HoldRefused { refusal, is_closed } => {
+                report_refused_hold(&refusal, is_closed);
+                success_code = exit::REFUSED;
+            }
             Released::Abandoned => {
                 say!("warning: the {noun} {name:?} was not released, because the job still runs");
                 is_left_held = true;
@@ -86,7 +92,19 @@ impl Job<'_> {
                 is_left_held = error.is_definite() || !self.is_released(client, &mut signals).await;
             }
             // A loss, or a failure to start the command, is reported instead.
-            Released::Failed(_) if !outcome.as_ref().is_ok_and(|it| it.lost.is_none()) => {}
+            Released::Failed(_) | Released::NotKept(_)
+                if !outcome.as_ref().is_ok_and(|it| it.lost.is_none()) => {}
+            Released::NotKept(error) => {
+                let why = error.to_string();
+                match not_begun(error).code {
+                    exit::NOT_HELD if in_time => ended = Some(why),
+                    code => {
+                        say!("error: the command has run, but --keep has failed: {why}");
+                        say!("hint: `evermind lock show` prints the holder and its remaining time");
+                        success_code = code;
+                    }
+                }
+            }
             Released::Failed(error) => {
                 say!("warning: the {noun} {name:?} was not released: {error}");
                 say!(
@@ -97,10 +115,14 @@ impl Job<'_> {
         if is_left_held && self.joined.get().is_some() {
             warn_still_held();
         }
+        // A script must not continue as if the lock were free.
+        if is_left_held {
+            success_code = exit::UNAVAILABLE;
+        }
         let mut outcome = outcome?;
         let ended = ended.map(|why| format!("another client released it: {why}"));
         outcome.lost = outcome.lost.or(ended);
-        outcome.conclude(noun, self.options.linger, is_left_held)
+        outcome.conclude(noun, self.options.linger, success_code)
     }
 
     /// Waits for the releases in the joined session. Returns `false` if one stays unconfirmed.
@@ -140,6 +162,18 @@ pub(crate) async fn fatal_signal(signals: &mut Signals) -> Signal {
             return signal;
         }
     }
+}
+
+fn report_refused_hold(refusal: &Error, is_closed: bool) {
+    let state = if is_closed {
+        "stays closed for at most 24h"
+    } else {
+        "may be free when its lease expires"
+    };
+    say!("error: the command has run, but --min-hold was refused: {refusal}");
+    say!(
+        "hint: the lock {state}; pass --min-hold 24h or less, or use an API key with the permission `long_lease`"
+    );
 }
 
 fn warn_still_held() {

@@ -54,12 +54,13 @@ impl RunOutcome {
         !self.leftovers.terminated.is_empty() && !linger.is_zero()
     }
 
-    /// Returns the command's status, or fails if the job was cut short.
+    /// Returns the command's status, or fails if the job was cut short. `success_code` replaces
+    /// the status 0, to report a failed release.
     pub(super) fn conclude(
         self,
         noun: &str,
         linger: Duration,
-        is_left_held: bool,
+        success_code: u8,
     ) -> Result<ExitCode, Failure> {
         self.leftovers.warn();
         if let Some(why) = &self.lost {
@@ -69,8 +70,7 @@ impl RunOutcome {
         }
         let is_cut_short = self.is_cut_short(linger);
         let code = match self.exit {
-            // A script must not continue as if the lock were free.
-            Some(Exit::Code(0)) if is_left_held => exit::UNAVAILABLE.into(),
+            Some(Exit::Code(0)) if success_code != 0 => success_code.into(),
             Some(Exit::Code(0)) if is_cut_short => {
                 return Err(
                     Failure::new("the command's background processes did not finish")

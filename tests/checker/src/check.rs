@@ -38,7 +38,7 @@ pub enum Check {
     OneMember,
     /// No free, unreserved member of a pool is idle while a connected client waits for the pool.
     IdleMember,
-    /// While a freeze covers a key, that key gets no new grant.
+    /// While a freeze covers a key, that key gets no new grant, except by an admission.
     NoGrantUnderFreeze,
     /// Every kind of cleanup makes progress for every tenant, whatever other work there is.
     CleanupProgress,

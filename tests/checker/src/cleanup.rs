@@ -92,8 +92,8 @@ fn backlogs(table: &LockTable) -> Backlogs {
             (K::PinnedLimit(lock), R::PinnedLimit(_, until_ms)) if *until_ms < now_ms => {
                 add(&lock.tenant, "pinned limits", true, until_ms);
             }
-            (K::Freeze(id), R::Freeze(target)) if target.sweep.is_some() => {
-                add(&id.tenant, "sweep", true, &target.sweep);
+            (K::Freeze(id), R::Freeze(freeze)) if freeze.sweep.is_some() => {
+                add(&id.tenant, "sweep", true, &freeze.sweep);
             }
             (K::Sweep(tenant), R::Sweep(sweep)) => add(tenant, "sweep", true, sweep),
             (_, R::Session(session)) if session.ends_ms < now_ms || session.closed.is_some() => {

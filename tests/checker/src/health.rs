@@ -3,6 +3,8 @@
 //! A server that never answers breaks no safety rule. These rules require replies in periods
 //! without faults, in which all nodes run and there is a leader.
 
+use evermind_lock::limits::LEASE_MS_MAX;
+
 use crate::check::Check;
 use crate::history::freezes::FreezeCall;
 use crate::history::redis::{RedisCall, RedisReply};
@@ -265,9 +267,12 @@ fn outside_contract(record: &Record) -> Option<String> {
         }
         (404, "session_not_found") => record.session().is_some(),
         (404, "lock_not_found") | (409, "not_owner" | "force_released") => holds,
+        (409, "grant_ended") if record.details.options.adopts => true,
+        (409, "grant_ended") if record.details.options.adopted_token.is_some() => true,
         (409, "grant_ended") if matches!(record.op, Op::Renew { .. }) => true,
         (409, "grant_ended" | "client_expired" | "operation_stale")
         | (422, "idempotency_mismatch") => record.idempotency.is_some(),
+        (400, "invalid_request") if record.details.options.after_ms > LEASE_MS_MAX => true,
         // An extension past the longest lease.
         (400, "invalid_request") => matches!(
             record.op,

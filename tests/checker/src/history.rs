@@ -296,6 +296,9 @@ pub struct Details {
     /// The field `fenceFrom` of a grant.
     #[serde(default)]
     pub fence_from: Option<u64>,
+    /// The field `closedFor` of a release, in ms.
+    #[serde(default)]
+    pub closed_for_ms: Option<u64>,
     /// The holder that a read returned, if its fields were recorded.
     #[serde(default)]
     pub holder: Option<HolderView>,
@@ -487,7 +490,7 @@ pub struct History {
     /// The commands of Redis clients. The commands of a pipeline are together, in order.
     #[serde(default)]
     pub redis: Vec<Vec<RedisCall>>,
-    /// The requests that change or list freezes.
+    /// The requests that change or list freezes, and the admissions.
     #[serde(default)]
     pub freezes: Vec<FreezeCall>,
 }

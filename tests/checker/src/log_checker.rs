@@ -37,6 +37,7 @@ use crate::stored::TableState;
 use crate::verdict::{Verdict, Violation};
 
 pub use coverage::names::coverage_names;
+pub use coverage::situations::{SITUATIONS, situations};
 pub use live_tables::LiveView;
 
 /// The state of the nodes during and after a run. A part that is missing is not checked.

@@ -31,7 +31,7 @@ impl PoolRules {
     ) {
         let before = std::mem::replace(&mut self.waiting, model.pool_waits());
         for event in events {
-            if let Some(ticket) = self.overtaken_by(event, &before) {
+            if let Some(ticket) = self.overtaken_by(event, events, &before) {
                 let what =
                     format!("entry {index} overtakes the pool of ticket {ticket}: {event:?}");
                 verdict
@@ -69,11 +69,19 @@ impl PoolRules {
     fn overtaken_by(
         &self,
         event: &LockEvent,
+        events: &[LockEvent],
         before: &BTreeMap<Resource, Vec<u64>>,
     ) -> Option<u64> {
-        let LockChange::Granted(_, granted) = event.change else {
+        let LockChange::Granted(token, granted) = event.change else {
             return None;
         };
+        // An admitted waiter goes ahead of the queue. Z checks that it was admitted by right.
+        if events
+            .iter()
+            .any(|other| other.change == LockChange::Admitted(token))
+        {
+            return None;
+        }
         // Waiting readers are granted together.
         if event.mode() == LockMode::Shared && granted.is_some() {
             return None;

@@ -23,7 +23,7 @@ use evermind_lock::table::LockTable;
 use evermind_storage::codec;
 use serde::Deserialize;
 
-pub use self::freezes::{FreezeRecord, SweepRecord, TargetRecord};
+pub use self::freezes::{FreezeRecord, FreezeState, FreezeTerms, SweepRecord};
 pub use self::locks::{
     GrantRecord, GrantsRecord, HeldRecord, HoldersRecord, LockRecord, OriginRecord, WaiterRecord,
     WaitingRequest,
@@ -76,8 +76,8 @@ pub enum TableRecord {
     Logouts(Vec<(u64, [u8; 12])>),
     /// The trust rule of an API key.
     TrustRule(TrustRuleRecord),
-    /// The freeze of a target, or the work that remains after its end.
-    Freeze(TargetRecord),
+    /// A freeze, or its tombstone.
+    Freeze(FreezeRecord),
     /// The value of a receipt, and its last ms of cluster time.
     Receipt(LockValue, u64),
     /// The running sweep of a tenant.

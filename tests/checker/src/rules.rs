@@ -1,5 +1,6 @@
 //! The rules that need only what clients saw, one in each file. Each costs O(n log n).
 
+mod adoptions;
 mod closed_locks;
 pub(crate) mod describe;
 mod exactly_once;
@@ -70,6 +71,7 @@ pub fn check_history(
         ..counts(history)
     };
     kept_lock::check(&grants, records, clocks, &mut verdict);
+    adoptions::check(&grants, records, &mut verdict);
     let frozen = periods::certain(history, clocks);
     freezes::check(&grants, history, &frozen, clocks, &mut verdict);
     shown_freezes::check(history, &frozen, &mut verdict);

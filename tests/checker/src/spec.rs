@@ -31,7 +31,7 @@ use evermind_lock::audit::{AuditEntry, AuditEvent};
 use evermind_lock::command::{
     Action, AuditId, Command, Description, KeyHash, KeyId, LicenceId, NodeId, OpId, SessionId,
 };
-use evermind_lock::freeze::FreezeId;
+use evermind_lock::freeze::FreezeKey;
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::logout::LoginGroup;
@@ -43,8 +43,8 @@ use evermind_lock::table::EntryContext;
 
 use self::holders::Holding;
 use crate::records::{
-    ApiKeyRecord, ClientRecord, ForcedReleaseRecord, IdempotencyRecord, LicenceRecord,
-    RosterRecord, SessionRecord, SweepRecord, TargetRecord, TrustRuleRecord, WaiterRecord,
+    ApiKeyRecord, ClientRecord, ForcedReleaseRecord, FreezeRecord, IdempotencyRecord,
+    LicenceRecord, RosterRecord, SessionRecord, SweepRecord, TrustRuleRecord, WaiterRecord,
 };
 use expiry::{Budget, Scheduled};
 use idempotency::nodes::NodeState;
@@ -128,7 +128,7 @@ pub struct Model {
     connected: BTreeMap<Resource, BTreeSet<u64>>,
     /// The tickets of suspended waiters that have a connected request.
     suspended: BTreeMap<Resource, BTreeSet<u64>>,
-    freezes: BTreeMap<FreezeId, TargetRecord>,
+    freezes: BTreeMap<FreezeKey, FreezeRecord>,
     sweeps: BTreeMap<TenantId, SweepRecord>,
     /// The locks whose queues a freeze has stopped.
     parked: BTreeSet<Resource>,
@@ -326,6 +326,8 @@ impl Model {
             (Action::EvictWaiter(evict), _) => self.evict(&evict),
             (Action::SetLimit(set), _) => self.set_limit(&set),
             (Action::AddFreeze(add), _) => self.add_freeze(add).unwrap_or_else(no),
+            (Action::ChangeFreeze(change), _) => self.change_freeze(change).unwrap_or_else(no),
+            (Action::AdmitWaiter(admit), _) => self.admit_waiter(&admit).unwrap_or_else(no),
             (Action::RemoveFreeze(remove), _) => self.remove_freeze(remove).unwrap_or_else(no),
             (Action::Abandon(attachment), _) => self.abandon(&attachment),
             (Action::Reattach(attachment), _) => self.reattach(&attachment),

@@ -41,6 +41,23 @@ fn sum(cluster: &TestCluster, name: &str) -> u64 {
 }
 
 #[test]
+fn only_a_freeze_without_an_end_has_an_age() {
+    let cluster = TestCluster::start_alone();
+    let freeze = |body| {
+        let answer = cluster.admin(1, "POST", "/admin/freezes/default", &body);
+        assert!(answer.status < 300, "{}", answer.json());
+    };
+    let age = || scrape(&cluster, 1)["evermind_indefinite_freeze_age_seconds"].clone();
+    freeze(json!({"key": "a", "reason": "r", "expiresIn": 3_600_000}));
+    assert_eq!(age(), "0.0");
+    freeze(json!({"key": "b", "reason": "r"}));
+    assert_eq!(sum(&cluster, "evermind_freezes"), 2);
+    until("the freeze ages", Duration::from_secs(10), || {
+        (age() != "0.0").then_some(())
+    });
+}
+
+#[test]
 fn every_documented_metric_is_there_and_plausible() {
     let cluster = TestCluster::start_with(&["--monitor-jobs", "default:job"]);
     let term = || cluster.status(cluster.leader()).expect("a status")["term"].clone();

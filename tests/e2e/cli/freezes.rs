@@ -1,15 +1,18 @@
 //! `evermind freeze`, and freezes in the output of the other commands.
 
+mod admit;
+mod ids;
+mod reserve;
+
 use std::fs;
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::harness::command::{Running, run};
+use crate::harness::command::{Ended, Running, run};
 use crate::harness::lock_command::{lines_of, lock_run};
 use crate::harness::process::evermind;
-use crate::harness::scripted_node::{Node, obliging};
+use crate::harness::scripted_node::Node;
 use crate::harness::{TestCluster, until};
 
 const SOON: Duration = Duration::from_secs(30);
@@ -22,7 +25,7 @@ const LOST: i32 = 76;
 const REFUSED: i32 = 77;
 const TIMED_OUT: i32 = 124;
 
-fn start(cluster: &TestCluster, line: &str) -> Running {
+pub(super) fn start(cluster: &TestCluster, line: &str) -> Running {
     Running::start(cluster.operator(&line.split(' ').collect::<Vec<_>>()))
 }
 
@@ -33,6 +36,29 @@ fn prints(cluster: &TestCluster, line: &str, parts: &[&str]) {
     for part in parts {
         assert!(ended.stdout.contains(part), "no {part:?}: {ended:?}");
     }
+}
+
+/// Works like [`prints`], for stderr.
+#[track_caller]
+fn says(cluster: &TestCluster, line: &str, parts: &[&str]) {
+    let ended = cluster.succeeds(line);
+    for part in parts {
+        assert!(ended.stderr.contains(part), "no {part:?}: {ended:?}");
+    }
+}
+
+fn run_at(node: &Node, line: &str) -> Ended {
+    let mut command = evermind();
+    command.args(line.split(' '));
+    command.args(["--api-key", "evk", "--url", &node.url]);
+    run(command, SOON)
+}
+
+/// Returns the bodies of the requests for `path`.
+fn sent(node: &Node, path: &str) -> Vec<Value> {
+    let seen = node.seen.lock().unwrap();
+    let requests = seen.iter().filter(|(seen, _)| seen == path);
+    requests.map(|(_, body)| body.clone()).collect()
 }
 
 fn freezes(cluster: &TestCluster) -> Value {
@@ -56,7 +82,7 @@ fn a_freeze_stops_queued_deployments_through_a_failover_and_a_change_of_its_end(
         let (log, finish) = (log.display(), finish.display());
         let script = format!("echo {number} >> {log}; until [ -e {finish} ]; do sleep 0.05; done");
         let owner = format!("job-{number}");
-        let flags = ["--fifo", "--wait", "5m", "--lease", "1m", "--owner", &owner];
+        let flags = ["--wait", "5m", "--lease", "1m", "--owner", &owner];
         Running::start(lock_run(&cluster, "deploy/web", &flags, &script))
     };
     let first = deploy(0);
@@ -68,9 +94,9 @@ fn a_freeze_stops_queued_deployments_through_a_failover_and_a_change_of_its_end(
     };
     let queued: Vec<_> = (1..=5).map(enqueue).collect();
 
-    let add = "freeze add --prefix deploy/ --until 1h --reason incident --owner ann";
-    prints(&cluster, add, &["Still running", "job-0", "job-1", "job-5"]);
-    let drained = start(&cluster, "freeze add --prefix deploy/ --replace --wait 1m");
+    let add = "freeze add --prefix deploy/ --until 1h --reason incident --owner ann --id f";
+    says(&cluster, add, &["Still running", "job-0", "job-1", "job-5"]);
+    let drained = start(&cluster, &format!("{add} --wait 1m"));
     fs::write(&finish, "").unwrap();
     for command in [first, drained] {
         let ended = command.end(SOON);
@@ -79,11 +105,16 @@ fn a_freeze_stops_queued_deployments_through_a_failover_and_a_change_of_its_end(
 
     cluster.kill(cluster.leader());
     await_waiters(&cluster, "deploy/web", 5);
-    cluster.succeeds("freeze add --prefix deploy/ --replace --until 3h");
+    cluster.succeeds("freeze change --prefix deploy/ --until 3h");
     assert!(freezes(&cluster)[0]["expiresIn"].as_u64() > Some(2 * HOUR_MS));
     await_waiters(&cluster, "deploy/web", 5);
     let shown = cluster.operate("lock show deploy/web");
-    for part in ["has no holder", "frozen by ann (incident)", "job-5"] {
+    for part in [
+        "has no holder",
+        "frozen by ann (incident)",
+        "job-5",
+        "lock admit",
+    ] {
         shown.failed(NO_SUCH, part);
     }
     assert_eq!(lines_of(&log, 1), ["0"]);
@@ -108,19 +139,16 @@ fn a_freeze_says_who_and_why_until_a_colleague_ends_it() {
     assert!(watch.line(SOON).unwrap().contains("progress"));
     let next_event = || std::iter::from_fn(|| watch.line(SOON)).find(|it| it.contains("frozen"));
 
-    let add = "freeze add a/k --reason audit --owner ann";
-    prints(
+    let add = "freeze add a/k --reason audit --owner ann --id f";
+    says(
         &cluster,
         add,
-        &["No lock under this freeze is held", "freeze remove a/k"],
+        &["No lock under this freeze is held", "freeze remove --id f"],
     );
     assert!(next_event().unwrap().contains("key a/k  ann (audit)"));
     let refused = cluster.operate("lock run a/k --wait 0 -- true");
-    let second = cluster.operate("freeze add a/k --reason other");
-    second.failed(NOT_ACQUIRED, "--replace");
-    for part in ["ann", "audit"] {
+    for part in ["ann", "audit", "lock admit"] {
         refused.failed(NOT_ACQUIRED, part);
-        second.failed(NOT_ACQUIRED, part);
     }
     for line in ["lock list", "freeze list", "freeze list --prefix a/"] {
         prints(&cluster, line, &["key a/k", "no expiry", "ann", "audit"]);
@@ -133,25 +161,25 @@ fn a_freeze_says_who_and_why_until_a_colleague_ends_it() {
     cluster.succeeds("freeze add --all --reason outage --tenant default");
     let remove = format!("freeze remove a/k --api-key {colleague}");
     prints(&cluster, &remove, &["still apply", "all keys", "outage"]);
-    (cluster.operate(&remove)).failed(NO_SUCH, "`evermind freeze remove --all`");
+    (cluster.operate(&remove)).failed(NO_SUCH, "all keys");
     cluster.succeeds("freeze remove --all --tenant default");
     prints(&cluster, "audit", &["outage"]);
     cluster.succeeds("lock run a/k --wait 0 -- true");
 }
 
 #[test]
-fn a_replacement_keeps_what_is_not_given() {
+fn a_change_keeps_what_is_not_given() {
     let cluster = TestCluster::start_alone();
     cluster.succeeds("freeze add k --reason sale --owner ann --until 2h");
-    let replace = |flags: &str| {
-        let line = format!("freeze add k --replace --json {flags}");
+    let change = |flags: &str| {
+        let line = format!("freeze change k --json {flags}");
         cluster.succeeds(&line).json()
     };
-    let freeze = replace("--reason incident");
+    let freeze = change("--reason incident");
     assert_eq!([&freeze["owner"], &freeze["reason"]], ["ann", "incident"]);
     let left_ms = freeze["expiresIn"].as_u64().unwrap();
     assert!((HOUR_MS..=2 * HOUR_MS).contains(&left_ms), "{freeze}");
-    let freeze = replace("--until forever");
+    let freeze = change("--until forever");
     assert_eq!(freeze["reason"], "incident");
     assert_eq!(freeze["noExpiry"], true);
 }
@@ -165,7 +193,8 @@ fn a_mistake_freezes_nothing() {
         ("--any-of a b/* --reason r", "--prefix b/"),
         ("--reason r", "no lock given"),
         ("k --all --reason r", "cannot be used with"),
-        ("k --replace", "no freeze to replace"),
+        ("k --reason r --id=", "1 to 64"),
+        ("k -m r", "use '--reason TEXT'"),
         ("k --reason r --tenant nobody", "no licence has"),
         ("k --reason r --until 2020-01-01", "future"),
         ("k --reason r --until 2years", "366 days"),
@@ -182,67 +211,22 @@ fn a_mistake_freezes_nothing() {
 fn a_wait_ends_with_the_last_holder_and_a_timeout_leaves_the_freeze() {
     let cluster = TestCluster::start_alone();
     cluster.succeeds("lock acquire a/k --lease 1h --uuid u --owner bob");
-    let timed_out = cluster.operate("freeze add a/k --reason r --wait 0");
+    let timed_out = cluster.operate("freeze add a/k --reason r --id f --wait 0");
     timed_out.failed(TIMED_OUT, "stays in place, but bob still holds a/k");
-    prints(&cluster, "lock show a/k", &["No new grants", "remove a/k"]);
+    prints(
+        &cluster,
+        "lock show a/k",
+        &["No new grants", "remove --id f"],
+    );
 
     let waiting = start(&cluster, "freeze add --prefix a/ --reason r --wait 1m");
-    assert!(waiting.line(SOON).unwrap().starts_with("froze"));
+    assert!(waiting.line(SOON).unwrap().starts_with("frz_"));
     cluster.succeeds("freeze remove --prefix a/");
     waiting.end(SOON).failed(LOST, "ended during the wait");
 
     // The job has finished, although its lock stays closed.
     cluster.succeeds("lock release a/k --uuid u --after 1h");
-    cluster.succeeds("freeze add a/k --replace --wait 0");
-}
-
-#[test]
-fn a_reservation_gets_a_free_member_or_leaves_nothing_behind() {
-    let cluster = TestCluster::start_alone();
-    let reserve = "freeze add --any-of a b --reason demo";
-    let held = || cluster.succeeds("lock list --json").json()["locks"].take();
-    cluster.succeeds("lock acquire a --lease 1h --uuid u");
-    let key = cluster.succeeds("keys create").stdout;
-    let refused = cluster.operate(&format!("{reserve} --api-key {}", key.trim()));
-    refused.failed(REFUSED, "freeze");
-    assert_eq!(held()[1], Value::Null);
-
-    assert_eq!(cluster.succeeds(reserve).stdout, "b\n");
-    assert_eq!(held()[1], Value::Null);
-    (cluster.operate(&format!("{reserve} --wait 0"))).failed(NOT_ACQUIRED, "");
-
-    let interrupted = start(&cluster, &format!("{reserve} --wait 1m"));
-    await_waiters(&cluster, "a", 1);
-    interrupted.signal(Signal::SIGTERM);
-    assert_eq!(interrupted.end(SOON).status.code(), None);
-    cluster.succeeds("lock release a --uuid u");
-    assert_eq!(held()[0], Value::Null);
-    let freezes = freezes(&cluster);
-    assert_eq!(freezes[0]["key"], "b");
-    assert_eq!(freezes[1], Value::Null);
-}
-
-#[test]
-fn a_reservation_with_an_unknown_outcome_is_undone() {
-    let node = Node::new(|path, body| {
-        let freeze = json!({ "key": "k", "reason": "demo", "owner": "ann", "frozenFor": 1 });
-        match path {
-            "/v1/freezes" => Some((504, json!({ "code": "outcome_unknown", "message": "slow" }))),
-            // The read and the removal have the same path.
-            "/v1/freezes?key=k" => Some((200, json!({ "freezes": [freeze], "remaining": [] }))),
-            _ => obliging(path, body),
-        }
-    });
-    let mut command = evermind();
-    command.args("freeze add --any-of k l --reason demo --owner ann --api-key evk".split(' '));
-    command.args(["--url", &node.url]);
-    let ended = run(command, SOON);
-    ended.failed(UNAVAILABLE, "slow");
-    assert_eq!(ended.stdout, "");
-    let seen = node.seen.lock().unwrap();
-    let count = |path: &str| seen.iter().filter(|(seen, _)| seen == path).count();
-    let counts = ["/lock/release", "/v1/freezes?key=k"].map(count);
-    assert_eq!(counts, [1, 2], "{seen:?}");
+    cluster.succeeds("freeze add a/k --reason r --id f --wait 0");
 }
 
 #[test]
@@ -255,6 +239,8 @@ fn a_target_that_no_client_has_used_gets_a_warning() {
         ("deploy --wait 0", "pass --prefix deploy/"),
         ("--prefix /deploy/ --json", "knows no lock"),
         ("deploy/{eu,us}", "knows no lock"),
+        ("--prefix rel/", r#"in the tenant "default""#),
+        ("--prefix rel/", "--tenant"),
     ] {
         let stderr = add(words);
         assert!(stderr.contains(warning), "{words}: {stderr}");
@@ -274,9 +260,13 @@ fn waiters_without_a_holder_are_shown_and_learn_what_they_wait_for() {
     let both = start(&cluster, "lock run a d/1 --wait 5s --owner both -- true");
     let any = start(&cluster, "lock run --any-of d/2 a --wait 5s -- true");
     await_waiters(&cluster, "d/1", 1);
-    for line in ["freeze list", "freeze add --prefix d/ --replace"] {
-        prints(&cluster, line, &["Waiting", "d/1", "both"]);
-    }
+    let parts = ["Waiting", "d/1", "both", "lock admit"];
+    prints(&cluster, "freeze list", &parts);
+    says(
+        &cluster,
+        "freeze add --prefix d/ --reason r --owner ann",
+        &parts,
+    );
     let frozen = r#"waiting for a, d/1: the prefix "d/" is frozen by ann"#;
     both.end(SOON).failed(NOT_ACQUIRED, frozen);
     any.end(SOON).failed(NOT_ACQUIRED, ": a is held by bob");
@@ -285,13 +275,8 @@ fn waiters_without_a_holder_are_shown_and_learn_what_they_wait_for() {
 #[test]
 fn the_limit_on_freezes_is_not_retried() {
     let node = Node::new(|_, _| Some((429, json!({ "code": "limit_reached", "message": "full" }))));
-    let mut command = evermind();
-    command.args("freeze add k --reason r --api-key evk --url".split(' '));
-    command.arg(&node.url);
-    run(command, SOON).failed(NOT_ACQUIRED, "no longer needed");
-    let seen = node.seen.lock().unwrap();
-    let adds = seen.iter().filter(|(path, _)| path == "/v1/freezes");
-    assert_eq!(adds.count(), 1, "{seen:?}");
+    run_at(&node, "freeze add k --reason r").failed(NOT_ACQUIRED, "no longer needed");
+    assert_eq!(sent(&node, "/v1/freezes").len(), 1);
 }
 
 #[test]
@@ -315,4 +300,13 @@ fn a_refusal_says_briefly_who_is_in_the_way() {
             assert!(!refused.stderr.contains(noise), "{refused:?}");
         }
     }
+}
+
+#[test]
+fn a_quiet_job_reports_a_freeze() {
+    let cluster = TestCluster::start_alone();
+    cluster.succeeds("freeze add k --reason migration");
+    let skipped = cluster.succeeds("lock run k --wait 0 --quiet -E 0 -- echo ran");
+    assert_eq!(skipped.stdout, "");
+    assert!(skipped.stderr.contains("migration"), "{skipped:?}");
 }

@@ -151,7 +151,10 @@ fn a_session_passes_on_the_source_of_a_jwt_and_sends_no_owner() {
         let node = Node::new(|path, body| match path {
             "/v1/sessions" | "/v1/sessions/keepalive" => Some(alive(600_000)),
             "/v1/sessions/close" => Some((204, json!({}))),
-            "/v1/freezes" => Some((200, json!({ "key": "k", "reason": "r", "frozenFor": 0 }))),
+            "/v1/freezes" => Some((
+                200,
+                json!({ "id": "f", "key": "k", "reason": "r", "frozenFor": 0 }),
+            )),
             _ => obliging(path, body),
         });
         let mut command = in_directory(directory.path(), &node.url, "session run");

@@ -45,19 +45,19 @@ fn a_key_that_is_named_twice_is_acquired_once() {
 #[test]
 fn the_rest_of_the_minimum_hold_delays_the_next_grant() {
     let node = Node::new(obliging);
-    let ended = node.run(&["--lease", "10m", "--min-hold", "5m", "--", "sleep", "0.1"]);
+    let ended = node.run(&["--lease", "1m", "--min-hold", "5m", "--", "sleep", "0.1"]);
     assert!(ended.status.success(), "{ended:?}");
     let after = node.seen.lock().unwrap()[1].1["after"].as_u64().unwrap();
     assert!((260_000..=299_900).contains(&after), "{after}");
-    node.run(&["--lease", "1m", "--min-hold", "5m", "--", "true"])
-        .failed(2, "--min-hold must not exceed --lease");
+    node.run(&["--shared", "--min-hold", "2d", "--", "true"])
+        .failed(2, "--min-hold must not exceed 24h with --shared");
     node.run(&["--max-hold", "1m", "--min-hold", "5m", "--", "true"])
         .failed(2, "--min-hold must not exceed --max-hold");
 }
 
 #[test]
-fn the_default_lease_follows_the_hold_times() {
-    for (flag, time, lease_ms) in [("--min-hold", "1m", 60_000), ("--max-hold", "9s", 9_000)] {
+fn the_default_lease_follows_only_the_maximum_hold() {
+    for (flag, time, lease_ms) in [("--min-hold", "1m", 30_000), ("--max-hold", "9s", 9_000)] {
         let node = Node::new(obliging);
         let ended = node.run(&[flag, time, "--", "true"]);
         assert!(ended.status.success(), "{ended:?}");

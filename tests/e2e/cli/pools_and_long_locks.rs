@@ -50,6 +50,9 @@ fn a_command_gets_the_free_member_of_a_pool() {
     );
     shell.prints("lock show b", "Pool: a, b, c\n");
     shell.run(job).failed(NOT_ACQUIRED, "holds");
+    shell
+        .run("lock acquire reboot --limit 2 --lease forever")
+        .failed(2, "--any-of slot/1 slot/2");
     let joined = shell.run("lock acquire --any-of d,e");
     assert!(joined.stderr.contains("only one member"), "{joined:?}");
     shell.dev.stop();
@@ -81,7 +84,7 @@ fn a_long_lock_is_listed_by_a_restore_and_by_the_deletion_of_its_api_key() {
     shell.prints("lock run job --lease forever -- echo ran", "ran");
     shell.prints(&format!("licences delete-key lic_1 {id}"), "\nphone ");
 
-    shell.prints("freeze add --prefix deploy/ --reason sale", "froze");
+    shell.prints("freeze add --prefix deploy/ --reason sale --id f-1", "f-1");
     let path = shell.dir.path().display();
     shell.prints(&format!("backup save {path}/backup"), "");
     shell.dev.stop();
@@ -93,7 +96,7 @@ fn a_long_lock_is_listed_by_a_restore_and_by_the_deletion_of_its_api_key() {
     for part in [
         "default  phone  no expiry",
         "are lost, and the hold-off",
-        "default  prefix deploy/",
+        "default  f-1  prefix deploy/",
         "freezes that were added or changed after",
     ] {
         assert!(restored.stderr.contains(part), "{restored:?}");

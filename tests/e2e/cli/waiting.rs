@@ -72,7 +72,8 @@ fn a_waiting_command_names_the_holder_and_its_position() {
 #[test]
 fn a_waiting_command_names_the_freeze() {
     let node = Node::new(|path, _| {
-        let freeze = json!({ "prefix": "", "owner": "ann", "reason": "sale", "frozenFor": 1 });
+        let freeze =
+            json!({ "id": "f", "prefix": "", "owner": "ann", "reason": "sale", "frozenFor": 1 });
         let free = json!({ "code": "lock_not_found", "message": "free", "freeze": freeze });
         match path {
             "/v1/locks?key=k" => Some((404, free)),

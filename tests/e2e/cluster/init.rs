@@ -182,6 +182,21 @@ fn init_replaces_nothing_and_keeps_the_admin_token_out_of_the_file() {
 }
 
 #[test]
+fn the_hints_name_the_firewall_the_checks_on_a_node_and_a_lost_context() {
+    let machines = Machines::new(["a", "b", "c"]);
+    let ended = |words: &[&str]| run(machines.command(words), SOON);
+    let init = || machines.succeeds(&["init", "a", "b", "c", "--if-missing"]);
+    init();
+    assert!(!init().stderr.contains("warning"));
+    ended(&["cluster", "bootstrap", "--timeout", "1s"]).failed(69, "firewall");
+    ended(&["cluster"]).failed(69, "doctor --config");
+
+    fs::remove_file(machines.dir.path().join("contexts.toml")).unwrap();
+    assert!(init().stderr.contains("but its context `default`"));
+    ended(&["cluster"]).failed(2, "healthcheck --config");
+}
+
+#[test]
 fn a_removed_node_restarts_by_itself_and_joins_when_it_is_admitted_again() {
     let cluster = TestCluster::start_named();
     let change = |words: &[&str]| {

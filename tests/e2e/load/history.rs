@@ -12,6 +12,7 @@ use super::masses::sized;
 use crate::harness::client::Client;
 use crate::harness::cluster::NODES;
 use crate::harness::command::run;
+use crate::harness::restore::admin;
 use crate::harness::{TestCluster, until};
 
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -189,4 +190,47 @@ fn a_check_passes_only_after_a_recent_success() {
         words.contains(" 1 cooling down - success: done"),
         "{listed}"
     );
+}
+
+#[test]
+fn a_freeze_and_its_admission_stay_visible_after_a_crash() {
+    let cluster = TestCluster::start_alone();
+    let client = cluster.client(1);
+    let url = format!("http://{}", cluster.node(1).http);
+    let output = |command: &[&str]| {
+        run(
+            cluster.command(&[command, &["--url", &url]].concat()),
+            STEP_TIMEOUT,
+        )
+        .stdout
+    };
+    let operate = |words: &str| {
+        let command = admin(&cluster, &format!("{words} --tenant default"), &url);
+        let finished = run(command, STEP_TIMEOUT);
+        assert!(finished.status.success(), "{}", finished.stderr);
+    };
+    operate("freeze add --prefix deploy/ --id sale --reason busy");
+    operate("freeze add other --id unrelated --reason broken");
+    let acquire = json!({"key": "deploy/web", "uuid": "u", "wait": 60_000});
+    thread::scope(|scope| {
+        scope.spawn(|| cluster.client(1).post("/lock/acquire", &acquire));
+        let ticket = until("the request waits", STEP_TIMEOUT, || {
+            client.get("/v1/history").json()["records"][0]["ticket"].as_u64()
+        });
+        operate(&format!(
+            "lock admit deploy/web --ticket {ticket} --freeze sale"
+        ));
+    });
+    operate("freeze remove --id sale");
+    cluster.kill(1);
+    cluster.restart(1);
+
+    let listed = output(&["lock", "history", "deploy/web"]);
+    assert!(
+        listed.contains("ADMITTED BY") && listed.contains("ago  sale"),
+        "{listed}"
+    );
+    assert!(!listed.contains("unrelated"), "{listed}");
+    assert!(output(&["lock", "history", "other"]).contains("unrelated"));
+    assert!(output(&["doctor"]).contains(r#"1 freeze in force; the key "other""#));
 }

@@ -1,6 +1,7 @@
 //! The clients of a run, and the state that they share.
 
 pub(crate) mod caller;
+mod freezer;
 pub(crate) mod healthy;
 pub(crate) mod holders;
 pub(crate) mod kinds;
@@ -28,6 +29,9 @@ use self::time::Timeline;
 use self::worker::Worker;
 use crate::cluster::Cluster;
 use crate::setup::{Expect, Setup};
+
+/// The tenant of the configured API key.
+pub(crate) const TENANT: &str = "default";
 
 /// The choices of the command line that apply to the clients of every row.
 #[derive(Debug)]
@@ -167,8 +171,9 @@ impl Load {
                 });
             }
             // The negative control checks a log that ends at the last entry that a reply names. A
-            // later Redis command would be taken for the loss that it must find.
+            // later Redis command or freeze would be taken for the loss that it must find.
             if setup.expect != Expect::Loss {
+                scope.spawn(|| freezer::work(cluster, self));
                 for number in 0..redis::CLIENTS.len() {
                     scope.spawn(move || redis::work(cluster, self, number));
                 }

@@ -41,6 +41,9 @@ pub(crate) fn general(step: &mut Step<'_>) -> Action {
         (2, forced::evict),
         (2, freezes::add),
         (2, freezes::remove),
+        (1, freezes::change),
+        (2, freezes::admit),
+        (1, freezes::repeat),
         (1, accounts::add_configured_key),
         (1, accounts::create_licence),
         (1, accounts::revoke_licence),
@@ -111,8 +114,11 @@ pub(crate) fn with_freezes(step: &mut Step<'_>) -> Action {
     const WEIGHTS: &[(u64, Generate)] = &[
         (60, crowd),
         (15, locks::acquire),
-        (10, freezes::add),
+        (12, freezes::add),
         (7, freezes::remove),
+        (3, freezes::change),
+        (25, freezes::admit),
+        (5, freezes::repeat),
         (6, values::conditional),
     ];
     one_of(step, WEIGHTS)
@@ -135,6 +141,7 @@ pub(crate) fn follow_up(step: &mut Step<'_>) -> Action {
     const WEIGHTS: &[(u64, Generate)] = &[
         (5, locks::renew_wait),
         (5, locks::repeat),
+        (2, locks::adopt),
         (3, locks::release_recent),
         (1, forced::close_session),
     ];

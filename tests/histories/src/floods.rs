@@ -215,6 +215,7 @@ pub(crate) fn action(step: &mut Step<'_>) -> Action {
         (2, forced::set_limit),
         (2, freezes::add),
         (3, freezes::remove),
+        (3, freezes::admit),
         (2, |_| set_expiry(Some(0))),
         (2, |_| set_expiry(None)),
         (2, |_| Action::RemoveMember(LEAVING)),

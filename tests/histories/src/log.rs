@@ -22,6 +22,8 @@ pub type Entry = (EntryContext, Command);
 pub(crate) struct Log {
     pub(crate) entries: Vec<Entry>,
     pub(crate) acquires: Vec<(OpId, Acquire)>,
+    /// The additions of freezes and the admissions.
+    pub(crate) freeze_requests: Vec<Action>,
     /// The leader's clocks.
     pub(crate) now: Stamp,
     /// The highest sequence number of each client that numbers its operations.
@@ -34,6 +36,7 @@ impl Log {
         Self {
             entries: Vec::new(),
             acquires: Vec::new(),
+            freeze_requests: Vec::new(),
             now: Stamp {
                 cluster_ms: 0,
                 term: TERM,

@@ -4,6 +4,7 @@
 mod batches;
 pub mod directed;
 mod exchange;
+mod freezes;
 mod known_cluster;
 mod newcomers;
 mod operator;
@@ -29,6 +30,7 @@ pub use self::batches::Batches;
 pub use self::known_cluster::KnownCluster;
 pub use self::operator::{Issued, LICENSED_TENANT};
 pub use self::store::Stores;
+pub(crate) use self::workload::incidents;
 use crate::net::{HostId, Net};
 use crate::rng::Rng;
 use crate::trace::Trace;

@@ -26,7 +26,7 @@ use self::upgrade::Upgrade;
 use self::verdict::Outcome;
 use crate::chaos::{Chaos, Kind};
 use crate::clients::directed::{bystanders, freezer, hostile, inspector, rare};
-use crate::clients::redis;
+use crate::clients::{incidents, redis};
 use crate::invariants::short_joint::ShortJoint;
 use crate::invariants::stable_leader::StableLeader;
 use crate::invariants::{self, ClusterView, Invariant};
@@ -218,6 +218,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     }
     if has_freezes(seed) {
         run.world.add_client(freezer::work);
+        run.world.add_client(incidents::work);
     }
     let finished = run.add_spare().and_then(|()| run.trouble());
     let finished = finished.and_then(|()| {

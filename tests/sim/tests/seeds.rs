@@ -18,5 +18,7 @@ fn seed_7_has_no_violations() {
 #[test]
 fn a_seed_with_freezes_has_no_violations() {
     let report = run_clean(62);
-    assert!(report.reached["freeze removed"] > 0, "{report:?}");
+    for name in ["freeze removed", "outcome Admitted", "adoption refused"] {
+        assert!(report.reached[name] > 0, "{name}: {report:?}");
+    }
 }

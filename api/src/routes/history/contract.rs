@@ -1,8 +1,8 @@
 //! The query, the cursor and the response of a history read.
 
-use evermind_advice::history::{End, Entry, Filter, Moment, Page, Position, Query};
+use evermind_advice::history::{End, Entry, Filter, FreezePeriod, Moment, Page, Position, Query};
 use evermind_lock::names::{Key, TenantId};
-use evermind_protocol::{Code, EndReason, HistoryPage, HistoryRecord, JobOutcome};
+use evermind_protocol::{Code, EndReason, HistoryFreeze, HistoryPage, HistoryRecord, JobOutcome};
 use evermind_raft::node::EventPosition;
 use serde::Deserialize;
 
@@ -121,10 +121,16 @@ fn parse_cursor(text: &str, cluster: &[u8; 16]) -> Result<Position, Problem> {
     }
 }
 
-pub(super) fn history_page(page: &Page, cluster: &[u8; 16], now: Moment) -> HistoryPage {
+pub(super) fn history_page(
+    page: &Page,
+    freezes: &[FreezePeriod],
+    cluster: &[u8; 16],
+    now: Moment,
+) -> HistoryPage {
     let events = EventCursor::new(cluster, EventPosition::after_entry(page.log_index)).text();
     HistoryPage {
         records: page.entries.iter().map(record).collect(),
+        freezes: freezes.iter().map(freeze).collect(),
         // The history receives an entry just before the node's clock does.
         cluster_ms: now.cluster_ms.max(page.last_ms),
         now: Some(date(now.wall_ms)),
@@ -134,6 +140,22 @@ pub(super) fn history_page(page: &Page, cluster: &[u8; 16], now: Moment) -> Hist
             .next
             .map(|next| format!("{events}.{}.{}", next.stamp, next.rank)),
         event_cursor: events,
+    }
+}
+
+fn freeze(period: &FreezePeriod) -> HistoryFreeze {
+    let text = || period.target.text().to_owned();
+    let is_prefix = period.target.is_prefix();
+    HistoryFreeze {
+        id: period.id.to_string(),
+        key: (!is_prefix).then(text),
+        prefix: is_prefix.then(text),
+        reason: period.reason.to_string(),
+        owner: period.owner.as_ref().map(ToString::to_string),
+        started_ms: period.started.cluster_ms,
+        started_at: date(period.started.wall_ms),
+        ended_ms: period.ended.map(|at| at.cluster_ms),
+        ended_at: period.ended.map(|at| date(at.wall_ms)),
     }
 }
 
@@ -150,6 +172,7 @@ fn record(entry: &Entry) -> HistoryRecord {
         started_at: date(entry.started_wall_ms),
         queued_ms,
         granted_ms: entry.granted_ms,
+        admitted_by: entry.admitted_by.as_ref().map(ToString::to_string),
         downgraded_ms: entry.downgraded_ms,
         released_ms: entry.released.map(|at| at.cluster_ms),
         released_at: entry.released.map(|at| date(at.wall_ms)),

@@ -3,7 +3,7 @@
 use evermind_raft::api::{ClusterStatus, Role};
 use evermind_raft::node::NodeMetrics;
 
-use super::jobs;
+use super::{freezes, jobs};
 use crate::backend::{Backend, Condition};
 use crate::metrics::page::Page;
 use crate::metrics::process;
@@ -21,6 +21,7 @@ pub(super) async fn page<B: Backend>(state: &AppState<B>) -> Page {
         .deadlocks
         .write(&state.backend, &state.time_budget, &mut page)
         .await;
+    freezes::write(&state.backend, &mut page).await;
     jobs::write(state, &mut page).await;
     let status = state.backend.status();
     write_cluster(

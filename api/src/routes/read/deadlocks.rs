@@ -8,7 +8,7 @@ use axum::extract::State;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::TenantId;
 use evermind_lock::table::{self, DEADLOCK_EDGES_MAX, LockTable, PartyKind};
-use evermind_protocol::{Blockers, Deadlock, DeadlocksPage, WaitEdge, WaitParty};
+use evermind_protocol::{Blockers, Deadlock, DeadlocksPage, FrozenWait, WaitEdge, WaitParty};
 use evermind_raft::api::Consistency;
 use http::Response;
 use tokio::time::Instant;
@@ -35,7 +35,8 @@ const PAGE_TIME: Duration = Duration::from_millis(500);
 ///
 /// Returns the lock's holders, the locks that their sessions wait for, those locks' holders, and so
 /// on. Also reports whether the lock's waiters are part of a deadlock, or wait behind one, and
-/// whether its key is frozen. An API key with a prefix sees only the locks under that prefix.
+/// whether its key is frozen, or a holder waits for a frozen key. An API key with a prefix
+/// sees only the locks under that prefix.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/blockers", operation_id = "getBlockers", tag = "reads",
     params(param::KeyQuery, param::Consistency),
@@ -68,6 +69,7 @@ pub(crate) async fn blockers<B: Backend>(
     let encode = || {
         json_bytes(&Blockers {
             chain: found.chain.iter().map(edge).collect(),
+            frozen_waits: found.frozen_waits.iter().map(frozen_wait).collect(),
             truncated: found.is_truncated,
             deadlocked: found.is_deadlocked,
             deadlock: found.deadlock.as_ref().map(|cycle| deadlock(cycle, shown)),
@@ -218,6 +220,14 @@ fn edge(edge: &table::WaitEdge) -> WaitEdge {
         depth: edge.depth as u64,
         waiter: edge.waiter.as_ref().map(party),
         blocker: party(&edge.blocker),
+    }
+}
+
+fn frozen_wait(wait: &table::FrozenWait) -> FrozenWait {
+    FrozenWait {
+        key: wait.key.to_string(),
+        waiter: party(&wait.waiter),
+        freeze: freeze_info(&wait.freeze),
     }
 }
 

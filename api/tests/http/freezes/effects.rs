@@ -1,8 +1,8 @@
 //! A freeze in the responses of the other routes.
 
 use evermind_lock::command::Action;
-use evermind_lock::freeze::{AddFreeze, FreezeId, FreezeTarget, RemoveFreeze};
-use evermind_lock::names::{Owner, Reason, TenantId};
+use evermind_lock::freeze::{AddFreeze, FreezeKey, FreezeTarget, RemoveFreeze};
+use evermind_lock::names::{FreezeId, Owner, Reason, TenantId};
 use serde_json::json;
 
 use super::add;
@@ -77,20 +77,26 @@ async fn reads_show_the_freeze_and_the_suspended_waiters() {
 #[tokio::test]
 async fn the_events_of_a_freeze_have_no_key() {
     let server = Server::start(Answer::Apply).await;
-    let id = FreezeId {
+    let key = |id| FreezeKey {
         tenant: TenantId::new("tests").unwrap(),
-        target: FreezeTarget::All,
+        id: FreezeId::new(id).unwrap(),
     };
-    let add = Action::AddFreeze(AddFreeze {
+    let add = |id| {
+        Action::AddFreeze(AddFreeze {
+            caller: None,
+            key: key(id),
+            target: FreezeTarget::All,
+            owner: Owner::new("ann").ok(),
+            reason: Reason::new("sale").unwrap(),
+            duration_ms: 1,
+            is_exclusive: false,
+        })
+    };
+    let remove = Action::RemoveFreeze(RemoveFreeze {
         caller: None,
-        id: id.clone(),
-        owner: Owner::new("ann").ok(),
-        reason: Reason::new("sale").unwrap(),
-        duration_ms: 1,
-        replaces: false,
+        key: key("a"),
     });
-    let remove = Action::RemoveFreeze(RemoveFreeze { caller: None, id });
-    for (log_index, action) in (10..).zip([add.clone(), remove, add]) {
+    for (log_index, action) in (10..).zip([add("a"), remove, add("b")]) {
         server.fake.apply(action);
         server.fake.publish_events(log_index);
     }

@@ -131,7 +131,9 @@ impl Server {
     }
 
     pub(crate) fn monitor_jobs(&self, prefix: &str) {
-        self.app.monitor_jobs(vec![prefix.parse().unwrap()]);
+        let prefixes = vec![prefix.parse().unwrap()];
+        self.fake.history.monitor(&prefixes);
+        self.app.monitor_jobs(prefixes);
     }
 
     /// Limits each licence to `per_second` requests. 0 means no limit.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// A summary of the log entries that a history has missed. Two histories of one cluster with equal
-/// coverage are equal at each log index. The lesser value is the better history.
+/// coverage and monitored prefixes are equal at each log index. The lesser value is the better one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Coverage {
     /// The number of missed entries.

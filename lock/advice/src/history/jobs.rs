@@ -2,7 +2,6 @@
 
 use evermind_lock::names::{Key, TenantId};
 
-use super::job_index::{JobIndex, JobPrefix};
 use super::note::Open;
 use super::record::Record;
 use super::store::Store;
@@ -36,25 +35,15 @@ pub struct JobReport {
 }
 
 impl Store {
-    /// Builds the index for new prefixes, from all locks.
-    pub(super) fn index_jobs(&mut self, prefixes: &[JobPrefix]) {
-        self.jobs = JobIndex::new(prefixes);
-        for (slot, lock) in (0..).zip(&self.locks) {
-            if let Some(lock) = lock {
-                let tenant = &self.tenants[lock.tenant].id;
-                self.jobs.add(slot, tenant, lock);
-            }
-        }
-    }
-
     pub(super) fn job_report(&self) -> JobReport {
-        let (mut jobs, mut omitted) = (Vec::new(), Vec::new());
-        for (ranked, share) in self.jobs.ranked.iter().zip(self.jobs.shares()) {
-            let slots = ranked.values().take(share);
-            jobs.extend(slots.filter_map(|slot| self.job(*slot)));
-            omitted.push(ranked.len() - share);
+        JobReport {
+            jobs: self
+                .jobs
+                .slots()
+                .filter_map(|slot| self.job(slot))
+                .collect(),
+            omitted: self.jobs.omitted(),
         }
-        JobReport { jobs, omitted }
     }
 
     fn job(&self, slot: u32) -> Option<Job> {

@@ -13,22 +13,14 @@ pub const ENDED_PER_LOCK_MAX: usize = 1_000;
 /// The memory counted for a lock's slot and its index entries.
 const LOCK_BYTES: usize = 256;
 /// The memory of an open record in a B-tree whose nodes are as empty as they can be.
-const OPEN_BYTES: usize = 424;
+const OPEN_BYTES: usize = 448;
 /// The memory of an ended record. It is a number, so that every build evicts the same records.
-const RECORD_BYTES: usize = 136;
+const RECORD_BYTES: usize = 144;
 const _: () = assert!(size_of::<Record>() <= RECORD_BYTES);
 /// A lock with more records counts as busy.
 const QUIET_RECORDS_MAX: usize = 64;
 /// A lock counts as periodic if its records are at least this far apart on average.
 const PERIOD_MS_MIN: u64 = 3_600_000;
-/// The steps of [`Lock::longevity`]. The second run of a job reaches the first step if the job runs
-/// each minute, and both if it runs each night.
-const LONGEVITY_STEPS_MS: [u64; 2] = [30_000, 12 * 3_600_000];
-/// The first tier of the locks that have reported an outcome, and have no ended records except their
-/// latest success and their latest failure.
-pub(super) const RESULTS_TIER: u8 = 5;
-/// The number of values of [`Lock::tier`].
-pub(super) const TIERS: u8 = RESULTS_TIER + 3;
 
 #[derive(Debug)]
 pub(super) struct Lock {
@@ -51,8 +43,10 @@ pub(super) struct Lock {
     pub(super) successes: u16,
     /// The number of ended records of a failed run.
     pub(super) failures: u16,
-    /// True if a release has reported an outcome, even if its record was evicted.
-    pub(super) has_outcome: bool,
+    /// The index of the longest monitored prefix that covers the lock.
+    pub(super) section: Option<u8>,
+    /// The memory with which the table of jobs counts the lock; `None` if the lock is not in it.
+    pub(super) job_bytes: Option<usize>,
     /// The date at which the lock was added to the history, in ms since 1970.
     pub(super) first_seen_wall_ms: u64,
 }
@@ -67,26 +61,15 @@ impl Lock {
     }
 
     /// Returns the tier of the lock: in its first use, used once, used repeatedly, periodic, or busy.
-    /// From [`RESULTS_TIER`] on, there is one tier for each longevity.
     pub(super) fn tier(&self) -> u8 {
         let date_ms = |at: usize| self.ended[at].ended_wall_ms;
         match self.ended.len() {
             len if self.open + len > QUIET_RECORDS_MAX => 4,
-            len if self.has_outcome && len == self.results() => RESULTS_TIER + self.longevity(),
             0 => 0,
             1 => 1,
             len if date_ms(len - 1).saturating_sub(date_ms(0)) < len as u64 * PERIOD_MS_MIN => 2,
             _ => 3,
         }
-    }
-
-    /// Rates the time between the first and the latest use, from 0 to 2. A key that is used for one
-    /// task has 0.
-    pub(super) fn longevity(&self) -> u8 {
-        let latest_ms = self.ended.back().map_or(0, |last| last.started_wall_ms);
-        let span_ms = latest_ms.saturating_sub(self.first_seen_wall_ms);
-        let steps = LONGEVITY_STEPS_MS.iter();
-        steps.map(|step_ms| u8::from(span_ms >= *step_ms)).sum()
     }
 
     pub(super) fn latest_success(&self) -> Option<&Record> {

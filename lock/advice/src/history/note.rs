@@ -3,9 +3,10 @@
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::Description;
 use evermind_lock::lock_event::{LockChange, LockEvent, LockUse, WaitEnd};
-use evermind_lock::names::{Metadata, OutcomeMessage, Owner, Resource};
+use evermind_lock::names::{Metadata, OutcomeMessage, Owner, Resource, TenantId};
 use serde::{Deserialize, Serialize};
 
+use super::freezes::FreezePeriod;
 use super::time::Moment;
 
 /// An applied log entry.
@@ -29,6 +30,7 @@ pub(super) enum Fact {
     Progress,
     Gap,
     Event(Event),
+    Freeze(TenantId, Box<FreezePeriod>),
 }
 
 /// The part of a [`LockEvent`] that the history needs.
@@ -36,6 +38,7 @@ pub(super) enum Fact {
 pub(super) struct Event {
     pub(super) resource: Resource,
     pub(super) change: Change,
+    /// The client's labels. For an admission, the owner is the caller that admitted the client.
     pub(super) description: Description,
     pub(super) mode: LockMode,
     /// The age of the wait or the grant that the event ends, in case its start has no record.
@@ -53,6 +56,7 @@ pub(super) enum Change {
     Downgraded { token: u64 },
     DelayEnded { token: u64 },
     Refused,
+    Admitted { token: u64 },
 }
 
 /// Identifies an open record within its lock.
@@ -110,11 +114,16 @@ impl Note {
             LockChange::Downgraded(token) => Change::Downgraded { token },
             LockChange::DelayEnded(token) => Change::DelayEnded { token },
             LockChange::Used(LockUse::RefusedAtOnce) => Change::Refused,
+            LockChange::Admitted(token) => Change::Admitted { token },
+            LockChange::Frozen | LockChange::Unfrozen(_) => {
+                let mut period = FreezePeriod::new(event.freeze()?, point.at);
+                period.ended = (event.change != LockChange::Frozen).then_some(point.at);
+                let fact = Fact::Freeze(event.resource.tenant.clone(), Box::new(period));
+                return Some(Self { point, fact });
+            }
             LockChange::Extended(_)
             | LockChange::SessionEnded(_)
             | LockChange::LimitChanged(_)
-            | LockChange::Frozen
-            | LockChange::Unfrozen(_)
             | LockChange::Used(_) => return None,
         };
         let age_ms = match event.change {
@@ -126,6 +135,9 @@ impl Note {
         let mut description = event.description().cloned().unwrap_or_default();
         if let LockChange::Queued(_) | LockChange::WaitEnded(..) = event.change {
             description.metadata = None;
+        }
+        if let Some(name) = event.admitted_by() {
+            description.owner = Some(name.clone());
         }
         let outcome = event.outcome.as_ref();
         let fact = Fact::Event(Event {
@@ -142,8 +154,10 @@ impl Note {
 
     /// Returns the approximate memory of the note, in bytes.
     pub fn bytes(&self) -> usize {
-        let Fact::Event(event) = &self.fact else {
-            return size_of::<Self>();
+        let event = match &self.fact {
+            Fact::Event(event) => event,
+            Fact::Freeze(..) => return size_of::<Self>() + FreezePeriod::BYTES_MAX,
+            Fact::Progress | Fact::Gap => return size_of::<Self>(),
         };
         let texts = texts(&event.description, event.message.as_ref());
         size_of::<Self>() + event.resource.key.as_str().len() + texts.map(str::len).sum::<usize>()

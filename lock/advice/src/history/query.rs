@@ -3,6 +3,7 @@
 use evermind_lock::names::{Key, Owner, TenantId};
 
 use super::record::Record;
+use super::time::Moment;
 
 /// Selects the records of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,11 +51,17 @@ pub struct Filter {
     /// Only the first grant of each lock that meets the other conditions.
     pub is_latest_only: bool,
     /// Only the grant of each lock that finished last, and only if it reported a failure, or
-    /// expired or was force-released on a lock that has reported an outcome.
+    /// expired or was force-released before its release.
     pub is_failing_only: bool,
 }
 
 impl Filter {
+    /// Tests the times of a record or a freeze.
+    pub(super) fn overlaps(&self, started_wall_ms: u64, ended: Option<Moment>) -> bool {
+        ended.is_none_or(|at| at.cluster_ms >= self.since_ms && at.wall_ms >= self.from_wall_ms)
+            && self.to_wall_ms.is_none_or(|ms| started_wall_ms <= ms)
+    }
+
     /// Tests a record as it was at the stamp `at`.
     pub(super) fn accepts(&self, key: &Key, record: &Record, at: u64) -> bool {
         let mentions = |text: &str| {
@@ -64,11 +71,8 @@ impl Filter {
                 .any(|name| name.to_ascii_lowercase().contains(text))
         };
         let ended = record.ended.filter(|ended| ended.get() <= at);
-        ended.is_none_or(|ended| {
-            ended.ms() >= self.since_ms && record.ended_wall_ms >= self.from_wall_ms
-        }) && self
-            .to_wall_ms
-            .is_none_or(|ms| record.started_wall_ms <= ms)
+        let ended = ended.map(|ended| ended.dated(record.ended_wall_ms));
+        self.overlaps(record.started_wall_ms, ended)
             && (self.is_success.is_none() || self.is_success == record.outcome(at))
             && (!self.is_latest_only || record.is_granted(at))
             && (!self.is_finished_only || record.is_finished(at))

@@ -114,8 +114,7 @@ impl Reading {
             let at = self.position.stamp;
             let finished = records.filter(|record| record.is_finished(at));
             let last = finished.max_by_key(|record| record.released.or(record.ended));
-            // The expiry of a lock that never reports an outcome is not the crash of a job.
-            if let Some(record) = last.filter(|record| lock.has_outcome && record.has_failed()) {
+            if let Some(record) = last.filter(|record| record.has_failed()) {
                 self.offer(lock, record);
             }
         } else if !self.query.filter.is_latest_only {

@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::Description;
 use evermind_lock::limits::text_bytes;
-use evermind_lock::names::{Key, OutcomeMessage};
+use evermind_lock::names::{Key, OutcomeMessage, Owner};
 use serde::{Deserialize, Serialize};
 
 use super::note::{End, Event, Open, texts};
@@ -23,6 +23,7 @@ pub(super) struct Record {
     pub(super) token: Option<NonZeroU64>,
     pub(super) queued: Option<Stamp>,
     pub(super) granted: Option<Stamp>,
+    pub(super) admitted_by: Option<Owner>,
     pub(super) downgraded: Option<Stamp>,
     pub(super) ended: Option<Stamp>,
     pub(super) end: Option<End>,
@@ -53,6 +54,8 @@ pub struct Entry {
     pub fencing_token: Option<u64>,
     /// The time of the grant.
     pub granted_ms: Option<u64>,
+    /// The name of the caller that admitted the request during a freeze.
+    pub admitted_by: Option<Owner>,
     /// The time at which the exclusive grant became a shared one.
     pub downgraded_ms: Option<u64>,
     /// The kind and the time of the end; `None` while the request holds the lock or waits.
@@ -108,7 +111,9 @@ impl Record {
     /// Returns `true` if the release reported a failure, or the holder lost the lock before it.
     pub(super) fn has_failed(&self) -> bool {
         let is_lost = matches!(self.end, Some(End::Expired | End::ForceReleased));
-        self.is_success == Some(false) || (is_lost && self.released.is_none())
+        // No record is both a success and a failure, because `Lock` counts on that.
+        self.is_success
+            .map_or(is_lost && self.released.is_none(), |is_success| !is_success)
     }
 
     /// Returns the time of the release, or else of the end.
@@ -120,7 +125,10 @@ impl Record {
     /// Returns the memory of the record's texts, as if no other record shared them.
     pub(super) fn text_bytes(&self) -> usize {
         let texts = texts(&self.description, self.message.as_ref());
-        texts.map(|text| NAME_BYTES + text_bytes(text.len())).sum()
+        texts
+            .chain(self.admitted_by.as_ref().map(Owner::as_str))
+            .map(|text| NAME_BYTES + text_bytes(text.len()))
+            .sum()
     }
 
     /// Returns the time at which the request ended, or else was granted or queued.
@@ -179,6 +187,7 @@ impl Record {
             queued: ms(self.queued).map(|ms| (self.ticket, ms)),
             fencing_token: self.token.filter(|_| is_granted).map(NonZeroU64::get),
             granted_ms: ms(self.granted),
+            admitted_by: self.admitted_by.clone().filter(|_| is_granted),
             downgraded_ms: ms(self.downgraded),
             ended: self.end.zip(dated(self.ended, self.ended_wall_ms)),
             delay_ended_ms: ms(self.delay_ended),

@@ -2,6 +2,7 @@
 
 mod eviction;
 mod image;
+mod job_table;
 mod recording;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -12,10 +13,12 @@ use serde::{Deserialize, Serialize};
 
 pub use self::eviction::{AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_TENANT_MAX};
 pub use self::image::Image;
+use self::job_table::JobTable;
+pub use self::job_table::{JOB_BYTES_MAX, JOBS_MAX};
 use super::coverage::Coverage;
+use super::freezes::Freezes;
 use super::gaps::Gaps;
 use super::groups::{Groups, Member};
-use super::job_index::JobIndex;
 use super::lock::Lock;
 use super::note::{LogPoint, Open};
 use super::record::Record;
@@ -59,7 +62,8 @@ pub(super) struct Store {
     by_size: BTreeSet<(u32, usize)>,
     pub(super) bytes: usize,
     pub(super) head: Head,
-    pub(super) jobs: JobIndex,
+    pub(super) jobs: JobTable,
+    pub(super) freezes: Freezes,
 }
 
 impl Default for Store {
@@ -82,7 +86,8 @@ impl Default for Store {
                 stamp: Stamp::inferred(0),
                 swept_day: 0,
             },
-            jobs: JobIndex::default(),
+            jobs: JobTable::default(),
+            freezes: Freezes::default(),
         }
     }
 }
@@ -99,6 +104,7 @@ impl Store {
         let tenants = self.tenants.iter();
         tenants
             .flat_map(|tenant| tenant.groups.slots(&self.members))
+            .chain(self.jobs.slots())
             .collect()
     }
 
@@ -153,7 +159,8 @@ impl Store {
             refusals: 0,
             successes: 0,
             failures: 0,
-            has_outcome: false,
+            section: self.jobs.count(&resource.tenant, &resource.key),
+            job_bytes: None,
             first_seen_wall_ms: wall_ms,
         });
         let slot = if let Some(slot) = self.free_slots.pop() {
@@ -170,9 +177,6 @@ impl Store {
             u32::try_from(self.locks.len() - 1).expect("the memory limit allows far fewer locks")
         };
         self.slots.insert(hash, slot);
-        if let Some(lock) = &self.locks[slot as usize] {
-            self.jobs.add(slot, &resource.tenant, lock);
-        }
         slot
     }
 

@@ -1,3 +1,4 @@
+mod freezes;
 mod jobs;
 mod limits;
 mod runs;
@@ -63,13 +64,14 @@ impl Node {
         self.last.at.cluster_ms += 1;
         let stamped = |mut event: LockEvent| {
             event.at_ms = self.last.at.cluster_ms;
-            event.details = self.owner.clone().map(|owner| {
+            let client = self.owner.clone().map(|owner| {
                 let (owner, metadata) = (Some(owner), None);
                 Box::new(evermind_lock::lock_event::EventDetails::Client(
                     Description { owner, metadata },
                     LockMode::Exclusive,
                 ))
             });
+            event.details = event.details.or(client);
             Note::event(self.last, &event)
         };
         let notes: Vec<_> = events.into_iter().filter_map(stamped).collect();

@@ -1,7 +1,7 @@
 //! Applies the effects of a conditional action whose steps have matched.
 
 use super::Found;
-use crate::claim::{Claim, ClaimOptions, NO_OPTIONS};
+use crate::claim::{Claim, ClaimOptions, GrantSource, NO_OPTIONS};
 use crate::command::{Acquire, Conditional, Description};
 use crate::commands::extend::set_lease;
 use crate::commands::request::{Progress, Request};
@@ -156,7 +156,7 @@ impl<'a> Writer<'a> {
 
     fn grant(&self, t: &mut Transition<'_>, resource: &Resource, value: &LockValue, lease_ms: u64) {
         let options = ClaimOptions {
-            value: Some(value.clone()),
+            source: Some(Box::new(GrantSource::Value(value.clone()))),
             ..NO_OPTIONS.clone()
         };
         let waiter = Waiter {

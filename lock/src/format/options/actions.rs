@@ -66,12 +66,16 @@ impl Options for Release {
         if let Some(outcome) = &self.outcome {
             visit(TaggedOption::Outcome(outcome.clone()));
         }
+        if let Some(token) = self.fencing_token {
+            visit(TaggedOption::FencingToken(token));
+        }
     }
 
     fn set_option(&mut self, option: &TaggedOption) {
         match option {
             TaggedOption::ReleaseAfterMs(ms) => self.after_ms = *ms,
             TaggedOption::Outcome(outcome) => self.outcome = Some(outcome.clone()),
+            TaggedOption::FencingToken(token) => self.fencing_token = Some(*token),
             _ => {}
         }
     }
@@ -97,6 +101,7 @@ impl<'de> Deserialize<'de> for Release {
             caller,
             keys,
             holder,
+            fencing_token: None,
             after_ms: 0,
             outcome: None,
             idempotency,

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Options, TaggedOption};
-use crate::claim::{ClaimOptions, KeySelection, LockMode};
+use crate::claim::{ClaimOptions, GrantSource, KeySelection, LockMode};
 
 impl Options for ClaimOptions {
     #[inline]
@@ -15,7 +15,7 @@ impl Options for ClaimOptions {
             lock_delay_ms,
             session,
             keys,
-            value,
+            source,
         } = self;
         if *mode != LockMode::Exclusive {
             visit(TaggedOption::Mode(*mode));
@@ -35,8 +35,11 @@ impl Options for ClaimOptions {
         if let KeySelection::AnyOf(pool) = keys {
             visit(TaggedOption::Pool(pool.clone()));
         }
-        if let Some(value) = value {
-            visit(TaggedOption::Value(value.clone()));
+        match source.as_deref() {
+            None => {}
+            Some(GrantSource::Value(value)) => visit(TaggedOption::Value(value.clone())),
+            Some(GrantSource::Adoption(adoption)) => visit(TaggedOption::Adoption(*adoption)),
+            Some(GrantSource::Admission(ticket)) => visit(TaggedOption::AdmittedTicket(*ticket)),
         }
     }
 
@@ -48,7 +51,11 @@ impl Options for ClaimOptions {
             TaggedOption::Session(id) => self.session = Some(*id),
             TaggedOption::Keys(keys) => self.keys = KeySelection::All(keys.clone()),
             TaggedOption::Pool(pool) => self.keys = KeySelection::AnyOf(pool.clone()),
-            TaggedOption::Value(value) => self.value = Some(value.clone()),
+            TaggedOption::Value(value) => self.set_source(GrantSource::Value(value.clone())),
+            TaggedOption::Adoption(adoption) => self.set_source(GrantSource::Adoption(*adoption)),
+            TaggedOption::AdmittedTicket(ticket) => {
+                self.set_source(GrantSource::Admission(*ticket));
+            }
             TaggedOption::ReleaseAfterMs(_)
             | TaggedOption::SetsLease
             | TaggedOption::AtLeast

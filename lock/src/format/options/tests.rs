@@ -54,7 +54,7 @@ fn a_pool_keeps_its_tag() {
 fn a_value_keeps_its_tag_and_is_bounded() {
     let bytes = list(&[&[9, 2, 0xff, 0]]);
     let options = decode(&bytes).unwrap();
-    assert_eq!(options.value.as_ref().unwrap().as_bytes(), [0xff, 0]);
+    assert_eq!(options.value().unwrap().as_bytes(), [0xff, 0]);
     assert_eq!(options.cluster_version(), CLUSTER_VERSION_5);
     assert_eq!(encode_to_vec(&options, standard()).unwrap(), bytes);
     let of_length = |length| {

@@ -1,10 +1,10 @@
 //! Validation errors of names.
 
 use crate::limits::{
-    AUDIT_TEXT_BYTES_MAX, HOLDER_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX, KEY_SET_BYTES_MAX,
-    KEYS_PER_REQUEST_MAX, LICENCE_NAME_BYTES_MAX, METADATA_BYTES_MAX, NODE_NAME_BYTES_MAX,
-    OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX, REASON_BYTES_MAX, TENANT_BYTES_MAX,
-    TRUST_TEXT_BYTES_MAX, VALUE_BYTES_MAX,
+    AUDIT_TEXT_BYTES_MAX, FREEZE_ID_BYTES_MAX, HOLDER_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX,
+    KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX, LICENCE_NAME_BYTES_MAX, METADATA_BYTES_MAX,
+    NODE_NAME_BYTES_MAX, OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX, REASON_BYTES_MAX,
+    TENANT_BYTES_MAX, TRUST_TEXT_BYTES_MAX, VALUE_BYTES_MAX,
 };
 
 /// An invalid name. The message states the allowed format.
@@ -48,6 +48,11 @@ pub enum NameError {
     /// A reason is 1 to 256 bytes of UTF-8 without control characters.
     #[error("must be 1 to {REASON_BYTES_MAX} bytes of UTF-8 without control characters")]
     Reason,
+    /// The id of a freeze is 1 to 64 of `A-Z a-z 0-9 . _ -`, and starts with a letter or a digit.
+    #[error(
+        "must be 1 to {FREEZE_ID_BYTES_MAX} characters of A-Z, a-z, 0-9, '.', '_' and '-', and start with a letter or a digit"
+    )]
+    FreezeId,
     /// The message of a job's outcome is 1 to 256 bytes of UTF-8 without control characters.
     #[error("must be 1 to {OUTCOME_MESSAGE_BYTES_MAX} bytes of UTF-8 without control characters")]
     OutcomeMessage,

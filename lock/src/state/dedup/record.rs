@@ -45,6 +45,10 @@ pub(crate) enum Answer {
     Released,
     Refused(Refusal),
     SessionOpened(SessionId),
+    ReleaseDeferred {
+        /// The cluster time until which the lock stays closed, in ms.
+        until_ms: u64,
+    },
 }
 
 impl Answer {
@@ -154,7 +158,9 @@ impl DedupRecord {
             }
             RequestState::Done(Answer::Granted { .. }) => operation == OperationKind::Acquire,
             RequestState::Done(Answer::Extended { .. }) => operation == OperationKind::Extend,
-            RequestState::Done(Answer::Released) => operation == OperationKind::Release,
+            RequestState::Done(Answer::Released | Answer::ReleaseDeferred { .. }) => {
+                operation == OperationKind::Release
+            }
             RequestState::Done(Answer::SessionOpened(_)) => operation == OperationKind::OpenSession,
             RequestState::Done(Answer::Refused(_)) => true,
         }

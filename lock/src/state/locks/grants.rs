@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::grant::{Grant, Origin, SoleRequest};
 use super::holders::{Holders, Holding};
 use super::waiter::Waiter;
-use crate::claim::{ClaimOptions, LockMode, NO_OPTIONS};
+use crate::claim::{ClaimOptions, GrantSource, LockMode, NO_OPTIONS};
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
 use crate::limits::{HOLDING_BYTES, LEASE_BYTES, NO_EXPIRY, POOL_MEMBER_BYTES, text_bytes};
@@ -122,7 +122,7 @@ impl Grants {
 
     /// Returns the value of the grant, if a conditional action has made it.
     pub(crate) fn value(&self) -> Option<&LockValue> {
-        self.first()?.options.value.as_ref()
+        self.first()?.options.value()
     }
 
     #[inline]
@@ -198,10 +198,11 @@ impl Grants {
     }
 
     /// Returns the unexpired grants after a restore from a backup, with their leases restarted at
-    /// full length, except long ones. `is_live` tests whether a session survives the restore.
+    /// full length, except long and released ones. `is_live` tests whether a session survives the
+    /// restore.
     pub(super) fn restored(self, now_ms: u64, is_live: impl Fn(SessionId) -> bool) -> Self {
         let renewed = |grant: Grant| Grant {
-            expires_at_ms: if grant.is_long() {
+            expires_at_ms: if grant.is_long() || grant.holder.is_released() {
                 grant.expires_at_ms
             } else {
                 now_ms.saturating_add(grant.length_ms.into())
@@ -304,6 +305,8 @@ impl Grants {
         };
         match self {
             Self::Many(holders) => Arc::make_mut(holders).insert(held),
+            // A reader that was granted out of turn lets no other reader overtake a writer.
+            _ if options.admitted_ticket().is_some() => *self = Self::starting_with(held, 0),
             _ => *self = Self::starting_with(held, next_ticket),
         }
     }
@@ -329,7 +332,9 @@ impl Grants {
 
     pub(super) fn set_value(&mut self, holder: &Holder, value: &LockValue) {
         if let Self::Many(holders) = self {
-            Arc::make_mut(holders).change(holder, |held| held.options.value = Some(value.clone()));
+            Arc::make_mut(holders).change(holder, |held| {
+                held.options.set_source(GrantSource::Value(value.clone()));
+            });
         }
     }
 

@@ -11,27 +11,33 @@ use crate::names::Key;
 const EDGES_MAX: usize = 100;
 /// Maximum holders that a chain shows of one lock.
 const HOLDERS_MAX: usize = 10;
+/// Maximum frozen waits that a chain shows.
+const FROZEN_WAITS_MAX: usize = 10;
 
-struct Chain<'a> {
+pub(super) struct Chain<'a> {
     reader: &'a Reader<'a>,
-    edges: Vec<WaitEdge>,
-    is_truncated: bool,
+    /// The edges in depth-first order.
+    pub(super) edges: Vec<WaitEdge>,
+    /// The waits of holders that a freeze blocks, each with its first frozen key.
+    pub(super) frozen_waits: Vec<(Key, Party)>,
+    pub(super) is_truncated: bool,
     /// The sessions and waits that were followed already.
     sessions: BTreeSet<SessionId>,
     tickets: BTreeSet<u64>,
 }
 
-/// Returns the chain of a lock in depth-first order, and `true` if edges were left out.
-pub(super) fn of<'a>(reader: &'a Reader<'a>, key: &Key) -> (Vec<WaitEdge>, bool) {
+pub(super) fn of<'a>(reader: &'a Reader<'a>, key: &Key) -> Chain<'a> {
     let mut chain = Chain {
         reader,
         edges: Vec::new(),
+        frozen_waits: Vec::new(),
         is_truncated: false,
         sessions: BTreeSet::new(),
         tickets: BTreeSet::new(),
     };
     chain.follow_lock(key, None, 0);
-    (chain.edges, chain.is_truncated || reader.is_exhausted())
+    chain.is_truncated |= reader.is_exhausted();
+    chain
 }
 
 impl<'a> Chain<'a> {
@@ -63,8 +69,15 @@ impl<'a> Chain<'a> {
                 return;
             }
             if let Some(id) = waiting.filter(|id| self.sessions.insert(*id)) {
-                for wait in reader.waits_of(id) {
-                    self.follow_wait(&wait, depth + 1);
+                for wait in reader.open_waits_of(id) {
+                    if self.frozen_waits.len() < FROZEN_WAITS_MAX
+                        && let Some(key) = reader.frozen_key(&wait)
+                    {
+                        self.frozen_waits.push((key, reader.wait_party(&wait)));
+                    }
+                    if !wait.waiter.is_suspended {
+                        self.follow_wait(&wait, depth + 1);
+                    }
                 }
             }
         }

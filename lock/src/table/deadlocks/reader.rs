@@ -111,13 +111,29 @@ impl<'a> Reader<'a> {
 
     /// Returns the live waits of a session.
     pub(super) fn waits_of(&self, id: SessionId) -> impl Iterator<Item = Wait<'a>> {
+        self.open_waits_of(id)
+            .filter(|wait| !wait.waiter.is_suspended)
+    }
+
+    /// Returns the live and the suspended waits of a session.
+    pub(super) fn open_waits_of(&self, id: SessionId) -> impl Iterator<Item = Wait<'a>> {
         let claims = self.claims(id, SessionClaim::Wait, &self.first);
         let waits = claims.filter_map(|(resource, ticket)| {
             let waiter = self.state.locks.waiter(resource, ticket)?;
             let key = resource.key.clone();
             Some(Wait { key, waiter })
         });
-        self.live(waits)
+        self.open(waits)
+    }
+
+    /// Returns the first frozen key of a wait, unless the wait can get another member of its pool.
+    pub(super) fn frozen_key(&self, wait: &Wait<'_>) -> Option<Key> {
+        let is_frozen =
+            |key: &Key| self.sees(key) && self.state.is_any_frozen(&self.first.with_key(key), None);
+        if wait.waiter.pool().is_some() && !wait.keys().all(is_frozen) {
+            return None;
+        }
+        wait.keys().find(|key| is_frozen(key)).cloned()
     }
 
     /// Returns the live waits of a lock with tickets below `ticket`, newest first.
@@ -147,13 +163,17 @@ impl<'a> Reader<'a> {
 
     /// Keeps the waits that are connected, are not suspended, and have not ended.
     fn live(&self, waits: impl Iterator<Item = Wait<'a>>) -> impl Iterator<Item = Wait<'a>> {
+        self.open(waits).filter(|wait| !wait.waiter.is_suspended)
+    }
+
+    /// Keeps the waits that are connected, and have not ended.
+    fn open(&self, waits: impl Iterator<Item = Wait<'a>>) -> impl Iterator<Item = Wait<'a>> {
         let state = self.state;
         let cost = |wait: &Wait<'_>| WAIT_STEPS * wait.waiter.key_count() as usize;
         let paid = waits.take_while(move |wait| self.spend(cost(wait)));
         paid.filter(move |Wait { waiter, .. }| {
             let is_open = |id| state.sessions.over_ms(id) > state.now_ms;
             waiter.ends_ms() >= state.now_ms
-                && !waiter.is_suspended
                 && waiter.session().is_none_or(is_open)
                 && waiter
                     .attached

@@ -1,6 +1,7 @@
 //! The wait-for graph as clients see it.
 
 use crate::claim::LockMode;
+use crate::freeze::FreezeView;
 use crate::names::{Key, Owner};
 
 /// Maximum edges in all cycles that one search returns.
@@ -43,11 +44,24 @@ pub struct WaitEdge {
     pub blocker: Party,
 }
 
+/// A wait that a freeze blocks, while its session holds a lock.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FrozenWait {
+    /// The first frozen key of the wait.
+    pub key: Key,
+    /// The wait.
+    pub waiter: Party,
+    /// The freeze of `key` that ends last.
+    pub freeze: FreezeView,
+}
+
 /// The holders and waiters that block one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blockers {
     /// A tree in depth-first order: the lock's holders, the waits of their sessions, and so on.
     pub chain: Vec<WaitEdge>,
+    /// The first waits of the holders in `chain` that a freeze blocks.
+    pub frozen_waits: Vec<FrozenWait>,
     /// True if edges were left out of `chain`.
     pub is_truncated: bool,
     /// True if a request for the lock is part of a deadlock.

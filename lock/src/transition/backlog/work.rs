@@ -1,6 +1,6 @@
 //! Finds the overdue work in the indexes of the table.
 
-use crate::freeze::FreezeId;
+use crate::freeze::FreezeKey;
 use crate::ids::{KeyId, SessionId};
 use crate::limits::TURNS_PER_ROUND_MAX;
 use crate::names::{Key, Resource, TenantId};
@@ -20,7 +20,7 @@ pub(super) enum Work {
     /// Removes the next claim of a session that has ended, or else the session.
     Session(SessionId),
     /// Ends a freeze whose time is up.
-    FreezeEnd(FreezeId),
+    FreezeEnd(FreezeKey),
     /// Continues the tenant's sweep.
     Sweep(TenantId),
     /// Removes the cancelled requests of the waiter with this ticket.
@@ -51,10 +51,10 @@ impl State {
         let all = [wait, session, lease].into_iter().flatten();
         let next = all.min_by_key(|(deadline_ms, _)| *deadline_ms);
         let before_ms = next.as_ref().map_or(self.now_ms, |(ms, _)| *ms);
-        match self.freezes.ends.due(tenant, before_ms) {
-            Some((tenant, _, target)) => Some(Work::FreezeEnd(FreezeId {
+        match self.freezes.index.ends.due(tenant, before_ms) {
+            Some((tenant, _, id)) => Some(Work::FreezeEnd(FreezeKey {
                 tenant: tenant.clone(),
-                target: target.clone(),
+                id: id.clone(),
             })),
             None => next.map(|(_, due)| Work::Lock(due)),
         }
@@ -71,8 +71,8 @@ impl State {
             .chain(index.waits.due_groups(now_ms, max))
             .chain(index.contended.due_groups(now_ms, max))
             .chain(self.sessions.index.urgent.due_groups(now_ms, max))
-            .chain(self.freezes.unswept.due_groups(u64::MAX, max))
-            .chain(self.freezes.ends.due_groups(now_ms, max))
+            .chain(self.freezes.index.unswept.due_groups(u64::MAX, max))
+            .chain(self.freezes.index.ends.due_groups(now_ms, max))
             .cloned()
             .collect()
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_advice::SharedStatistics;
-use evermind_advice::history::SharedHistory;
+use evermind_advice::history::{JobPrefix, SharedHistory};
 use evermind_lock::names::{Key, TenantId};
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_storage::data_dir::ClusterId;
@@ -34,6 +34,11 @@ impl Node {
     /// Returns the lock usage statistics.
     pub fn statistics(&self) -> &Arc<SharedStatistics> {
         &self.inner.state.replica.statistics
+    }
+
+    /// Keeps the history of the locks under `prefixes` apart, so that no other lock evicts it.
+    pub fn monitor_jobs(&self, prefixes: &[JobPrefix]) {
+        self.inner.state.history.monitor(prefixes);
     }
 
     /// Returns the recent grants and waits of locks, up to the last applied entry at least.

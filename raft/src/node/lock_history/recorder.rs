@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use evermind_advice::history::{Image, Note, SharedHistory};
+use evermind_advice::history::{Image, JobPrefix, Note, SharedHistory};
 use evermind_storage::codec;
 use evermind_storage::history_file::{HistoryFile, JOURNAL_BYTES_MAX};
 
@@ -24,7 +24,8 @@ pub(super) struct Recorder {
     /// `None` once the node has stopped, and may no longer own the data directory.
     file: Option<HistoryFile>,
     is_loaded: bool,
-    /// True if the file must be rewritten: the history was replaced, or old records were removed.
+    /// True if the file must be rewritten: the history was replaced, old records were removed, or
+    /// the monitored prefixes have changed.
     is_outdated: bool,
     /// The number of checkpoints until the next write.
     backoff: u32,
@@ -42,7 +43,7 @@ impl Recorder {
     }
 
     /// Adds notes to the history in memory. Returns `true` if they contain a new gap.
-    pub(super) fn apply(&mut self, notes: &[Note]) -> bool {
+    pub(super) fn apply(&mut self, notes: &[Note], job_prefixes: Option<&[JobPrefix]>) -> bool {
         if !std::mem::replace(&mut self.is_loaded, true)
             && let Err(error) = self.load()
         {
@@ -52,6 +53,7 @@ impl Recorder {
                 "cannot read all of the history file; locks are not affected, and the log or a peer may have the rest"
             );
         }
+        self.is_outdated |= job_prefixes.is_some_and(|prefixes| self.records.monitor(prefixes));
         let coverage = self.records.coverage();
         let day = self.records.swept_day();
         self.records.apply(notes);

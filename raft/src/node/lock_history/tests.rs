@@ -177,6 +177,27 @@ async fn a_copy_evicts_like_its_original() {
     assert!(contents(&copy) == contents(&original));
 }
 
+#[tokio::test]
+async fn the_jobs_survive_a_restart_and_a_copy_from_a_peer_without_them() {
+    let prefixes = ["b:k".parse().unwrap()];
+    let disk = disk();
+    let history = start(&disk, 1, 0);
+    history.monitor(&prefixes);
+    for entries in [1..=30, 31..=60] {
+        apply(&history, entries);
+        history.persist();
+    }
+    let report = history.records.jobs(&prefixes).unwrap();
+    assert!(!report.jobs.is_empty());
+    assert!(contents(&start(&disk.kill(), 1, 60)) == codec::encode(&*history.records));
+
+    let copy = start(&self::disk(), 1, 60);
+    copy.monitor(&prefixes);
+    copy.install(undisturbed(60)).await.unwrap();
+    copy.persist();
+    assert_eq!(copy.records.jobs(&prefixes), Some(report));
+}
+
 #[test]
 fn a_stalled_recorder_costs_a_gap_and_no_memory() {
     let history = start(&disk(), 1, 0);
@@ -228,6 +249,6 @@ fn the_layout_is_frozen() {
     let mix = |hash: u32, byte: &u8| hash.wrapping_mul(31).wrapping_add(u32::from(*byte));
     assert_eq!(
         (bytes.len(), bytes.iter().fold(0, mix)),
-        (18_313, 3_717_922_465)
+        (18_324, 1_605_498_432)
     );
 }

@@ -33,6 +33,7 @@ impl Counters {
                 | LockChange::Frozen
                 | LockChange::Unfrozen(_)
                 | LockChange::ReleaseDeferred(_)
+                | LockChange::Admitted(_)
                 | LockChange::Used(_) => continue,
             };
             counter.fetch_add(1, Ordering::Relaxed);

@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use evermind_lock::freeze::{FreezeTarget, FreezeView};
 use evermind_lock::lock_event::{AcquireParams, EventDetails, LockChange, LockEvent, LockUse};
-use evermind_lock::names::{Key, Owner, Reason, Resource, TenantId};
+use evermind_lock::names::{FreezeId, Key, Owner, Reason, Resource, TenantId};
 use futures_util::FutureExt as _;
 
 use super::ring::{LOCK_EVENTS_MAX, bytes};
@@ -70,6 +70,7 @@ fn a_client_gets_what_it_watches_and_is_woken_by_nothing_else() {
 
 fn frozen(tenant: &str, target: FreezeTarget) -> LockEvent {
     let freeze = FreezeView {
+        id: FreezeId::new("sale").unwrap(),
         target,
         owner: Owner::new("ann").ok(),
         reason: Reason::new("sale").unwrap(),

@@ -123,8 +123,10 @@ pub(crate) fn forcing_tenant(action: &Action) -> Option<&TenantId> {
         Action::ForceRelease(force) => force.caller.map(|_| &force.resource.tenant),
         Action::EvictWaiter(evict) => evict.caller.map(|_| &evict.resource.tenant),
         Action::SetLimit(set) => set.caller.map(|_| &set.resource.tenant),
-        Action::AddFreeze(add) => add.caller.map(|_| &add.id.tenant),
-        Action::RemoveFreeze(remove) => remove.caller.map(|_| &remove.id.tenant),
+        Action::AddFreeze(add) => add.caller.map(|_| &add.key.tenant),
+        Action::ChangeFreeze(change) => change.caller.map(|_| &change.key.tenant),
+        Action::AdmitWaiter(admit) => admit.caller.map(|_| &admit.resource.tenant),
+        Action::RemoveFreeze(remove) => remove.caller.map(|_| &remove.key.tenant),
         Action::CloseSession(close) => close.caller.map(|_| &close.tenant),
         _ => None,
     }

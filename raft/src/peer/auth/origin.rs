@@ -61,6 +61,8 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::EvictWaiter(_)
         | Action::SetLimit(_)
         | Action::AddFreeze(_)
+        | Action::ChangeFreeze(_)
+        | Action::AdmitWaiter(_)
         | Action::RemoveFreeze(_)
         | Action::CloseSession(_)
         | Action::EndHoldOff

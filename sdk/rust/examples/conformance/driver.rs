@@ -119,7 +119,7 @@ impl Driver {
                 loop {
                     let event = events.next().await?.value;
                     let fields = json!({ "event": event.kind.to_string(), "key": event.key,
-                        "fencingToken": event.fencing_token });
+                        "fencingToken": event.fencing_token, "freeze": event.freeze });
                     report(id, "event", fields);
                 }
             }

@@ -115,7 +115,9 @@ impl From<Error> for Failure {
             ) => "invalid",
             _ => "other",
         };
-        Self(json!({ "class": class, "code": code, "message": error.to_string() }))
+        let freeze = error.freeze();
+        let message = error.to_string();
+        Self(json!({ "class": class, "code": code, "message": message, "freeze": freeze }))
     }
 }
 

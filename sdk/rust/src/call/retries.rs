@@ -31,8 +31,9 @@ impl Call<'_> {
             return Err(error);
         }
         // Freezes, API keys and licences stay until somebody removes them.
-        if self.spec.creates.is_some() && failure.error.code() == Some(&Code::LimitReached) {
-            return Err(failure.error);
+        let is_limit_final = self.spec.is_limit_final || self.spec.creates.is_some();
+        if is_limit_final && failure.error.code() == Some(&Code::LimitReached) {
+            return Err(self.qualified(failure.error));
         }
         // Otherwise the first extend after a restore would have an unknown outcome.
         if failure.missed_cluster() {

@@ -1,10 +1,10 @@
 //! Freezes, which stop new grants on one key or on every key with a prefix.
 //!
-//! The cluster does not deduplicate their changes, so a change whose outcome is unknown is never
-//! repeated. A second add would be refused because of the first, and a second removal could end a
-//! freeze that somebody else has added since.
+//! Every change names its freeze by an id, so the client can retry it.
 
-use evermind_protocol::{Freeze, FreezeList, FreezeRemoved, FreezeRequest, FreezeTarget};
+use evermind_protocol::{
+    ChangeFreezeRequest, Freeze, FreezeList, FreezeRemoved, FreezeRequest, FreezeTarget,
+};
 use http::Method;
 
 use super::{CallSpec, Client, encode, parse};
@@ -12,23 +12,35 @@ use crate::error::Error;
 use crate::prefix::Prefix;
 use crate::response::Response;
 
+/// Generates an id for a freeze: `frz_` and 12 random hexadecimal digits.
+pub fn new_freeze_id() -> String {
+    let random = getrandom::u64().expect("the kernel provides random bits");
+    format!("frz_{:012x}", random >> 16)
+}
+
 impl Client {
     /// Freezes a key or a prefix, so that its keys get no new grant. Current holders keep their
     /// locks, and waiters keep their positions. `identity` names a tenant, which needs an
     /// [admin client](Client::admin); `None` selects the API key's own tenant.
     ///
+    /// The client generates the id if the request has none. Set it yourself, for example to
+    /// [`new_freeze_id`], to repeat the call or to remove the freeze after an unknown outcome.
+    ///
     /// # Errors
     ///
-    /// [`Code::AlreadyFrozen`](crate::Code::AlreadyFrozen) if the target has a freeze and `replace`
-    /// is not set, [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the
-    /// permission `freeze`, [`Code::LimitReached`](crate::Code::LimitReached) without a retry if
-    /// there are too many freezes, and [`Error::MaybeCreated`] if the outcome is unknown.
+    /// [`Code::FreezeIdInUse`](crate::Code::FreezeIdInUse) if a different freeze has the id,
+    /// [`Code::FreezeEnded`](crate::Code::FreezeEnded) if the freeze with the id has ended,
+    /// [`Code::FreezeConflict`](crate::Code::FreezeConflict) if `exclusive` is set and the target
+    /// has a freeze, [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the
+    /// permission `freeze`, and [`Code::LimitReached`](crate::Code::LimitReached) without a retry
+    /// if there are too many freezes.
     pub async fn add_freeze(
         &self,
         identity: Option<&str>,
         request: &FreezeRequest,
     ) -> Result<Response<Freeze>, Error> {
         let mut body = FreezeRequest {
+            id: Some(request.id.clone().unwrap_or_else(new_freeze_id)),
             key: request.key.as_deref().map(|key| self.prefix.key(key)),
             prefix: request.prefix.as_deref().map(|text| self.prefix.key(text)),
             soft_fail: false,
@@ -39,7 +51,7 @@ impl Client {
             (body.all, body.prefix) = (false, Some(self.prefix.join("")));
         }
         let spec = CallSpec {
-            creates: Some("a freeze"),
+            is_limit_final: true,
             ..CallSpec::new(Method::POST, path(identity)).json(&body)
         };
         parse(self.send(spec).await?)
@@ -58,38 +70,53 @@ impl Client {
         self.read(path).await
     }
 
-    /// Ends the freeze of exactly this target, and returns the other freezes that still cover any
-    /// of its keys. `identity` names a tenant, which needs an [admin client](Client::admin); `None`
-    /// selects the API key's own tenant.
+    /// Changes the reason, the owner or the end of a freeze, without a gap. `identity` names a
+    /// tenant, which needs an [admin client](Client::admin); `None` selects the API key's own
+    /// tenant.
     ///
     /// # Errors
     ///
-    /// [`Code::FreezeNotFound`](crate::Code::FreezeNotFound) if the target has no freeze of its
-    /// own, [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the permission
-    /// `freeze`, and [`Error::MaybeRemoved`] if the outcome is unknown.
+    /// The errors of [`Client::remove_freeze`], and [`Code::FreezeEnded`](crate::Code::FreezeEnded)
+    /// if the freeze was removed or has expired.
+    pub async fn change_freeze(
+        &self,
+        identity: Option<&str>,
+        id: &str,
+        request: &ChangeFreezeRequest,
+    ) -> Result<Response<Freeze>, Error> {
+        let body = ChangeFreezeRequest {
+            soft_fail: false,
+            ..request.clone()
+        };
+        let spec = CallSpec {
+            // The slower of two copies could overwrite the caller's next change.
+            may_hedge: false,
+            ..CallSpec::new(Method::PATCH, path_of(identity, id)).json(&body)
+        };
+        parse(self.send(spec).await?)
+    }
+
+    /// Ends a freeze, and returns the other freezes that still cover any of its keys. Also succeeds
+    /// if the freeze has ended within the last hour. `identity` names a tenant, which needs an
+    /// [admin client](Client::admin); `None` selects the API key's own tenant.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::FreezeNotFound`](crate::Code::FreezeNotFound) if the id is unknown, and
+    /// [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the permission
+    /// `freeze` for the freeze's target.
     pub async fn remove_freeze(
         &self,
         identity: Option<&str>,
-        target: FreezeTarget<'_>,
+        id: &str,
     ) -> Result<Response<FreezeRemoved>, Error> {
-        let mut path = path(identity);
-        path.push_str(
-            query(&self.prefix, target)
-                .as_deref()
-                .unwrap_or("?all=true"),
-        );
-        // The removal is sent like a creation, which is never repeated.
-        let spec = CallSpec {
-            creates: Some("a removal"),
-            ..CallSpec::new(Method::DELETE, path)
-        };
-        match self.send(spec).await {
-            Err(Error::MaybeCreated { endpoint, why, .. }) => {
-                Err(Error::MaybeRemoved { endpoint, why })
-            }
-            reply => parse(reply?),
-        }
+        let spec = CallSpec::new(Method::DELETE, path_of(identity, id));
+        parse(self.send(spec).await?)
     }
+}
+
+fn path_of(identity: Option<&str>, id: &str) -> String {
+    format!("{}/{}", path(identity), encode(id))
 }
 
 fn path(identity: Option<&str>) -> String {

@@ -1,7 +1,8 @@
 //! Lock administration: inspecting and force-releasing the locks of other clients.
 
 use evermind_protocol::{
-    Blockers, DeadlocksPage, ForceReleased, LimitRequest, LockInfo, SemaphoreLimit, WaitersPage,
+    AdmitWaiterRequest, Blockers, DeadlocksPage, ForceReleased, LimitRequest, LockInfo,
+    SemaphoreLimit, WaiterAdmitted, WaitersPage,
 };
 use http::Method;
 
@@ -139,6 +140,36 @@ impl Client {
         let spec = CallSpec::new(Method::PATCH, semaphore.target(&self.prefix, "locks", ""))
             .json(&request);
         parse(self.send(spec).await?).map_err(|error| error.about(&[semaphore.key]))
+    }
+
+    /// Grants one waiter in spite of freezes and ahead of the queue, given its `ticket` from
+    /// [`Client::waiters`]. `freezes` has the ids of the 1 to 128 freezes to pass. For a pool,
+    /// `lock` is the member to grant. A repeated call succeeds while the waiter holds that grant.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::NotAdmissible`](crate::Code::NotAdmissible) if a holder or another freeze is in the
+    /// way, [`Code::FreezeNotFound`](crate::Code::FreezeNotFound) if a named freeze has ended,
+    /// [`Code::Forbidden`](crate::Code::Forbidden) without the permissions `freeze` and `force`,
+    /// and [`Code::WaiterNotFound`](crate::Code::WaiterNotFound) if the waiter has left the queue,
+    /// including when an earlier attempt of this call admitted it and it has finished.
+    pub async fn admit_waiter(
+        &self,
+        lock: LockOf<'_>,
+        ticket: u64,
+        freezes: &[String],
+    ) -> Result<Response<WaiterAdmitted>, Error> {
+        let request = AdmitWaiterRequest {
+            freezes: freezes.to_vec(),
+            soft_fail: false,
+        };
+        let path = lock.target(&self.prefix, "waiters", &format!("/{ticket}/admit"));
+        let spec = CallSpec {
+            // The slower of two copies could admit the waiter after the caller has seen a refusal.
+            may_hedge: false,
+            ..CallSpec::new(Method::POST, path).json(&request)
+        };
+        parse(self.send(spec).await?).map_err(|error| error.about(&[lock.key]))
     }
 
     /// Removes a waiter from the lock's queue, given its `ticket` from [`Client::waiters`]. The

@@ -48,6 +48,8 @@ pub(crate) struct CallSpec {
     pub(crate) may_hedge: bool,
     /// The kind of object that the call creates. Set only if the call must not be applied twice.
     pub(crate) creates: Option<&'static str>,
+    /// True if `limit_reached` is not retried, although the call is safe to repeat.
+    pub(crate) is_limit_final: bool,
     pub(crate) authorization: Option<HeaderValue>,
     /// True if the request carries no credentials.
     pub(crate) is_anonymous: bool,
@@ -72,6 +74,7 @@ impl CallSpec {
             needs_new_id: false,
             may_hedge: true,
             creates: None,
+            is_limit_final: false,
             authorization: None,
             is_anonymous: false,
             traceparent: None,

@@ -32,7 +32,7 @@ const REQUEST_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// Bounds one request. It exceeds the 30 s for which a node waits for a bootstrap.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
-const START_NODES: &str = "start every node with `evermind serve --config node.toml` and check its log, then run this command again; if a machine is gone, list the remaining hosts";
+const START_NODES: &str = "start every node with `evermind serve --config node.toml` and check its log; if all nodes run, open their ports in the firewall, by default 7600 for this machine and 7610 between the nodes. Then run this command again; if a machine is gone, list the remaining hosts";
 const NO_MAJORITY: &str = "a node has data, so no cluster was created. Start the other nodes; if a majority has lost its disks, use `evermind cluster recover`";
 
 /// The cluster to create if all nodes are empty.

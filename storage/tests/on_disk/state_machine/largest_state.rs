@@ -204,9 +204,11 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
             PINNED_LIMITS_MAX * record((13_u8, long()), (13_u8, PERMITS_MAX, N))
         },
         RecordKey::Freeze(_) => {
-            let key = (18_u8, text(TENANT_BYTES_MAX), 1_u8, text(KEY_BYTES_MAX));
-            let freeze = (Some(text(OWNER_BYTES_MAX)), text(REASON_BYTES_MAX), N, N);
-            FREEZES_MAX * record(key, (18_u8, Some(freeze), Some(N)))
+            let key = || (18_u8, text(TENANT_BYTES_MAX), text(FREEZE_ID_BYTES_MAX));
+            let target = || (1_u8, text(KEY_BYTES_MAX));
+            let freeze = (0_u8, Some(text(OWNER_BYTES_MAX)), text(REASON_BYTES_MAX), N, N, N);
+            let tombstone = record(key(), (18_u8, target(), (1_u8, N), None::<u64>));
+            FREEZES_MAX * (record(key(), (18_u8, target(), freeze, Some(N))) + tombstone)
         },
         RecordKey::Sweep(_) => {
             let sweep = (20_u8, N, N..N, Some(text(KEY_BYTES_MAX)));

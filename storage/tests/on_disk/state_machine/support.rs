@@ -177,6 +177,7 @@ impl Log {
                 caller,
                 keys: key.into(),
                 holder,
+                fencing_token: None,
                 after_ms: 0,
                 idempotency,
                 outcome: None,

@@ -1,5 +1,6 @@
-//! The requests that add, remove and list freezes, and their responses.
+//! The requests that add, change, remove, list and pass freezes, and their responses.
 
+pub(crate) mod admissions;
 pub(crate) mod periods;
 
 use evermind_lock::freeze::{FreezeTarget, FreezeView};
@@ -12,22 +13,71 @@ use crate::freezes::covers;
 /// The `owner` of every recorded freeze.
 pub const OWNER: &str = "the release manager";
 
-/// An operation on the freezes of a tenant.
+/// An operation on the freezes of a tenant. A client may send the same operation several times.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FreezeOp {
     /// `POST /v1/freezes`.
     Add {
-        /// The field `reason`. It identifies the request, so no other request may have it.
+        /// The id of the freeze.
+        id: String,
+        /// The field `reason`.
         reason: String,
         /// The field `expiresIn` in ms, or [`NO_EXPIRY`].
         duration_ms: u64,
-        /// The field `replace`.
-        replaces: bool,
+        /// The field `exclusive`.
+        is_exclusive: bool,
     },
-    /// `DELETE /v1/freezes`.
-    Remove,
+    /// `PATCH /v1/freezes/{id}`.
+    Change {
+        /// The id of the freeze.
+        id: String,
+        /// The field `reason`.
+        reason: Option<String>,
+        /// The field `expiresIn` in ms, or [`NO_EXPIRY`] for `noExpiry`.
+        duration_ms: Option<u64>,
+    },
+    /// `DELETE /v1/freezes/{id}`.
+    Remove {
+        /// The id of the freeze.
+        id: String,
+    },
     /// `GET /v1/freezes`, for the freezes that cover any key of the target.
     List,
+    /// `POST /v1/waiters/{ticket}/admit`. The target is the parameter `key`.
+    Admit {
+        /// The ticket of the waiter.
+        ticket: u64,
+        /// The ids of the freezes to pass, in byte order and without duplicates.
+        freezes: Vec<String>,
+    },
+}
+
+impl FreezeOp {
+    /// The id of the freeze that the operation adds, changes or removes.
+    pub fn id(&self) -> Option<&str> {
+        match self {
+            Self::Add { id, .. } | Self::Change { id, .. } | Self::Remove { id } => Some(id),
+            Self::List | Self::Admit { .. } => None,
+        }
+    }
+
+    /// The reason that the operation sets.
+    pub(crate) fn reason(&self) -> Option<&str> {
+        match self {
+            Self::Add { reason, .. } => Some(reason),
+            Self::Change { reason, .. } => reason.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// The remaining time that the operation sets.
+    pub(crate) fn duration_ms(&self) -> Option<u64> {
+        match *self {
+            Self::Add { duration_ms, .. } => Some(duration_ms),
+            Self::Change { duration_ms, .. } => duration_ms,
+            _ => None,
+        }
+    }
 }
 
 /// One request for freezes, and its response.
@@ -38,7 +88,7 @@ pub struct FreezeCall {
     pub tenant: String,
     /// True for the tenant of the cluster's first API key, which [`super::Record::key`] omits.
     pub is_first_tenant: bool,
-    /// The key or the prefix.
+    /// The key or the prefix. All requests with one id must have the same target.
     pub target: FreezeTarget,
     /// The operation.
     pub op: FreezeOp,
@@ -55,32 +105,56 @@ pub struct FreezeCall {
 }
 
 impl FreezeCall {
-    /// Returns the query of the request, with its `?` if it has one, and the body.
-    pub fn request(&self) -> (String, Option<Value>) {
-        let query = match (&self.op, &self.target) {
-            (FreezeOp::Add { .. }, _) | (FreezeOp::List, FreezeTarget::All) => String::new(),
-            (_, FreezeTarget::All) => "?all=true".to_owned(),
-            (_, FreezeTarget::Prefix(prefix)) => format!("?prefix={}", prefix.as_str()),
-            (_, FreezeTarget::Key(key)) => format!("?key={}", key.as_str()),
+    /// Returns the method, the path with its query, and the body of the request, for the admin
+    /// token or for an API key.
+    pub fn request(&self, is_admin: bool) -> (&'static str, String, Option<Value>) {
+        let path = |collection: &str, rest: &str| {
+            if is_admin {
+                format!("/admin/{collection}/{}{rest}", self.tenant)
+            } else {
+                format!("/v1/{collection}{rest}")
+            }
         };
-        let FreezeOp::Add {
-            reason,
-            duration_ms,
-            replaces,
-        } = &self.op
-        else {
-            return (query, None);
+        let query = match &self.target {
+            FreezeTarget::All => String::new(),
+            FreezeTarget::Prefix(prefix) => format!("?prefix={}", prefix.as_str()),
+            FreezeTarget::Key(key) => format!("?key={}", key.as_str()),
         };
-        let mut body = match &self.target {
-            FreezeTarget::All => json!({"all": true}),
-            other => target_fields(other),
-        };
-        (body["reason"], body["owner"]) = (json!(reason), json!(OWNER));
-        body["replace"] = json!(replaces);
-        if *duration_ms != NO_EXPIRY {
+        let mut body = json!({});
+        if let Some(reason) = self.op.reason() {
+            body["reason"] = json!(reason);
+        }
+        if let Some(duration_ms) = self.op.duration_ms().filter(|ms| *ms != NO_EXPIRY) {
             body["expiresIn"] = json!(duration_ms);
         }
-        (query, Some(body))
+        match &self.op {
+            FreezeOp::Add {
+                id, is_exclusive, ..
+            } => {
+                match &self.target {
+                    FreezeTarget::All => body["all"] = json!(true),
+                    target => body[target_field(target)] = json!(target.text()),
+                }
+                body["id"] = json!(id);
+                body["owner"] = json!(OWNER);
+                body["exclusive"] = json!(is_exclusive);
+                ("POST", path("freezes", ""), Some(body))
+            }
+            FreezeOp::Change {
+                id, duration_ms, ..
+            } => {
+                if *duration_ms == Some(NO_EXPIRY) {
+                    body["noExpiry"] = json!(true);
+                }
+                ("PATCH", path("freezes", &format!("/{id}")), Some(body))
+            }
+            FreezeOp::Remove { id } => ("DELETE", path("freezes", &format!("/{id}")), None),
+            FreezeOp::List => ("GET", path("freezes", &query), None),
+            FreezeOp::Admit { ticket, freezes } => {
+                let path = path("waiters", &format!("/{ticket}/admit{query}"));
+                ("POST", path, Some(json!({ "freezes": freezes })))
+            }
+        }
     }
 
     /// Returns `true` if the response is a success.
@@ -88,20 +162,36 @@ impl FreezeCall {
         self.status == Some(200)
     }
 
-    /// Returns `true` if the response is a success, or a refusal that depends on the freezes.
+    /// Returns `true` if the response is a success, or a refusal that depends on the freezes or on
+    /// the waiter.
     pub fn is_decided(&self) -> bool {
-        let refusal = (self.status, self.body["code"].as_str());
-        self.is_confirmed()
-            || match self.op {
-                FreezeOp::Add { .. } => refusal == (Some(409), Some("already_frozen")),
-                FreezeOp::Remove => refusal == (Some(404), Some("freeze_not_found")),
-                FreezeOp::List => false,
-            }
+        let refusals: &[(u16, &str)] = match self.op {
+            FreezeOp::Add { .. } => &[
+                (409, "freeze_conflict"),
+                (409, "freeze_id_in_use"),
+                (409, "freeze_ended"),
+            ],
+            FreezeOp::Change { .. } => &[(404, "freeze_not_found"), (409, "freeze_ended")],
+            FreezeOp::Remove { .. } => &[(404, "freeze_not_found")],
+            FreezeOp::List => &[],
+            FreezeOp::Admit { .. } => &[
+                (404, "waiter_not_found"),
+                (404, "freeze_not_found"),
+                (409, "not_admissible"),
+            ],
+        };
+        let refusal = self.status.zip(self.body["code"].as_str());
+        self.is_confirmed() || refusal.is_some_and(|refusal| refusals.contains(&refusal))
     }
 
     /// Returns `true` if the request may take effect at any later time.
     pub fn is_unknown(&self) -> bool {
         matches!(self.status, None | Some(504))
+    }
+
+    /// Returns `true` if the request has succeeded, or still can.
+    pub(crate) fn may_succeed(&self) -> bool {
+        self.is_confirmed() || self.is_unknown()
     }
 
     /// Returns `true` if the target includes a lock, which is named as in [`super::Record::key`].
@@ -110,24 +200,6 @@ impl FreezeCall {
             Some((tenant, key)) => tenant == self.tenant && covers(&self.target, key),
             None => self.is_first_tenant && covers(&self.target, lock),
         }
-    }
-
-    /// Returns `true` if `shown` describes the freeze that this request has asked for, at any age.
-    pub(crate) fn is_shown_as(&self, shown: &Value) -> bool {
-        let FreezeOp::Add {
-            reason,
-            duration_ms,
-            ..
-        } = &self.op
-        else {
-            return false;
-        };
-        let left_ms = match *duration_ms {
-            NO_EXPIRY => NO_EXPIRY,
-            ms => shown["expiresIn"].as_u64().unwrap_or(ms).min(ms),
-        };
-        let age_ms = shown["frozenFor"].as_u64().unwrap_or_default();
-        *shown == fields(&self.target, reason, Some(OWNER), (age_ms, left_ms))
     }
 }
 
@@ -138,17 +210,19 @@ pub(crate) fn shown(freeze: &FreezeView) -> Value {
         .as_ref()
         .map(evermind_lock::names::Owner::as_str);
     let times_ms = (freeze.age_ms, freeze.expires_in_ms);
-    fields(&freeze.target, freeze.reason.as_str(), owner, times_ms)
+    let reason = freeze.reason.as_str();
+    fields(freeze.id.as_str(), &freeze.target, reason, owner, times_ms)
 }
 
 fn fields(
+    id: &str,
     target: &FreezeTarget,
     reason: &str,
     owner: Option<&str>,
     (age_ms, left_ms): (u64, u64),
 ) -> Value {
-    let mut fields = target_fields(target);
-    (fields["reason"], fields["frozenFor"]) = (json!(reason), json!(age_ms));
+    let mut fields = json!({"id": id, "reason": reason, "frozenFor": age_ms});
+    fields[target_field(target)] = json!(target.text());
     if let Some(owner) = owner {
         fields["owner"] = json!(owner);
     }
@@ -159,9 +233,9 @@ fn fields(
     fields
 }
 
-fn target_fields(target: &FreezeTarget) -> Value {
+fn target_field(target: &FreezeTarget) -> &'static str {
     match target {
-        FreezeTarget::Key(key) => json!({"key": key.as_str()}),
-        FreezeTarget::All | FreezeTarget::Prefix(_) => json!({"prefix": target.text()}),
+        FreezeTarget::Key(_) => "key",
+        FreezeTarget::All | FreezeTarget::Prefix(_) => "prefix",
     }
 }

@@ -18,6 +18,8 @@ use crate::history::options::Options;
 use crate::history::sessions::{Session, sessions};
 use crate::history::{Forced, History, Moment, Record, Reply};
 
+const NEVER: Moment = Moment(u64::MAX);
+
 /// One grant as its holder saw it: a lock, a uuid and a token.
 ///
 /// A uuid may be granted the lock again after its release, with another token. That is a second
@@ -65,9 +67,9 @@ impl Grant<'_> {
         clocks: ClockBound<'_>,
     ) {
         self.asked = requests.asked(self.token);
+        let max_hold_ms = self.options.max_hold_ms;
+        let capped = max_hold_ms.map_or(NEVER, |ms| clocks.deadline(self.asked, ms));
         if let Some(session) = session {
-            let max_hold_ms = self.options.max_hold_ms.unwrap_or(u64::MAX);
-            let capped = clocks.deadline(self.asked, max_hold_ms);
             self.deadline = self.deadline.max(session.deadline.min(capped));
         }
         let is_exclusive = self.mode == Mode::Exclusive;
@@ -80,20 +82,31 @@ impl Grant<'_> {
         let released = requests.releases(self.asked).map(|release| release.sent);
         self.own_until = released.chain(ended.clone()).fold(self.deadline, Ord::min);
         self.until = forced.into_iter().fold(self.own_until, Ord::min);
-        let effective = requests.releases(self.asked).filter(|r| !r.is_refused);
-        let opened = effective.map(|release| {
+        // The time of `after` replaces the lease and the lock delay, but not `maxHold` or a session.
+        let latest = match self.options.session {
+            Some(_) => self.deadline,
+            None => capped,
+        };
+        let effective = || requests.releases(self.asked).filter(|r| !r.is_refused);
+        let opened = effective().map(|release| {
             let end = clocks.deadline(release.sent, release.after_ms);
-            // The lease never gets longer, and ends without a lock delay.
-            end.min(self.deadline.max(release.sent))
+            end.min(latest.max(release.sent))
         });
-        let delayed = clocks.deadline(self.deadline, self.options.lock_delay_ms);
-        self.closed_until = opened.chain(ended).chain(forced).fold(delayed, Ord::min);
+        let may_expire = !effective().any(|release| release.is_within(self.acked, self.deadline));
+        let delayed =
+            may_expire.then(|| clocks.deadline(self.deadline, self.options.lock_delay_ms));
+        self.closed_until = opened
+            .chain(ended)
+            .chain(forced)
+            .chain(delayed)
+            .fold(NEVER, Ord::min);
     }
 }
 
-/// Returns `true` if an acquire with this reply may have been granted the lock.
-pub(crate) fn may_have_granted(reply: &Reply) -> bool {
-    match reply {
+/// Returns `true` if an acquire may have made a grant that its reply does not show.
+pub(crate) fn may_have_granted(acquire: &Record) -> bool {
+    match &acquire.reply {
+        _ if acquire.details.options.adopts => false,
         Reply::Unknown => true,
         Reply::Refused { code, .. } => code == "grant_ended",
         _ => false,

@@ -22,6 +22,12 @@ pub struct Options {
     pub max_hold_ms: Option<u64>,
     /// The field `lockDelay`, in ms.
     pub lock_delay_ms: u64,
+    /// The field `adopt`. Later requests of the uuid do not repeat it.
+    #[serde(default)]
+    pub adopts: bool,
+    /// The field `fencingToken` of an adoption, or of the release of an adopted grant.
+    #[serde(default)]
+    pub adopted_token: Option<u64>,
     /// The field `after` of a release, in ms.
     pub after_ms: u64,
     /// The `outcome` of a release: true for `success`.

@@ -38,6 +38,12 @@ pub fn post(sent: &Sent<'_>) -> Option<(&'static str, Value)> {
             if let Some(session) = &options.session {
                 body["session"] = json!(session);
             }
+            if options.adopts {
+                body["adopt"] = json!(true);
+            }
+            if let Some(token) = options.adopted_token {
+                body["fencingToken"] = json!(token);
+            }
             if let Some(owner) = sent.owner {
                 (body["owner"], body["metadata"]) = (json!(owner), json!({ "key": key }));
             }
@@ -86,6 +92,9 @@ fn release_fields(options: &Options) -> Value {
     };
     if options.after_ms > 0 {
         fields["after"] = json!(options.after_ms);
+    }
+    if let Some(token) = options.adopted_token {
+        fields["fencingToken"] = json!(token);
     }
     fields
 }

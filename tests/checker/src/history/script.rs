@@ -3,7 +3,7 @@
 use evermind_lock::claim::LockMode;
 use evermind_lock::freeze::FreezeTarget;
 use evermind_lock::names::Key;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::history::freezes::{FreezeCall, FreezeOp};
 use crate::history::mode::Mode;
@@ -155,7 +155,7 @@ impl Script {
         script.release(uuid, (span.1, 1_000))
     }
 
-    /// A confirmed change of the freeze of the current key, taken as a prefix.
+    /// A confirmed request for the current key, taken as a prefix. The key is also the freeze's id.
     fn change_freeze(mut self, op: FreezeOp, span: Span) -> Self {
         self.history.freezes.push(FreezeCall {
             tenant: "team".to_owned(),
@@ -171,18 +171,39 @@ impl Script {
         self
     }
 
-    /// Adds or replaces a freeze. As in [`Self::grant`], it lasts 1 ms longer than `duration_ms`.
+    /// Adds a freeze. As in [`Self::grant`], it lasts 1 ms longer than `duration_ms`.
     pub(crate) fn freeze(self, span: Span, duration_ms: u64) -> Self {
         let op = FreezeOp::Add {
-            reason: format!("incident {}", span.0),
+            id: self.key.clone(),
+            reason: "incident".to_owned(),
             duration_ms: duration_ms.saturating_add(1),
-            replaces: true,
+            is_exclusive: false,
         };
         self.change_freeze(op, span)
     }
 
     pub(crate) fn unfreeze(self, span: Span) -> Self {
-        self.change_freeze(FreezeOp::Remove, span)
+        let id = self.key.clone();
+        self.change_freeze(FreezeOp::Remove { id }, span)
+    }
+
+    /// Sets the remaining time of a freeze, like [`Self::freeze`].
+    pub(crate) fn set_freeze_end(self, span: Span, duration_ms: u64) -> Self {
+        let op = FreezeOp::Change {
+            id: self.key.clone(),
+            reason: None,
+            duration_ms: Some(duration_ms.saturating_add(1)),
+        };
+        self.change_freeze(op, span)
+    }
+
+    /// An admission that has returned `token`, or got no response.
+    pub(crate) fn admit(self, span: Span, ids: &[&str], token: Option<u64>) -> Self {
+        let freezes = ids.iter().map(|id| (*id).to_owned()).collect();
+        let mut script = self.change_freeze(FreezeOp::Admit { ticket: 1, freezes }, span);
+        let call = script.history.freezes.last_mut().expect("an admission");
+        call.body = json!({ "fencingToken": token });
+        script.freeze_status(token.map(|_| 200))
     }
 
     /// Sets the status of the last change of a freeze; `None` if it got no response.

@@ -43,7 +43,7 @@ pub(super) enum Observation {
         token: u64,
         ends: Moment,
     },
-    /// The client holds the lock and has extended it.
+    /// The client holds the lock and has extended or adopted it.
     Extended {
         token: u64,
         ends: Moment,
@@ -211,7 +211,7 @@ impl<'a> Observations<'a> {
         // A release with `after` frees the lock at some later time.
         let is_deferred = record.reply == Reply::Released && record.details.options.after_ms > 0;
         match record.op {
-            Op::Acquire { .. } if may_have_granted(&record.reply) => {
+            Op::Acquire { .. } if may_have_granted(record) => {
                 UnknownOutcomes::add(&mut self.unknown.acquires, uuid, record.invoked);
             }
             // From then on the lease may be over, whatever other replies have promised.
@@ -227,10 +227,10 @@ impl<'a> Observations<'a> {
         let lease = rest_of_lease(&record.reply);
         let lease = lease.map(|(token, left_ms)| (token, clocks.deadline(record.invoked, left_ms)));
         let observation = match (&record.op, &record.reply) {
-            (_, Reply::Granted { .. }) => {
+            (_, Reply::Granted { .. }) if !record.details.options.adopts => {
                 lease.map(|(token, ends)| Observation::Granted { token, ends })
             }
-            (_, Reply::Extended { .. }) => {
+            (_, Reply::Granted { .. } | Reply::Extended { .. }) => {
                 lease.map(|(token, ends)| Observation::Extended { token, ends })
             }
             (_, Reply::Held(view)) => Some(Observation::Held { token: view.token }),

@@ -93,6 +93,7 @@ impl Accepted<'_> {
     fn check_conditions(&self, verdict: &mut Verdict) {
         let why = match self.left_ms {
             _ if self.record.op != Op::Release => "only a release may be accepted".to_owned(),
+            _ if self.record.details.options.after_ms > 0 => "the release has `after`".to_owned(),
             _ if self.term.is_none() => "the acceptance names no committed entry".to_owned(),
             None => "the uuid did not hold the lock, or the API key was invalid".to_owned(),
             Some(ms) if !LEFT_MS.contains(&ms) => format!("the grant had {ms} ms left"),
@@ -143,7 +144,6 @@ impl Accepted<'_> {
             ("of several keys", !options.keys.is_empty()),
             ("of a pool", !options.any_of.is_empty()),
             ("in a session", options.session.is_some()),
-            ("with after", options.after_ms > 0),
             ("with a waiter", self.has_waiter),
             ("after a disconnect", has_left && is_committed),
             ("refused", matches!(reply, Reply::Refused { .. })),

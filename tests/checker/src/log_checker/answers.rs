@@ -125,6 +125,7 @@ impl Answers {
                 let outcome = expected_reply::reported(record, &candidate.outcome);
                 expected_reply::reply(&outcome).is_some_and(|reply| {
                     expected_reply::is_same(&record.op, &record.reply, &reply)
+                        && record.details.closed_for_ms == expected_reply::closed_for_ms(&outcome)
                         && is_its_grant(record, &candidate.outcome, replay)
                         && is_free(replay, candidate.operation, record)
                 })
@@ -282,7 +283,10 @@ fn blame(record: &Record, candidate: &Candidate, replay: &Replay<'_>) -> Check {
         // The client holds the lock, and the reply denies it.
         (
             Reply::Refused { code, .. },
-            Outcome::Granted(_) | Outcome::Extended { .. } | Outcome::Released,
+            Outcome::Granted(_)
+            | Outcome::Extended { .. }
+            | Outcome::Released
+            | Outcome::ReleaseDeferred { .. },
         ) if lost(code) => Check::FullLease,
         (Reply::Granted { .. }, Outcome::Queued | Outcome::Refused(Refusal::LockHeld { .. })) => {
             let logged = replay.operations.get(&candidate.operation);

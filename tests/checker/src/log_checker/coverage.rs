@@ -1,6 +1,7 @@
 //! Coverage counters for each action, outcome, event and client behaviour that a run reaches.
 
 pub(super) mod names;
+pub(super) mod situations;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -12,6 +13,7 @@ use crate::history::clocks::ClockBound;
 use crate::history::grants::{Grant, grants};
 use crate::history::sessions::SessionOp;
 use crate::history::{History, NO_EXPIRY, Op, Record, Reply};
+use crate::spec::{Model, Step};
 
 #[derive(Debug, Default)]
 pub(super) struct Coverage(BTreeMap<String, u64>);
@@ -40,6 +42,12 @@ impl Coverage {
             for refusal in results.iter().filter_map(|result| result.as_ref().err()) {
                 self.count(format!("refused {}", refusal_name(refusal)));
             }
+        }
+    }
+
+    pub(super) fn situations(&mut self, action: &Action, step: &Step, model: &Model) {
+        for name in situations::situations(action, step, model) {
+            self.count(name);
         }
     }
 

@@ -30,7 +30,7 @@ const fn behind(index: u64) -> Place {
 fn is_streamed(event: &LockEvent) -> bool {
     !matches!(
         event.change,
-        LockChange::Used(_) | LockChange::ReleaseDeferred(_)
+        LockChange::Used(_) | LockChange::ReleaseDeferred(_) | LockChange::Admitted(_)
     )
 }
 

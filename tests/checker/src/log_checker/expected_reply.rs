@@ -38,10 +38,18 @@ pub(super) fn reply(outcome: &Outcome) -> Option<Reply> {
             token: *fencing_token,
             expires_in_ms: LONGEST_LEASE_MS.min(*expires_in_ms),
         },
-        Outcome::Released => Reply::Released,
+        Outcome::Released | Outcome::ReleaseDeferred { .. } => Reply::Released,
         Outcome::Refused(refusal) => refused(refusal),
         _ => return None,
     })
+}
+
+/// The field `closedFor` of the reply to an outcome.
+pub(super) fn closed_for_ms(outcome: &Outcome) -> Option<u64> {
+    match outcome {
+        Outcome::ReleaseDeferred { closed_ms } => Some(*closed_ms),
+        _ => None,
+    }
 }
 
 fn refused(refusal: &Refusal) -> Reply {
@@ -62,11 +70,14 @@ fn refused(refusal: &Refusal) -> Reply {
         Refusal::UuidInUse => (409, "uuid_in_use", 0),
         Refusal::WouldDeadlock => (409, "would_deadlock", 0),
         Refusal::MaxHold { .. } => (409, "max_hold", 0),
-        Refusal::AlreadyFrozen => (409, "already_frozen", 0),
+        Refusal::FreezeConflict(_) => (409, "freeze_conflict", 0),
+        Refusal::FreezeIdInUse => (409, "freeze_id_in_use", 0),
+        Refusal::FreezeEnded => (409, "freeze_ended", 0),
+        Refusal::NotAdmissible(_) => (409, "not_admissible", 0),
         Refusal::FreezeNotFound => (404, "freeze_not_found", 0),
         Refusal::NotOwner => (409, "not_owner", 0),
         Refusal::LockNotFound => (404, "lock_not_found", 0),
-        Refusal::ExtendPastLimit { .. } => (400, "invalid_request", 0),
+        Refusal::ExtendPastLimit { .. } | Refusal::AfterPastLimit => (400, "invalid_request", 0),
         Refusal::Unauthorized | Refusal::KeyExpired => (401, "unauthorized", 0),
         Refusal::LimitReached(Limit::OpenOperations) => (429, "rate_limited", 0),
         Refusal::LimitReached(_) => (429, "limit_reached", 0),

@@ -1,82 +1,22 @@
-//! W0, W3 and W4 for the requests that add, remove and list freezes.
+//! W0, W3 and W4 for the requests that add, change, remove, list and pass freezes.
 //!
-//! Each decided change needs an entry of its own with its outcome, and each entry that changed a
-//! freeze needs a request of its own. The freezes in a response match one state of the reference
+//! Each decided change needs an entry of its own with its response, and each entry that succeeded
+//! needs a request of its own. A list of freezes in a response matches one state of the reference
 //! model between the request and the response.
 
-use evermind_lock::command::Action;
-use evermind_lock::freeze::FreezeTarget;
-use evermind_lock::names::{Owner, TenantId};
-use evermind_lock::outcome::{Outcome, Refusal};
-use serde_json::Value;
+mod entry;
 
+pub(super) use self::entry::Entry;
 use super::broken;
 use super::redis::matching::unmatched;
 use crate::check::Check;
 use crate::freezes::covers_any;
 use crate::history::History;
-use crate::history::freezes::{FreezeCall, FreezeOp, OWNER, shown};
+use crate::history::freezes::{FreezeCall, FreezeOp, shown};
 use crate::history::inspection::elements;
 use crate::rules::describe;
 use crate::spec::Model;
 use crate::verdict::Verdict;
-
-/// A change of a freeze that the reference model has decided, at its first entry.
-#[derive(Debug)]
-pub(super) struct Entry {
-    index: u64,
-    tenant: TenantId,
-    target: FreezeTarget,
-    op: FreezeOp,
-    is_done: bool,
-}
-
-impl Entry {
-    /// Returns `None` for other actions, and for a refusal that does not depend on the freezes.
-    pub(super) fn of(
-        index: u64,
-        action: &Action,
-        outcome: &Outcome,
-        model: &Model,
-    ) -> Option<Self> {
-        let is_done = match outcome {
-            Outcome::Done => true,
-            Outcome::Refused(Refusal::AlreadyFrozen | Refusal::FreezeNotFound) => false,
-            _ => return None,
-        };
-        let (caller, id, op) = match action {
-            Action::AddFreeze(add) if add.owner.as_ref().map(Owner::as_str) == Some(OWNER) => {
-                let op = FreezeOp::Add {
-                    reason: add.reason.as_str().to_owned(),
-                    duration_ms: add.duration_ms,
-                    replaces: add.replaces,
-                };
-                (add.caller, &add.id, op)
-            }
-            Action::RemoveFreeze(remove) => (remove.caller, &remove.id, FreezeOp::Remove),
-            _ => return None,
-        };
-        Some(Self {
-            index,
-            tenant: match caller {
-                Some(key) => model.tenant_of(key).ok()?,
-                None => id.tenant.clone(),
-            },
-            target: id.target.clone(),
-            op,
-            is_done,
-        })
-    }
-
-    fn fits(&self, call: &FreezeCall) -> bool {
-        let (before, after) = call.applied;
-        let has_outcome = call.is_decided() && call.is_confirmed() == self.is_done;
-        self.tenant.as_str() == call.tenant
-            && (&self.target, &self.op) == (&call.target, &call.op)
-            && self.index > before
-            && (call.is_unknown() || has_outcome && self.index <= after)
-    }
-}
 
 /// The decided requests whose responses have matched no state so far.
 pub(super) struct Responses<'a>(Vec<&'a FreezeCall>);
@@ -104,20 +44,16 @@ impl<'a> Responses<'a> {
     }
 }
 
-/// Returns `true` if the body of a decided request shows the freezes of this state.
+/// Returns `true` unless the response has a list of freezes that differs from this state.
 fn has_body(call: &FreezeCall, model: &Model) -> bool {
-    let (target, body) = (&call.target, &call.body);
+    let listed = match call.op {
+        FreezeOp::Remove { .. } if call.is_confirmed() => elements(&call.body["remaining"]),
+        FreezeOp::List => elements(&call.body["freezes"]),
+        _ => return true,
+    };
+    let target = &call.target;
     let mut freezes = model.freezes_of(&call.tenant);
     freezes.retain(|freeze| covers_any(&freeze.target, target.text(), target.is_prefix()));
-    let listed = match call.op {
-        FreezeOp::Add { .. } if call.is_confirmed() => return call.is_shown_as(body),
-        FreezeOp::Add { .. } => {
-            let own = freezes.iter().find(|freeze| freeze.target == *target);
-            return body["freeze"] == own.map_or(Value::Null, shown);
-        }
-        FreezeOp::Remove => elements(&body["remaining"]),
-        FreezeOp::List => elements(&body["freezes"]),
-    };
     listed.len() == freezes.len() && freezes.iter().all(|freeze| listed.contains(&shown(freeze)))
 }
 
@@ -134,10 +70,10 @@ fn check_entries(calls: &[FreezeCall], entries: &[Entry], verdict: &mut Verdict)
     let changes = (0..calls.len()).filter(|number| is_change(&calls[*number]));
     for number in unmatched(changes, &entries_of) {
         let call = describe::freeze_call(&calls[number]);
-        let what = format!("no entry has this request with this outcome: {call}");
+        let what = format!("no entry has this request with this response: {call}");
         broken(verdict, Check::Durability, what);
     }
-    let done = (0..entries.len()).filter(|at| entries[*at].is_done);
+    let done = (0..entries.len()).filter(|at| entries[*at].is_done());
     for at in unmatched(done, &calls_of) {
         let what = format!("no request that may have succeeded has {:?}", entries[at]);
         broken(verdict, Check::ExactlyOnce, what);

@@ -128,6 +128,7 @@ impl Logged {
             Action::Release(r) => {
                 let op = LoggedOp::Release;
                 options.after_ms = r.after_ms;
+                options.adopted_token = r.fencing_token;
                 options.is_success = r.outcome.as_ref().map(|outcome| outcome.is_success);
                 (r.caller, r.keys.first(), &r.holder, &r.idempotency, op)
             }
@@ -177,6 +178,7 @@ impl Logged {
         self.op.is(&record.op)
             && self.options.is_success == options.is_success
             && self.options.after_ms == options.after_ms
+            && self.options.adopted_token == options.adopted_token
             && (!self.is_acquire() || self.options == *options)
             && self.lock == record.first_key()
             && self.uuid == logged_uuid(record)
@@ -185,6 +187,11 @@ impl Logged {
 
     pub(super) fn is_acquire(&self) -> bool {
         matches!(self.op, LoggedOp::Acquire { .. })
+    }
+
+    /// Returns `true` for an acquire that neither waits nor makes a new grant.
+    pub(super) fn is_adoption(&self) -> bool {
+        self.options.adopts
     }
 
     pub(super) fn is_same_request(&self, other: &Self) -> bool {
@@ -280,6 +287,11 @@ impl<'a> Names<'a> {
             session: claim.options.session.map(session_text),
             max_hold_ms: claim.options.max_hold_ms,
             lock_delay_ms: claim.options.lock_delay_ms,
+            adopts: claim.options.adoption().is_some(),
+            adopted_token: claim
+                .options
+                .adoption()
+                .and_then(|adoption| adoption.fencing_token),
             after_ms: 0,
             is_success: None,
         }

@@ -1,6 +1,6 @@
 //! Q against the log: waiters that never left the queue are granted in the order of their first log
 //! entries. A multi-key waiter can be overtaken once one of its keys has been frozen. A reader that
-//! has waited can overtake a writer, unless either has `fifo`.
+//! has waited can overtake a writer, unless either has `fifo`. An admitted waiter can overtake all.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +21,7 @@ struct Waited<'a> {
     until: u64,
     /// The first entry in which a later waiter may be granted: `until`, or its suspension.
     yields_at: u64,
+    /// True if it was granted without an admission.
     granted: bool,
     turn: Turn,
     record: &'a Record,
@@ -93,13 +94,13 @@ fn waited<'a>(logged: &Logged, record: &'a Record, replay: &Replay<'_>) -> Optio
     let LoggedOp::Acquire { fifo, .. } = logged.op else {
         return None;
     };
-    if logged.left {
+    if logged.left || record.details.options.adopts {
         return None;
     }
     let others = replay.operations_of(record).iter();
     let acquires: Vec<&Logged> = others
         .filter_map(|operation| replay.operations.get(operation))
-        .filter(|logged| logged.is_acquire())
+        .filter(|logged| logged.is_acquire() && !logged.is_adoption())
         .collect();
     let from = match acquires[..] {
         [only] => only.index,
@@ -108,7 +109,7 @@ fn waited<'a>(logged: &Logged, record: &'a Record, replay: &Replay<'_>) -> Optio
         _ => return None,
     };
     let granted = match &record.reply {
-        Reply::Granted { .. } => true,
+        Reply::Granted { token, .. } => !replay.freezes.is_admitted(*token),
         Reply::Refused { code, .. } if code == "lock_held" => false,
         _ => return None,
     };

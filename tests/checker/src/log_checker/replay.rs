@@ -63,7 +63,7 @@ pub(super) struct Replay<'a> {
     pub(super) sessions: BTreeMap<u64, Vec<Decided>>,
     /// The conditional actions, in the order of the log.
     pub(super) conditionals: Vec<redis::Entry>,
-    /// The changes of freezes, in the order of the log.
+    /// The changes of freezes and the admissions, in the order of the log.
     pub(super) freeze_changes: Vec<freezes::Entry>,
     pub(super) freezes: FreezeRules,
     /// The events that watchers must receive.
@@ -138,7 +138,15 @@ impl Replay<'_> {
         let mut step = self.model.apply(at, command);
         self.pools
             .check(at.log_index, &self.model, &step.lock_events, verdict);
-        self.freezes.check(at.log_index, &step.lock_events, verdict);
+        // A duplicate of an operation decides nothing.
+        let decision = step.decision.as_ref();
+        let is_first = decision.is_some_and(|decision| decision.log_index == at.log_index);
+        let decided = action.as_ref().filter(|_| is_first);
+        self.freezes
+            .check(at.log_index, decided, &step.lock_events, verdict);
+        if let Some(action) = decided {
+            self.coverage.situations(action, &step, &self.model);
+        }
         self.note_wait_starts(&mut step.lock_events);
         self.events
             .add(at.log_index, std::mem::take(&mut step.lock_events));
@@ -148,16 +156,13 @@ impl Replay<'_> {
         let mut candidates = Vec::new();
         if let Some(decision) = &step.decision {
             self.coverage.outcome(&decision.outcome);
-            if let Some(action) = action
-                .as_ref()
-                .filter(|_| decision.log_index == at.log_index)
-            {
+            if let Some(action) = decided {
                 let change =
                     freezes::Entry::of(at.log_index, action, &decision.outcome, &self.model);
                 self.freeze_changes.extend(change);
             }
             if let Some(operation) = operation
-                && decision.log_index == at.log_index
+                && is_first
             {
                 let outcome = decision.outcome.clone();
                 if let Some(decided) = action.as_ref().and_then(|a| sessions::of(a, &outcome)) {
@@ -338,7 +343,10 @@ impl Replay<'_> {
             logged.ended_ms = Some(now_ms);
             logged.is_stale = *outcome == Outcome::Stale;
             let is_effect = outcome.granted().is_some()
-                || matches!(outcome, Outcome::Extended { .. } | Outcome::Released);
+                || matches!(
+                    outcome,
+                    Outcome::Extended { .. } | Outcome::Released | Outcome::ReleaseDeferred { .. }
+                );
             if logged.op == LoggedOp::Release {
                 logged.release_reply = expected_reply::reply(outcome);
             }

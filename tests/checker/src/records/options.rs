@@ -1,6 +1,6 @@
 //! The options of a grant or a waiter, and their stored layout.
 
-use evermind_lock::claim::{Claim, LockMode};
+use evermind_lock::claim::{Adoption, Claim, LockMode};
 use evermind_lock::command::SessionId;
 use evermind_lock::key_set::KeySet;
 use evermind_lock::names::LockValue;
@@ -20,6 +20,10 @@ pub struct OptionsRecord {
     pub(crate) pool: Option<KeySet>,
     /// The value of a grant from a conditional action.
     pub(crate) value: Option<LockValue>,
+    /// The waiter's ticket, for a grant from an admission.
+    pub(crate) admitted_ticket: Option<u64>,
+    /// Set only by a faulty server, because an adoption makes no grant and no waiter.
+    pub(crate) adoption: Option<Adoption>,
 }
 
 impl OptionsRecord {
@@ -32,6 +36,8 @@ impl OptionsRecord {
             keys: claim.options.keys.all().cloned(),
             pool: claim.options.keys.pool().cloned(),
             value: None,
+            admitted_ticket: None,
+            adoption: None,
         }
     }
 
@@ -52,11 +58,17 @@ impl OptionsRecord {
             Tagged::LockDelayMs(ms) => self.lock_delay_ms = ms,
             Tagged::Session(id) => self.session = Some(id),
             Tagged::Keys(keys) => self.keys = Some(keys),
-            Tagged::ReleaseAfterMs | Tagged::SetsLease | Tagged::Outcome => {
+            Tagged::ReleaseAfterMs
+            | Tagged::SetsLease
+            | Tagged::Outcome
+            | Tagged::AtLeast
+            | Tagged::FencingToken => {
                 panic!("a lock is stored with the option of an extend or a release")
             }
             Tagged::Pool(members) => self.pool = Some(members),
             Tagged::Value(value) => self.value = Some(value),
+            Tagged::Adoption(adoption) => self.adoption = Some(adoption),
+            Tagged::AdmittedTicket(ticket) => self.admitted_ticket = Some(ticket),
         }
         self
     }
@@ -74,6 +86,10 @@ enum Tagged {
     SetsLease,
     Outcome,
     Value(LockValue),
+    AtLeast,
+    FencingToken,
+    Adoption(Adoption),
+    AdmittedTicket(u64),
 }
 
 impl From<Vec<Tagged>> for OptionsRecord {

@@ -109,4 +109,9 @@ pub enum KeptAnswer {
     Refused(Refusal),
     /// A session was opened.
     SessionOpened(SessionId),
+    /// The lock was released with `after`.
+    ReleaseDeferred {
+        /// The last ms for which the lock is closed, in cluster time.
+        until_ms: u64,
+    },
 }

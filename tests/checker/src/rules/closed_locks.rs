@@ -20,7 +20,7 @@ pub(super) fn check(grants: &[Grant<'_>]) -> Vec<Violation> {
         // Rule M reports an overlap with the holder's own interval.
         let closed = grant.until..grant.closed_until;
         if let Some(next) = next.filter(|next| closed.contains(&next.acked)) {
-            let check = if next.acked < grant.deadline {
+            let check = if next.acked < grant.deadline || grant.options.lock_delay_ms == 0 {
                 Check::ReleaseAfter
             } else {
                 Check::LockDelay

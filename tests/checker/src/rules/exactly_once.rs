@@ -1,5 +1,5 @@
 //! W4, from replies alone: a lease never exceeds its acquire plus its extensions, each counted
-//! once.
+//! once. A released lock stays for no longer than its `after`.
 
 use std::collections::HashMap;
 
@@ -19,6 +19,8 @@ type Extension<'a> = (&'a str, &'a str, Result<(&'a str, &'a str), usize>);
 struct Requested {
     /// The longest lease; `None` if no acquire was recorded.
     lease_ms: Option<u64>,
+    /// The longest `after` of a release.
+    after_ms: u64,
     /// Extensions that may have taken effect: the first send time, and the running total.
     extensions: Vec<(Moment, u64)>,
 }
@@ -51,9 +53,13 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
                 None => continue,
             },
         };
+        let holder = record.details.holder.as_ref();
         let longest_ms = requested
             .get(&(record.key.as_str(), uuid))
-            .and_then(|requested| requested.longest_ms(record.returned));
+            .and_then(|requested| match holder {
+                Some(holder) if holder.is_released => Some(requested.after_ms),
+                _ => requested.longest_ms(record.returned),
+            });
         if let Some(longest_ms) = longest_ms.filter(|longest_ms| left_ms > *longest_ms) {
             let what = format!(
                 "a lease has {left_ms} ms left, but {uuid:?} requested only {longest_ms} ms in \
@@ -99,6 +105,10 @@ fn requested(records: &[Record]) -> HashMap<(&str, &str), Requested> {
                     .or_insert((record.invoked, extend_by_ms));
                 first.0 = first.0.min(record.invoked);
                 first.1 = first.1.max(extend_by_ms);
+            }
+            Op::Release => {
+                let longest = &mut requested.entry((key, uuid)).or_default().after_ms;
+                *longest = options.after_ms.max(*longest);
             }
             _ => {}
         }

@@ -1,10 +1,12 @@
-//! Z, from responses alone: while a freeze covers a key, that key gets no new grant.
+//! Z, from responses alone: while a freeze covers a key, that key gets no new grant, except by an
+//! admission that names the freeze.
 
 use std::collections::BTreeMap;
 
 use super::describe;
 use crate::check::Check;
 use crate::history::clocks::ClockBound;
+use crate::history::freezes::admissions::passed_freezes;
 use crate::history::freezes::periods::{Period, is_frozen};
 use crate::history::grants::Grant;
 use crate::history::{History, Moment, Op, Record, Reply};
@@ -25,7 +27,15 @@ pub(super) fn check(
     let earliest = earliest(grants, &history.records, clocks);
     for grant in grants {
         let from = earliest[&grant.token];
-        if is_frozen(certain, grant.key, (from, grant.acked)) {
+        let span = (from, grant.acked);
+        let suffices = |passed: &[String]| {
+            let mut others = certain.to_vec();
+            others.retain(|period| !passed.iter().any(|id| period.call.op.id() == Some(id)));
+            !is_frozen(&others, grant.key, span)
+        };
+        let lock = (grant.key, grant.options);
+        let mut admissions = passed_freezes(history, lock, grant.token, grant.acked);
+        if is_frozen(certain, grant.key, span) && !admissions.any(suffices) {
             let (grant, from) = (describe::grant(grant), describe::at(from));
             found.push(format!("{grant}, and not granted before {from}"));
         }

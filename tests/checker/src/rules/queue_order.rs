@@ -7,6 +7,7 @@ use evermind_lock::claim::LockMode;
 use super::describe;
 use crate::check::Check;
 use crate::history::clocks::ClockBound;
+use crate::history::freezes::admissions::may_be_admitted;
 use crate::history::freezes::periods::possible;
 use crate::history::{History, Moment, Op, Record, Reply};
 use crate::verdict::Violation;
@@ -121,7 +122,7 @@ pub(super) fn by_time(history: &History, clocks: ClockBound<'_>) -> Vec<Violatio
 
 /// The acquires that rely on queue order, of uuids with one request. A multi-key request that may
 /// have been suspended cannot rely on it. A reader without `fifo` is left out, because it may
-/// overtake a writer.
+/// overtake a writer, and so is a waiter that may have been admitted.
 fn with_one_request(history: &History) -> impl Iterator<Item = &Record> {
     let (records, frozen) = (&history.records, possible(history));
     let mut times: HashMap<(&str, &str), u32> = HashMap::new();
@@ -137,5 +138,6 @@ fn with_one_request(history: &History) -> impl Iterator<Item = &Record> {
         matches!(record.op, Op::Acquire { fifo, .. } if fifo || !is_reader)
             && !keys.any(|key| frozen.iter().any(|period| period.touches(key, span)))
             && times.get(&(record.first_key(), record.uuid.as_str())) == Some(&1)
+            && !may_be_admitted(history, record)
     })
 }

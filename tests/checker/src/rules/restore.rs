@@ -92,7 +92,11 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
                 if is_held_off {
                     verdict.count_reached("refused Restoring");
                 }
-                ("acquire in the hold-off", is_right)
+                if record.details.options.adopts {
+                    ("adoption in the hold-off", is_right)
+                } else {
+                    ("acquire in the hold-off", is_right)
+                }
             }
             _ if !is_answered(&record.reply) => continue,
             Op::Session(SessionOp::KeepAlive) if has_old_session => {
@@ -159,7 +163,7 @@ fn check_freezes(
     let mut frozen = periods::certain(history, ClockBound::EXACT);
     for period in &mut frozen {
         let is_in_backup = restore.backup_began.is_some_and(|at| period.from < at);
-        if period.add.invoked < restore.started && !is_in_backup {
+        if period.call.invoked < restore.started && !is_in_backup {
             period.until = period.until.min(restore.started);
         }
         let is_refused = |record: &Record| {

@@ -29,7 +29,7 @@ pub(super) fn check(history: &History, certain: &[Period<'_>], verdict: &mut Ver
                 verdict.count_reached(situation(record));
                 let covers = |period: &&Period<'_>| locks.iter().any(|l| period.touches(l, span));
                 let mut candidates = possible.iter().filter(covers);
-                candidates.any(|period| period.add.is_shown_as(shown))
+                candidates.any(|period| period.is_shown_as(history, shown, record.returned))
             }
         };
         if !is_right {

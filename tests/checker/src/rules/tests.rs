@@ -1,5 +1,6 @@
 //! Tests that each rule accepts correct histories and rejects wrong ones.
 
+mod adoptions;
 mod beliefs;
 mod exactly_once;
 mod fenced_store;

@@ -1,6 +1,6 @@
 //! Acquiring a lock, and granting it to the next waiter.
 
-use evermind_lock::claim::LockMode;
+use evermind_lock::claim::{Adoption, LockMode};
 use evermind_lock::command::{Acquire, Description, OpId, Resume};
 use evermind_lock::lock_event::{LockChange, LockUse};
 use evermind_lock::names::{Holder, Resource};
@@ -104,7 +104,7 @@ impl Model {
         };
         let paid = resumed.map_or(0, |(_, paid)| paid);
         attempt.credit = new.as_ref().map_or(0, |new| new.credit).max(paid);
-        let outcome = self.take(&resource, &mut attempt);
+        let outcome = self.take(&resource, &mut attempt, acquire.claim.options.adoption());
         if let Some(new) = new {
             let holder = attempt.holder;
             match &outcome {
@@ -200,9 +200,10 @@ impl Model {
                 })
             }
             KeptAnswer::Refused(refusal) => no(refusal),
-            KeptAnswer::Extended { .. } | KeptAnswer::Released | KeptAnswer::SessionOpened(_) => {
-                Outcome::Stale
-            }
+            KeptAnswer::Extended { .. }
+            | KeptAnswer::Released
+            | KeptAnswer::ReleaseDeferred { .. }
+            | KeptAnswer::SessionOpened(_) => Outcome::Stale,
         }
     }
 
@@ -221,23 +222,39 @@ impl Model {
         }
     }
 
-    fn take(&mut self, resource: &Resource, attempt: &mut Attempt) -> Outcome {
+    fn take(
+        &mut self,
+        resource: &Resource,
+        attempt: &mut Attempt,
+        adoption: Option<Adoption>,
+    ) -> Outcome {
         let Some(terms) = attempt.terms else {
             return Outcome::Stale;
         };
         let mut requested = attempt.options.clone();
         requested.mode = self.with_pinned_limit(resource, requested.mode);
+        let own = self.own_lock(resource, &attempt.holder);
+        let held = self.held_by(&own, &attempt.holder);
+        if let Some(Adoption { fencing_token }) = adoption
+            && held.is_none_or(|held| fencing_token.is_some_and(|token| token != held.grant.token))
+        {
+            return no(Refusal::GrantEnded { attempts: 0 });
+        }
         let locks = queues_of(resource, &requested);
         if let Err(refusal) = self.check_same_keys(&locks, &attempt.holder, &requested) {
             return no(refusal);
         }
-        let own = self.own_lock(resource, &attempt.holder);
-        if let Some(held) = self.held_by(&own, &attempt.holder) {
+        if let Some(held) = held {
             let scope = |terms: &OptionsRecord| (terms.session, terms.max_hold_ms);
             if scope(&held.terms) != scope(&requested) {
                 return no(Refusal::UuidInUse);
             }
             let held = held.clone();
+            if adoption.is_some()
+                && (held.terms.mode, requested.mode) == (LockMode::Exclusive, LockMode::Shared)
+            {
+                return no(Refusal::UuidInUse);
+            }
             return self.hold_again(&own, attempt, &held, &requested);
         }
         if let Some(ticket) = self.ticket_of(resource, &attempt.holder) {
@@ -333,8 +350,12 @@ impl Model {
         if present == LockMode::Shared && requested == LockMode::Exclusive {
             return no(Refusal::WouldDeadlock);
         }
+        let own = OptionsRecord {
+            admitted_ticket: None,
+            ..held.terms.clone()
+        };
         // A reader may still have the lock delay from before its downgrade.
-        let is_same = held.terms == *asked || [present, requested] == [LockMode::Shared; 2];
+        let is_same = own == *asked || [present, requested] == [LockMode::Shared; 2];
         let is_allowed = if shares_now {
             !grant.is_long()
         } else {

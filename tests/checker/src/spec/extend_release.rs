@@ -9,7 +9,6 @@ use evermind_lock::record::OperationKind;
 
 use super::idempotency::{Lookup, NewRequest};
 use super::licences::Caller;
-use super::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX};
 use super::long_locks::length;
 use super::multi_key::locks_of;
 use super::{Model, no};
@@ -92,7 +91,7 @@ impl Model {
         let new = match lookup {
             Lookup::None => None,
             Lookup::New(new) => Some(new),
-            Lookup::Known(state) => return Err(self.repeat(&resource, state)),
+            Lookup::Known(state) => return Err(self.report(&resource, state)),
         };
         Ok((caller, resource, new))
     }
@@ -194,37 +193,47 @@ impl Model {
             release.idempotency.as_ref(),
         );
         let begun = self.begin(client, &release.keys, OperationKind::Release, idempotency);
-        let (_, resource, new) = match begun {
+        let (caller, resource, new) = match begun {
             Ok(begun) => begun,
             Err(outcome) => return outcome,
         };
-        let released = self
+        let answer = self
             .check_named(&resource, &release.holder, keys)
-            .and_then(|()| self.release_lock(&resource, release));
+            .and_then(|()| self.release_lock(&resource, release, caller.may_lease_long))
+            .unwrap_or_else(KeptAnswer::Refused);
         if let Some(new) = new {
-            let answer = match &released {
-                Ok(()) => KeptAnswer::Released,
-                Err(refusal) => KeptAnswer::Refused(refusal.clone()),
-            };
-            self.keep_answer(&new, answer);
+            self.keep_answer(&new, answer.clone());
         }
-        released.map_or_else(no, |()| Outcome::Released)
+        self.report(&resource, KeptState::Done(answer))
     }
 
-    fn release_lock(&mut self, resource: &Resource, release: &Release) -> Result<(), Refusal> {
+    fn release_lock(
+        &mut self,
+        resource: &Resource,
+        release: &Release,
+        may_lease_long: bool,
+    ) -> Result<KeptAnswer, Refusal> {
         let holder = &release.holder;
         if let Some(ticket) = self.ticket_of(resource, holder) {
+            if release.fencing_token.is_some() {
+                return Err(Refusal::GrantEnded { attempts: 0 });
+            }
             self.end_wait(resource, ticket, HeldReason::ReleasedWhileWaiting);
-            return Ok(());
+            return Ok(KeptAnswer::Released);
         }
         self.check_holder(resource, holder)?;
         let held = self.held_by(resource, holder).cloned();
         let held = held.ok_or(Refusal::LockNotFound)?;
         let (token, locks) = (held.grant.token, locks_of(resource, &held.terms));
+        if release.fencing_token.is_some_and(|named| named != token) {
+            return Err(Refusal::GrantEnded { attempts: 0 });
+        }
         let first_event = self.lock_events.len();
-        if release.after_ms == 0 {
+        let answer = if release.after_ms == 0 {
             self.end_grant(resource, token, LockChange::Released);
+            KeptAnswer::Released
         } else {
+            let until_ms = self.closed_until_ms(&held, release.after_ms, may_lease_long)?;
             let held_ms = Some(self.now_ms - held.grant.origin.granted_ms);
             for event in self.tell(
                 &locks,
@@ -234,28 +243,24 @@ impl Model {
             ) {
                 event.held_ms = held_ms;
             }
-            self.release_later(resource, holder, release.after_ms);
-        }
+            self.release_later(resource, holder, until_ms);
+            KeptAnswer::ReleaseDeferred { until_ms }
+        };
         for event in &mut self.lock_events[first_event..][..locks.len()] {
             event.outcome.clone_from(&release.outcome);
         }
-        Ok(())
+        Ok(answer)
     }
 
-    /// Passes a grant to an anonymous holder, and ends its lease after at most `after_ms`.
-    fn release_later(&mut self, resource: &Resource, holder: &Holder, after_ms: u64) {
+    /// Passes a grant to an anonymous holder, whose lease ends at `until_ms`.
+    fn release_later(&mut self, resource: &Resource, holder: &Holder, until_ms: u64) {
         let (first, now_ms) = (self.kept_under(resource), self.now_ms);
         let Some(grant) = self.grant_mut(resource, holder) else {
             return;
         };
         let anonymous = Holder::released(grant.token);
         grant.holder = anonymous.clone();
-        let longest_ms = if grant.is_long() {
-            LONG_LEASE_MS_MAX
-        } else {
-            LEASE_MS_MAX
-        };
-        grant.expires_ms = grant.expires_ms.min(now_ms + after_ms.min(longest_ms));
+        grant.expires_ms = until_ms;
         grant.length_ms = length(grant.expires_ms - now_ms);
         grant.release_on_disconnect = None;
         if let Some(says) = self.descriptions.remove(&(first.clone(), holder.clone())) {
@@ -264,8 +269,8 @@ impl Model {
         self.schedule(&first);
     }
 
-    /// A retried extend reports the lease that remains now.
-    fn repeat(&self, resource: &Resource, state: KeptState) -> Outcome {
+    /// The outcome of an extend or a release. A retry reports the time that remains now.
+    fn report(&self, resource: &Resource, state: KeptState) -> Outcome {
         let KeptState::Done(answer) = state else {
             return Outcome::Stale;
         };
@@ -278,6 +283,9 @@ impl Model {
                 None => no(Refusal::GrantEnded { attempts: 0 }),
             },
             KeptAnswer::Released => Outcome::Released,
+            KeptAnswer::ReleaseDeferred { until_ms } => Outcome::ReleaseDeferred {
+                closed_ms: until_ms.saturating_sub(self.now_ms),
+            },
             KeptAnswer::Refused(refusal) => no(refusal),
             KeptAnswer::Granted { .. } | KeptAnswer::SessionOpened(_) => Outcome::Stale,
         }

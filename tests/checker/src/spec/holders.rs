@@ -198,7 +198,9 @@ impl Model {
         let token = grant.token;
         let holding = self.holdings.entry(resource.clone()).or_default();
         if holding.held.is_empty() {
-            holding.phase = (next_ticket, token);
+            // An admitted reader lets no other reader overtake a writer.
+            let is_admitted = waiter.terms.admitted_ticket.is_some();
+            holding.phase = (if is_admitted { 0 } else { next_ticket }, token);
         }
         let held = HeldRecord {
             terms: waiter.terms.clone(),

@@ -97,6 +97,29 @@ impl Model {
         }
     }
 
+    /// The last ms for which a release with `after` keeps a lock closed, whatever its lease was.
+    pub(super) fn closed_until_ms(
+        &self,
+        held: &HeldRecord,
+        after_ms: u64,
+        may_lease_long: bool,
+    ) -> Result<u64, Refusal> {
+        if after_ms > LEASE_MS_MAX {
+            if held.terms.mode != LockMode::Exclusive || held.terms.session.is_some() {
+                return Err(Refusal::AfterPastLimit);
+            }
+            if !may_lease_long {
+                return Err(Refusal::Forbidden(Missing::LongLease));
+            }
+        }
+        let granted_ms = held.grant.origin.granted_ms;
+        let latest_ms = held
+            .terms
+            .max_hold_ms
+            .map_or(u64::MAX, |ms| granted_ms + ms);
+        Ok(latest_ms.min(self.now_ms + after_ms.min(LONG_LEASE_MS_MAX)))
+    }
+
     /// Counts a grant or an extend towards the hold-off of a restore, unless it is meant to last.
     pub(super) fn note_grant(&mut self, left_ms: u64, terms: &OptionsRecord) {
         if left_ms <= LEASE_MS_MAX {

@@ -127,3 +127,11 @@ fn a_release_is_held_for_2_ms_and_not_at_all_with_a_waiter() {
     assert_eq!(after(awaited(), 0), []);
     assert_eq!(after(awaited(), 1), [Check::AcceptedHold]);
 }
+
+#[test]
+fn a_release_with_after_is_never_accepted() {
+    let mut scenario = release(held(5_000), "a", |scenario| scenario.after_ms = 100);
+    let record = scenario.history.records.last_mut().unwrap();
+    record.details.options.after_ms = 100;
+    scenario.breaks(&[Check::Acceptance]);
+}

@@ -4,9 +4,9 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use evermind_checker::history::Op;
 use evermind_lock::command::{
-    Acquire, Action, Claim, Extend, Idempotency, KeyId, LeaseChange, Release,
+    Acquire, Action, AdmitWaiter, Claim, Extend, Idempotency, KeyId, LeaseChange, Release,
 };
-use evermind_lock::names::{Holder, Key, Resource, TenantId};
+use evermind_lock::names::{FreezeId, Holder, Key, Owner, Resource, TenantId};
 
 pub(crate) fn resource(key: &str) -> Resource {
     Resource {
@@ -59,12 +59,24 @@ pub(crate) fn action(key: &str, uuid: &str, op: &Op, idempotency: Option<Idempot
             caller,
             keys: key.into(),
             holder,
+            fencing_token: None,
             after_ms: 0,
             outcome: None,
             idempotency,
         }),
         Op::Read | Op::List | Op::Session(_) => panic!("not an operation on a lock"),
     }
+}
+
+/// The operator's admission of a waiter past the freezes with these ids.
+pub(crate) fn admit(key: &str, ticket: u64, ids: &[&str]) -> Action {
+    Action::AdmitWaiter(AdmitWaiter {
+        caller: None,
+        resource: resource(key),
+        ticket,
+        freezes: ids.iter().map(|id| FreezeId::new(id).unwrap()).collect(),
+        admitted_by: Owner::new("ann").unwrap(),
+    })
 }
 
 /// Different requests have different fingerprints.

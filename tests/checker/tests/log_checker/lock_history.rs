@@ -54,6 +54,7 @@ fn every_field_and_the_order_must_match_the_log() {
         ("mode", json!("shared")),
         ("fencingToken", json!(9)),
         ("ticket", json!(2)),
+        ("admittedBy", json!("ann")),
         ("queuedMs", json!(106)),
         ("grantedMs", json!(210)),
         ("endedMs", json!(609)),
@@ -86,4 +87,18 @@ fn a_listing_is_current_and_within_the_tenant_and_the_scope() {
     for change in changes {
         listed(&records(), 0, change).breaks(&[Check::LockHistory]);
     }
+}
+
+#[test]
+fn a_listed_freeze_concerns_the_request_and_ends_in_the_log() {
+    let with = |freeze: Value| {
+        listed(&records(), 0, |listing| {
+            listing.prefix = "k".to_owned();
+            listing.pages[0]["freezes"] = json!([freeze]);
+        })
+    };
+    with(json!({"id": "f", "prefix": "", "startedMs": 1})).breaks(&[]);
+    with(json!({"id": "f", "key": "l", "startedMs": 1})).breaks(&[Check::LockHistory]);
+    with(json!({"id": "f", "key": "k", "startedMs": 1, "endedMs": 2}))
+        .breaks(&[Check::LockHistory]);
 }

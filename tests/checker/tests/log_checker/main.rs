@@ -9,6 +9,7 @@ mod deadlocks;
 mod durability;
 mod events;
 mod exactly_once;
+mod freeze_events;
 mod freezes;
 mod full_lease;
 mod latency;

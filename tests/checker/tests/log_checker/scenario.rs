@@ -37,6 +37,8 @@ pub(crate) const MINUTE_LONG: Op = Op::Acquire {
 pub(crate) struct Scenario {
     pub(crate) entries: Vec<EntryRecord>,
     pub(crate) history: History,
+    /// The field `after` of the releases from now on, in ms.
+    pub(crate) after_ms: u64,
     table: LockTable,
     budget: ApplyBudget,
     /// Real time, which is also cluster time.
@@ -67,6 +69,7 @@ impl Scenario {
         let mut scenario = Self {
             entries: Vec::new(),
             history: History::default(),
+            after_ms: 0,
             table: LockTable::new().with_budget(budget),
             budget,
             now_ms: 100,
@@ -163,6 +166,10 @@ impl Scenario {
                 expires_in_ms: *expires_in_ms,
             },
             Outcome::Released => Reply::Released,
+            Outcome::ReleaseDeferred { closed_ms } => {
+                record.details.closed_for_ms = Some(*closed_ms);
+                Reply::Released
+            }
             Outcome::Refused(refusal) => {
                 let (status, code, attempts) = match refusal {
                     Refusal::LockHeld { attempts, .. } => (423, "lock_held", *attempts),
@@ -203,8 +210,8 @@ impl Scenario {
             name: IdempotencyKey::new(name).unwrap().into(),
             fingerprint: fingerprint(&(key, uuid, &op)),
         });
-        let action = action(key, uuid, &op, idempotency);
-        let record = Record {
+        let mut action = action(key, uuid, &op, idempotency);
+        let mut record = Record {
             client: self.sequence,
             node: 1,
             key: key.into(),
@@ -217,6 +224,10 @@ impl Scenario {
             log_index: None,
             details: Details::default(),
         };
+        if let Action::Release(release) = &mut action {
+            release.after_ms = self.after_ms;
+            record.details.options.after_ms = self.after_ms;
+        }
         self.waiting.insert(operation, record);
         // The request takes 1 ms to reach the log.
         self.now_ms += 1;

@@ -1,9 +1,9 @@
 //! W3: replies that the contract does not allow for their log entry.
 
 use evermind_checker::Check;
-use evermind_checker::history::Reply;
+use evermind_checker::history::{Op, Reply};
 
-use crate::scenario::queue_of_three;
+use crate::scenario::{Scenario, acquire, queue_of_three};
 
 #[test]
 fn a_wrong_token_lease_wait_or_attempt_count() {
@@ -35,4 +35,17 @@ fn a_wrong_refusal() {
     assert_eq!(*reply, Reply::refused(404, "lock_not_found", 0));
     *reply = Reply::Released;
     scenario.breaks(&[Check::SpecifiedResult]);
+}
+
+#[test]
+fn a_release_reports_the_whole_time_of_its_after() {
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", acquire(1_000));
+    scenario.after_ms = 60_000;
+    scenario.request("k", "a", Op::Release);
+    scenario.breaks(&[]);
+    for wrong_ms in [None, Some(998)] {
+        scenario.history.records[1].details.closed_for_ms = wrong_ms;
+        scenario.breaks(&[Check::SpecifiedResult]);
+    }
 }

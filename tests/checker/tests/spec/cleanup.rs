@@ -7,7 +7,7 @@ use evermind_lock::freeze::FreezeTarget;
 use evermind_lock::names::{Holder, Key, TenantId};
 use evermind_lock::table::ApplyBudget;
 
-use crate::freezes::{add, id};
+use crate::freezes::{add, target};
 use crate::request_records::{Both, keyed, numbered};
 
 const BUSY: u8 = 1;
@@ -57,7 +57,7 @@ fn endless_freezes_stop_no_other_cleanup() {
     let mut rule = CleanupRule::default();
     let mut verdict = Verdict::default();
     for number in 0..2 * ENTRIES_MAX {
-        both.apply(add(id(FreezeTarget::Key, number)));
+        both.apply(add(number, target(FreezeTarget::Key, number)));
         rule.check(number, &both.table, &mut verdict);
         if number == 8 {
             let keys = format!("{:?}", records::read(&both.table).keys());
@@ -76,7 +76,7 @@ fn the_rule_reports_each_kind_that_stands_still() {
     let mut both = overdue();
     // The last of these entries leaves a sweep.
     for number in 0..9 {
-        both.apply(add(id(FreezeTarget::Key, number)));
+        both.apply(add(number, target(FreezeTarget::Key, number)));
     }
     let mut rule = CleanupRule::default();
     let mut verdict = Verdict::default();

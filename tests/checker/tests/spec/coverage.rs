@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use evermind_checker::log_checker::{SITUATIONS, situations};
 use evermind_checker::records::TableRecord;
 use evermind_checker::spec::{Model, Step};
 use evermind_histories::Mix;
@@ -24,7 +25,8 @@ const FORMATS: &str = include_str!("../../../../lock/tests/formats.txt");
 struct Missing(BTreeSet<String>);
 
 impl Missing {
-    /// Starts with [`REQUIRED`], and each action, outcome and refusal that has a recorded layout.
+    /// Starts with [`REQUIRED`], [`SITUATIONS`], and each action, outcome and refusal that has
+    /// a recorded layout.
     fn all() -> Self {
         let recorded = FORMATS.lines().filter_map(|line| {
             let name = names(line.split(' ').nth(2)?).next()?;
@@ -37,7 +39,7 @@ impl Missing {
         });
         Self(
             recorded
-                .chain(REQUIRED.iter().map(ToString::to_string))
+                .chain(REQUIRED.iter().chain(SITUATIONS).map(ToString::to_string))
                 .collect(),
         )
     }
@@ -98,6 +100,9 @@ impl Missing {
         }
         for event in &step.lock_events {
             self.reach(&("Watched", event.change));
+        }
+        for name in situations(action, step, model) {
+            self.0.remove(&name);
         }
         if step.repeated {
             self.reach(&"Repeated");
@@ -222,10 +227,25 @@ const REQUIRED: &[&str] = &[
     "Pool Refused Forbidden Prefix",
     "Long Granted",
     "Long Refused Forbidden LongLease",
-    "AddFreeze Done",
+    "AddFreeze Frozen",
+    "AddFreeze Refused FreezeEnded",
     "AddFreeze Refused Forbidden Freeze",
     "AddFreeze Refused Forbidden Prefix",
-    "RemoveFreeze Done",
+    "AdmitWaiter Refused Forbidden Force",
+    "AdmitWaiter Refused Forbidden Prefix",
+    "AdmitWaiter Refused FreezeNotFound",
+    "AdmitWaiter Refused WaiterNotFound",
+    "AdmitWaiter Refused NotAdmissible Disconnected",
+    "AdmitWaiter Refused NotAdmissible Freeze",
+    "AdmitWaiter Refused NotAdmissible Holder",
+    "AdmitWaiter Refused NotAdmissible LockDelay",
+    "AdmitWaiter Refused NotAdmissible NotFrozen",
+    "ChangeFreeze Frozen",
+    "ChangeFreeze Refused Forbidden Prefix",
+    "ChangeFreeze Refused FreezeEnded",
+    "ChangeFreeze Refused FreezeNotFound",
+    "RemoveFreeze Unfrozen",
+    "RemoveFreeze Refused FreezeNotFound",
     "RemoveFreeze Refused Forbidden Freeze",
     "RemoveFreeze Refused Forbidden Prefix",
     "Watched Frozen",
@@ -281,6 +301,7 @@ const REQUIRED: &[&str] = &[
     "Several Refused Forbidden Prefix",
     "Release Refused Forbidden Prefix",
     "ReleaseAfter Released",
+    "ReleaseAfter Refused Forbidden LongLease",
     "Extend Refused MaxHold",
     "CloseSession Done",
     "CloseSession Refused SessionNotFound",
@@ -327,8 +348,13 @@ fn the_histories_reach_every_action_and_outcome() {
         Mix::TrustRules,
     ];
     for _ in 0..300 {
-        // The rarest outcomes need a semaphore whose limit changes while requests wait.
-        for mix in mixes.into_iter().chain([Mix::Semaphore; 4]) {
+        // The rarest outcomes need a semaphore whose limit changes while requests wait, or the
+        // admission of a rare kind of lock.
+        for mix in mixes
+            .into_iter()
+            .chain([Mix::Semaphore; 4])
+            .chain([Mix::Freezes; 2])
+        {
             let history = histories(mix).new_tree(&mut runner).unwrap().current();
             compare(&history, |action, step, model| {
                 missing.reach_entry(action, step, model);

@@ -23,6 +23,7 @@ fn cycle(both: &mut Both) -> u64 {
         caller: KeyId(1),
         keys: key.into(),
         holder,
+        fencing_token: None,
         after_ms: 0,
         outcome: None,
         idempotency: None,

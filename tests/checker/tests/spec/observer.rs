@@ -79,14 +79,14 @@ fn rules_hold() {
 }
 
 #[test]
-fn no_frozen_lock_is_granted_and_checkpoints_miss_no_change() {
+fn only_an_admission_passes_a_freeze_and_checkpoints_miss_no_change() {
     check(&histories(Mix::Freezes), 60, |history| {
         let (mut rules, mut verdict) = (FreezeRules::default(), Verdict::default());
         let mut kept = BTreeMap::new();
         let table = history.play(|table, (at, command)| {
-            table.apply(at, command, &mut Vec::new());
+            table.apply(at, command.clone(), &mut Vec::new());
             let events: Vec<_> = table.take_lock_events().collect();
-            rules.check(at.log_index, &events, &mut verdict);
+            rules.check(at.log_index, Some(&command.action), &events, &mut verdict);
             update_checkpoint(&mut kept, table)
         })?;
         prop_assert!(verdict.is_clean(), "{}", verdict);

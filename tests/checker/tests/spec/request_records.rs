@@ -117,6 +117,7 @@ fn release(holder: &str, name: RequestName) -> Action {
         caller: KeyId(1),
         keys: Key::new("job").unwrap().into(),
         holder: Holder::new(holder).unwrap(),
+        fencing_token: None,
         after_ms: 0,
         outcome: None,
         idempotency: Some(Idempotency {

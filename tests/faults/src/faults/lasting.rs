@@ -13,7 +13,7 @@ use evermind_harness::http::{Answer, Connection, Request};
 use serde_json::{Value, json};
 
 use crate::context::Context;
-use crate::load::StopAtEnd;
+use crate::load::{StopAtEnd, TENANT};
 
 /// Longer than any row, so that a lost lock can only be caused by the fault.
 const HELD_MS: u64 = 900_000;
@@ -219,8 +219,7 @@ fn contend(context: &Context<'_>, is_over: &AtomicBool, refused: &AtomicU64) {
 /// Watches some locks across nodes. Returns the number of times that no node had its cursor.
 fn watch(context: &Context<'_>, number: u64, prefix: &str, is_over: &AtomicBool) -> u64 {
     let filter = WatchFilter {
-        // The tenant of the configured API key.
-        tenant: Some("default".to_owned()),
+        tenant: Some(TENANT.to_owned()),
         prefix: prefix.to_owned(),
         ..WatchFilter::default()
     };

@@ -238,6 +238,8 @@ fn read(record: &mut Record, status: u16, retry_after_s: Option<u64>, body: &Val
     record.reply = Reply::of(&record.op, status, retry_after_s, body);
     record.details.no_reply = (record.reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown);
     record.details.fence_from = body["fenceFrom"].as_u64();
+    record.details.closed_for_ms = body["closedFor"].as_u64();
+    record.details.freeze = body.get("freeze").cloned();
     if let (Reply::Granted { .. }, Some(member)) = (&record.reply, body["config"]["key"].as_str())
         && !record.details.options.any_of.is_empty()
     {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use evermind_checker::history::freezes::FreezeOp;
 use evermind_checker::history::redis::{RedisOp, RedisReply};
 use evermind_checker::history::sessions::SessionOp;
 use evermind_checker::history::{History, NoReply, Op, Record, Reply};
@@ -75,6 +76,14 @@ pub(crate) fn others(history: &History) -> Counts {
                 "Redis try of a held lock",
                 !is_renewal && call.reply == RedisReply::Null,
             ),
+        ]
+    }));
+    others.extend(count(history.freezes.iter(), |call| {
+        let is_addition = matches!(call.op, FreezeOp::Add { .. });
+        [
+            ("freeze", is_addition && call.is_confirmed()),
+            ("admission", call.body["admitted"] == true),
+            ("refused admission", call.body["code"] == "not_admissible"),
         ]
     }));
     others

@@ -54,12 +54,15 @@ pub(super) const FREEZE: &[Field] = &[
     Field("reason", true, Kind::Reason),
     Field("owner", false, Kind::Owner),
     Field("expiresIn", false, Kind::Number(1, LEASE_MS_MAX)),
-    Field("replace", false, Kind::Flag),
+    Field("exclusive", false, Kind::Flag),
     Field("softFail", false, Kind::Flag),
 ];
 
 /// Fields whose rules this model lacks. `api/tests/http` tests them.
-const UNMODELLED: [&str; 12] = [
+const UNMODELLED: [&str; 15] = [
+    "id",
+    "adopt",
+    "fencingToken",
     "keys",
     "mode",
     "limit",
@@ -117,7 +120,7 @@ pub(super) fn expected(
     let is_extend = fields.iter().any(|Field(name, ..)| *name == "extendBy");
     if pairs.iter().any(|(name, _)| {
         UNMODELLED.contains(&name.as_str())
-            || is_extend && matches!(name.as_str(), "lease" | "atLeast" | "fencingToken")
+            || is_extend && matches!(name.as_str(), "lease" | "atLeast")
     }) {
         return Expected::Unknown;
     }

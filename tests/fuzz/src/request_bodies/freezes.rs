@@ -36,7 +36,7 @@ fn send(
     Some((status, answer, proposed))
 }
 
-/// Lists and removes the freezes that a query names.
+/// Lists the freezes that a query names, and removes the freeze that has the query as its id.
 pub(super) fn check_query(app: &App, backend: &Fake, query: &[u8]) {
     send(app, backend, Route::Freezes(query), &[]);
     let Some((_, _, proposed)) = send(app, backend, Route::RemoveFreeze(query), &[]) else {
@@ -44,8 +44,11 @@ pub(super) fn check_query(app: &App, backend: &Fake, query: &[u8]) {
     };
     for action in proposed {
         if let Action::RemoveFreeze(remove) = action {
-            let target = &remove.id.target;
-            assert!(is_allowed(target.text(), target.is_prefix()), "{target:?}");
+            let id = remove.key.id.as_str();
+            assert!(
+                id.len() <= 64 && id.is_ascii() && !id.contains('/'),
+                "{id:?}"
+            );
         }
     }
 }
@@ -75,7 +78,8 @@ pub(super) fn check_body(app: &App, backend: &Fake, body: &Json<'_>) {
             assert_eq!(status, StatusCode::OK, "{shown}");
             check_against(added.expect("a freeze"), &values);
         }
-        // A freeze has none of the fields that the contract leaves out.
+        Expected::Unknown if added.is_some_and(|add| !add.key.id.as_str().starts_with("frz_")) => {}
+        // Of the fields that the contract leaves out, a freeze has only `id`.
         Expected::Valid(_) | Expected::Invalid { .. } | Expected::Unknown => {
             let problem: serde_json::Value = serde_json::from_slice(&answer).expect("JSON");
             assert!(problem["status"] == 400 && added.is_none(), "{shown}");
@@ -87,7 +91,7 @@ fn renamed(name: Property<'_>) -> Property<'_> {
     match name {
         Property::Uuid => Property::Other("reason"),
         Property::Lease | Property::ExtendBy => Property::Other("expiresIn"),
-        Property::Fifo => Property::Other("replace"),
+        Property::Fifo => Property::Other("exclusive"),
         Property::RetryAttempts => Property::Other("prefix"),
         Property::RetryDelay => Property::Other("all"),
         other => other,
@@ -111,7 +115,7 @@ fn target<'a>(values: &'a BTreeMap<&'static str, Value>) -> Option<(&'a str, boo
 }
 
 fn check_against(add: &AddFreeze, values: &BTreeMap<&'static str, Value>) {
-    let sent = &add.id.target;
+    let sent = &add.target;
     assert_eq!(Some((sent.text(), sent.is_prefix())), target(values));
     assert_eq!(
         values["reason"],
@@ -121,7 +125,7 @@ fn check_against(add: &AddFreeze, values: &BTreeMap<&'static str, Value>) {
     let duration = duration.unwrap_or(Value::Number(NO_EXPIRY));
     assert_eq!(Value::Number(add.duration_ms), duration);
     assert_eq!(
-        add.replaces,
-        values.get("replace") == Some(&Value::Flag(true))
+        add.is_exclusive,
+        values.get("exclusive") == Some(&Value::Flag(true))
     );
 }

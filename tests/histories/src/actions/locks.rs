@@ -1,5 +1,6 @@
 //! Acquires, extends and releases, and the actions that follow up on an acquire.
 
+use evermind_lock::claim::{Adoption, GrantSource};
 use evermind_lock::command::{
     Acquire, Action, Attachment, Claim, Description, Extend, JobOutcome, KeyId, LeaseChange,
     LockKeys, LockMode, OpId, Release, Resume,
@@ -147,6 +148,13 @@ fn holding(step: &mut Step<'_>) -> Option<Acquire> {
     })
 }
 
+/// Returns one of the last three fencing tokens, in `percent` of the calls.
+fn recent_token(step: &mut Step<'_>, percent: u64) -> Option<u64> {
+    let age = step.choices.within(1..=3);
+    let token = step.table.next_fencing_token().saturating_sub(age);
+    step.uses_option(percent).then_some(token)
+}
+
 pub(crate) fn extend(step: &mut Step<'_>) -> Action {
     let (caller, keys, holder) = if step.choices.percent(60) {
         let acquire = holding(step).unwrap_or_else(|| recent(step, 4).1);
@@ -170,10 +178,8 @@ pub(crate) fn extend(step: &mut Step<'_>) -> Action {
             (1, LEASE_MS_MAX..=LEASE_MS_MAX),
         ])
     };
-    let age = step.choices.within(1..=3);
-    let token = step.table.next_fencing_token().saturating_sub(age);
     Action::Extend(Extend {
-        fencing_token: step.uses_option(25).then_some(token),
+        fencing_token: recent_token(step, 25),
         change: if step.uses_option(35) {
             LeaseChange::Set(time_ms)
         } else if step.uses_option(40) {
@@ -196,6 +202,7 @@ pub(crate) fn release(step: &mut Step<'_>) -> Action {
         caller: step.caller(),
         keys: keys(step, key),
         outcome: outcome(step),
+        fencing_token: recent_token(step, 15),
         after_ms: step.choices.maybe(delayed_percent, 1..=2_000).unwrap_or(0),
         idempotency: idempotency::any(step, (key, &holder)),
         holder,
@@ -205,12 +212,18 @@ pub(crate) fn release(step: &mut Step<'_>) -> Action {
 /// Releases any key of a recent acquire, perhaps with another API key.
 pub(crate) fn release_recent(step: &mut Step<'_>) -> Action {
     let (_, acquire) = recent(step, 6);
-    let delays = [(1, 0..=0), (4, 1..=3_000), (1, u64::MAX..=u64::MAX)];
+    let delays = [
+        (1, 0..=0),
+        (4, 1..=6_000),
+        (1, LEASE_MS_MAX..=LEASE_MS_MAX + 1),
+        (1, u64::MAX..=u64::MAX),
+    ];
     Action::Release(Release {
         caller: step.choices.maybe(30, 6..=9).map_or(acquire.caller, KeyId),
         keys: any_key(step, &acquire),
         holder: acquire.holder,
         outcome: outcome(step),
+        fencing_token: recent_token(step, 15),
         after_ms: step.choices.sample(&delays),
         idempotency: idempotency::any(step, ()),
     })
@@ -224,6 +237,22 @@ pub(crate) fn repeat(step: &mut Step<'_>) -> Action {
     }
     let windows = [(1, 0..=0), (5, 1..=20_000), (1, 600_000..=600_000)];
     acquire.window_ms = step.choices.sample(&windows);
+    acquire.idempotency = idempotency::any(step, ());
+    Action::Acquire(acquire)
+}
+
+/// Adopts the grant of a recent acquire, which may still wait or have ended.
+pub(crate) fn adopt(step: &mut Step<'_>) -> Action {
+    let mut acquire = holding(step).unwrap_or_else(|| recent(step, 6).1);
+    if step.choices.percent(15) {
+        acquire.claim = claim(step);
+    }
+    let next = step.table.next_fencing_token();
+    let age = step.choices.maybe(50, 1..=2);
+    let source = GrantSource::Adoption(Adoption {
+        fencing_token: age.map(|age| next.saturating_sub(age)),
+    });
+    acquire.claim.options.set_source(source);
     acquire.idempotency = idempotency::any(step, ());
     Action::Acquire(acquire)
 }

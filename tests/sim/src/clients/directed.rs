@@ -35,12 +35,12 @@ use crate::rng::Rng;
 use crate::trace;
 
 /// A new cluster has its first API key by then, in ms. That key must be the configured one.
-const BOOTSTRAPPED_MS: u64 = 1_500;
+pub(super) const BOOTSTRAPPED_MS: u64 = 1_500;
 
 /// The status and the JSON body of a response. The status is 0 if no response arrived.
 type Response = (u16, Value);
 
-async fn sleep_ms(ms: u64) {
+pub(super) async fn sleep_ms(ms: u64) {
     sleep(Duration::from_millis(ms)).await;
 }
 

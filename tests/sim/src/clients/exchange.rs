@@ -103,6 +103,7 @@ pub(super) struct Answer {
     pub(super) malformed: Option<String>,
     pub(super) holder: Option<HolderView>,
     pub(super) freeze: Option<Value>,
+    pub(super) closed_for_ms: Option<u64>,
 }
 
 impl Answer {
@@ -114,6 +115,7 @@ impl Answer {
             malformed: None,
             holder: None,
             freeze: None,
+            closed_for_ms: None,
         }
     }
 
@@ -124,6 +126,7 @@ impl Answer {
             no_reply: (reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown),
             holder: matches!(reply, Reply::Held(_)).then(|| HolderView::of(body)),
             freeze: body.get("freeze").cloned(),
+            closed_for_ms: body["closedFor"].as_u64(),
             reply,
             log_index: parts.log_index,
             malformed,
@@ -235,6 +238,7 @@ impl<'a> Exchange<'a> {
                 fence_from: request.fence_from,
                 holder: answer.holder,
                 freeze: answer.freeze,
+                closed_for_ms: answer.closed_for_ms,
                 acceptance: sent.acceptance,
                 silence: sent.silence,
             },

@@ -15,6 +15,7 @@ use crate::net::HostId;
 use crate::rng::Rng;
 
 mod bursts;
+pub(crate) mod incidents;
 mod long_locks;
 mod options;
 mod pools;

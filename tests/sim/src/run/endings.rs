@@ -2,10 +2,10 @@
 
 use evermind_checker::log_checker::LiveView;
 use evermind_lock::command::{Action, EvictWaiter, JoinMember, KeyHash, KeyId, RemoveFreeze};
-use evermind_lock::freeze::{FreezeId, FreezeTarget};
+use evermind_lock::freeze::FreezeKey;
 use evermind_lock::limits::CLIENT_OPENING_MS;
 use evermind_lock::member::{NodeInfo, Role};
-use evermind_lock::names::{Key, Resource, TenantId};
+use evermind_lock::names::{FreezeId, Key, Resource, TenantId};
 use evermind_lock::outcome::{MemberRefusal, Outcome, Refusal};
 
 use super::Run;
@@ -109,9 +109,9 @@ impl Run {
         let remove = |key| {
             Action::RemoveFreeze(RemoveFreeze {
                 caller: Some(KeyId(key)),
-                id: FreezeId {
+                key: FreezeKey {
                     tenant: TenantId::new(TENANT).expect("a valid tenant"),
-                    target: FreezeTarget::Key(Key::new("any").expect("a valid key")),
+                    id: FreezeId::new("any").expect("a valid id"),
                 },
             })
         };

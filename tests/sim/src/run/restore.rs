@@ -172,6 +172,7 @@ fn plans(rng: &Rng, recovery: Recovery, has_freezes: bool) -> Vec<Plan> {
             _ => rng.pick(&[2_000, 8_000, longest_ms - 1_000]),
         },
         has_session: number == 1 || number > 3 && rng.chance(300),
+        adopts: has_freezes && number < 2,
         is_pool: number == 7 || number == 9,
         work_ms_max: match number {
             0 | 1 => None,

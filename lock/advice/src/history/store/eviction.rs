@@ -1,6 +1,6 @@
 //! Counts the memory of the history, and keeps it within its limits.
 
-use super::Store;
+use super::{JOB_BYTES_MAX, Store};
 
 /// Maximum memory of the records of all tenants, in bytes. The index of locks does not shrink,
 /// and can add up to half as much. Each tenant adds up to 4 KiB.
@@ -14,7 +14,18 @@ const DAY_MS: u64 = 86_400_000;
 impl Store {
     /// Counts the change to the lock in `slot`, and then evicts records until the limits are met.
     pub(super) fn make_room(&mut self, slot: u32) {
-        let own = self.recount(slot);
+        let tenant = self.recount(slot);
+        self.enforce_limits(tenant);
+    }
+
+    /// Evicts records until the jobs, the tenant `own` and all tenants are within their limits.
+    pub(super) fn enforce_limits(&mut self, own: usize) {
+        while self.jobs.bytes > JOB_BYTES_MAX
+            && let Some(slot) = self.largest_job()
+            && (self.lock(slot).halve() || self.evict_open(slot))
+        {
+            self.recount(slot);
+        }
         while self.tenants[own].groups.bytes() > BYTES_PER_TENANT_MAX {
             self.evict(own);
         }
@@ -28,9 +39,9 @@ impl Store {
 
     fn evict(&mut self, tenant: usize) {
         let slot = self.tenants[tenant].groups.victim();
-        if !self.lock(slot).halve() && !self.evict_open(slot) {
-            // Only the latest success and the latest failure are left.
-            self.lock(slot).evict_before(u64::MAX);
+        let lock = self.lock(slot);
+        if !lock.halve() && !lock.evict_before(u64::MAX) {
+            self.evict_open(slot);
         }
         self.recount(slot);
     }
@@ -52,8 +63,10 @@ impl Store {
             return;
         }
         self.head.swept_day = day;
+        let oldest_ms = (day - AGE_DAYS_MAX) * DAY_MS;
+        self.freezes.evict_before(oldest_ms);
         for slot in self.ordered_slots() {
-            if self.lock(slot).evict_before((day - AGE_DAYS_MAX) * DAY_MS) {
+            if self.lock(slot).evict_before(oldest_ms) {
                 self.recount(slot);
             }
         }
@@ -67,19 +80,30 @@ impl Store {
         let bytes = lock.bytes();
         let tier = lock.tier();
         let has_records = lock.open + lock.ended.len() > 0;
+        let is_job = lock.job_bytes.is_some();
+        if !has_records {
+            self.remove_job(slot);
+        } else if let Some(counted) = &mut lock.job_bytes {
+            let before = std::mem::replace(counted, bytes);
+            self.jobs.bytes = self.jobs.bytes + bytes - before;
+        }
         let tenant = &mut self.tenants[index];
         let before = tenant.groups.bytes();
         tenant.groups.remove(&mut self.members, slot);
         if has_records {
-            tenant.groups.add(&mut self.members, slot, tier, bytes);
+            if !is_job {
+                tenant.groups.add(&mut self.members, slot, tier, bytes);
+            }
         } else if let Some(lock) = self.locks[slot as usize].take() {
             if lock.complete.cluster_ms > 0 {
                 tenant.gaps.add(lock.key.as_str(), lock.complete);
             }
+            if let Some(at) = lock.section {
+                self.jobs.sections[usize::from(at)].locks -= 1;
+            }
             self.slots.remove(&lock.hash);
             self.free_slots.push(slot);
         }
-        self.jobs.update(slot, self.locks[slot as usize].as_ref());
         let after = tenant.groups.bytes();
         self.bytes = self.bytes + after - before;
         let [old, new] = [before, after].map(|bytes| (bytes | 1).ilog2());

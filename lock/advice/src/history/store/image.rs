@@ -9,9 +9,11 @@ use std::collections::VecDeque;
 use evermind_lock::names::{Key, Resource, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::{Head, Store, Tenant};
+use super::{Head, JobTable, Store, Tenant};
 use crate::history::coverage::Coverage;
+use crate::history::freezes::Freezes;
 use crate::history::gaps::Gaps;
+use crate::history::job_prefix::JobPrefix;
 use crate::history::note::Open;
 use crate::history::record::Record;
 use crate::history::time::Moment;
@@ -21,6 +23,9 @@ use crate::history::time::Moment;
 pub struct Image<'a> {
     head: Head,
     tenants: Vec<TenantImage<'a>>,
+    job_prefixes: Vec<JobPrefix>,
+    jobs: Vec<(TenantId, LockImage<'a>)>,
+    freezes: Cow<'a, Freezes>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -36,7 +41,6 @@ struct LockImage<'a> {
     key: Key,
     complete: Moment,
     refusals: u32,
-    has_outcome: bool,
     first_seen_wall_ms: u64,
     open: Vec<(Open, Record)>,
     ended: Cow<'a, VecDeque<Record>>,
@@ -62,7 +66,6 @@ impl Store {
                 key: lock.key.clone(),
                 complete: lock.complete,
                 refusals: lock.refusals,
-                has_outcome: lock.has_outcome,
                 first_seen_wall_ms: lock.first_seen_wall_ms,
                 open: self
                     .open_of(slot)
@@ -80,13 +83,20 @@ impl Store {
                 .filter_map(lock)
                 .collect(),
         };
+        let job = |slot: u32| {
+            let tenant = self.locks[slot as usize].as_ref()?.tenant;
+            Some((self.tenants[tenant].id.clone(), lock(slot)?))
+        };
         Image {
             head: self.head,
             tenants: self.tenants.iter().map(tenant).collect(),
+            job_prefixes: self.jobs.prefixes().cloned().collect(),
+            jobs: self.jobs.slots().filter_map(job).collect(),
+            freezes: Cow::Borrowed(&self.freezes),
         }
     }
 
-    fn restore_lock(&mut self, tenant: TenantId, image: LockImage<'_>) {
+    fn restore_lock(&mut self, tenant: TenantId, image: LockImage<'_>) -> u32 {
         let resource = Resource {
             tenant,
             key: image.key,
@@ -95,7 +105,6 @@ impl Store {
         let lock = self.lock(slot);
         lock.complete = image.complete;
         lock.refusals = image.refusals;
-        lock.has_outcome = image.has_outcome;
         for record in image.ended.into_owned() {
             lock.push_ended(record);
         }
@@ -103,7 +112,7 @@ impl Store {
             record.refused = image.refusals.wrapping_sub(record.refused);
             self.put(slot, id, record);
         }
-        self.make_room(slot);
+        slot
     }
 }
 
@@ -111,14 +120,22 @@ impl From<Image<'_>> for Store {
     fn from(image: Image<'_>) -> Self {
         let mut store = Self {
             head: image.head,
+            jobs: JobTable::new(&image.job_prefixes),
+            freezes: image.freezes.into_owned(),
             ..Self::default()
         };
         for tenant in image.tenants {
             let index = store.tenant(&tenant.id);
             store.tenants[index].gaps = Gaps::from_list(&tenant.gaps);
             for lock in tenant.locks {
-                store.restore_lock(tenant.id.clone(), lock);
+                let slot = store.restore_lock(tenant.id.clone(), lock);
+                store.make_room(slot);
             }
+        }
+        for (tenant, job) in image.jobs {
+            let slot = store.restore_lock(tenant, job);
+            store.add_job(slot);
+            store.make_room(slot);
         }
         store
     }

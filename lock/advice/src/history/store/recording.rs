@@ -23,6 +23,10 @@ impl Store {
                 self.head.stamp = self.head.stamp.next(now.cluster_ms);
                 self.record(event, now);
             }
+            Fact::Freeze(tenant, period) => {
+                self.sweep(now.cluster_ms);
+                self.freezes.record(tenant, period);
+            }
             Fact::Event(_) | Fact::Progress => {}
         }
         self.head.last = note.point;
@@ -43,17 +47,15 @@ impl Store {
     fn record(&mut self, event: &Event, now: Moment) {
         let stamp = Some(self.head.stamp);
         let slot = match event.change {
-            Change::Downgraded { .. } | Change::DelayEnded { .. } | Change::Refused => {
-                self.find(&event.resource)
-            }
+            Change::Admitted { .. }
+            | Change::Downgraded { .. }
+            | Change::DelayEnded { .. }
+            | Change::Refused => self.find(&event.resource),
             _ => Some(self.slot(&event.resource, now.wall_ms)),
         };
         let Some(slot) = slot else {
             return;
         };
-        if event.is_success.is_some() {
-            self.lock(slot).has_outcome = true;
-        }
         let mut resume = |id| {
             self.take(slot, id)
                 .unwrap_or_else(|| Record::inferred(event, id, now))
@@ -90,6 +92,12 @@ impl Store {
                 record.add_outcome(event);
                 self.put(slot, Open::Grant(token), record);
             }
+            Change::Admitted { token } => {
+                if let Some(mut record) = self.take(slot, Open::Grant(token)) {
+                    record.admitted_by.clone_from(&event.description.owner);
+                    self.put(slot, Open::Grant(token), record);
+                }
+            }
             Change::Downgraded { token } => {
                 if let Some(record) = self.open.get_mut(&(slot, Open::Grant(token))) {
                     record.downgraded = stamp;
@@ -106,6 +114,10 @@ impl Store {
                 lock.refusals = lock.refusals.wrapping_add(1);
             }
         }
+        let displaced_tenant = self.add_job(slot);
         self.make_room(slot);
+        if let Some(tenant) = displaced_tenant {
+            self.enforce_limits(tenant);
+        }
     }
 }

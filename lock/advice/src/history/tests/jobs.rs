@@ -5,8 +5,6 @@ use evermind_lock::lock_event::LockChange::{ForceReleased, ReleaseDeferred};
 
 use super::*;
 
-const HOUR_MS: u64 = 3_600_000;
-
 fn report(node: &mut Node, key: &str, change: LockChange, is_success: Option<bool>) {
     let outcome = is_success.map(|is_success| JobOutcome {
         is_success,
@@ -33,6 +31,7 @@ fn name(prefix: &str, number: u32) -> String {
 
 fn jobs(node: &Node, prefixes: &[&str]) -> JobReport {
     let prefixes: Vec<_> = prefixes.iter().map(|text| text.parse().unwrap()).collect();
+    node.history.monitor(&prefixes);
     node.history.jobs(&prefixes).unwrap()
 }
 
@@ -58,6 +57,7 @@ fn each_kind_of_end_counts_as_a_success_a_failure_or_neither() {
         // The job had finished, so the end of its minimum hold time is no failure.
         (9, ReleaseDeferred(7), None, (7, 6)),
         (10, ForceReleased(7), None, (7, 6)),
+        (11, Expired(8), Some(true), (11, 6)),
     ] {
         node.last.at.wall_ms = date;
         report(&mut node, "k", change, outcome);
@@ -97,62 +97,63 @@ fn a_busy_job_keeps_its_latest_success_and_failure() {
 }
 
 #[test]
-fn other_traffic_evicts_no_latest_success_or_failure() {
-    // The last flood differs from the job only in that it does not recur.
-    for (prefix, outcome) in [
-        ("user/", None),
-        ("cron/", None),
-        ("user-", Some(true)),
-        ("cron/", Some(true)),
-    ] {
-        let mut node = Node::new();
-        node.last.at.wall_ms = 1;
-        run(&mut node, "hourly-report", Some(true));
-        run(&mut node, "cron/backup", Some(false));
-        report(&mut node, "kept-closed", ReleaseDeferred(1), Some(true));
-        node.last.at.wall_ms = HOUR_MS;
-        run(&mut node, "cron/backup", Some(true));
-        run(&mut node, "cron/backup", Some(true));
-        for number in 0..40_000 {
-            for _ in 0..2 {
-                run(&mut node, &name(prefix, number), outcome);
+fn other_locks_evict_no_record_of_a_job() {
+    let mut node = Node::new();
+    node.last.at.wall_ms = 1;
+    run(&mut node, "cron/backup", Some(false));
+    jobs(&node, &["a:cron/backup"]);
+    run(&mut node, "cron/backup", Some(true));
+    node.change("cron/backup", &[Granted(9, None)]);
+    let before = node.read(query("a", "cron/backup"));
+    let flood = |node: &mut Node| {
+        // These locks differ from the job only in that they are not monitored.
+        for number in 0..30_000 {
+            for is_success in [false, true] {
+                run(node, &name("cron/", number), Some(is_success));
             }
         }
-        assert!(node.history.store.read().bytes <= BYTES_PER_TENANT_MAX);
-        assert!(node.read(query("a", &name(prefix, 0))).entries.len() < 2);
-        assert_eq!(results(&node, "hourly-report"), (1, 0), "{prefix}");
-        assert_eq!(results(&node, "kept-closed"), (1, 0), "{prefix}");
-        assert_eq!(results(&node, "cron/backup"), (HOUR_MS, 1), "{prefix}");
-    }
+        node.read(query("a", "cron/backup"))
+    };
+    let after = flood(&mut node);
+    assert_eq!(after.entries, before.entries);
+    assert_eq!(after.complete_since, before.complete_since);
+
+    jobs(&node, &[]);
+    assert!(flood(&mut node).entries.len() < before.entries.len());
+    assert_eq!(node.history.store.read().jobs.bytes, 0);
 }
 
 #[test]
-fn outcomes_leave_half_of_the_memory_to_other_locks() {
+fn busy_jobs_stay_within_their_limit_and_keep_their_results() {
     let mut node = Node::new();
-    for number in 0..40_000 {
-        run(&mut node, &name("user/", number), Some(true));
+    node.last.at.wall_ms = 1;
+    node.owner = Owner::new(&"o".repeat(128)).ok();
+    jobs(&node, &["a:"]);
+    for outcome in [Some(true), Some(false)].into_iter().chain([None; 30]) {
+        for number in 0..JOBS_MAX {
+            run(&mut node, &number.to_string(), outcome);
+        }
     }
-    for number in 0..10_000 {
-        node.cycle("a", &format!("order/{number}"));
-    }
-    assert_eq!(node.read(query("a", "order/0")).entries.len(), 1);
+    let bytes = node.history.store.read().jobs.bytes;
+    assert!((JOB_BYTES_MAX * 9 / 10..=JOB_BYTES_MAX).contains(&bytes));
+    let all = jobs(&node, &["a:"]).jobs;
+    let intact = all
+        .iter()
+        .filter(|job| (job.success_wall_ms, job.failure_wall_ms) == (1, 1));
+    assert_eq!(intact.count(), JOBS_MAX);
 }
 
 #[test]
 fn many_keys_displace_neither_a_job_nor_another_prefix() {
     let prefixes = ["a:cron/", "a:cron/pinned", "b:"];
     let mut nodes = [Node::new(), Node::new()];
-    // One index follows the events, and the other is built afterwards.
+    // One table follows the events, and the other is filled afterwards.
     jobs(&nodes[0], &prefixes);
     for node in &mut nodes {
         run(node, "cron/senior", Some(true));
-        node.last.at.wall_ms = 1;
         for number in 0..2_000 {
+            node.last.at.wall_ms += 1;
             run(node, &name("cron/", number), Some(true));
-        }
-        for _ in 0..2 {
-            node.last.at.wall_ms += HOUR_MS;
-            run(node, "cron/recurring", Some(false));
         }
         node.cycle("a", "cron/pinned");
         node.cycle("a", "unmonitored");
@@ -160,9 +161,12 @@ fn many_keys_displace_neither_a_job_nor_another_prefix() {
     }
     let report = jobs(&nodes[0], &prefixes);
     assert_eq!(report, jobs(&nodes[1], &prefixes));
+    let copy = SharedHistory::default();
+    copy.install(nodes[0].history.store.read().image());
+    assert_eq!(copy.store.read().job_report(), report);
     assert_eq!(report.jobs.len(), JOBS_MAX);
-    assert_eq!(report.omitted, [1_004, 0, 0]);
-    for key in ["cron/senior", "cron/recurring", "cron/pinned", "k"] {
+    assert_eq!(report.omitted, [1_003, 0, 0]);
+    for key in ["cron/senior", "cron/pinned", "k"] {
         assert!(report.jobs.iter().any(|it| it.key.as_str() == key), "{key}");
     }
 

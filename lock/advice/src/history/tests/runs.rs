@@ -64,12 +64,10 @@ fn a_lock_is_failing_until_a_later_run_finishes() {
 }
 
 #[test]
-fn a_lost_lock_is_failing_only_if_it_reports_outcomes() {
+fn a_lost_lock_is_failing_even_in_its_first_run() {
     let mut node = Node::new();
     let mut failing = query("a", "*");
     failing.filter.is_failing_only = true;
-    node.change("plain", &[LockChange::Expired(1)]);
-    report(&mut node, Released(2), true);
     for (end, count) in [
         (LockChange::Expired(3), 1),
         (Released(4), 0),

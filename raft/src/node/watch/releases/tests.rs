@@ -1,6 +1,6 @@
 use evermind_lock::freeze::FreezeView;
 use evermind_lock::lock_event::{AcquireParams, EventDetails, FreezeEnd, WaitEnd};
-use evermind_lock::names::{Reason, Resource};
+use evermind_lock::names::{FreezeId, Reason, Resource};
 use futures_util::FutureExt as _;
 
 use super::*;
@@ -84,6 +84,7 @@ fn the_end_of_a_freeze_and_a_snapshot_notify_every_lock_that_they_cover() {
     ] {
         let mut unfrozen = event("-", LockChange::Unfrozen(FreezeEnd::Removed));
         unfrozen.details = Some(Box::new(EventDetails::Freeze(FreezeView {
+            id: FreezeId::new("sale").unwrap(),
             target,
             owner: None,
             reason: Reason::new("test").unwrap(),

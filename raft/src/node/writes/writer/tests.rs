@@ -97,6 +97,7 @@ impl Log {
             caller: KeyId(1),
             keys: resource().key.into(),
             holder: Holder::new(holder).unwrap(),
+            fencing_token: None,
             after_ms: 0,
             idempotency: None,
             outcome: None,

@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use super::holder::Holder;
 use super::lease::Lease;
 use super::monitor::Monitor;
-use super::release::ReleasePlan;
+use super::release::{ReleasePlan, ReleaseResult};
 use crate::client::Client;
 use crate::clock::Moment;
 use crate::error::{Error, Loss};
@@ -122,7 +122,7 @@ pub struct LockGuard {
     release: Option<oneshot::Sender<ReleasePlan>>,
     /// True if a routine runs under the lock. A drop then means that the routine did not return.
     pub(super) is_scoped: bool,
-    task: JoinHandle<Result<(), Error>>,
+    task: JoinHandle<ReleaseResult>,
 }
 
 /// The origin of a lock's uuid.
@@ -145,14 +145,18 @@ impl LockGuard {
         let (lease, closed) = (lock.lease.clone(), client.until_closed());
         let mut monitor = Monitor::new(client, lease.clone());
         let key = lock.key().to_owned();
+        let fencing_token = lock.fencing_token;
         // On the heap, because each future that passes it on would have room for a copy.
         let upkeep = Box::pin(upkeep);
         let task = tokio::spawn(async move {
             let plan = monitor.run(upkeep, released, closed).await;
-            let plan = plan.and_then(Result::ok).unwrap_or_default();
-            if uuid == Uuid::Adopted && !lease.was_given_up() {
-                holder.forget();
-                return Ok(());
+            let mut plan: ReleasePlan = plan.and_then(Result::ok).unwrap_or_default();
+            if uuid == Uuid::Adopted {
+                if !lease.was_given_up() {
+                    holder.forget();
+                    return Ok(None);
+                }
+                plan.options.fencing_token = Some(fencing_token);
             }
             let outcome = holder.release(&key, plan).await;
             // The cluster may have ended the lock since its last renewal.
@@ -182,28 +186,34 @@ impl LockGuard {
     /// release is unconfirmed. The client then repeats it in the background until the lease or
     /// the session has ended, unless the lock was [adopted](Client::adopt).
     pub async fn release(self) -> Result<(), Error> {
-        self.release_after(Duration::ZERO).await
+        self.release_after(Duration::ZERO).await.map(drop)
     }
 
-    /// Releases the lock, but keeps it closed to all clients for `after` (up to 366 days), or until
-    /// its lease or its session ends if that is earlier. Does not wait for that time.
+    /// Releases the lock, but keeps it closed to all clients for `after` (up to 366 days),
+    /// whatever its lease was. Does not wait for that time, which ends early with the lock's
+    /// maximum hold or its session. Returns the time that the cluster has confirmed, if any.
     ///
     /// # Errors
     ///
-    /// The errors of [`LockGuard::release`].
-    pub async fn release_after(self, after: Duration) -> Result<(), Error> {
-        self.release_with(ReleaseOptions::default().with_after(after))
-            .await
+    /// The errors of [`LockGuard::release`], and the refusals of [`Client::release_after`] above
+    /// 24 h. After a refusal the lock is not renewed, and stays until its lease or its session ends,
+    /// unless you pass its [uuid](HeldLock::uuid) to [`Client::release_after`].
+    pub async fn release_after(self, after: Duration) -> Result<Option<Duration>, Error> {
+        let options = ReleaseOptions::default().with_after(after);
+        let pending = None;
+        self.finish(ReleasePlan { options, pending }).await
     }
 
     /// Releases the lock, and records the outcome in `options` in the lock's history.
     ///
     /// # Errors
     ///
-    /// The errors of [`LockGuard::release`].
+    /// The errors of [`LockGuard::release_after`].
     pub async fn release_with(self, options: ReleaseOptions) -> Result<(), Error> {
         let pending = None;
-        self.finish(ReleasePlan { options, pending }).await
+        self.finish(ReleasePlan { options, pending })
+            .await
+            .map(drop)
     }
 
     /// Releases the lock of a scoped call. If the leader accepts the release, the guard's task
@@ -216,10 +226,12 @@ impl LockGuard {
         let may_ask = client.releases_async && self.lock.lease.loss().is_none();
         let keys = self.lock.keys.iter().map(|key| client.prefix.key(key));
         let pending = may_ask.then(|| client.nodes.shared.pending_releases.add(keys.collect()));
-        self.finish(ReleasePlan { options, pending }).await
+        self.finish(ReleasePlan { options, pending })
+            .await
+            .map(drop)
     }
 
-    async fn finish(mut self, plan: ReleasePlan) -> Result<(), Error> {
+    async fn finish(mut self, plan: ReleasePlan) -> ReleaseResult {
         let earlier = self.lock.lease.loss();
         self.lock.lease.give_up(RELEASED);
         let acceptance = plan.acceptance();
@@ -234,7 +246,7 @@ impl LockGuard {
         };
         let outcome = tokio::select! {
             biased;
-            () = accepted => Ok(()),
+            () = accepted => Ok(None),
             outcome = &mut self.task => outcome.unwrap_or(Err(Error::Closed)),
         };
         let key = Some(self.lock.key());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use evermind_protocol::{AcquireRequest, Grant};
 use tokio::runtime::Handle;
 
-use super::release::{Persistence, Release, ReleasePlan, Target};
+use super::release::{Persistence, Release, ReleasePlan, ReleaseResult, Target};
 use crate::client::Client;
 use crate::error::Error;
 use crate::operations::Pinned;
@@ -93,9 +93,9 @@ impl Holder {
     }
 
     /// Releases the lock, whose key is `granted`: see [`Release::send`].
-    pub(super) async fn release(mut self, granted: &str, plan: ReleasePlan) -> Result<(), Error> {
+    pub(super) async fn release(mut self, granted: &str, plan: ReleasePlan) -> ReleaseResult {
         let Some(mut release) = self.release.take() else {
-            return Ok(());
+            return Ok(None);
         };
         release.plan = plan;
         if let Target::Lock { key, .. } = &mut release.target {

@@ -57,15 +57,24 @@ impl Client {
         self.guard(&request, &grant, Some(holder), limit).await
     }
 
-    /// Like [`Client::lock`], but uses the request's uuid as it is, and so takes over a lock that
-    /// is already held under that uuid. Two callers with one uuid do not exclude each other. The
-    /// uuid is not released after a failure, a cancellation or a loss.
+    /// Continues the grant that the request's uuid already holds, for example from another process,
+    /// and renews it like [`Client::lock`]. The call never waits, and never makes a new grant. The
+    /// request needs the keys and options of the first acquire. Set its `fencing_token`, or a later
+    /// grant to the same uuid is adopted too.
+    ///
+    /// Two callers that adopt one grant do not exclude each other. The uuid is not released after
+    /// a failure, a cancellation or a loss.
     ///
     /// # Errors
     ///
-    /// The errors of [`Client::lock`], and [`Error::Request`] if the request has no uuid.
+    /// [`Code::GrantEnded`](crate::Code::GrantEnded) if the uuid does not hold that grant,
+    /// [`Code::Restoring`](crate::Code::Restoring) during the hold-off of a restore, and
+    /// [`Error::Request`] if the request has no uuid, or has a session.
     pub async fn adopt(&self, request: &AcquireRequest) -> Result<LockGuard, Error> {
-        let request = normalized(leased(request)?);
+        let request = normalized(AcquireRequest {
+            adopt: true,
+            ..leased(request)?
+        });
         if request.uuid.is_none() {
             return Err(Error::Request("adopting a lock needs its uuid".to_owned()));
         }

@@ -25,7 +25,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The time for which even the release of a very short lease is tried.
 const TRY_MIN: Duration = Duration::from_secs(2);
 
-type Releasing = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
+/// The outcome of a release, with the time for which the lock stays closed if the response has one.
+pub(super) type ReleaseResult = Result<Option<Duration>, Error>;
+type Releasing = Pin<Box<dyn Future<Output = ReleaseResult> + Send>>;
 
 pub(super) enum Target {
     /// One key is enough to release a multi-key lock, or any member of a pool.
@@ -96,7 +98,7 @@ impl Release {
 
     /// Returns the outcome within the release timeout. If the release is still unconfirmed, it
     /// continues in the background.
-    pub(super) async fn send(self: Arc<Self>) -> Result<(), Error> {
+    pub(super) async fn send(self: Arc<Self>) -> ReleaseResult {
         let timeout = self.client.release_timeout();
         let until = Moment::now().plus(match self.persistence {
             Persistence::None => timeout,
@@ -113,7 +115,14 @@ impl Release {
         if is_final(&outcome) || matches!(self.persistence, Persistence::None) {
             self.record(&outcome);
         } else {
-            tokio::spawn(async move { self.record(&self.persist(running, until).await) });
+            tokio::spawn(async move {
+                let outcome = self.persist(running, until).await;
+                // The caller has returned, and would not learn that its `after` was refused.
+                if is_final(&outcome) {
+                    self.warn(&outcome);
+                }
+                self.record(&outcome);
+            });
         }
         outcome
     }
@@ -122,7 +131,7 @@ impl Release {
         self: Arc<Self>,
         until: Moment,
         acceptance: Option<Acceptance>,
-    ) -> Result<(), Error> {
+    ) -> ReleaseResult {
         let client = &self.client;
         match &self.target {
             Target::Lock { key, uuid } => {
@@ -130,21 +139,18 @@ impl Release {
                 spec.acceptances.extend(acceptance);
                 spec.traceparent.clone_from(&self.traceparent);
                 let released = parse::<Released>(client.send_until(spec, None, until).await?);
-                released.map(drop).map_err(|error| error.about(&[key]))
+                let released = released.map_err(|error| error.about(&[key]))?;
+                Ok(released.value.closed_for_ms.map(Duration::from_millis))
             }
             Target::Session { id } => {
                 let mut client = client.clone();
                 client.nodes.timeout = until.left();
-                client.close_session(id).await.map(drop)
+                client.close_session(id).await.map(|_| None)
             }
         }
     }
 
-    async fn persist(
-        self: &Arc<Self>,
-        running: Option<Releasing>,
-        until: Moment,
-    ) -> Result<(), Error> {
+    async fn persist(self: &Arc<Self>, running: Option<Releasing>, until: Moment) -> ReleaseResult {
         let Ok(_slot) = self.client.nodes.shared.release_slots.try_acquire() else {
             // Otherwise the session would keep the lock for no holder.
             if let Persistence::Session { lease, .. } = &self.persistence {
@@ -195,7 +201,7 @@ impl Release {
         }
     }
 
-    fn warn(&self, outcome: &Result<(), Error>) {
+    fn warn(&self, outcome: &ReleaseResult) {
         // A lock that is gone needs no release.
         let Some(error) = outcome
             .as_ref()
@@ -213,7 +219,7 @@ impl Release {
         }
     }
 
-    fn record(&self, outcome: &Result<(), Error>) {
+    fn record(&self, outcome: &ReleaseResult) {
         if let Target::Lock { key, .. } = &self.target {
             let error = outcome.as_ref().err();
             self.client
@@ -225,7 +231,7 @@ impl Release {
 }
 
 /// A rejected API key is not final, because its file may be in the middle of a rotation.
-fn is_final(outcome: &Result<(), Error>) -> bool {
+fn is_final(outcome: &ReleaseResult) -> bool {
     outcome
         .as_ref()
         .err()

@@ -99,7 +99,7 @@ impl Client {
         let closed = tokio::spawn(async move {
             monitor.run(upkeep, dropped, client_closed).await;
             match close {
-                Some(close) => Arc::new(close).send().await,
+                Some(close) => Arc::new(close).send().await.map(drop),
                 None => Ok(()),
             }
         });

@@ -121,6 +121,50 @@ async fn no_acquire_is_sent_with_soft_fail() {
 }
 
 #[tokio::test]
+async fn an_ended_grant_is_neither_awaited_nor_released_by_an_adoption() {
+    let ended = Step::Answer(409, r#"{"code":"grant_ended"}"#);
+    let node = Node::new(vec![Step::Close, ended, Step::Answer(200, LONG_GRANT)]).await;
+    let client = client(&[&node]);
+    let request = AcquireRequest {
+        uuid: Some("u".to_owned()),
+        ..AcquireRequest::new("k", LONG)
+    };
+    let error = client.adopt(&request).await.unwrap_err();
+    assert_eq!(error.code(), Some(&crate::Code::GrantEnded));
+    client.close().await;
+    assert!(node.seen().iter().all(|it| it.body["adopt"] == true));
+}
+
+#[tokio::test]
+async fn a_retried_release_with_after_returns_the_real_time_or_the_refusal() {
+    for (status, body, expected) in [
+        (
+            200,
+            r#"{"released":true,"message":null,"closedFor":7000}"#,
+            Ok(Some(Duration::from_secs(7))),
+        ),
+        (
+            403,
+            r#"{"code":"forbidden"}"#,
+            Err(Some(crate::Code::Forbidden)),
+        ),
+    ] {
+        let node = Node::new(vec![
+            Step::Answer(200, LONG_GRANT),
+            Step::Close,
+            Step::Answer(status, body),
+        ])
+        .await;
+        let client = client(&[&node]);
+        let guard = client.lock(&AcquireRequest::new("k", LONG)).await.unwrap();
+        let closed = guard.release_after(Duration::from_hours(48)).await;
+        assert_eq!(closed.map_err(|error| error.code().copied()), expected);
+        let seen = node.seen();
+        assert_eq!(seen[1].operation(), seen[2].operation());
+    }
+}
+
+#[tokio::test]
 async fn closing_the_client_ends_its_sessions_and_their_locks() {
     let gone = || Step::Answer(404, r#"{"code":"session_not_found"}"#);
     let steps = vec![

@@ -26,6 +26,11 @@ impl Ending {
         }
     }
 
+    /// Returns `true` if the request was sent and answered between two moments.
+    pub(super) fn is_within(&self, from: Moment, until: Moment) -> bool {
+        from <= self.sent && self.returned.is_some_and(|returned| returned < until)
+    }
+
     /// A request that returned before `asked` belongs to an earlier grant.
     fn may_follow(&self, asked: Moment) -> bool {
         self.returned.is_none_or(|returned| returned >= asked)
@@ -53,13 +58,16 @@ impl Requests {
                 earlier(&mut self.first, record.invoked);
                 match &record.reply {
                     Reply::Granted { token, .. } => self.answered.push((*token, record.invoked)),
-                    reply if may_have_granted(reply) => earlier(&mut self.unknown, record.invoked),
+                    _ if may_have_granted(record) => earlier(&mut self.unknown, record.invoked),
                     _ => return,
                 }
                 if record.details.options.mode == LockMode::Shared {
                     self.downgrades.push(Ending::of(record));
                 }
             }
+            // The release has named another grant, so the holder still relies on its own.
+            Op::Release if matches!(&record.reply, Reply::Refused { code, .. } if code == "grant_ended") =>
+                {}
             Op::Release => self.releases.push(Ending::of(record)),
             Op::SetLease { lease_ms } => self.settings.push(Ending {
                 after_ms: lease_ms,

@@ -3,9 +3,12 @@
 use std::fmt::Debug;
 
 use evermind_lock::command::Action;
+use evermind_lock::freeze::Obstacle;
 use evermind_lock::outcome::{
     HeldReason, Limit, MemberRefusal, Missing, Outcome, Refusal, RevokeReason,
 };
+
+use super::situations::SITUATIONS;
 
 /// Evaluates to the names of an enum's variants, each after the prefix. Does not compile if a
 /// variant is missing. Variants after a semicolon are named elsewhere.
@@ -19,11 +22,12 @@ macro_rules! names {
     }};
 }
 
-/// Returns the coverage name of every action, outcome and refusal of the lock table.
+/// Returns the coverage name of every action, outcome and refusal of the lock table, and the
+/// [`SITUATIONS`].
 pub fn coverage_names() -> Vec<&'static str> {
     [
         names!("action", Action:
-            Abandon Acquire AddApiKey AddFreeze AdmitName BeginAudit ChangeMember
+            Abandon Acquire AddApiKey AddFreeze AdmitName AdmitWaiter BeginAudit ChangeFreeze ChangeMember
             CloseSession Conditional CreateApiKey CreateLicence CreateTrustRule
             DeleteApiKey DeleteApiKeyById
             DetachNode EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize
@@ -32,18 +36,20 @@ pub fn coverage_names() -> Vec<&'static str> {
             RemoveFreeze RemoveMember Resume RevokeLicence RewindDate Session SetLimit UpdateLicence
             #[cfg(feature = "next-version")] SkipToken),
         names!("outcome", Outcome:
-            ApiKeyCreated Audited Compared Done Extended ForceReleased Granted
+            Admitted ApiKeyCreated Audited Compared Done Extended ForceReleased Frozen Granted
             LicenceCreated LimitSet
-            MemberAdded Queued Released SessionOpen SessionOpenedBefore SessionsKept
-            Stale; Refused),
+            MemberAdded Queued ReleaseDeferred Released SessionOpen SessionOpenedBefore SessionsKept
+            Stale Unfrozen; Refused),
         &["outcome GrantedMember"],
         names!("refused", Refusal:
-            AlreadyFrozen ApiKeyNotFound ClientExpired ExtendPastLimit ForceReleased FreezeNotFound
-            GrantEnded
+            AfterPastLimit ApiKeyNotFound ClientExpired ExtendPastLimit ForceReleased FreezeConflict
+            FreezeEnded FreezeIdInUse FreezeNotFound GrantEnded
             IdempotencyMismatch KeyExpired KindMismatch LicenceInactive LicenceNotFound
             LicenceUnknown LimitMismatch LockNotFound MaxHold NotOwner OperationStale QuotaExceeded
             Restoring SessionLock SessionNotFound TokenMismatch TrustRuleConflict Unauthorized
-            UuidInUse WaiterNotFound WouldDeadlock; Forbidden KeyRevoked LimitReached LockHeld Member),
+            UuidInUse WaiterNotFound WouldDeadlock;
+            Forbidden KeyRevoked LimitReached LockHeld Member NotAdmissible),
+        names!("refused NotAdmissible", Obstacle: Disconnected Freeze Holder LockDelay NotFrozen),
         names!("refused Forbidden", Missing: Acquire Force Freeze LongLease Prefix Read),
         names!("refused KeyRevoked", RevokeReason: KeyDeleted KeyExpired LicenceInactive
             RuleDeleted),
@@ -56,6 +62,7 @@ pub fn coverage_names() -> Vec<&'static str> {
             Detached Evicted NoWait ReleasedWhileWaiting WindowPassed),
         names!("refused Member", MemberRefusal:
             AddressInUse DiskInUse HasWaits LastVoter NameInUse NotAdmitted TooOld Unknown),
+        SITUATIONS,
     ]
     .concat()
 }
@@ -76,6 +83,7 @@ pub(in crate::log_checker) fn refusal_name(refusal: &Refusal) -> String {
         Refusal::LimitReached(limit) => format!("{name} {limit:?}"),
         Refusal::Forbidden(missing) => format!("{name} {missing:?}"),
         Refusal::Member(reason) => format!("{name} {}", variant(reason)),
+        Refusal::NotAdmissible(obstacle) => format!("{name} {}", variant(obstacle)),
         _ => name,
     }
 }

@@ -1,6 +1,7 @@
 //! LH: a listing of `GET /v1/history` shows the grants and waits of the committed log up to its
 //! `eventCursor`, and all of them since its `completeSinceMs`.
 
+mod freezes;
 mod request;
 
 use std::collections::BTreeSet;
@@ -21,7 +22,9 @@ pub(in crate::log_checker) fn check(history: &History, events: &Events, verdict:
     let mut requests = None;
     for listing in listings.filter(|one| one.route == Route::History) {
         let requests = requests.get_or_insert_with(|| Requests::new(&events.all));
-        if let Err(what) = check_listing(listing, requests, verdict) {
+        if let Err(what) =
+            check_listing(listing, requests, verdict).and_then(|()| freezes::check(listing, events))
+        {
             let what = format!("{}: {what}", listing.describe());
             broken(verdict, Check::LockHistory, what);
         }

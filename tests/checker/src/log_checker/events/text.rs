@@ -33,7 +33,9 @@ pub(super) fn kind(event: &LockEvent) -> &'static str {
         LockChange::LimitChanged(_) => "limit_changed",
         LockChange::Frozen => "frozen",
         LockChange::Unfrozen(_) => "unfrozen",
-        LockChange::Used(_) | LockChange::ReleaseDeferred(_) => "not streamed",
+        LockChange::Used(_) | LockChange::ReleaseDeferred(_) | LockChange::Admitted(_) => {
+            "not streamed"
+        }
     }
 }
 
@@ -98,6 +100,7 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
         LockChange::Unfrozen(FreezeEnd::Expired) => value["reason"] = json!("expired"),
         LockChange::Used(_)
         | LockChange::ReleaseDeferred(_)
+        | LockChange::Admitted(_)
         | LockChange::SessionEnded(_)
         | LockChange::Frozen => {}
     }

@@ -60,11 +60,67 @@ fn a_removal_ends_a_freeze_unless_it_is_refused() {
 }
 
 #[test]
-fn a_replacement_moves_the_end_and_leaves_no_gap() {
-    let replaced = |ms, span| broken(&frozen().freeze((50, 51), ms).grant("a", span, 1, 500));
-    assert_eq!(replaced(NO_EXPIRY, (20, 300)), BROKEN);
-    assert_eq!(replaced(10, (20, 59)), BROKEN);
-    assert_eq!(replaced(10, (20, 60)), []);
+fn a_change_moves_the_end_and_leaves_no_gap() {
+    let changed = |ms, span| {
+        broken(
+            &frozen()
+                .set_freeze_end((50, 51), ms)
+                .grant("a", span, 1, 500),
+        )
+    };
+    assert_eq!(changed(NO_EXPIRY, (20, 300)), BROKEN);
+    assert_eq!(changed(10, (20, 59)), BROKEN);
+    assert_eq!(changed(10, (20, 60)), []);
+}
+
+#[test]
+fn a_change_without_a_response_may_arrive_last() {
+    let shortened = |status| {
+        let script = frozen().set_freeze_end((20, 21), 30).freeze_status(status);
+        broken(
+            &script
+                .set_freeze_end((30, 31), 500)
+                .grant("a", (60, 61), 1, 500),
+        )
+    };
+    assert_eq!(shortened(Some(200)), BROKEN);
+    assert_eq!(shortened(None), []);
+}
+
+#[test]
+fn a_repeated_addition_keeps_the_end() {
+    let script = frozen().freeze_status(None).freeze((50, 51), 100);
+    passes(&script.grant("a", (60, 110), 1, 500));
+}
+
+#[test]
+fn a_key_is_frozen_until_its_last_freeze_ends() {
+    let script = frozen().on("key").freeze((12, 13), 100).unfreeze((20, 21));
+    assert_eq!(broken(&script.grant("a", (30, 31), 1, 500)), BROKEN);
+}
+
+#[test]
+fn an_admission_excuses_only_its_own_grant_from_the_freezes_that_it_names() {
+    let waiting = || {
+        frozen()
+            .on("key")
+            .freeze((12, 13), 100)
+            .grant("a", (20, 40), 1, 500)
+    };
+    let both = ["k", "key"];
+    for token in [Some(1), None] {
+        passes(&waiting().admit((30, 31), &both, token));
+        for wrong in [
+            waiting().admit((30, 31), &["k"], token),
+            waiting().admit((41, 42), &both, token),
+            waiting().on("l").admit((30, 31), &both, token),
+        ] {
+            assert_eq!(broken(&wrong), BROKEN);
+        }
+    }
+    assert_eq!(broken(&waiting().admit((30, 31), &both, Some(2))), BROKEN);
+    let script = waiting().admit((30, 31), &both, None);
+    assert_eq!(broken(&script.freeze_status(Some(409))), BROKEN);
 }
 
 #[test]
@@ -92,12 +148,14 @@ fn a_redis_client_gets_no_frozen_lock() {
 fn a_refusal_shows_the_freeze_while_it_lasts() {
     let refusal = |span, freeze: Option<Value>| {
         let script = frozen().unfreeze((50, 51));
+        // A late copy of the addition cannot revive the freeze.
+        let script = script.freeze((55, 56), 100).freeze_status(None);
         let script = script.add(ACQUIRE, "a", span, refused(423, "lock_held"));
         broken(&script.with(|details| details.freeze = freeze))
     };
     let shown = |left_ms: u64| {
         Some(json!({
-            "prefix": "k", "reason": "incident 10", "owner": OWNER, "frozenFor": 10,
+            "id": "k", "prefix": "k", "reason": "incident", "owner": OWNER, "frozenFor": 10,
             "expiresIn": left_ms,
         }))
     };

@@ -37,7 +37,7 @@ fn a_lock_delay_follows_an_expiry_but_not_a_release() {
 }
 
 #[test]
-fn a_release_with_after_keeps_the_lock_closed_within_the_lease() {
+fn a_release_with_after_keeps_the_lock_closed_whatever_its_lease_was() {
     let next = |after_ms, at_ms| {
         let script = Script::new()
             .grant("a", (0, 1), 1, 100)
@@ -47,7 +47,24 @@ fn a_release_with_after_keeps_the_lock_closed_within_the_lease() {
     };
     passes(&next(31, 40));
     assert_eq!(broken(&next(31, 39)), [Check::ReleaseAfter]);
-    passes(&next(5_000, 100));
+    passes(&next(501, 510));
+    assert_eq!(broken(&next(501, 509)), [Check::ReleaseAfter]);
+}
+
+#[test]
+fn after_ends_with_max_hold_and_needs_a_confirmed_release() {
+    let next = |reply, at_ms| {
+        let script = Script::new()
+            .grant("a", (0, 1), 1, 100)
+            .with(|details| details.options.max_hold_ms = Some(201))
+            .add(Op::Release, "a", (10, 11), reply)
+            .with(|details| details.options.after_ms = 500);
+        broken(&script.grant("b", (2, at_ms), 2, 100))
+    };
+    assert_eq!(next(Reply::Released, 200), []);
+    assert_eq!(next(Reply::Released, 199), [Check::ReleaseAfter]);
+    assert_eq!(next(Reply::Unknown, 100), []);
+    assert_eq!(next(Reply::Unknown, 99), [Check::ReleaseAfter]);
 }
 
 #[test]

@@ -30,6 +30,16 @@ fn the_line_is_served_in_the_order_of_its_entries() {
 }
 
 #[test]
+fn only_the_admitted_waiter_goes_ahead() {
+    let admitted = |token| {
+        let script = line().admit((10, 11), &["k"], Some(token));
+        with_entries(&script, &[("a", 10), ("b", 11)])
+    };
+    assert_eq!(admitted(1), []);
+    assert_eq!(admitted(3), [Check::QueueOrder]);
+}
+
+#[test]
 fn a_request_without_a_log_index_is_not_compared() {
     assert_eq!(with_entries(&line(), &[("b", 11)]), []);
 }

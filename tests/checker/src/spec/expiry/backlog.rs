@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{KeyId, OpId, SessionId};
-use evermind_lock::freeze::FreezeId;
+use evermind_lock::freeze::FreezeKey;
 use evermind_lock::lock_event::FreezeEnd;
 use evermind_lock::names::{Resource, TenantId};
 
@@ -31,7 +31,7 @@ enum Work {
     /// Does one step of the sweep of this tenant.
     Sweep(TenantId),
     /// Ends a freeze whose time is up.
-    Unfreeze(FreezeId),
+    Unfreeze(FreezeKey),
     /// Processes the waiter with this ticket, which has a detached or a settled request.
     Cancelled(Resource, u64),
     /// Processes a wait of this invalid API key.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use evermind_lock::freeze::FreezeId;
+use evermind_lock::freeze::FreezeKey;
 use evermind_lock::lock_event::FreezeEnd;
 use evermind_lock::names::{Resource, TenantId};
 
@@ -33,11 +33,8 @@ impl Model {
 
     /// Ends the expired freezes over a lock that a command uses, and restarts its queue.
     pub(in crate::spec) fn process_freezes(&mut self, lock: &Resource) {
-        let expired = self.expired_freezes().into_iter().map(|(_, id)| id);
-        let mut own: Vec<_> = expired.filter(|id| is_over(id, lock)).cloned().collect();
-        own.sort_unstable();
-        for id in own {
-            if self.may_clean(1) {
+        for id in self.freezes_over(lock) {
+            if !self.freezes[&id].is_in_force(self.now_ms) && self.may_clean(1) {
                 self.end_freeze(&id, FreezeEnd::Expired);
             }
         }
@@ -71,13 +68,13 @@ impl Model {
         true
     }
 
-    /// The targets that wait for a sweep, by their numbers.
-    pub(in crate::spec) fn unswept(&self) -> Vec<(u64, &FreezeId)> {
+    /// The records that wait for a sweep, by their numbers.
+    pub(in crate::spec) fn unswept(&self) -> Vec<(u64, &FreezeKey)> {
         let all = self.freezes.iter();
         let mut found: Vec<_> = all
             .filter_map(|(id, record)| Some((record.sweep?, id)))
             .collect();
-        found.sort_by_key(|(number, id)| (*number, &id.target));
+        found.sort_by_key(|(number, id)| (*number, &id.id));
         found
     }
 
@@ -121,16 +118,20 @@ impl Model {
             .unswept()
             .into_iter()
             .filter(|(_, id)| id.tenant == *tenant);
-        let mut targets: Vec<_> = own.map(|(number, id)| (number, id.clone())).collect();
+        let mut records: Vec<_> = own.map(|(number, id)| (number, id.clone())).collect();
         let mut sweep = self.sweeps.remove(tenant).unwrap_or_else(|| SweepRecord {
-            number: targets.last().expect("a target").0,
+            number: records.last().expect("a record").0,
             tickets: 0..self.tickets + 1,
             last_key: None,
         });
         let later =
-            targets.split_off(targets.partition_point(|(number, _)| *number <= sweep.number));
-        let is_stopped =
-            |lock: &Resource| self.is_frozen(lock) || later.iter().any(|(_, id)| is_over(id, lock));
+            records.split_off(records.partition_point(|(number, _)| *number <= sweep.number));
+        let is_stopped = |lock: &Resource| {
+            self.is_frozen(lock)
+                || later
+                    .iter()
+                    .any(|(_, id)| is_over(id, &self.freezes[id].target, lock))
+        };
 
         let waiters = self.multi_key_waiters(tenant).into_iter();
         let waiter = waiters
@@ -154,16 +155,16 @@ impl Model {
             sweep.last_key = Some(lock.key);
         } else {
             self.spend();
-            if !targets.is_empty() {
-                let (_, id) = targets.remove(0);
-                let record = self.freezes.get_mut(&id).expect("a stored target");
+            if !records.is_empty() {
+                let (_, id) = records.remove(0);
+                let record = self.freezes.get_mut(&id).expect("a record");
                 record.sweep = None;
-                if record.freeze.is_none() {
-                    self.freezes.remove(&id);
+                if record.terms().is_none() {
+                    self.limit_tombstones(tenant);
                 }
             }
         }
-        if !targets.is_empty() {
+        if !records.is_empty() {
             self.sweeps.insert(tenant.clone(), sweep);
         }
     }

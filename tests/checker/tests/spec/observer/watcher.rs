@@ -43,6 +43,7 @@ impl Watcher {
                 LockChange::WaitEnded(ticket, _) => known.tickets.remove(&ticket),
                 LockChange::Extended(token)
                 | LockChange::Downgraded(token)
+                | LockChange::Admitted(token)
                 | LockChange::ReleaseDeferred(token) => known.tokens.contains(&token),
                 LockChange::Used(_)
                 | LockChange::SessionEnded(_)

@@ -1,28 +1,20 @@
-//! A client that freezes the locks of the other clients, as an operator and with API keys.
+//! A client that freezes the locks of the other clients, and admits some of their waiters.
 //!
 //! In the first tenant it never freezes every key, because the checks of liveness need locks that
 //! can be granted.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use evermind_checker::history::NO_EXPIRY;
-use evermind_checker::history::freezes::{FreezeCall, FreezeOp};
-use evermind_lock::freeze::FreezeTarget;
-use evermind_lock::names::Key;
-use http::Method;
+use evermind_checker::history::freezes::FreezeOp;
 
 use super::{BOOTSTRAPPED_MS, cycles, sleep_ms};
-use crate::clients::exchange::Exchange;
+use crate::clients::freezes::{Freezes, Place, addition, target};
 use crate::clients::{Clients, LICENSED_TENANT};
-use crate::node::{ADMIN_TOKEN, TENANT};
+use crate::node::TENANT;
 use crate::rng::Rng;
-use crate::trace;
 
-/// The timeout of a request. It is short, so that one silent node does not stop all changes.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The most targets that are frozen at once, so that most requests still get their locks.
+/// The most freezes at once, so that most requests still get their locks.
 const FROZEN_MAX: usize = 3;
 
 /// The targets. A final `*` marks a prefix. The first [`COMMON`] are in use in every tenant.
@@ -46,58 +38,56 @@ const TARGETS: [&str; 16] = [
 ];
 const COMMON: usize = 7;
 
-/// A tenant, and one of its targets.
-type Place = (&'static str, &'static str);
+#[derive(Clone)]
+struct Freeze {
+    place: Place<'static>,
+    id: String,
+    addition: FreezeOp,
+}
 
 struct Freezer<'a> {
     clients: &'a Clients,
+    requests: Freezes<'a>,
     rng: Rng,
-    /// The places that may be frozen, oldest first.
-    frozen: Vec<Place>,
-    reasons_made: u64,
+    /// The freezes that may be in force, oldest first.
+    frozen: Vec<Freeze>,
+    /// The last freeze that was removed or refused.
+    gone: Option<Freeze>,
+    steps: u64,
 }
 
 /// Changes freezes until the clients are told to finish, and then removes them.
 pub async fn work(clients: Clients) {
-    let mut freezer = Freezer::new(&clients, "freezer");
+    let rng = clients.rng.named("freezer");
+    let mut freezer = Freezer {
+        clients: &clients,
+        requests: Freezes::new(&clients, &rng),
+        rng,
+        frozen: Vec::new(),
+        gone: None,
+        steps: 0,
+    };
     sleep_ms(BOOTSTRAPPED_MS).await;
     while !clients.is_over() {
         freezer.step().await;
-        sleep_ms(freezer.rng.between(50, 600)).await;
+        sleep_ms(freezer.rng.between(50, 400)).await;
     }
-    for place in freezer.frozen.clone() {
-        freezer.remove(place).await;
+    for freeze in freezer.frozen.clone() {
+        freezer.remove(freeze).await;
     }
 }
 
 /// Freezes one key of the first tenant without an end. Retries until that is confirmed.
 pub async fn freeze_key(clients: Clients, key: &'static str) {
-    let mut freezer = Freezer::new(&clients, key);
-    while !clients.is_over() && !freezer.add((TENANT, key), NO_EXPIRY, true).await {
+    let requests = Freezes::new(&clients, &clients.rng.named(key));
+    let add = || requests.call((TENANT, key), addition(key, NO_EXPIRY, true));
+    while !clients.is_over() && !add().await.is_confirmed() {
         sleep_ms(200).await;
     }
 }
 
-fn target(text: &str) -> FreezeTarget {
-    let key = |text| Key::new(text).expect("a valid key");
-    match text.strip_suffix('*') {
-        Some("") => FreezeTarget::All,
-        Some(prefix) => FreezeTarget::Prefix(key(prefix)),
-        None => FreezeTarget::Key(key(text)),
-    }
-}
-
-impl<'a> Freezer<'a> {
-    fn new(clients: &'a Clients, name: &str) -> Self {
-        Self {
-            clients,
-            rng: clients.rng.named(name),
-            frozen: Vec::new(),
-            reasons_made: 0,
-        }
-    }
-
-    fn any_place(&self) -> Place {
+impl Freezer<'_> {
+    fn any_place(&self) -> Place<'static> {
         // An operator cannot freeze a tenant before it has a licence.
         let has_cycles = self.clients.has_cycles.load(Ordering::Relaxed);
         let rng = &self.rng;
@@ -113,95 +103,103 @@ impl<'a> Freezer<'a> {
     }
 
     async fn step(&mut self) {
-        let any = self.any_place();
-        let oldest = self.frozen.first().copied().unwrap_or(any);
+        self.steps += 1;
         let duration_ms = if self.rng.chance(600) {
             self.rng.between(1, 1_500)
         } else {
             NO_EXPIRY
         };
-        let replaces = self.rng.chance(600);
-        match self.rng.between(0, 9) {
-            0 => drop(self.call(any, FreezeOp::List).await),
-            1 => drop(self.call((any.0, "*"), FreezeOp::List).await),
-            2 => {
-                self.add(oldest, duration_ms, replaces).await;
+        let shared = self.frozen.last().filter(|_| self.rng.chance(250));
+        let place = shared.map_or_else(|| self.any_place(), |freeze| freeze.place);
+        let id = format!("freeze-{}", self.steps);
+        let new = Freeze {
+            place,
+            addition: addition(&id, duration_ms, self.rng.chance(300)),
+            id,
+        };
+        // A request for a freeze that is gone stands for a late copy.
+        let late = self.gone.as_ref().filter(|_| self.rng.chance(250));
+        let old = late.or(self.frozen.first()).unwrap_or(&new).clone();
+        let has_room = self.frozen.len() < FROZEN_MAX;
+        match self.rng.between(0, 14) {
+            0 => {
+                let place = (place.0, self.rng.pick(&[place.1, "*"]));
+                self.requests.call(place, FreezeOp::List).await;
             }
-            3..8 if self.frozen.len() < FROZEN_MAX => {
-                self.add(any, duration_ms, replaces).await;
+            1 => self.change(old, duration_ms).await,
+            2 if self.rng.chance(400) => {
+                let addition = addition(&old.id, duration_ms, false);
+                self.add(Freeze { addition, ..old }).await;
             }
-            _ => self.remove(oldest).await,
+            2 => self.add(old).await,
+            3..6 => self.admit(old).await,
+            6..12 if has_room => self.add(new).await,
+            _ => self.remove(old).await,
         }
     }
 
-    /// Returns `true` if the freeze is confirmed.
-    async fn add(&mut self, place: Place, duration_ms: u64, replaces: bool) -> bool {
-        self.reasons_made += 1;
-        let op = FreezeOp::Add {
-            reason: format!("incident {}", self.reasons_made),
-            duration_ms,
-            replaces,
-        };
-        let call = self.call(place, op).await;
-        if (call.is_decided() || call.is_unknown()) && !self.frozen.contains(&place) {
-            self.frozen.push(place);
+    async fn add(&mut self, freeze: Freeze) {
+        let call = self
+            .requests
+            .call(freeze.place, freeze.addition.clone())
+            .await;
+        if self.frozen.iter().any(|other| other.id == freeze.id) {
+            return;
         }
-        call.is_confirmed()
+        if call.is_confirmed() || call.is_unknown() {
+            self.frozen.push(freeze);
+        } else {
+            self.gone = Some(freeze);
+        }
+    }
+
+    async fn change(&self, freeze: Freeze, duration_ms: u64) {
+        let sets_end = self.rng.chance(700);
+        let sets_reason = !sets_end || self.rng.chance(500);
+        let op = FreezeOp::Change {
+            id: freeze.id,
+            reason: sets_reason.then(|| format!("reason {}", self.steps)),
+            duration_ms: sets_end.then_some(duration_ms),
+        };
+        self.requests.call(freeze.place, op).await;
     }
 
     /// Also removes an expired freeze, because that shows the checker when it had ended.
-    async fn remove(&mut self, place: Place) {
-        if self.call(place, FreezeOp::Remove).await.is_decided() {
-            self.frozen.retain(|other| *other != place);
+    async fn remove(&mut self, freeze: Freeze) {
+        let id = freeze.id.clone();
+        let call = self
+            .requests
+            .call(freeze.place, FreezeOp::Remove { id })
+            .await;
+        if call.is_decided() {
+            self.frozen.retain(|other| other.id != freeze.id);
+            self.gone = Some(freeze);
         }
     }
 
-    /// Sends a request to a random node, and records it.
-    async fn call(&self, (tenant, text): Place, op: FreezeOp) -> FreezeCall {
-        let clients = self.clients;
-        // A tenant's API key may be revoked, or lack the permission. Its prefix would filter a list.
-        let may_use_key = tenant == TENANT || tenant == LICENSED_TENANT && op != FreezeOp::List;
-        let (path, secret) = if may_use_key && !clients.is_over() && self.rng.chance(500) {
-            let key = clients
-                .issued
-                .api_key_of(tenant == LICENSED_TENANT, clients.now());
-            ("/v1/freezes".to_owned(), key.secret)
+    /// Admits any waiter of a key, which `freeze` usually covers.
+    async fn admit(&self, freeze: Freeze) {
+        let (tenant, text) = freeze.place;
+        let mut keys = TARGETS.to_vec();
+        keys.retain(|key| !key.ends_with('*') && target(text).covers(key));
+        let key = if keys.is_empty() || self.rng.chance(200) {
+            "shared-1"
         } else {
-            (format!("/admin/freezes/{tenant}"), ADMIN_TOKEN.to_owned())
+            self.rng.pick(&keys)
         };
-        let method = match op {
-            FreezeOp::Add { .. } => Method::POST,
-            FreezeOp::Remove => Method::DELETE,
-            FreezeOp::List => Method::GET,
-        };
-        let applied = || clients.applied.load(Ordering::Relaxed);
-        let mut call = FreezeCall {
-            tenant: tenant.to_owned(),
-            is_first_tenant: tenant == TENANT,
-            target: target(text),
-            op,
-            invoked: clients.now(),
-            returned: clients.now(),
-            applied: (applied(), 0),
-            status: None,
-            body: serde_json::Value::Null,
-        };
-        let (query, body) = call.request();
-        let (node, path) = (clients.any_node(&self.rng), path + &query);
-        let mut exchange = Exchange::new(clients, 0);
-        let answered = exchange.call(
-            node,
-            (method, &path, body.as_ref()),
-            &secret,
-            REQUEST_TIMEOUT,
-        );
-        if let Some((status, body)) = answered.await {
-            (call.status, call.body) = (Some(status), body);
+        let tickets = self.requests.tickets((tenant, key)).await;
+        if tickets.is_empty() {
+            return;
         }
-        (call.returned, call.applied.1) = (clients.now(), applied());
-        trace!(clients.trace, "freezer at node {node}: {path} {call:?}");
-        let recorder = &clients.recorder;
-        recorder.with(|history| history.freezes.push(call.clone()));
-        call
+        let mut ids = vec![freeze.id.clone()];
+        for other in &self.frozen {
+            if other.id != freeze.id && other.place.0 == tenant && target(other.place.1).covers(key)
+            {
+                ids.push(other.id.clone());
+            }
+        }
+        self.requests
+            .admit((tenant, key), self.rng.pick(&tickets), &ids)
+            .await;
     }
 }

@@ -48,6 +48,8 @@ pub struct Plan {
     pub has_session: bool,
     /// True if the client also accepts the lock with the previous number.
     pub is_pool: bool,
+    /// True if the client now and then adopts its own grant.
+    pub adopts: bool,
     /// The longest time for which the client keeps the lock, in ms; `None` for as long as it can.
     pub work_ms_max: Option<u64>,
 }
@@ -152,6 +154,12 @@ impl Survivor<'_> {
                     } if extended == token => deadline_ms = sent_ms + expires_in_ms,
                     _ => {}
                 }
+            }
+            if self.plan.adopts && self.rng.chance(50) {
+                let mut adoption = acquire.clone();
+                adoption.options.adopts = true;
+                adoption.options.adopted_token = Some(token);
+                self.invoke(&mut adoption).await;
             }
             self.pause().await;
         }

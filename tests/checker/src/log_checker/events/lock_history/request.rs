@@ -49,6 +49,7 @@ impl<'a> Requests<'a> {
                 | LockChange::Expired(token)
                 | LockChange::ForceReleased(token)
                 | LockChange::Downgraded(token)
+                | LockChange::Admitted(token)
                 | LockChange::ReleaseDeferred(token)
                 | LockChange::DelayEnded(token) => (Number::Token(token), None),
                 _ => continue,
@@ -202,6 +203,9 @@ impl<'a> Request<'a> {
                     (record["fencingToken"], record["grantedMs"]) = (json!(token), at_ms);
                     label(&mut record, event);
                 }
+                LockChange::Admitted(_) => {
+                    record["admittedBy"] = json!(event.admitted_by());
+                }
                 LockChange::Downgraded(_) => record["downgradedMs"] = at_ms,
                 LockChange::DelayEnded(_) => record["delayEndedMs"] = at_ms,
                 _ => (record["endedMs"], record["end"]) = (at_ms, json!(end(event))),
@@ -254,7 +258,10 @@ impl<'a> Request<'a> {
 fn is_amendment(event: &LockEvent) -> bool {
     matches!(
         event.change,
-        LockChange::Downgraded(_) | LockChange::DelayEnded(_) | LockChange::Used(_)
+        LockChange::Downgraded(_)
+            | LockChange::DelayEnded(_)
+            | LockChange::Used(_)
+            | LockChange::Admitted(_)
     )
 }
 

@@ -3,14 +3,14 @@
 use std::str::FromStr;
 
 use evermind_lock::names::{Key, TenantId};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// Maximum number of monitored prefixes.
 pub const JOB_PREFIXES_MAX: usize = 100;
 
 /// The locks of one tenant whose keys start with a prefix, written as `TENANT:PREFIX`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub struct JobPrefix {
     /// The tenant of the locks.
     pub tenant: TenantId,
@@ -50,5 +50,11 @@ impl TryFrom<String> for JobPrefix {
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
         text.parse()
+    }
+}
+
+impl From<JobPrefix> for String {
+    fn from(job: JobPrefix) -> Self {
+        format!("{}:{}", job.tenant.as_str(), job.prefix)
     }
 }

@@ -1,0 +1,135 @@
+//! `evermind freeze change` and `remove`.
+
+use std::process::ExitCode;
+
+use evermind_client::{ChangeFreezeRequest, Client, FreezeTarget};
+use evermind_process::exit::{Failure, NO_SUCH};
+
+use super::target::Target;
+use super::terms::{End, parse_end, parse_id, parse_reason};
+use super::{failure, say_lines, show};
+use crate::admin::tenant::Found;
+use crate::cli::client_error::to_failure;
+use crate::cli::output::Output;
+use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::lock::admin::Scope;
+
+/// Change the end, the reason or the owner of a freeze
+///
+/// No client gets a lock in between. KEY, --prefix and --all select the only freeze of exactly that
+/// target, whoever has added it.
+///
+/// Needs an API key with the permission `freeze`, or the admin token and --tenant.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  evermind freeze change --prefix deploy/ --until 2h")]
+pub(super) struct Args {
+    /// New reason; up to 256 bytes
+    #[arg(long, value_name = "TEXT", value_parser = parse_reason)]
+    reason: Option<String>,
+    /// New person or team to ask
+    #[arg(long, value_name = "TEXT")]
+    owner: Option<String>,
+    /// New end, within 366 days: a time from now (3d), a date (2027-01-31, meaning midnight UTC), a
+    /// timestamp (2027-01-31T09:00:00+01:00) or `forever`
+    #[arg(long, value_name = "TIME", value_parser = parse_end)]
+    #[arg(help = "New end, such as 3d, 2027-01-31 or `forever`", long_help)]
+    until: Option<End>,
+    #[command(flatten)]
+    choice: Choice,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Choice {
+    /// Id of the freeze, as printed by `freeze add` and `freeze list`
+    #[arg(long, value_parser = parse_id, conflicts_with_all = ["key", "prefix", "all"])]
+    #[arg(help = "Instead of KEY: the id of the freeze", long_help)]
+    id: Option<String>,
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+impl Choice {
+    /// Returns the id of the freeze. A target is looked up only once, so that no retry can reach a
+    /// freeze that somebody has added since.
+    async fn id(&self, client: &Client) -> Result<String, Failure> {
+        if let Some(id) = &self.id {
+            return Ok(id.clone());
+        }
+        let target = self.target.given()?.ok_or_else(|| {
+            Failure::usage("no freeze given").hint("pass --id ID, a KEY, --prefix TEXT or --all")
+        })?;
+        let read = client.freezes(self.scope.tenant.as_deref(), target);
+        let list = progress::wait_for(client, NO_RESPONSE_YET, read).await;
+        let freezes = list.map_err(to_failure)?.value.freezes;
+        let own: Vec<_> = freezes.iter().filter(|it| it.target() == target).collect();
+        let failure = match own.as_slice() {
+            [only] => return Ok(only.id.clone()),
+            [] if target == FreezeTarget::All => {
+                Failure::new("--all selects only a freeze of every key, and there is none")
+                    .code(NO_SUCH)
+            }
+            [] => Failure::new(format!("{target} has no freeze of its own")).code(NO_SUCH),
+            _ => Failure::usage(format!(
+                "{target} has {} freezes, so nothing was changed",
+                own.len()
+            )),
+        };
+        if freezes.is_empty() {
+            let failure = failure
+                .hint("to name a freeze by its id from `evermind freeze list`, pass --id ID");
+            return Err(self.scope.search().explain(failure).await);
+        }
+        say_lines(&show::table(&freezes));
+        Err(failure.hint("choose one of the freezes above, and pass --id ID instead of the target"))
+    }
+}
+
+pub(super) async fn change(args: &Args) -> Result<ExitCode, Failure> {
+    if args.reason.is_none() && args.owner.is_none() && args.until.is_none() {
+        return Err(Failure::usage("nothing to change").hint("pass --until, --reason or --owner"));
+    }
+    let scope = &args.choice.scope;
+    let tenant = scope.tenant.as_deref();
+    let client = scope.client()?.fail_fast();
+    let id = args.choice.id(&client).await?;
+    let request = ChangeFreezeRequest {
+        reason: args.reason.clone(),
+        owner: args.owner.clone(),
+        expires_in_ms: args.until.map_or(Ok(None), End::left_ms)?,
+        no_expiry: args.until == Some(End::Never),
+        soft_fail: false,
+    };
+    let change = client.change_freeze(tenant, &id, &request);
+    let changed = progress::wait_for(&client, NO_RESPONSE_YET, change).await;
+    let found = changed.map(|response| {
+        Found::from(Output {
+            text: show::summary("changed the freeze of", tenant, &response.value),
+            json: response.body,
+        })
+    });
+    let search = scope.search();
+    search
+        .print(scope.json, found, |error| failure(error, &id))
+        .await
+}
+
+pub(super) async fn remove(choice: &Choice) -> Result<ExitCode, Failure> {
+    let scope = &choice.scope;
+    let client = scope.client()?.fail_fast();
+    let id = choice.id(&client).await?;
+    let removal = client.remove_freeze(scope.tenant.as_deref(), &id);
+    let removed = progress::wait_for(&client, NO_RESPONSE_YET, removal).await;
+    let found = removed.map(|response| {
+        let remaining = show::section("These freezes still apply", &response.value.remaining);
+        Found::from(Output {
+            json: response.body,
+            text: format!("ended the freeze {id}\n{remaining}"),
+        })
+    });
+    let search = scope.search();
+    search
+        .print(scope.json, found, |error| failure(error, &id))
+        .await
+}

@@ -1,0 +1,67 @@
+//! The coverage names of admissions, adoptions, releases with `after`, and repeated changes of
+//! freezes.
+
+use evermind_lock::command::Action;
+use evermind_lock::limits::LONG_LEASE_MS_MAX;
+use evermind_lock::lock_event::{FreezeEnd, LockChange};
+use evermind_lock::outcome::{Outcome, Refusal};
+
+use crate::spec::{Model, Step};
+
+/// Every name that [`situations`] returns.
+pub const SITUATIONS: &[&str] = &[
+    "admission of an exclusive lock",
+    "admission of a shared lock",
+    "admission of permits",
+    "admission of several keys",
+    "admission of a pool",
+    "admission in a session",
+    "admission of a long lock",
+    "admission repeated",
+    "adoption granted",
+    "adoption refused",
+    "after in full",
+    "after ends with maxHold",
+    "freeze added again",
+    "freeze removed again",
+    "release of another grant refused",
+];
+
+/// Returns the coverage names of the entry that has decided `action`. `model` has applied it.
+pub fn situations(action: &Action, step: &Step, model: &Model) -> Vec<String> {
+    let Some(decision) = step.decision.as_ref().filter(|_| !step.repeated) else {
+        return Vec::new();
+    };
+    let has = |change| step.lock_events.iter().any(|event| event.change == change);
+    let acquire = action.as_acquire();
+    let adopts = acquire.is_some_and(|acquire| acquire.claim.options.adoption().is_some());
+    let name = match (action, &decision.outcome) {
+        (_, Outcome::Admitted { fencing_token, .. }) => {
+            if has(LockChange::Admitted(*fencing_token)) {
+                let kinds = model.kinds_of_grant(*fencing_token).into_iter();
+                return kinds.map(|kind| format!("admission {kind}")).collect();
+            }
+            "admission repeated"
+        }
+        (_, Outcome::Granted(_)) if adopts => "adoption granted",
+        (_, Outcome::Refused(Refusal::GrantEnded { .. })) if adopts => "adoption refused",
+        (Action::Release(_), Outcome::Refused(Refusal::GrantEnded { .. })) => {
+            "release of another grant refused"
+        }
+        (Action::Release(release), Outcome::ReleaseDeferred { closed_ms }) => {
+            if *closed_ms < release.after_ms.min(LONG_LEASE_MS_MAX) {
+                "after ends with maxHold"
+            } else {
+                "after in full"
+            }
+        }
+        (Action::AddFreeze(_), Outcome::Frozen(_)) if !has(LockChange::Frozen) => {
+            "freeze added again"
+        }
+        (_, Outcome::Unfrozen(_)) if !has(LockChange::Unfrozen(FreezeEnd::Removed)) => {
+            "freeze removed again"
+        }
+        _ => return Vec::new(),
+    };
+    vec![name.to_owned()]
+}
