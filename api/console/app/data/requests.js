@@ -2,12 +2,13 @@
 
 import { useEffect, useState } from '../ui/html.js';
 import { get, pause, query } from './api.js';
+import { overlap } from './freezes.js';
 import { live } from './live.js';
 
 /** @import { Failure } from './api.js' */
-/** @import { Request, Schemas } from './types.js' */
+/** @import { FreezePeriod, Request, Schemas } from './types.js' */
 
-/** The most finished requests that are kept. */
+/** The most finished requests that are kept, and the most freezes. */
 const ENDED_MAX = 1000;
 /** No event reports a refused try, or a release with a delay. */
 const POLL_MS = 2000;
@@ -45,18 +46,28 @@ export function union(known, others) {
   return [...known, ...others.filter((request) => !ids.has(idOf(request)))];
 }
 
+/** Adds the freezes of a read to the ended freezes of earlier reads. @param {FreezePeriod[]} known @param {Schemas['HistoryFreeze'][]} read */
+function mergeFreezes(known, read) {
+  const fresh = read.map((freeze) => ({ ...freeze, started: Date.parse(freeze.startedAt), ended: freeze.endedAt ? Date.parse(freeze.endedAt) : undefined }));
+  // An id can be used again after its freeze has ended.
+  const all = new Map([...fresh, ...known.filter(({ ended }) => ended)].map((freeze) => [`${freeze.id} ${freeze.startedMs}`, freeze]));
+  return [...all.values()].slice(0, ENDED_MAX);
+}
+
 /**
- * Follows the requests that began before the time `to`. They are complete from the time `since`.
+ * Follows the requests and freezes that began before the time `to`. They are complete from the time `since`.
  * `skew` is the browser's time minus the server's. Calls `onChange` after events of the lock.
  * @param {string} key @param {number | undefined} to @param {() => void} onChange
  */
 export function useRequests(key, to, onChange) {
-  const [state, setState] = useState(/** @type {{ requests?: Request[], since?: number, skew?: number, error?: Failure }} */ ({}));
+  const [state, setState] = useState(/** @type {{ requests?: Request[], freezes?: FreezePeriod[], since?: number, skew?: number, error?: Failure }} */ ({}));
   useEffect(() => {
     const end = new AbortController();
     const { signal } = end;
     /** @type {Request[]} */
     let ended = [];
+    /** @type {FreezePeriod[]} */
+    let freezes = [];
     /** @type {number | undefined} */
     let from;
     let since = 0;
@@ -70,11 +81,12 @@ export function useRequests(key, to, onChange) {
       const [dropped] = ended.splice(ENDED_MAX);
       since = Math.max(since, Date.parse(page.completeSince), dropped?.ended ?? 0, page.cursor ? (fresh.at(-1)?.ended ?? now) : 0);
       if (to === undefined) from = now - OVERLAP_MS;
-      setState({ requests: union(ended, fresh), since, skew: Date.now() - now });
+      freezes = mergeFreezes(freezes, page.freezes);
+      setState({ requests: union(ended, fresh), freezes, since, skew: Date.now() - now });
     };
     let wake = () => {};
     const unsubscribe = live.onEvents((events) => {
-      if (!events.some((event) => event.key === key)) return;
+      if (!events.some((event) => (event.freeze ? overlap(event.freeze, { key }) : event.key === key))) return;
       if (to === undefined) wake();
       onChange();
     });

@@ -71,12 +71,16 @@ export interface Target {
 
 /** A freeze in the live store. Times are on the browser's clock, in ms. */
 export interface LiveFreeze extends Target {
+  id: string;
   owner?: string;
   reason: string;
   since: number;
   /** Absent if the freeze lasts until it is removed. */
   until?: number;
 }
+
+/** A freeze in the history of a lock. Times are on the server's wall clock, in ms. */
+export type FreezePeriod = Schemas['HistoryFreeze'] & { started: number; ended?: number };
 
 /** A wait, a grant, or a wait and then a grant. Times are on the server's wall clock, in ms. */
 export type Request = Partial<Schemas['HistoryRecord']> & {

@@ -1,7 +1,7 @@
 // Descriptions of a freeze, for all views.
 
 import { href } from '../shell/routes.js';
-import { date, duration } from './format.js';
+import { date, duration, plural } from './format.js';
 import { html } from './html.js';
 import { Linked, LockLink } from './parts.js';
 
@@ -23,6 +23,18 @@ export function Scope({ target: { key, prefix } }) {
 
 /** Unlike the owner of a lock, this owner has no locks to link to. @param {{ freeze: { owner?: string } }} props */
 export const FreezeOwner = ({ freeze: { owner } }) => (owner ? html`<${Linked} text=${owner} />` : 'an unnamed client');
+
+/** @param {{ freeze: { id: string } }} props */
+export const FreezeId = ({ freeze: { id } }) => html`<small class="freeze-id token mono muted" title="The id of the freeze">${id}</small>`;
+
+/** @param {{ freezes: LiveFreeze[], max?: number }} props */
+export const FreezeList = ({ freezes, max = Infinity }) => html`<ul class="cycle">
+  ${freezes.slice(0, max).map((freeze) => html`<li>
+    <${TargetLink} target=${freeze} />: <${Linked} text=${freeze.reason} />
+    <span class="below">by <${FreezeOwner} freeze=${freeze} /> · <${FreezeId} freeze=${freeze} /></span>
+  </li>`)}
+  ${freezes.length > max && html`<li>and ${plural(freezes.length - max, 'other')}</li>`}
+</ul>`;
 
 /** Rounded, because the time of a read varies. @param {number} until */
 export const roundEnd = (until) => Math.round(until / 10_000) * 10_000;

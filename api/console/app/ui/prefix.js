@@ -19,12 +19,17 @@ export function Crumbs({ path }) {
   return html`<span class="crumbs"><a href=${href('locks')}>All locks</a>${links}</span>`;
 }
 
-/** Shows the path to `prefix`, and the largest levels below it. @param {{ prefix: string, keys: string[] }} props */
-export function Folders({ prefix, keys }) {
+/**
+ * Shows the path to `prefix`, and the largest levels below it, each with its number of `keys`. The
+ * `finished` keys only add folders.
+ * @param {{ prefix: string, keys: string[], finished: string[] }} props
+ */
+export function Folders({ prefix, keys, finished }) {
   const levelOf = (/** @type {string} */ key) => key.slice(prefix.length).match(LEVEL)?.[0] ?? '';
   // A frozen folder is shown even if it has no locks.
-  const frozen = live.freezes.overlapping({ prefix }).map((freeze) => /** @type {const} */ ([levelOf(freeze.prefix ?? ''), { length: 0 }]));
-  const folders = [...new Map(/** @type {[string, { length: number }][]} */ ([...frozen, ...Map.groupBy(keys, levelOf)]))].filter(([name]) => name);
+  const frozen = live.freezes.overlapping({ prefix }).flatMap((freeze) => freeze.prefix ?? []);
+  const empty = [...frozen, ...finished.toSorted()].map((key) => /** @type {[string, string[]]} */ ([levelOf(key), []]));
+  const folders = [...new Map([...empty, ...Map.groupBy(keys, levelOf)])].filter(([name]) => name);
   const isFrozen = (/** @type {string} */ name) => live.freezes.coversPrefix(prefix + name);
   const largest = folders.sort(([, a], [, b]) => b.length - a.length).slice(0, FOLDERS_MAX).sort(([a], [b]) => (a < b ? -1 : 1));
   return html`<div class="folders" role="group" aria-label="Prefixes">

@@ -21,6 +21,12 @@ const PAGE_SIZE = 25;
 /** One `name=value` of the details. Quoted text is one piece, whatever it contains. */
 const PAIR = /(\w+)=((?:"(?:[^"\\]|\\.)*"|\S)+)/g;
 
+/** Returns the label and the text of a pair. @param {string} name @param {string} value */
+function describe(name, value) {
+  if (name === 'expiresIn') return value === 'none' ? ['until', 'removed'] : ['for', duration(Number(value))];
+  return [words(name), name === 'freezes' ? value.replaceAll(',', ', ') : value];
+}
+
 /** @param {{ details: string }} props */
 function Details({ details }) {
   const pairs = [...details.matchAll(PAIR)];
@@ -34,7 +40,7 @@ function Details({ details }) {
       const link = (name === 'licence' && href('licences', { id: value })) ||
         (name === 'lock' && isExact && href('lock', { key: value, identity })) ||
         (name === 'prefix' && isExact && identity && value && href('locks', { prefix: value, identity }));
-      const [label, text] = name === 'expiresIn' ? ['for', duration(Number(value))] : [words(name), value];
+      const [label, text] = describe(name, value);
       return html`<li><span class="muted">${label}</span> <bdi>${link ? html`<a href=${link}>${text}</a>` : text}</bdi></li>`;
     })}
   </ul>`;
@@ -93,7 +99,7 @@ export function Audit({ params }) {
   };
   const empty = text
     ? html`<${Empty} title="No change matches">Search by actor, action, lock, licence or request id.<//>`
-    : html`<${Empty} title="No changes yet">Freezes, forced releases and changes to licences, API keys and members appear here.<//>`;
+    : html`<${Empty} title="No changes yet">Freezes, admissions, forced releases and changes to licences, API keys and members appear here.<//>`;
 
   return html`
     <${Page} title="Audit log" subtitle="Administrative changes in all tenants, newest first.">

@@ -29,7 +29,9 @@ const TOPICS = [
     id: 'freezes',
     title: 'Freezes',
     text: `A freeze stops new grants on a key or a prefix, until a date or until a person removes it. Holders can finish, and waiters keep their place.
-      A request for several locks is suspended while one of them is frozen. Changing a freeze needs the admin token or the permission "freeze".`,
+      A lock can have several freezes, and is frozen until the last one ends. A request for several locks is suspended while one of them is frozen.
+      To let one request pass, such as a rollback, press Admit in the queue of its lock.
+      Changing a freeze needs the admin token or the permission "freeze", and admitting a waiter also needs "force".`,
     command: 'evermind freeze add --prefix deploy/ --reason TEXT',
     operation: 'lock-admin/addFreeze',
   },

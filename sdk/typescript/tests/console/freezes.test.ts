@@ -2,19 +2,13 @@ import type { Page } from 'playwright-core';
 import { describe, expect, test } from 'vitest';
 
 import { shared } from '../harness/shared.ts';
-import { button, rows, show, useChromium } from './support/browser.ts';
-import { LONG, Tenant } from './support/tenant.ts';
+import { button, rows, show, submit, useChromium } from './support/browser.ts';
+import { LONG, Tenant, admin } from './support/tenant.ts';
 
 const KEY = 'deploy/production';
 const DAY = 86_400_000;
 
 const freezeButton = (page: Page) => page.getByRole('button', { name: /^Freeze( folder)?$/ });
-
-/** Submits the open dialog, and waits until it has closed. */
-async function submit(page: Page, name: string): Promise<void> {
-  await button(page.getByRole('dialog'), name).click();
-  await page.locator('dialog').waitFor({ state: 'detached' });
-}
 
 describe("the console's freezes", () => {
   const { open } = useChromium();
@@ -49,7 +43,7 @@ describe("the console's freezes", () => {
     await rows(page, 'Locks', 'Frozen').filter({ hasText: KEY }).locator('.queue').getByText('1').waitFor();
 
     await show(page, `lock?key=${KEY}`, KEY);
-    await page.getByRole('listitem').filter({ hasText: 'Frozen by ann: the sale' }).waitFor();
+    await page.getByText('Frozen: the sale').waitFor();
     await button(page, 'Change the freeze of deploy/').click();
     await dialog.getByLabel('Until').fill(new Date(Date.now() + 65 * DAY).toISOString().slice(0, 16));
     await submit(page, 'Save freeze');
@@ -62,7 +56,7 @@ describe("the console's freezes", () => {
     await rows(page, 'Freezes').waitFor({ state: 'detached' });
   });
 
-  test('refuse a folder as a key, and a second freeze of a target', async () => {
+  test('refuse a folder as a key, and name the freezes that remain', async () => {
     const tenant = await Tenant.create();
     await tenant.freeze({ prefix: 'deploy/' });
     const page = await open(tenant.apiKey, 'locks');
@@ -75,8 +69,7 @@ describe("the console's freezes", () => {
     await button(dialog, 'Freeze').click();
     await dialog.getByRole('alert').filter({ hasText: 'names a folder' }).waitFor();
     await dialog.getByLabel('Every lock with a prefix').check();
-    await button(dialog, 'Freeze').click();
-    await dialog.getByRole('alert').filter({ hasText: 'already has a freeze' }).waitFor();
+    await dialog.getByText('already frozen').waitFor();
     await dialog.getByLabel('All locks').check();
     await submit(page, 'Freeze');
     expect(await tenant.freezes()).toMatchObject([
@@ -89,18 +82,59 @@ describe("the console's freezes", () => {
     await page.getByText('1 other freeze still applies').waitFor();
   });
 
-  test('keep their end if only the reason changes', async () => {
+  test('of one target are independent, and a lost response adds no second one', async () => {
     const tenant = await Tenant.create();
-    await tenant.freeze({ key: KEY, expiresIn: DAY });
+    await tenant.freeze({ id: 'sale', key: KEY });
+    const page = await open(tenant.apiKey, `lock?key=${KEY}`);
+    const dialog = page.getByRole('dialog');
+    await freezeButton(page).click();
+    await dialog.getByLabel('Reason').fill('an incident');
+    await dialog.getByLabel('Owner').fill('ben');
+    await dialog.getByLabel('Until').fill(new Date(Date.now() + 3 * DAY).toISOString().slice(0, 16));
+    await page.route(
+      (url) => url.pathname === '/v1/freezes',
+      (route) => route.fetch().then(() => route.abort()),
+      { times: 1 },
+    );
+    await button(dialog, 'Freeze').click();
+    await dialog.getByText('The outcome is unknown').waitFor();
+    await page.getByText('Frozen: an incident').waitFor();
+    await submit(page, 'Freeze');
+    expect(await tenant.freezes()).toMatchObject([{ owner: 'ben' }, { id: 'sale' }]);
+
+    await button(page, `Remove the freeze of ${KEY}: the sale`).click();
+    await dialog.getByRole('listitem').filter({ hasText: 'an incident' }).waitFor();
+    expect(await dialog.textContent()).not.toContain('at once');
+    await submit(page, 'Remove freeze');
+    await page.getByText('Frozen: the sale').waitFor({ state: 'detached' });
+    await page.locator('.badge').getByText('Frozen').waitFor();
+    await button(page, 'Change the freeze').click();
+    await dialog.getByLabel('Until').fill('');
+    await submit(page, 'Save freeze');
+    expect(await tenant.freezes()).toMatchObject([{ owner: 'ben', noExpiry: true }]);
+  });
+
+  test('keep the fields that were not edited, and stay ended', async () => {
+    const tenant = await Tenant.create();
+    await tenant.freeze({ id: 'sale', key: KEY, expiresIn: DAY });
+    const path = `/admin/freezes/${tenant.identity}/sale`;
     const frozenAt = Date.now();
     const page = await open(tenant.apiKey, 'locks?status=frozen');
     await rows(page, 'Locks', KEY).getByText('Frozen').waitFor();
     await button(page, 'Change the freeze').click();
     await page.getByRole('dialog').getByLabel('Reason').fill('an incident');
+    await admin('PATCH', path, { owner: 'ben' });
     await submit(page, 'Save freeze');
     const [freeze] = await tenant.freezes();
-    expect(freeze).toMatchObject({ key: KEY, owner: 'ann', reason: 'an incident' });
+    expect(freeze).toMatchObject({ key: KEY, owner: 'ben', reason: 'an incident' });
     expect(freeze?.['expiresIn']).toBeGreaterThan(DAY - (Date.now() - frozenAt) - 5_000);
+
+    await button(page, 'Change the freeze').click();
+    await page.getByRole('dialog').getByLabel('Reason').fill('too late');
+    await admin('DELETE', path);
+    await button(page, 'Save freeze').click();
+    await page.getByRole('alert').filter({ hasText: 'stays ended' }).waitFor();
+    expect(await tenant.freezes()).toEqual([]);
   });
 
   test('have no button for a user who cannot change them', async () => {
@@ -122,9 +156,11 @@ describe("the console's freezes", () => {
     await rows(page, 'Events', /Frozen.*brief\/\*.*ann.*a restart/).waitFor();
     await rows(page, 'Events', /Unfrozen.*brief\/\*.*expired/).waitFor();
 
-    await tenant.freeze({ key: KEY });
+    await tenant.freeze({ id: 'sale', key: KEY });
+    await admin('PATCH', `/admin/freezes/${tenant.identity}/sale`, { noExpiry: true });
     await show(page, `audit?q=${tenant.identity}`, 'Audit log');
     await rows(page, 'Audit log', 'the sale').getByRole('link', { name: KEY }).waitFor();
+    await rows(page, 'Audit log', /change freeze.*until removed/).waitFor();
     await rows(page, 'Audit log', 'a restart').getByRole('link', { name: 'brief/' }).waitFor();
 
     await tenant.queue('db', 'ben', { keys: ['db', KEY], lease: LONG });

@@ -13,8 +13,12 @@ describe("the console's history", () => {
     await tenant.run('other', 'ben');
     await tenant.run(KEY, 'cron@db:101', { outcome: 'failure', outcomeMessage: 'exit code 3' });
     await tenant.run(KEY, 'cron@db:102', { outcome: 'success' });
+    await tenant.hold('reports/weekly', 'cat');
     const page = await open(tenant.apiKey, 'locks');
-    await page.getByRole('group', { name: 'Prefixes' }).getByRole('link', { name: 'reports/' }).click();
+    await rows(page, 'Finished', KEY).waitFor();
+    // A folder counts the same locks as the filter.
+    await button(page, 'All 1').waitFor();
+    await page.getByRole('group', { name: 'Prefixes' }).getByRole('link', { name: 'reports/ 1' }).click();
     await rows(page, 'Finished', 'other').waitFor({ state: 'detached' });
     await show(page, 'locks?q=NIGHT', 'Locks');
     await rows(page, 'Finished', 'Succeeded').getByRole('link', { name: KEY }).click();

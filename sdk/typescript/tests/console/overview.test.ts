@@ -47,6 +47,14 @@ describe("the console's overview", () => {
     await rows(page, 'Pool', 'staging/a').getByText('cat').waitFor();
   });
 
+  test('states nothing about the locks before it has read them', async () => {
+    const page = await open((await Tenant.create()).apiKey);
+    await stat(page, '0 holders').waitFor();
+    await page.route('**/v1/locks?*', (route) => route.abort());
+    await page.reload();
+    expect(await page.locator('.stats').textContent()).not.toMatch(/0 holders|0 locks|No request waits/);
+  });
+
   test('shows advice to an operator, with a link to the help', async () => {
     const tenant = await Tenant.create();
     for (let n = 0; n < 10; n++) {

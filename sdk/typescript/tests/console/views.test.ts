@@ -5,7 +5,16 @@ import type { Page } from 'playwright-core';
 import { describe, expect, test } from 'vitest';
 
 import { shared } from '../harness/shared.ts';
-import { button, logIn, rows, secretField, show, startRelease, useChromium } from './support/browser.ts';
+import {
+  button,
+  lane,
+  logIn,
+  rows,
+  secretField,
+  show,
+  startRelease,
+  useChromium,
+} from './support/browser.ts';
 import { IS_FULL_SIZE } from './support/size.ts';
 import { Tenant, admin } from './support/tenant.ts';
 
@@ -104,9 +113,12 @@ describe('every view of the console', () => {
     await tenant.freeze({ key });
     await tenant.queue(key, 'ben');
     const page = await open(tenant.apiKey, `lock?key=${encodeURIComponent(key)}`);
-    await page.getByText('Why requests wait').waitFor();
+    await lane(page, 'the sale', 'frozen').waitFor();
     await page.evaluate(axe.source);
     await inspect(page, 'frozen-lock');
+    await button(page, 'Admit ben').click();
+    await inspect(page, 'admit');
+    await button(page, 'Cancel').click();
     await button(page, 'Remove the freeze').last().click();
     await inspect(page, 'remove-freeze');
     await button(page, 'Cancel').click();

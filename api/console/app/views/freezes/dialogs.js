@@ -1,12 +1,12 @@
 // The dialogs that add, change and remove a freeze.
 
-import { Failure, call, query } from '../../data/api.js';
-import { overlap, textOf } from '../../data/freezes.js';
+import { Failure, call } from '../../data/api.js';
+import { contains, overlap, textOf } from '../../data/freezes.js';
 import { live } from '../../data/live.js';
 import { holding, waiting } from '../../data/locks.js';
 import { Field, FormDialog, toast } from '../../ui/dialog.js';
 import { localInput, plural } from '../../ui/format.js';
-import { FreezeOwner, Scope, TargetLink, roundEnd } from '../../ui/freeze.js';
+import { FreezeId, FreezeList, FreezeOwner, Scope, roundEnd } from '../../ui/freeze.js';
 import { html, useState } from '../../ui/html.js';
 import { Alert, Linked } from '../../ui/parts.js';
 
@@ -43,21 +43,34 @@ const Terms = ({ freeze, hasFocus }) => html`
   </div>
 `;
 
-/** Sends the values of `Terms`. @param {Target} target @param {FormData} form @param {LiveFreeze} [old] The freeze to replace. */
-function save(target, form, old) {
-  const input = `${form.get('until')}`;
-  // The field has no seconds, so an unchanged field must not move the end.
-  const until = input === endInput(old) ? old?.until : input ? Date.parse(input) : undefined;
-  const expiresIn = until === undefined ? undefined : Math.round(until - Date.now());
-  if (expiresIn !== undefined && !(expiresIn > 0 && expiresIn <= FREEZE_MS_MAX)) {
-    throw new Error('"Until" must be within the next 366 days. Leave it empty for a freeze that lasts until it is removed.');
-  }
-  const terms = { reason: form.get('reason'), owner: form.get('owner'), expiresIn, replace: Boolean(old) };
-  return call('POST', live.path('freezes'), { ...fieldsOf(target), ...terms });
+/** `crypto.randomUUID` exists only over HTTPS and on localhost. */
+const newId = () => `frz_${Array.from(crypto.getRandomValues(new Uint8Array(6)), (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
+
+/** @param {LiveFreeze} freeze */
+const pathOf = ({ id }) => `${live.path('freezes')}/${id}`;
+
+/** Returns the time to the end that `Terms` shows, in ms, if there is an end. @param {FormData} form */
+function expiresInOf(form) {
+  if (!form.get('until')) return undefined;
+  const ms = Date.parse(`${form.get('until')}`) - Date.now();
+  if (ms > 0 && ms <= FREEZE_MS_MAX) return ms;
+  throw new Error('"Until" must be within the next 366 days. Leave it empty for a freeze that lasts until it is removed.');
+}
+
+/** Sends only the edited values of `Terms`, so that another person's change stays. @param {LiveFreeze} freeze @param {FormData} form */
+async function saveEdits(freeze, form) {
+  const edits = {
+    ...(form.get('reason') !== freeze.reason && { reason: form.get('reason') }),
+    ...(form.get('owner') !== freeze.owner && { owner: form.get('owner') }),
+    ...(form.get('until') !== endInput(freeze) && { expiresIn: expiresInOf(form), noExpiry: !form.get('until') }),
+  };
+  if (Object.keys(edits).length > 0) await call('PATCH', pathOf(freeze), edits);
 }
 
 /** @param {{ suggested: Target, onClose: () => void }} props */
 export function AddFreeze({ suggested, onClose }) {
+  // One id for all attempts, so that a lost response cannot lead to a second freeze.
+  const [id] = useState(newId);
   const [text, setText] = useState(textOf(suggested));
   const [scope, setScope] = useState(suggested.prefix || text.endsWith('/') ? 'prefix' : 'key');
   const target = scope === 'key' ? { key: text } : { prefix: scope === 'all' ? '' : text };
@@ -65,11 +78,16 @@ export function AddFreeze({ suggested, onClose }) {
   const mistake = textOf(target).includes('*')
     ? 'A freeze takes no wildcard. Choose "Every lock with a prefix", and leave out the star.'
     : target.key?.endsWith('/') && 'This key names a folder. To freeze the locks in it, choose "Every lock with a prefix".';
+  const covering = live.freezes.overlapping(target).filter((other) => other.id !== id && contains(other, target));
   const add = async (/** @type {FormData} */ form) => {
     if (mistake) throw new Error(mistake);
-    await save(target, form).catch((error) => {
-      if (!(error instanceof Failure && error.code === 'already_frozen')) throw error;
-      throw new Error('This target already has a freeze. Change that freeze instead.');
+    const terms = { reason: form.get('reason'), owner: form.get('owner'), expiresIn: expiresInOf(form) };
+    await call('POST', live.path('freezes'), { id, ...fieldsOf(target), ...terms }).catch((error) => {
+      if (!(error instanceof Failure && error.code === 'freeze_id_in_use')) throw error;
+      // An earlier attempt took effect. Its `expiresIn` differs even if the form is the same.
+      const added = live.freezes.get(id);
+      if (added && contains(added, target) && contains(target, added)) return saveEdits(added, form);
+      throw new Error(`An earlier attempt has already added the freeze ${id}. Close this form, and check that freeze.`);
     });
     toast('The freeze is in effect.');
   };
@@ -89,6 +107,7 @@ export function AddFreeze({ suggested, onClose }) {
         ? 'A freeze stops new grants. Holders can finish, and waiters keep their place.'
         : html`New grants stop for <${Scope} target=${target} />. Holders can finish, and waiters keep their place. ${usage(target)}`)}
     <//>
+    ${covering.length > 0 && html`<p class="muted">This target is already frozen. Your own freeze will last even if the others end.</p>`}
     <${Terms} hasFocus=${textOf(suggested) !== ''} />
   <//>`;
 }
@@ -96,36 +115,34 @@ export function AddFreeze({ suggested, onClose }) {
 /** @param {Props} props */
 export function ChangeFreeze({ freeze, onClose }) {
   const change = async (/** @type {FormData} */ form) => {
-    await save(freeze, form, freeze);
-    toast('The freeze was changed.');
+    await saveEdits(freeze, form);
+    toast('The freeze was saved.');
   };
   return html`<${FormDialog} title="Change freeze" submit="Save freeze" onSubmit=${change} onClose=${onClose}>
-    <p>The freeze of <${Scope} target=${freeze} /> stays in effect while you change it.</p>
-    ${!live.freezes.get(freeze) && html`<${Alert} tone="warn">This freeze has ended in the meantime. Saving adds it again.<//>`}
+    ${live.freezes.get(freeze.id)
+      ? html`<p>The freeze of <${Scope} target=${freeze} /> stays in effect while you change it.</p>`
+      : html`<${Alert} tone="warn">This freeze has ended in the meantime, and can no longer be changed.<//>`}
     <${Terms} freeze=${freeze} />
   <//>`;
 }
 
 /** @param {Props} props */
 export function RemoveFreeze({ freeze: chosen, onClose }) {
-  // The server removes the target's current freeze, which another person may have replaced.
-  const freeze = live.freezes.get(chosen) ?? chosen;
-  const others = live.freezes.overlapping(freeze).filter((other) => other !== freeze);
-  const isCovered = others.some(({ prefix }) => prefix !== undefined && textOf(freeze).startsWith(prefix));
+  // Another person may change the reason while the dialog is open.
+  const freeze = live.freezes.get(chosen.id) ?? chosen;
+  const others = live.freezes.overlapping(freeze).filter(({ id }) => id !== freeze.id);
+  const isCovered = others.some((other) => contains(other, freeze));
   const remove = async () => {
     /** @type {Schemas['RemoveFreezeResponse']} */
-    const { remaining: { length } } = await call('DELETE', live.path('freezes') + query(fieldsOf(freeze)));
+    const { remaining: { length } } = await call('DELETE', pathOf(freeze));
     toast(`The freeze was removed.${length > 0 ? ` ${plural(length, 'other freeze')} still ${length === 1 ? 'applies' : 'apply'}.` : ''}`);
   };
   return html`<${FormDialog} title="Remove freeze" submit="Remove freeze" danger onSubmit=${remove} onClose=${onClose}>
     <p>Remove the freeze of <${Scope} target=${freeze} />?</p>
-    <p class="muted">Frozen by <${FreezeOwner} freeze=${freeze} />: <${Linked} text=${freeze.reason} /></p>
+    <p class="muted">Frozen by <${FreezeOwner} freeze=${freeze} />: <${Linked} text=${freeze.reason} /><br /><${FreezeId} freeze=${freeze} /></p>
     ${!isCovered && html`<${Alert} tone="warn">Clients can get a free lock at once, starting with its queue. ${usage(freeze)}<//>`}
     ${others.length > 0 && html`<${Alert} tone="frozen" title="These freezes still apply">
-      <ul class="cycle">
-        ${others.slice(0, REMAINING_MAX).map((other) => html`<li><${TargetLink} target=${other} />: <${Linked} text=${other.reason} /></li>`)}
-        ${others.length > REMAINING_MAX && html`<li>and ${plural(others.length - REMAINING_MAX, 'other')}</li>`}
-      </ul>
+      <${FreezeList} freezes=${others} max=${REMAINING_MAX} />
     <//>`}
   <//>`;
 }

@@ -7,7 +7,7 @@ const PERMISSIONS = [
   ['acquire', 'Acquire, extend and release locks'],
   ['read', 'Read locks, events and sessions'],
   ['force', 'Force releases, evict waiters and close sessions'],
-  ['freeze', 'Add, change and remove freezes'],
+  ['freeze', 'Add, change and remove freezes; with force, admit waiters'],
   ['long_lease', 'Take leases above 24 h'],
 ];
 const DEFAULT_PERMISSIONS = ['acquire', 'read'];

@@ -4,8 +4,12 @@
 import { call, query } from '../../data/api.js';
 import { live } from '../../data/live.js';
 import { Field, FormDialog, toast } from '../../ui/dialog.js';
-import { html } from '../../ui/html.js';
-import { Alert, Owner } from '../../ui/parts.js';
+import { FreezeList } from '../../ui/freeze.js';
+import { html, useState } from '../../ui/html.js';
+import { Alert, Metadata, Owner } from '../../ui/parts.js';
+import { mayChange } from '../freezes/index.js';
+
+/** @import { Schemas } from '../../data/types.js' */
 
 /** @param {{ name: string, owner?: string, fencingToken: number, isCurrent: boolean, onClose: () => void }} props */
 export function ForceRelease({ name, owner, fencingToken, isCurrent, onClose }) {
@@ -32,6 +36,39 @@ export function Evict({ name, owner, ticket, onClose }) {
   return html`<${FormDialog} title="Evict waiter" submit="Evict waiter" danger onSubmit=${evict} onClose=${onClose}>
     <p>Remove <strong><${Owner} name=${owner} /></strong> (ticket ${ticket}) from the queue of <bdi class="mono">${name}</bdi>?</p>
     <p class="muted">Its request fails with <code>evicted</code>. It keeps the locks that it holds.</p>
+  <//>`;
+}
+
+/** Returns the freezes over the keys that a waiter would get. Of a pool, it gets only `name`. @param {string} name @param {Schemas['Waiter']} waiter */
+const freezesOf = (name, { keys = [name] }) => live.freezes.overlapping(...keys.map((key) => ({ key })));
+
+/** Returns true if freezes block a waiter, and the user may pass all of them. @param {string} name @param {Schemas['Waiter']} waiter */
+export function mayAdmit(name, waiter) {
+  const freezes = freezesOf(name, waiter);
+  return live.may('force') && waiter.connected && freezes.length > 0 && freezes.every(mayChange);
+}
+
+/** @param {{ name: string, waiter: Schemas['Waiter'], onClose: () => void }} props */
+export function Admit({ name, waiter, onClose }) {
+  const { owner, metadata, ticket, keys = [name] } = waiter;
+  // A freeze that is added just before the click must refuse the admission: the user has not read it.
+  const [freezes] = useState(() => freezesOf(name, waiter));
+  const ids = freezes.map(({ id }) => id);
+  const isCurrent = freezesOf(name, waiter).map(({ id }) => id).join() === ids.join();
+  const admit = async () => {
+    await call('POST', `${live.path('waiters')}/${ticket}/admit${query({ key: name })}`, { freezes: ids });
+    toast('The waiter was admitted.');
+  };
+  return html`<${FormDialog} title="Admit waiter" submit="Admit waiter" onSubmit=${admit} onClose=${onClose}>
+    <p>
+      Grant ${keys.map((key, at) => html`${at > 0 && ', '}<bdi class="mono">${key}</bdi>`)}
+      ${' to '}<strong><${Owner} name=${owner} /></strong> (ticket ${ticket}), ahead of the queue?
+    </p>
+    <${Metadata} metadata=${metadata} />
+    <${Alert} tone="frozen" title=${ids.length === 1 ? 'It passes this freeze' : 'It passes these freezes'}><${FreezeList} freezes=${freezes} /><//>
+    ${isCurrent
+      ? html`<p class="muted">No freeze ends, and all other requests keep waiting. The history and the audit log record who admitted it.</p>`
+      : html`<${Alert} tone="warn">A freeze was added or has ended in the meantime. Cancel, and press Admit again.<//>`}
   <//>`;
 }
 

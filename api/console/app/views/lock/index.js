@@ -13,18 +13,18 @@ import { Failed, Owner, Page, Stat } from '../../ui/parts.js';
 import { Crumbs } from '../../ui/prefix.js';
 import { TimeRange, rangeOf } from '../../ui/range.js';
 import { Advice, useStatistics } from '../advice.js';
-import { FreezeButton, FreezeNotices } from '../freezes/index.js';
-import { Evict, ForceRelease, SetLimit } from './actions.js';
+import { FreezeButton, FreezeNotices, mayChange } from '../freezes/index.js';
+import { Admit, Evict, ForceRelease, SetLimit } from './actions.js';
 import { DelayNotice } from './notice.js';
 import { Pool } from './pool.js';
 import { Runs } from './runs.js';
 import { History, Holders, Queue } from './tables.js';
 import { Timeline } from './timeline.js';
-import { Why } from './why.js';
+import { FrozenWaits, Why } from './why.js';
 
 /** @import { Request, Schemas, ViewProps } from '../../data/types.js' */
 /** @import { Holder } from './tables.js' */
-/** @typedef {{ release?: Holder, evict?: { name: string, owner?: string, ticket?: number }, limit?: number }} Dialog */
+/** @typedef {{ release?: Holder, admit?: Schemas['Waiter'], evict?: { name: string, owner?: string, ticket?: number }, limit?: number }} Dialog */
 
 const POLL_MS = 2000;
 
@@ -45,9 +45,9 @@ function useLock(key) {
   return { lock, holders, readAt: view.at, queue, blockers: blockers.data, blockersAt: blockers.at, error: (isFree ? undefined : view.error) ?? queue.error, reload };
 }
 
-/** @param {{ label: string, times: number[] }} props */
-const Typical = ({ label, times }) => html`<${Stat} label=${label} value=${duration(percentile(times, 0.5))}
-  note=${times.length > 0 ? `longest ${duration(percentile(times, 1))}` : 'None in this time range'} />`;
+/** @param {{ label: string, times?: number[] }} props */
+const Typical = ({ label, times }) => html`<${Stat} label=${label} value=${duration(percentile(times ?? [], 0.5))}
+  note=${times?.length ? `longest ${duration(percentile(times, 1))}` : times && 'None in this time range'} />`;
 
 /**
  * Completes the history with the current holders and waiters, and sorts it by start. It lacks those
@@ -89,17 +89,19 @@ export function Lock({ params }) {
   const isInRange = (/** @type {Request} */ request) => (request.ended ?? Infinity) >= from && startOf(request) <= (range.to ?? Infinity);
   const requests = history.requests && merge(history.requests, current, history.since ?? 0).filter(isInRange);
   const spans = (/** @type {'queued' | 'granted'} */ from, /** @type {'granted' | 'finished'} */ to) =>
-    (requests ?? []).map((request) => (request[to] ?? NaN) - (request[from] ?? NaN)).filter((ms) => ms >= 0);
+    requests?.map((request) => (request[to] ?? NaN) - (request[from] ?? NaN)).filter((ms) => ms >= 0);
 
   // The server lists the 100 oldest holders. The history has the others, without their leases.
   const later = holders && holding > holders.length
     ? (requests ?? []).flatMap(({ owner, fencingToken = 0, granted = now, ended }) =>
         !ended && fencingToken > (holders.at(-1)?.fencingToken ?? 0) ? [{ owner, fencingToken, heldFor: readAt - skew - granted }] : [])
     : [];
-  const allHolders = holders && [...holders, ...later];
+  const admitters = new Map(history.requests?.map(({ fencingToken, admittedBy }) => [fencingToken, admittedBy]));
+  const allHolders = holders && [...holders, ...later].map((holder) => ({ ...holder, admittedBy: admitters.get(holder.fencingToken) }));
 
   const canForce = live.may('force');
   const freezes = live.freezes.overlapping({ key: name });
+  const isFrozen = freezes.length > 0;
   const isElection = holding === 1 && current.every(isCandidate);
   const isReleased = holding === 1 && lock?.released;
   const first = holders?.[0];
@@ -115,6 +117,18 @@ export function Lock({ params }) {
     ${canForce && lock?.limit !== undefined && html`<button onClick=${() => setDialog({ limit: lock.limit })}>Set limit</button>`}
     <${FreezeButton} suggested=${{ key: name }} />
   `;
+  const stats = html`
+    <div class="stats">
+      ${isReleased
+        ? html`<${Stat} label="Free in" value=${duration(lock.expiresIn + readAt - now)} note="The job has finished" />`
+        : html`<${Stat} label="Held for" value=${duration(first?.heldFor === undefined ? null : first.heldFor + now - readAt)}
+            note=${first ? html`by <${Owner} name=${first.owner} />${holding > 1 && ` and ${count(holding - 1)} more`}` : holders && 'No holder'} />`}
+      <${Stat} label=${isElection ? 'Standing by' : 'Waiting'} value=${count(waiters && waiting)} note=${waiters?.[0] ? `longest ${duration(waiters[0].waited + now - queue.at)}` : waiters && 'The queue is empty'} />
+      <${Typical} label="Median hold" times=${spans('granted', 'finished')} />
+      <${Typical} label="Median wait" times=${spans('queued', 'granted')} />
+    </div>
+  `;
+  // In an incident the queue matters most, so a frozen lock has it right below the notices.
   return html`<${Page} title=${name} above=${above} badge=${html`${badge}<span class="muted">${kind}</span>`} actions=${actions}>
     ${!(holders && waiters) && html`<${Failed} error=${error} />`}
     ${deadlock && html`<${Deadlock} deadlock=${deadlock} title=${blockers?.deadlocked ? undefined : 'Deadlock: this lock waits behind a cycle'}>
@@ -125,30 +139,28 @@ export function Lock({ params }) {
       </p>
     <//>`}
     <${FreezeNotices} freezes=${freezes} />
+    <${FrozenWaits} blockers=${blockers} />
     <${DelayNotice} lock=${lock} readAt=${readAt} />
-    <div class="stats">
-      ${isReleased
-        ? html`<${Stat} label="Free in" value=${duration(lock.expiresIn + readAt - now)} note="The job has finished" />`
-        : html`<${Stat} label="Held for" value=${duration(first?.heldFor === undefined ? null : first.heldFor + now - readAt)}
-            note=${first ? html`by <${Owner} name=${first.owner} />${holding > 1 && ` and ${count(holding - 1)} more`}` : 'No holder'} />`}
-      <${Stat} label=${isElection ? 'Standing by' : 'Waiting'} value=${count(waiting)} note=${waiters?.[0] ? `longest ${duration(waiters[0].waited + now - queue.at)}` : 'The queue is empty'} />
-      <${Typical} label="Median hold" times=${spans('granted', 'finished')} />
-      <${Typical} label="Median wait" times=${spans('queued', 'granted')} />
-    </div>
+    ${!isFrozen && stats}
     ${waiting > 0 && !isElection && blockers && !blockers.deadlocked &&
-      html`<${Why} blockers=${blockers} age=${now - blockersAt} freezes=${freezes} waiters=${waiters} />`}
-    <${Holders} rows=${allHolders} total=${holding} age=${now - readAt}
-      onRelease=${canForce && ((/** @type {Holder} */ release) => setDialog({ release }))} />
-    <${Queue} rows=${waiters} total=${waiting} age=${now - queue.at}
+      html`<${Why} blockers=${blockers} age=${now - blockersAt} isFrozen=${isFrozen} waiters=${waiters} />`}
+    ${(holding > 0 || !isFrozen) && html`<${Holders} rows=${allHolders} total=${holding} age=${now - readAt}
+      onRelease=${canForce && ((/** @type {Holder} */ release) => setDialog({ release }))} />`}
+    <${Queue} name=${name} rows=${waiters} total=${waiting} age=${now - queue.at}
+      onAdmit=${(/** @type {Schemas['Waiter']} */ admit) => setDialog({ admit })}
       onEvict=${canForce && ((/** @type {Schemas['Waiter']} */ waiter) => setDialog({ evict: { ...waiter, name } }))} />
+    ${isFrozen && waiting > 0 && !(canForce && freezes.every(mayChange)) &&
+      html`<p class="muted">To admit a waiter, log in with the admin token or an API key that has the <code>force</code> permission and can remove each freeze.</p>`}
     ${!canForce && holding > 0 && !deadlock && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
+    ${isFrozen && stats}
     <${Pool} requests=${current} />
     <${Runs} requests=${requests} />
-    <${Timeline} requests=${requests} since=${history.since} error=${history.error} now=${now - skew} range=${range} />
+    <${Timeline} requests=${requests} freezes=${history.freezes} since=${history.since} error=${history.error} now=${now - skew} range=${range} />
     <${Advice} locks=${statistics.data?.keys.filter(({ key }) => key === name)} />
     <${History} requests=${requests} />
     ${dialog.release && html`<${ForceRelease} name=${name} ...${dialog.release} onClose=${close}
       isCurrent=${allHolders?.some(({ fencingToken }) => fencingToken === dialog.release?.fencingToken)} />`}
+    ${dialog.admit && html`<${Admit} name=${name} waiter=${dialog.admit} onClose=${close} />`}
     ${dialog.evict && html`<${Evict} ...${dialog.evict} onClose=${close} />`}
     ${dialog.limit !== undefined && html`<${SetLimit} name=${name} limit=${dialog.limit} onClose=${close} />`}
   <//>`;

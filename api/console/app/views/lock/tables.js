@@ -7,14 +7,16 @@ import { html } from '../../ui/html.js';
 import { Outcome } from '../../ui/outcome.js';
 import { Badge, LockLink, Metadata, Owner, Token } from '../../ui/parts.js';
 import { Paged } from '../../ui/table.js';
+import { mayAdmit } from './actions.js';
 
 /** @import { Request, Schemas } from '../../data/types.js' */
 /** @import { Column } from '../../ui/table.js' */
 /** @typedef {Partial<Schemas['LockView']> & { fencingToken: number }} Holder */
 
-/** @param {{ owner?: string, metadata?: object, keys?: string[] }} client */
-const client = ({ owner, metadata, keys }) => html`
+/** @param {{ owner?: string, metadata?: object, keys?: string[], admittedBy?: string }} client */
+const client = ({ owner, metadata, keys, admittedBy }) => html`
   <${Owner} name=${owner} />
+  ${admittedBy && html`<span class="below admitted">Admitted by <bdi>${admittedBy}</bdi></span>`}
   <${Metadata} metadata=${metadata} />
   ${keys && html`<small class="keys muted">Together: ${keys.map((key) => html`<${LockLink} name=${key} /> `)}</small>`}
 `;
@@ -27,10 +29,11 @@ function wants(waiter) {
   return waiter.mode ? 'Shared' : 'Exclusive';
 }
 
-/** @template {{ owner?: string }} T @param {string} name @param {((row: T) => void) | undefined} act @returns {Column<T>[]} */
-const action = (name, act) =>
-  act ? [{ name: 'Actions', actions: true, width: 'm', cell: (row) =>
-    html`<button class="small danger" onClick=${() => act(row)}>${name}<span class="hidden"> ${row.owner}</span></button>` }] : [];
+/** @template {{ owner?: string }} T @param {string} name @param {T} row @param {(row: T) => void} act */
+const button = (name, row, act, tone = 'danger') =>
+  html`<button key=${name} class="small ${tone}" onClick=${() => act(row)}>${name}<span class="hidden"> ${row.owner}</span></button>`;
+
+const ACTIONS = /** @type {const} */ ({ name: 'Actions', actions: true, width: 'm' });
 
 /** `age` is the time since the rows were read. @param {{ rows?: Holder[], total: number, age: number, onRelease?: (holder: Holder) => void }} props */
 export function Holders({ rows, total, age, onRelease }) {
@@ -42,14 +45,17 @@ export function Holders({ rows, total, age, onRelease }) {
     ...(rows?.[0]?.permits ? [{ name: 'Permits', numeric: true, cell: (/** @type {Holder} */ { permits }) => count(permits) }] : []),
     { name: 'Held for', numeric: true, width: 's', cell: ({ heldFor }) => duration(heldFor === undefined ? null : heldFor + age) },
     { name: 'Lease left', numeric: true, width: 's', cell: ({ expiresIn, noExpiry }) => (noExpiry ? 'No expiry' : duration(expiresIn && expiresIn - age)) },
-    ...action('Force release', onRelease),
   ];
+  if (onRelease) columns.push({ ...ACTIONS, cell: (holder) => button('Force release', holder, onRelease) });
   return html`<${Paged} label="Holders" help="leases" note=${rows && total > rows.length && `${count(rows.length)} of ${count(total)}`} columns=${columns}
     rows=${rows} rowKey=${(/** @type {Holder} */ holder) => holder.fencingToken} empty="No client holds this lock" />`;
 }
 
-/** @param {{ rows?: Schemas['Waiter'][], total: number, age: number, onEvict?: (waiter: Schemas['Waiter']) => void }} props */
-export function Queue({ rows, total, age, onEvict }) {
+/**
+ * @param {{ name: string, rows?: Schemas['Waiter'][], total: number, age: number,
+ *   onAdmit: (waiter: Schemas['Waiter']) => void, onEvict?: (waiter: Schemas['Waiter']) => void }} props
+ */
+export function Queue({ name, rows, total, age, onAdmit, onEvict }) {
   /** @type {Column<Schemas['Waiter']>[]} */
   const columns = [
     { name: 'Owner', cell: (waiter) => html`<span class="place">${(rows?.indexOf(waiter) ?? 0) + 1}</span>
@@ -58,8 +64,10 @@ export function Queue({ rows, total, age, onEvict }) {
     { name: 'Wants', width: 'm', cell: wants },
     { name: 'Ticket', numeric: true, width: 'm', cell: ({ ticket }) => html`<span class="mono">${ticket}</span>` },
     { name: 'Waited', numeric: true, width: 'm', cell: ({ waited }) => duration(waited + age) },
-    ...action('Evict', onEvict),
   ];
+  if (onEvict) {
+    columns.push({ ...ACTIONS, cell: (waiter) => [mayAdmit(name, waiter) && button('Admit', waiter, onAdmit, ''), button('Evict', waiter, onEvict)] });
+  }
   return html`<${Paged} label="Queue" note=${rows && total > rows.length && `the first ${rows.length} of ${count(total)}`} columns=${columns}
     rows=${rows} rowKey=${(/** @type {Schemas['Waiter']} */ waiter) => waiter.ticket} empty="No request waits" />`;
 }

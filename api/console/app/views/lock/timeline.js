@@ -3,11 +3,12 @@
 import { startOf } from '../../data/requests.js';
 import { count, date, duration, plural, shortDate, time, withoutPid } from '../../ui/format.js';
 import { html } from '../../ui/html.js';
+import { Icon } from '../../ui/icon.js';
 import { outcomeOf } from '../../ui/outcome.js';
 import { Card, Empty, Failed, Loading, Owner } from '../../ui/parts.js';
 import { lanesOf } from './lanes.js';
 
-/** @import { Request } from '../../data/types.js' */
+/** @import { FreezePeriod, Request } from '../../data/types.js' */
 /** @import { Lane } from './lanes.js' */
 /** @typedef {{ from: number, to: number, now: number }} Scale */
 
@@ -22,12 +23,16 @@ const STEPS_MS = [
 const STEPS = 4;
 /** The automatic span covers this number of requests. */
 const FIT = 10;
+const FREEZES_MAX = 8;
 
 /** @param {number} span */
 const stepOf = (span) => STEPS_MS.find((step) => step * STEPS >= span) ?? STEPS_MS[STEPS_MS.length - 1];
 
 /** Returns the position of a time, in percent. @param {number} at @param {Scale} scale */
 const x = (at, { from, to }) => Math.min(100, Math.max(0, (100 * (at - from)) / (to - from)));
+
+/** Returns the style of an element that spans these times. @param {number} from @param {number} to @param {Scale} scale */
+const extent = (from, to, scale) => ({ right: `${100 - x(to, scale)}%`, width: `${x(to, scale) - x(from, scale)}%` });
 
 /** Returns round local times, with their labels and positions. @param {Scale} scale */
 function ticksOf(scale) {
@@ -44,14 +49,14 @@ function ticksOf(scale) {
 
 /** @param {{ request: Request, scale: Scale }} props */
 function Bars({ request, scale }) {
-  const { owner = '', queued, granted, finished, ended, fencingToken } = request;
+  const { owner = '', queued, granted, finished, ended, fencingToken, admittedBy } = request;
   const [state, tone] = outcomeOf(request);
   const bar = (/** @type {string} */ kind, /** @type {number} */ from, /** @type {number | undefined} */ end, /** @type {string} */ verb) => {
     const to = end ?? scale.now;
     if (to < scale.from || (from > scale.to && scale.to < scale.now)) return null;
     const [width, length] = [x(to, scale) - x(from, scale), duration(to - from)];
-    const title = `${verb} ${length} from ${date(from)}\n${state}${fencingToken ? `, token ${fencingToken}` : ''}\n${owner}`;
-    return html`<i class="bar ${kind} ${end ? '' : 'open'}" title=${title} style=${{ right: `${100 - x(to, scale)}%`, width: `${width}%` }}>
+    const title = `${verb} ${length} from ${date(from)}\n${state}${fencingToken ? `, token ${fencingToken}` : ''}\n${owner}${admittedBy ? `, admitted by ${admittedBy}` : ''}`;
+    return html`<i class="bar ${kind} ${end ? '' : 'open'}" title=${title} style=${extent(from, to, scale)}>
       ${width > 4 && kind !== 'cool' && html`<span class=${length.length > 6 ? 'long' : undefined}>${length}</span>`}
     </i>`;
   };
@@ -60,6 +65,8 @@ function Bars({ request, scale }) {
     queued !== undefined && bar('wait', queued, granted ?? ended, 'Waited'),
     finished && finished !== ended && bar('cool', finished, ended, 'Cooled down'),
     granted !== undefined && bar('hold', granted, finished, 'Held'),
+    admittedBy && granted !== undefined && granted >= scale.from && granted <= scale.to &&
+      html`<i class="admission" title="Admitted by ${admittedBy}" style=${{ left: `${x(granted, scale)}%` }} />`,
     isMarked && html`<i class="cross" title=${state} style=${{ left: `${x(finished, scale)}%` }} />`,
   ];
 }
@@ -71,20 +78,41 @@ function nameOf({ requests, last }) {
   return clients.size > 1 ? plural(clients.size, 'client') : html`<${Owner} name=${withoutPid(last.owner)} />`;
 }
 
-/** @param {{ requests?: Request[], since?: number, error?: Error, now: number, range: import('../../ui/range.js').Range }} props */
-export function Timeline({ requests, since = 0, error, now, range }) {
+/** @param {{ requests?: Request[], freezes?: FreezePeriod[], since?: number, error?: Error, now: number, range: import('../../ui/range.js').Range }} props */
+export function Timeline({ requests, freezes = [], since = 0, error, now, range }) {
   if (!requests) return html`<${Card} title="Timeline">${error ? html`<${Failed} error=${error} />` : html`<${Loading} />`}<//>`;
   const to = range.to ?? now;
   const oldest = requests.at(-FIT) ?? requests[0];
   const scale = { from: to - (range.span ?? STEPS * stepOf(oldest ? to - startOf(oldest) : 0)), to, now };
   const { lanes, more } = lanesOf(requests, scale.from);
   const ticks = ticksOf(scale);
+  const periods = freezes.filter(({ started, ended = Infinity }) => ended >= scale.from && started <= (range.to ?? Infinity));
+  // Freezes that are in effect are the last to be left out.
+  const bands = periods.toSorted((a, b) => (a.ended ?? now) - (b.ended ?? now)).slice(-FREEZES_MAX).sort((a, b) => a.started - b.started);
+  const hidden = more + periods.length - bands.length;
+  const background = () => [
+    bands.map(({ started, ended = now }) => html`<i class="band" style=${extent(started, ended, scale)} />`),
+    ticks.map(({ left }) => html`<i class="tick" style=${{ left: `${left}%` }} />`),
+  ];
+  const freezeRow = (/** @type {FreezePeriod} */ { id, owner, reason, started, ended }) => {
+    const title = `Frozen ${duration((ended ?? now) - started)} from ${date(started)}\n${reason}\n${owner ? `${owner}, ` : ''}${id}`;
+    return html`<li>
+      <span class="owner frozen" title=${title}><${Icon} name="frozen" /><bdi>${reason}</bdi></span>
+      <span class="track" aria-hidden="true">
+        ${background()}
+        <i class="bar freeze ${ended ? '' : 'open'}" title=${title} style=${extent(started, ended ?? now, scale)}>
+          <span class="long">${owner && html`<bdi>${owner}</bdi>: `}<bdi>${reason}</bdi></span>
+        </i>
+      </span>
+      <span class="state ${ended ? 'neutral' : 'frozen'}"> ${ended ? 'freeze ended' : 'frozen'}</span>
+    </li>`;
+  };
   const row = (/** @type {Lane} */ lane) => {
     const [state, tone] = outcomeOf(lane.last);
     return html`<li>
       <span class="owner">${nameOf(lane)}</span>
       <span class="track" aria-hidden="true">
-        ${ticks.map(({ left }) => html`<i class="tick" style=${{ left: `${left}%` }} />`)}
+        ${background()}
         ${lane.requests.map((request) => html`<${Bars} request=${request} scale=${scale} />`)}
       </span>
       <span class="state ${tone}"> ${state.toLowerCase()}</span>
@@ -92,21 +120,23 @@ export function Timeline({ requests, since = 0, error, now, range }) {
   };
   return html`<${Card} title="Timeline" note="${duration(to - scale.from)} until ${range.to ? date(to) : 'now'}">
     <${Failed} title="The history may be out of date" error=${error} />
-    ${lanes.length === 0
+    ${lanes.length + bands.length === 0
       ? html`<${Empty} title="No requests in this time range" />`
       : html`<div class="timeline">
           <div class="axis" aria-hidden="true">
             ${ticks.map(({ label, left }) => left > 3 && left < 97 && html`<span style=${{ left: `${left}%` }}>${label}</span>`)}
           </div>
-          <ul aria-label="Timeline">${lanes.map(row)}</ul>
+          <ul aria-label="Timeline">${bands.map(freezeRow)}${lanes.map(row)}</ul>
         </div>`}
     <div class="legend">
       <span><i class="bar hold" />Held</span>
       <span><i class="bar wait" />Waited</span>
       ${requests.some(({ releasedAt }) => releasedAt) && html`<span><i class="bar cool" />Cooled down</span>`}
+      ${bands.length > 0 && html`<span><i class="bar freeze" />Frozen</span>`}
+      ${requests.some(({ admittedBy }) => admittedBy) && html`<span><i class="admission" />Admitted</span>`}
       <span><i class="cross" />Failed, expired, timed out or forced</span>
       <span class="end">
-        ${more > 0 && `${count(more)} more not shown. `}${since > scale.from && `History is complete since ${date(since)}.`}
+        ${hidden > 0 && `${count(hidden)} more not shown. `}${since > scale.from && `History is complete since ${date(since)}.`}
       </span>
     </div>
   <//>`;

@@ -5,9 +5,9 @@ import { duration } from '../../ui/format.js';
 import { FreezeOwner } from '../../ui/freeze.js';
 import { html } from '../../ui/html.js';
 import { Party } from '../../ui/lock.js';
-import { Card, Linked, LockLink } from '../../ui/parts.js';
+import { Alert, Card, Linked, LockLink } from '../../ui/parts.js';
 
-/** @import { LiveFreeze, Schemas } from '../../data/types.js' */
+/** @import { Schemas } from '../../data/types.js' */
 
 const INDENT_MAX = 6;
 
@@ -26,15 +26,24 @@ function Suspended({ waiters }) {
   </p>`;
 }
 
+/** Names the holders that cannot finish during a freeze. @param {{ blockers?: Schemas['Blockers'] }} props */
+export const FrozenWaits = ({ blockers }) => blockers?.frozenWaits && html`<${Alert} tone="warn" title="A holder waits for a freeze">
+  <ul class="cycle">
+    ${blockers.frozenWaits.map(({ key, waiter, freeze }) => html`<li>
+      <${Party} party=${waiter} /> waits for <${LockLink} name=${key} />, frozen by <${FreezeOwner} freeze=${freeze} />: <${Linked} text=${freeze.reason} />
+    </li>`)}
+  </ul>
+  <p class="remedy">To let the holder finish, open the lock that it waits for, and admit its request.</p>
+<//>`;
+
 /**
  * `age` is the time since `blockers` was read.
- * @param {{ blockers: Schemas['Blockers'], age: number, freezes: LiveFreeze[], waiters?: Schemas['Waiter'][] }} props
+ * @param {{ blockers: Schemas['Blockers'], age: number, isFrozen: boolean, waiters?: Schemas['Waiter'][] }} props
  */
-export function Why({ blockers, age, freezes, waiters = [] }) {
+export function Why({ blockers, age, isFrozen, waiters = [] }) {
   const { chain, truncated, deadlock } = blockers;
-  const isFrozen = freezes.length > 0;
   const suspended = isFrozen ? [] : waiters.filter((waiter) => waiter.suspended);
-  const hasBlockers = isFrozen || (chain.length > 0 && !isPlain(blockers));
+  const hasBlockers = chain.length > 0 && !isPlain(blockers);
   if (!hasBlockers && suspended.length === 0) return null;
   const step = (/** @type {Schemas['WaitEdge']} */ { key, depth, waiter, blocker }) => {
     const isHolder = blocker.fencingToken !== undefined;
@@ -46,14 +55,9 @@ export function Why({ blockers, age, freezes, waiters = [] }) {
     </li>`;
   };
   return html`<${Card} title="Why requests wait">
-    ${hasBlockers && html`<ul class="chain">
-      ${freezes.map((freeze) => html`<li>Frozen by <strong><${FreezeOwner} freeze=${freeze} /></strong>: <${Linked} text=${freeze.reason} /></li>`)}
-      ${chain.map(step)}
-    </ul>`}
+    ${hasBlockers && html`<ul class="chain">${chain.map(step)}</ul>`}
     ${suspended.length > 0 && html`<${Suspended} waiters=${suspended} />`}
-    ${hasBlockers && !deadlock && html`<p class="muted">
-      ${isFrozen ? 'A frozen lock gets no new grant, even if it is free. The queue continues in order when its last freeze ends.' : conclusion(blockers)}
-    </p>`}
+    ${hasBlockers && !deadlock && html`<p class="muted">${conclusion(blockers)}</p>`}
     ${truncated && html`<p class="muted">The chain is longer than shown.</p>`}
   <//>`;
 }

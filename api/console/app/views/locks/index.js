@@ -74,7 +74,6 @@ export function Locks({ visitor, params }) {
   const named = new Set([...applying.flatMap(({ key }) => key ?? []), ...finished]);
   const idle = [...named].filter((key) => !locks.has(key) && freezes.covers(key)).map(freeLock);
   const found = search([...locks.values(), ...idle], text).filter(({ key }) => key.startsWith(prefix));
-  const keys = [...found.map(({ key }) => key), ...finished.filter((key) => !locks.has(key) && !freezes.covers(key))];
   /** @type {{ id: string, name: string, locks: LiveLock[], total?: string }[]} */
   const filters = [
     { id: '', name: 'All', locks: found },
@@ -117,11 +116,11 @@ export function Locks({ visitor, params }) {
       <${Search} label="Search locks" placeholder="Search keys and owners" value=${text} onInput=${(/** @type {string} */ q) => change({ q })} />
       <div class="segmented" role="group" aria-label="Status">
         ${filters.map(({ id, name, locks, total }) => html`<button aria-pressed=${id === status} onClick=${() => change({ status: id })}>
-          ${name} <span class="tally">${total ?? count(locks.length)}</span>
+          ${name} <span class="tally">${total ?? count(isLoaded ? locks.length : undefined)}</span>
         </button>`)}
       </div>
     </div>
-    <${Folders} prefix=${prefix} keys=${keys} />
+    <${Folders} prefix=${prefix} keys=${found.map(({ key }) => key)} finished=${finished} />
     <${FreezeTable} freezes=${status === 'frozen' || !(status || text) ? applying : []} />
     ${status === 'failed' ? html`<${Finished} isFailed ...${failed} />` : html`<div class="lock-list"><${Card} flush>
       <${Table} steady label="Locks" columns=${columns} rows=${isLoaded ? rows.update(matches, locks) : undefined}

@@ -74,15 +74,17 @@ export function Overview({ visitor }) {
   const requests = new Set(waits.map(({ ticket }) => ticket)).size + sum((lock) => (isElection(lock) ? 0 : lock.moreWaiters));
   const standbys = sum((lock) => (isElection(lock) ? waiting(lock) : 0));
   const known = (/** @type {number} */ n) => (isLoaded ? `${count(n)}${isPartial ? '+' : ''}` : '–');
+  // Before the data, a blank keeps the height of the line.
+  const note = (/** @type {string} */ text) => (isLoaded ? text : '\u00a0');
   const more = (deadlocks?.count ?? 0) - DEADLOCKS_MAX;
   return html`<${Page} title="Overview">
     ${deadlocks?.deadlocks.slice(0, DEADLOCKS_MAX).map((deadlock) => html`<${Deadlock} deadlock=${deadlock} />`)}
     ${more > 0 && html`<a href=${href('locks', { status: 'deadlocked' })}>${plural(more, 'more deadlock')}</a>`}
     <div class="stats">
       <${Health} cluster=${cluster} isReachable=${status !== 'Reconnecting' && now - clusterAt < STALE_MS} />
-      <${Stat} label="Held locks" value=${known(all.filter(holding).length)} note=${plural(sum(holding), 'holder')} />
-      <${Stat} label="Waiting requests" value=${known(requests)} note="on ${plural(queues.length, 'lock')}${standbys > 0 ? `, plus ${plural(standbys, 'standby')}` : ''}" />
-      <${Stat} label="Longest current wait" value=${duration(longest?.ms)} note=${longest ? html`<${LockLink} name=${longest.key} />` : 'No request waits'} />
+      <${Stat} label="Held locks" value=${known(all.filter(holding).length)} note=${note(plural(sum(holding), 'holder'))} />
+      <${Stat} label="Waiting requests" value=${known(requests)} note=${note(`on ${plural(queues.length, 'lock')}${standbys > 0 ? `, plus ${plural(standbys, 'standby')}` : ''}`)} />
+      <${Stat} label="Longest current wait" value=${duration(longest?.ms)} note=${longest ? html`<${LockLink} name=${longest.key} />` : note('No request waits')} />
       <${Stat} label="Failed locks" value=${tally(failed)} tone=${failed.records?.length ? 'danger' : undefined}
         note=${html`<a href=${href('locks', { status: 'failed' })}>By their last run</a>`} />
     </div>

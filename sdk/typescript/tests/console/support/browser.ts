@@ -95,3 +95,9 @@ export async function startRelease(page: Page, owner: string, reason: string): P
   await dialog.getByLabel('Reason').fill(reason);
   return dialog;
 }
+
+/** Submits the open dialog, and waits until it has closed. */
+export async function submit(page: Page, name: string): Promise<void> {
+  await button(page.getByRole('dialog'), name).click();
+  await page.locator('dialog').waitFor({ state: 'detached' });
+}

@@ -239,19 +239,12 @@ export interface paths {
         /**
          * Freeze a key or a prefix
          * @description While a freeze covers a key, that key gets no new grant. Holders keep their locks, and waiters
-         *     keep their positions. A target has one freeze, so a repeated request fails with 409
-         *     `already_frozen`, unless it sets `replace`. Requires an API key with the `freeze` permission, or
-         *     the admin token and an identity that a licence has.
+         *     keep their positions. A target can have several freezes. A request with an `id` is safe to
+         *     repeat. Requires an API key with the `freeze` permission, or the admin token and an identity
+         *     that a licence has.
          */
         post: operations["addFreeze"];
-        /**
-         * Remove a freeze
-         * @description Ends the freeze of exactly this target, which is one of `key`, `prefix` and `all`. The queues of
-         *     its keys continue in order, unless another freeze covers them. A repeated request can end a
-         *     newer freeze of the same target. Requires an API key with the `freeze` permission, or the admin
-         *     token.
-         */
-        delete: operations["removeFreeze"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -275,22 +268,73 @@ export interface paths {
         /**
          * Freeze a key or a prefix
          * @description While a freeze covers a key, that key gets no new grant. Holders keep their locks, and waiters
-         *     keep their positions. A target has one freeze, so a repeated request fails with 409
-         *     `already_frozen`, unless it sets `replace`. Requires an API key with the `freeze` permission, or
-         *     the admin token and an identity that a licence has.
+         *     keep their positions. A target can have several freezes. A request with an `id` is safe to
+         *     repeat. Requires an API key with the `freeze` permission, or the admin token and an identity
+         *     that a licence has.
          */
         post: operations["addFreezeAsOperator"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/freezes/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
         /**
          * Remove a freeze
-         * @description Ends the freeze of exactly this target, which is one of `key`, `prefix` and `all`. The queues of
-         *     its keys continue in order, unless another freeze covers them. A repeated request can end a
-         *     newer freeze of the same target. Requires an API key with the `freeze` permission, or the admin
-         *     token.
+         * @description Ends the freeze with this id. The queues of its keys continue in order, unless another freeze
+         *     covers them. The request also succeeds for one hour after the end of the freeze, so it is safe to
+         *     repeat. Requires an API key with the `freeze` permission whose prefix covers the target, or the
+         *     admin token.
+         */
+        delete: operations["removeFreeze"];
+        options?: never;
+        head?: never;
+        /**
+         * Change a freeze
+         * @description Changes the reason, the owner or the end of a freeze. Its target never changes, and no grant can
+         *     happen in between. Requires an API key with the `freeze` permission whose prefix covers the
+         *     target, or the admin token.
+         */
+        patch: operations["changeFreeze"];
+        trace?: never;
+    };
+    "/admin/freezes/{identity}/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Remove a freeze
+         * @description Ends the freeze with this id. The queues of its keys continue in order, unless another freeze
+         *     covers them. The request also succeeds for one hour after the end of the freeze, so it is safe to
+         *     repeat. Requires an API key with the `freeze` permission whose prefix covers the target, or the
+         *     admin token.
          */
         delete: operations["removeFreezeAsOperator"];
         options?: never;
         head?: never;
-        patch?: never;
+        /**
+         * Change a freeze
+         * @description Changes the reason, the owner or the end of a freeze. Its target never changes, and no grant can
+         *     happen in between. Requires an API key with the `freeze` permission whose prefix covers the
+         *     target, or the admin token.
+         */
+        patch: operations["changeFreezeAsOperator"];
         trace?: never;
     };
     "/v1/waiters": {
@@ -375,6 +419,54 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/waiters/{ticket}/admit": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Admit a waiter in spite of freezes
+         * @description Grants the waiter's request at once, ahead of the queue, or fails and says what is in the way.
+         *     For a pool, `key` is the member to grant. The request passes only the named freezes, and never a
+         *     holder, a lock delay or a limit. It is safe to repeat. Requires an API key with the `freeze` and
+         *     `force` permissions whose prefix covers the waiter's keys and the targets of the freezes, or the
+         *     admin token.
+         */
+        post: operations["admitWaiter"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/waiters/{identity}/{ticket}/admit": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Admit a waiter in spite of freezes
+         * @description Grants the waiter's request at once, ahead of the queue, or fails and says what is in the way.
+         *     For a pool, `key` is the member to grant. The request passes only the named freezes, and never a
+         *     holder, a lock delay or a limit. It is safe to repeat. Requires an API key with the `freeze` and
+         *     `force` permissions whose prefix covers the waiter's keys and the targets of the freezes, or the
+         *     admin token.
+         */
+        post: operations["admitWaiterAsOperator"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/blockers": {
         parameters: {
             query?: never;
@@ -386,7 +478,8 @@ export interface paths {
          * Find out why a lock's waiters wait
          * @description Returns the lock's holders, the locks that their sessions wait for, those locks' holders, and so
          *     on. Also reports whether the lock's waiters are part of a deadlock, or wait behind one, and
-         *     whether its key is frozen. An API key with a prefix sees only the locks under that prefix.
+         *     whether its key is frozen, or a holder waits for a frozen key. An API key with a prefix
+         *     sees only the locks under that prefix.
          */
         get: operations["getBlockers"];
         put?: never;
@@ -544,7 +637,8 @@ export interface paths {
          * Read the recent grants and waits of a lock or a prefix
          * @description Every node stores the same history: up to 90 days, 1,000 ended records per lock, 16 MiB per
          *     tenant and 32 MiB in total. `completeSinceMs` reports how far back it reaches. Extends are not
-         *     recorded, and acquires that were refused without a wait are only counted.
+         *     recorded, and acquires that were refused without a wait are only counted. The first page
+         *     also lists the freezes that covered the requested keys.
          */
         get: operations["getHistory"];
         put?: never;
@@ -1418,6 +1512,16 @@ export interface components {
              *     lock is held.
              */
             wait?: number | null;
+            /**
+             * @description If true, the request only returns the grant that `uuid` already holds, and otherwise fails
+             *     with `grant_ended`. It never makes a new grant, and never waits. Requires `uuid`.
+             */
+            adopt?: boolean | null;
+            /**
+             * Format: int64
+             * @description The fencing token that the adopted grant must have. Requires `adopt`.
+             */
+            fencingToken?: number | null;
         };
         /** @description The response to a successful acquire. */
         AcquireResponse: {
@@ -1462,6 +1566,38 @@ export interface components {
              *     first token issued since the lock became shared, so that all shared holders are accepted.
              */
             fenceFrom?: number;
+        };
+        /**
+         * @description A request to grant one waiter in spite of freezes, and ahead of the queue.
+         * @example {
+         *       "freezes": [
+         *         "sale-2027"
+         *       ]
+         *     }
+         */
+        AdmitWaiterRequest: {
+            /**
+             * @description The ids of the freezes to pass, 1 to 128. Any other freeze over the waiter's keys refuses
+             *     the request.
+             */
+            freezes: string[];
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
+            softFail?: boolean | null;
+        };
+        /** @description The response to the admission of a waiter, which now holds its lock. */
+        AdmitWaiterResponse: {
+            /**
+             * @description Always true.
+             * @enum {boolean}
+             */
+            admitted: true;
+            /**
+             * Format: int64
+             * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
+             */
+            fencingToken: number;
+            /** @description The waiter's owner label, if it sent one. */
+            owner?: string;
         };
         /**
          * @description The retry settings that use the least quota without changing the maximum wait.
@@ -1690,6 +1826,11 @@ export interface components {
              */
             chain: components["schemas"]["WaitEdge"][];
             /**
+             * @description The first 10 requests with which holders in `chain` wait for a freeze. Such a holder cannot
+             *     finish until its request is admitted, or the freeze ends. Absent if there are none.
+             */
+            frozenWaits?: components["schemas"]["FrozenWait"][];
+            /**
              * @description True if edges were left out of `chain`, which has at most 100 edges, and at most 10 holders
              *     of one lock. Holders that wait come first.
              */
@@ -1720,6 +1861,27 @@ export interface components {
         BootstrapResponse: {
             /** @description The first 8 hexadecimal digits of the cluster's random id. */
             clusterId: string;
+        };
+        /**
+         * @description A request to change a freeze. An omitted field stays as it is, and at least one is required.
+         * @example {
+         *       "expiresIn": 3600000
+         *     }
+         */
+        ChangeFreezeRequest: {
+            /** @description The new reason: 1 to 256 bytes of UTF-8 without control characters. */
+            reason?: string | null;
+            /** @description The new owner: 1 to 128 bytes of UTF-8 without control characters. */
+            owner?: string | null;
+            /**
+             * Format: int64
+             * @description The new time until the freeze ends, in ms: at most 366 days.
+             */
+            expiresIn?: number | null;
+            /** @description Instead of `expiresIn`: if true, the freeze lasts until it is removed. */
+            noExpiry?: boolean | null;
+            /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
+            softFail?: boolean | null;
         };
         /** @description The cluster status as reported by one node. */
         ClusterStatus: {
@@ -2067,8 +2229,13 @@ export interface components {
             /** @description The reason that was given for the forced release. */
             reason: string;
         };
-        /** @description A freeze. While it covers a key, that key gets no new grant. Current holders are not affected. */
+        /**
+         * @description A freeze. While it covers a key, that key gets no new grant, except for an admitted waiter.
+         *     Current holders are not affected.
+         */
         Freeze: {
+            /** @description The id, by which the freeze is changed, removed or passed. */
+            id: string;
             /** @description Set if the freeze covers one key: that key. */
             key?: string;
             /** @description Set if the freeze covers every key with this prefix. Empty if it covers all keys. */
@@ -2079,7 +2246,7 @@ export interface components {
             owner?: string;
             /**
              * Format: int64
-             * @description The time since the target became frozen, in ms. A replacement does not reset it.
+             * @description The time since the freeze was added, in ms.
              */
             frozenFor: number;
             /**
@@ -2094,7 +2261,7 @@ export interface components {
         FreezeList: {
             /**
              * @description The freezes, at most 1024: first those of prefixes and then those of keys, each in byte
-             *     order.
+             *     order and then by id.
              */
             freezes: components["schemas"]["Freeze"][];
         };
@@ -2108,6 +2275,12 @@ export interface components {
          *     }
          */
         FreezeRequest: {
+            /**
+             * @description The id of the freeze, which is unique in the tenant: 1 to 64 letters, digits, `.`, `_` and
+             *     `-`, starting with a letter or a digit. A request with an id is safe to repeat. The default
+             *     is a random id.
+             */
+            id?: string | null;
             /**
              * @description The lock key to freeze: 1 to 512 bytes of UTF-8 without control characters. It cannot
              *     contain `*` or end in `/`.
@@ -2134,13 +2307,19 @@ export interface components {
              *     it is removed.
              */
             expiresIn?: number | null;
-            /**
-             * @description If true, and the target already has a freeze, sets the owner, the reason and the end of that
-             *     freeze. No grant can happen in between.
-             */
-            replace?: boolean | null;
+            /** @description If true, the request fails with `freeze_conflict` if exactly this target has another freeze. */
+            exclusive?: boolean | null;
             /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
+        };
+        /** @description A waiting request that a freeze blocks, while its session holds another lock. */
+        FrozenWait: {
+            /** @description The first frozen key of the request. */
+            key: string;
+            /** @description The waiting request. It has the `session` of a holder in the chain. */
+            waiter: components["schemas"]["WaitParty"];
+            /** @description The freeze of `key` that ends last. */
+            freeze: components["schemas"]["Freeze"];
         };
         /**
          * @description A page of the history of a lock or a prefix. All pages of one listing show the state at the
@@ -2152,6 +2331,12 @@ export interface components {
              *     Both are newest first.
              */
             records: components["schemas"]["HistoryRecord"][];
+            /**
+             * @description The freezes that covered a requested key within the requested times, at most 1024: the
+             *     freezes in force by `startedMs`, and then the ended freezes by `endedMs`, both newest first.
+             *     Only the first page lists them, and they may be newer than `eventCursor`.
+             */
+            freezes: components["schemas"]["HistoryFreeze"][];
             /**
              * Format: int64
              * @description The current cluster time in ms: the time of the last log entry, plus the time since the node
@@ -2173,6 +2358,36 @@ export interface components {
             eventCursor: string;
             /** @description The `cursor` parameter for the next page, valid on any node. Absent from the last page. */
             cursor?: string;
+        };
+        /** @description The time for which one freeze was in force. The fields that end in `Ms` are cluster times. */
+        HistoryFreeze: {
+            /** @description The id of the freeze. */
+            id: string;
+            /** @description The frozen key. Exactly one of `key` and `prefix` is set. */
+            key?: string;
+            /** @description The frozen prefix; empty for a freeze of every key. */
+            prefix?: string;
+            /** @description The latest reason for the freeze. */
+            reason: string;
+            /** @description The latest owner of the freeze, if it had one. */
+            owner?: string;
+            /**
+             * Format: int64
+             * @description The time at which the freeze was added. It can be before `completeSinceMs`.
+             */
+            startedMs: number;
+            /**
+             * @description The wall-clock time of `startedMs`, in RFC 3339 format. It is an estimate if the freeze is
+             *     older than the history.
+             */
+            startedAt: string;
+            /**
+             * Format: int64
+             * @description The time at which the freeze ended. Absent while the freeze is in force.
+             */
+            endedMs?: number;
+            /** @description The wall-clock time of `endedMs`, in RFC 3339 format. */
+            endedAt?: string;
         };
         /**
          * @description One request for one lock: its wait, if it waited, and its grant, if it got the lock. The fields
@@ -2221,6 +2436,8 @@ export interface components {
              * @description The time of the grant. Set together with `fencingToken`.
              */
             grantedMs?: number;
+            /** @description The name of the caller that admitted the request during a freeze, if any. */
+            admittedBy?: string;
             /**
              * Format: int64
              * @description The time at which an exclusive grant became a shared one.
@@ -2612,7 +2829,7 @@ export interface components {
              *     - `delay_ended`: The `lockDelay` after an expired lease has ended, so the lock can be granted again.
              *     - `downgraded`: An exclusive grant became a shared one.
              *     - `limit_changed`: The limit of a semaphore was changed to `limit`.
-             *     - `frozen`: A freeze that covers a watched key was added or replaced.
+             *     - `frozen`: A freeze that covers a watched key was added or changed.
              *     - `unfrozen`: A freeze that covered a watched key was removed, or has expired.
              *     - `extended`: A lease was extended. Sent only if requested in the `types` parameter.
              *     - `session_ended`: A session expired or was closed. Sent only if requested in the `types` parameter.
@@ -3068,11 +3285,10 @@ export interface components {
             reserved?: components["schemas"]["BlockingWaiter"];
             /**
              * @description Set for `lock_held`, `evicted` and `lock_not_found` if a key of the acquire or the read is
-             *     frozen: the freeze that ends last. Set for `already_frozen`: the freeze of the target.
+             *     frozen: the freeze that ends last. Set for `freeze_conflict` and `not_admissible`: the
+             *     freeze that is in the way, if any.
              */
             freeze?: components["schemas"]["Freeze"];
-            /** @description Set for `freeze_not_found`: the freezes of other targets that cover a key of the target. */
-            remaining?: components["schemas"]["Freeze"][];
             /**
              * Format: int32
              * @description Set for `limit_mismatch`: the current limit of the semaphore.
@@ -3114,9 +3330,12 @@ export interface components {
          *     | `session_not_found` | 404 | soft | The session has expired, was closed, or does not exist |
          *     | `session_lock` | 409 | soft | The lock is tied to a session and has no lease |
          *     | `max_hold` | 409 | soft | The lease cannot be extended any further |
-         *     | `grant_ended` | 409 | soft | The grant of the retried request has expired or was released |
-         *     | `already_frozen` | 409 | soft | The key or prefix already has a freeze |
-         *     | `freeze_not_found` | 404 | soft | The key or prefix has no freeze of its own |
+         *     | `grant_ended` | 409 | soft | The grant that the request refers to has expired or was released |
+         *     | `freeze_conflict` | 409 | soft | The key or prefix already has a freeze |
+         *     | `freeze_id_in_use` | 409 | soft | Another freeze has this id |
+         *     | `freeze_ended` | 409 | soft | The freeze with this id was removed or has expired |
+         *     | `freeze_not_found` | 404 | soft | No freeze has this id |
+         *     | `not_admissible` | 409 | soft | The waiter cannot be admitted |
          *     | `invalid_request` | 400 | soft | The request is invalid |
          *     | `idempotency_mismatch` | 422 | soft | The Idempotency-Key was used for another request |
          *     | `client_expired` | 409 | soft | The client id is unknown or has expired; this request was not applied |
@@ -3149,7 +3368,7 @@ export interface components {
          *     | `method_not_allowed` | 405 |  | The path does not support this method |
          * @enum {string}
          */
-        ProblemCode: "lock_held" | "not_owner" | "lock_not_found" | "force_released" | "token_mismatch" | "evicted" | "waiter_not_found" | "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock" | "session_not_found" | "session_lock" | "max_hold" | "grant_ended" | "already_frozen" | "freeze_not_found" | "invalid_request" | "idempotency_mismatch" | "client_expired" | "operation_stale" | "unsupported_media_type" | "body_too_large" | "request_timeout" | "unauthorized" | "licence_inactive" | "forbidden" | "quota_exceeded" | "licence_not_found" | "api_key_not_found" | "member_not_found" | "cluster_conflict" | "wrong_cluster" | "cursor_gone" | "audit_dropped" | "rate_limited" | "limit_reached" | "no_leader" | "no_cluster" | "not_ready" | "restoring" | "stopping" | "internal" | "outcome_unknown" | "not_found" | "method_not_allowed";
+        ProblemCode: "lock_held" | "not_owner" | "lock_not_found" | "force_released" | "token_mismatch" | "evicted" | "waiter_not_found" | "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock" | "session_not_found" | "session_lock" | "max_hold" | "grant_ended" | "freeze_conflict" | "freeze_id_in_use" | "freeze_ended" | "freeze_not_found" | "not_admissible" | "invalid_request" | "idempotency_mismatch" | "client_expired" | "operation_stale" | "unsupported_media_type" | "body_too_large" | "request_timeout" | "unauthorized" | "licence_inactive" | "forbidden" | "quota_exceeded" | "licence_not_found" | "api_key_not_found" | "member_not_found" | "cluster_conflict" | "wrong_cluster" | "cursor_gone" | "audit_dropped" | "rate_limited" | "limit_reached" | "no_leader" | "no_cluster" | "not_ready" | "restoring" | "stopping" | "internal" | "outcome_unknown" | "not_found" | "method_not_allowed";
         /** @description The response to a successful readiness check. */
         Readiness: {
             /** @description Always true. */
@@ -3171,9 +3390,16 @@ export interface components {
             uuid: string;
             /**
              * Format: int64
-             * @description Delays the next grant: no client can acquire the lock for this many ms, up to 366 days. The
-             *     delay ends early if the lock's lease or session ends. The releasing client stops holding the
-             *     lock immediately.
+             * @description The fencing token of the grant. If the uuid now holds another grant of the lock, or waits
+             *     for it, the request fails with `grant_ended` and changes nothing.
+             */
+            fencingToken?: number | null;
+            /**
+             * Format: int64
+             * @description Delays the next grant: no client can acquire the lock for this many ms, whatever its lease
+             *     was. The delay ends early with the lock's `maxHold` or session. More than 24 h, up to 366
+             *     days, requires an exclusive lock without a session, and the `long_lease` permission. The
+             *     releasing client stops holding the lock immediately.
              */
             after?: number | null;
             /**
@@ -3204,6 +3430,13 @@ export interface components {
             keys?: string[];
             /** @description Always null. */
             message: null;
+            /**
+             * Format: int64
+             * @description Set if a holder has released with `after`: the time for which the lock stays closed, in ms.
+             *     It is less than `after` if `maxHold` ends first. The lock of a session also ends with its
+             *     session.
+             */
+            closedFor?: number;
         };
         /** @description The response to the removal of a freeze. */
         RemoveFreezeResponse: {
@@ -3616,7 +3849,7 @@ export interface components {
             heldFor?: number;
             /**
              * Format: int64
-             * @description Set for a waiting request: its sequence number, needed to evict it.
+             * @description Set for a waiting request: its sequence number, needed to evict or admit it.
              */
             ticket?: number;
             /**
@@ -3648,7 +3881,7 @@ export interface components {
             limit?: number;
             /**
              * Format: int64
-             * @description The waiter's sequence number, needed to evict it. Tickets are unique in the cluster and
+             * @description The waiter's sequence number, needed to evict or admit it. Tickets are unique in the cluster and
              *     increase in queue order.
              */
             ticket: number;
@@ -3689,21 +3922,6 @@ export interface components {
         };
     };
     responses: {
-        /** @description `already_frozen`: The key or prefix already has a freeze (200 with `softFail`) */
-        AlreadyFrozenSoftLogged: {
-            headers: {
-                "Evermind-Ancestors": components["headers"]["Ancestors"];
-                "Evermind-Cluster": components["headers"]["Cluster"];
-                "Evermind-Log-Index": components["headers"]["LogIndex"];
-                "Evermind-Prefer": components["headers"]["Prefer"];
-                "Evermind-Region": components["headers"]["Region"];
-                "X-Request-Id": components["headers"]["RequestId"];
-                [name: string]: unknown;
-            };
-            content: {
-                "application/problem+json": components["schemas"]["Problem"];
-            };
-        };
         /** @description `api_key_not_found`: The licence has no such API key (200 with `softFail`) */
         ApiKeyNotFoundSoftLogged: {
             headers: {
@@ -3834,7 +4052,37 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `freeze_not_found`: The key or prefix has no freeze of its own */
+        /** @description `freeze_conflict`: The key or prefix already has a freeze (200 with `softFail`); `freeze_id_in_use`: Another freeze has this id (200 with `softFail`); `freeze_ended`: The freeze with this id was removed or has expired (200 with `softFail`) */
+        FreezeConflictOrFreezeIdInUseOrFreezeEndedSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `freeze_ended`: The freeze with this id was removed or has expired (200 with `softFail`) */
+        FreezeEndedSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `freeze_not_found`: No freeze has this id */
         FreezeNotFoundLogged: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
@@ -3849,8 +4097,38 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `freeze_not_found`: The key or prefix has no freeze of its own; `not_found`: The path does not exist */
+        /** @description `freeze_not_found`: No freeze has this id; `not_found`: The path does not exist */
         FreezeNotFoundOrNotFoundLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `freeze_not_found`: No freeze has this id (200 with `softFail`); `not_found`: The path does not exist */
+        FreezeNotFoundOrNotFoundSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `freeze_not_found`: No freeze has this id (200 with `softFail`) */
+        FreezeNotFoundSoftLogged: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
@@ -3967,7 +4245,7 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `kind_mismatch`: The key cannot be a lock and a semaphore at once (200 with `softFail`); `limit_mismatch`: The semaphore has a different limit (200 with `softFail`); `uuid_in_use`: The uuid already holds or waits for the lock with different options (200 with `softFail`); `would_deadlock`: A shared lock cannot be upgraded to exclusive (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`); `operation_stale`: The client has already acknowledged or abandoned this operation; this request was not applied (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
+        /** @description `kind_mismatch`: The key cannot be a lock and a semaphore at once (200 with `softFail`); `limit_mismatch`: The semaphore has a different limit (200 with `softFail`); `uuid_in_use`: The uuid already holds or waits for the lock with different options (200 with `softFail`); `would_deadlock`: A shared lock cannot be upgraded to exclusive (200 with `softFail`); `grant_ended`: The grant that the request refers to has expired or was released (200 with `softFail`); `operation_stale`: The client has already acknowledged or abandoned this operation; this request was not applied (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedOrOperationStaleOrClusterConflictSoftLogged: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
@@ -4405,6 +4683,21 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
+        /** @description `not_admissible`: The waiter cannot be admitted (200 with `softFail`) */
+        NotAdmissibleSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
         /** @description `not_found`: The path does not exist */
         NotFound: {
             headers: {
@@ -4434,8 +4727,8 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
-        NotOwnerOrForceReleasedOrClusterConflictSoftLogged: {
+        /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `grant_ended`: The grant that the request refers to has expired or was released (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
+        NotOwnerOrForceReleasedOrGrantEndedOrClusterConflictSoftLogged: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
@@ -4449,7 +4742,7 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `session_lock`: The lock is tied to a session and has no lease (200 with `softFail`); `max_hold`: The lease cannot be extended any further (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`) */
+        /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `session_lock`: The lock is tied to a session and has no lease (200 with `softFail`); `max_hold`: The lease cannot be extended any further (200 with `softFail`); `grant_ended`: The grant that the request refers to has expired or was released (200 with `softFail`) */
         NotOwnerOrForceReleasedOrSessionLockOrMaxHoldOrGrantEndedSoftLogged: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
@@ -4790,6 +5083,36 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
+        /** @description `waiter_not_found`: No waiter has this ticket (200 with `softFail`); `freeze_not_found`: No freeze has this id (200 with `softFail`); `not_found`: The path does not exist */
+        WaiterNotFoundOrFreezeNotFoundOrNotFoundSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `waiter_not_found`: No waiter has this ticket (200 with `softFail`); `freeze_not_found`: No freeze has this id (200 with `softFail`) */
+        WaiterNotFoundOrFreezeNotFoundSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
         /** @description `waiter_not_found`: No waiter has this ticket; `not_found`: The path does not exist */
         WaiterNotFoundOrNotFoundLogged: {
             headers: {
@@ -5107,7 +5430,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
             404: components["responses"]["LockNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
-            409: components["responses"]["NotOwnerOrForceReleasedOrClusterConflictSoftLogged"];
+            409: components["responses"]["NotOwnerOrForceReleasedOrGrantEndedOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
@@ -5599,58 +5922,12 @@ export interface operations {
             401: components["responses"]["UnauthorizedLogged"];
             403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
-            409: components["responses"]["AlreadyFrozenSoftLogged"];
+            409: components["responses"]["FreezeConflictOrFreezeIdInUseOrFreezeEndedSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
-            504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
-    removeFreeze: {
-        parameters: {
-            query?: {
-                /** @description The key whose freeze ends. */
-                key?: string;
-                /** @description The prefix whose freeze ends. */
-                prefix?: string;
-                /** @description If true, the freeze of every key ends. Other freezes stay. */
-                all?: boolean;
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The freeze is removed */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Prefer": components["headers"]["Prefer"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["RemoveFreezeResponse"];
-                };
-            };
-            400: components["responses"]["InvalidRequestLogged"];
-            401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
-            404: components["responses"]["FreezeNotFoundLogged"];
-            421: components["responses"]["WrongClusterLogged"];
-            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5741,7 +6018,100 @@ export interface operations {
             401: components["responses"]["UnauthorizedLogged"];
             404: components["responses"]["NotFoundLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
-            409: components["responses"]["AlreadyFrozenSoftLogged"];
+            409: components["responses"]["FreezeConflictOrFreezeIdInUseOrFreezeEndedSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    removeFreeze: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The id of the freeze. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The freeze has ended */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RemoveFreezeResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            404: components["responses"]["FreezeNotFoundLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    changeFreeze: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The id of the freeze. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ChangeFreezeRequest"];
+            };
+        };
+        responses: {
+            /** @description The freeze is changed; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Freeze"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            404: components["responses"]["FreezeNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["FreezeEndedSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
@@ -5752,14 +6122,7 @@ export interface operations {
     };
     removeFreezeAsOperator: {
         parameters: {
-            query?: {
-                /** @description The key whose freeze ends. */
-                key?: string;
-                /** @description The prefix whose freeze ends. */
-                prefix?: string;
-                /** @description If true, the freeze of every key ends. Other freezes stay. */
-                all?: boolean;
-            };
+            query?: never;
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
@@ -5769,12 +6132,14 @@ export interface operations {
             path: {
                 /** @description The tenant that the lock, freeze or session belongs to. */
                 identity: string;
+                /** @description The id of the freeze. */
+                id: string;
             };
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description The freeze is removed */
+            /** @description The freeze has ended */
             200: {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
@@ -5795,6 +6160,58 @@ export interface operations {
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    changeFreezeAsOperator: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The tenant that the lock, freeze or session belongs to. */
+                identity: string;
+                /** @description The id of the freeze. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ChangeFreezeRequest"];
+            };
+        };
+        responses: {
+            /** @description The freeze is changed; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Freeze"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["FreezeNotFoundOrNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["FreezeEndedSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5977,6 +6394,115 @@ export interface operations {
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    admitWaiter: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The waiter's ticket (queue sequence number). */
+                ticket: number;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["AdmitWaiterRequest"];
+            };
+        };
+        responses: {
+            /** @description The waiter holds its lock; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AdmitWaiterResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            404: components["responses"]["WaiterNotFoundOrFreezeNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["NotAdmissibleSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    admitWaiterAsOperator: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The tenant that the lock, freeze or session belongs to. */
+                identity: string;
+                /** @description The waiter's ticket (queue sequence number). */
+                ticket: number;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["AdmitWaiterRequest"];
+            };
+        };
+        responses: {
+            /** @description The waiter holds its lock; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AdmitWaiterResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["WaiterNotFoundOrFreezeNotFoundOrNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["NotAdmissibleSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -6368,7 +6894,7 @@ export interface operations {
                 finished?: boolean;
                 /** @description Only include the first matching grant of each lock. */
                 latest?: boolean;
-                /** @description Only include the grant of each lock that finished last, and only if it failed: it reported a failure, or it expired or was force-released on a lock that has reported an outcome before. Unlike `outcome=failure`, this omits a lock that has run again since. */
+                /** @description Only include the grant of each lock that finished last, and only if it failed: it reported a failure, or it expired or was force-released before its release. Unlike `outcome=failure`, this omits a lock that has run again since. */
                 failing?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
@@ -7388,7 +7914,7 @@ export interface operations {
                 finished?: boolean;
                 /** @description Only include the first matching grant of each lock. */
                 latest?: boolean;
-                /** @description Only include the grant of each lock that finished last, and only if it failed: it reported a failure, or it expired or was force-released on a lock that has reported an outcome before. Unlike `outcome=failure`, this omits a lock that has run again since. */
+                /** @description Only include the grant of each lock that finished last, and only if it failed: it reported a failure, or it expired or was force-released before its release. Unlike `outcome=failure`, this omits a lock that has run again since. */
                 failing?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
