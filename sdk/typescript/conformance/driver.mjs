@@ -147,7 +147,14 @@ async function run(command) {
     write({ id, type: 'ok', ...(await OPERATIONS[op](command, signal)) });
   } catch (error) {
     const code = typeof error?.code === 'string' ? error.code : undefined;
-    write({ id, type: 'error', class: CLASSES[error?.name] ?? 'other', code, message: describe(error) });
+    write({
+      id,
+      type: 'error',
+      class: CLASSES[error?.name] ?? 'other',
+      code,
+      message: describe(error),
+      freeze: error?.freeze,
+    });
   } finally {
     pending.delete(id);
   }

@@ -220,6 +220,7 @@ describe('a uuid', () => {
       expect(lock.uuid).toBe('handed-over');
     });
     expect(await evermind.getLock({ key })).toBeNull();
+    await evermind.acquire({ key, uuid: 'handed-over', lease: 20_000 });
     const { most, results } = await twice(options, evermind);
     expect(most).toBe(1);
     expect(results).toMatchObject([
@@ -230,6 +231,7 @@ describe('a uuid', () => {
       },
     ]);
     // Afterwards it can be used again.
+    await evermind.acquire({ key, uuid: 'handed-over', lease: 20_000 });
     await evermind.withLock(options, () => 0);
   });
 });

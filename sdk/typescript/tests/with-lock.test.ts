@@ -7,6 +7,7 @@ import { describe, test } from 'vitest';
 
 import { Evermind, EvermindError, LockLostError, LockNotAcquiredError } from '@evermind-sh/sdk';
 
+import { licence } from './harness/licence.ts';
 import { client, shared } from './harness/shared.ts';
 import { until } from './harness/until.ts';
 
@@ -128,6 +129,7 @@ describe.concurrent('withLock', () => {
   test('another grant with the same uuid does not count', async ({ expect }) => {
     const key = 'with/other-grant';
     let other: number | undefined;
+    await evermind.acquire({ key, uuid: 'shared', lease: 30_000 });
     const call = evermind.withLock({ key, lease: 30_000, uuid: 'shared', adopt: true }, async (lock) => {
       const { uuid, signal } = lock;
       await evermind.release({ key, uuid });
@@ -149,6 +151,7 @@ describe.concurrent('withLock', () => {
       fetch: (url, init) =>
         url.endsWith('/lock/extend') ? Promise.reject(new Error('frozen')) : fetch(url, init),
     });
+    await evermind.acquire({ key, uuid, lease: 10_000 });
     const lock = await frozen.lock({ key, uuid, adopt: true, lease: 10_000 });
     await aborted(lock.signal);
     await until('its lease expires', async () => (await evermind.getLock({ key })) === null);
@@ -228,12 +231,29 @@ describe.concurrent('lock', () => {
   });
 
   test('stays closed after a release with `after`', async ({ expect }) => {
-    const lock = await evermind.lock('lock/after', { lease: 120_000, owner: 'ann' });
-    await lock.release({ after: 100_000.5 });
+    const lock = await evermind.lock('lock/after', { owner: 'ann' });
+    await lock.release({ after: 600_000.5 });
+    expect((await evermind.getLock('lock/after'))?.expiresIn).toBeGreaterThan(500_000);
     expect(await evermind.getLock('lock/after')).toMatchObject({ released: true });
     await expect(evermind.lock('lock/after', { wait: 0 })).rejects.toThrow(
       `(lock "lock/after", held by "ann" with fencing token ${lock.fencingToken})`,
     );
+  });
+
+  test('stays closed only until its `maxHold`, as `closedFor` shows', async ({ expect }) => {
+    const holder = { key: 'lock/closed-for', uuid: 'own' };
+    await evermind.acquire({ ...holder, maxHold: 600_000 });
+    const { closedFor } = await evermind.release({ ...holder, after: 3_600_000 });
+    expect(closedFor).toBeGreaterThan(500_000);
+    expect(closedFor).toBeLessThanOrEqual(600_000);
+  });
+
+  test('reports that more than 24 h of `after` or `minHold` are refused', async ({ expect }) => {
+    const days = 2 * 86_400_000;
+    const reader = await evermind.lock('lock/refused', { mode: 'shared' });
+    await expect(reader.release({ after: days })).rejects.toMatchObject({ code: 'invalid_request' });
+    const ordinary = client({ apiKey: (await licence('without long leases')).apiKey });
+    await expect(ordinary.withLock('k', { minHold: days }, () => 0)).rejects.toThrow('long_lease');
   });
 
   test('is released at the end of `await using`', async ({ expect }) => {

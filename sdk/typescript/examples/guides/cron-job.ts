@@ -7,7 +7,7 @@ try {
     console.log('building the report');
   });
 } catch (error) {
-  if (!LockNotAcquiredError.is(error)) throw error;
+  if (!LockNotAcquiredError.is(error) || error.freeze) throw error;
   console.log('skipped');
 } finally {
   await evermind.close();

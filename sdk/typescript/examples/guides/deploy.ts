@@ -3,7 +3,7 @@ import { Evermind } from '@evermind-sh/sdk';
 
 const version = process.argv[2] ?? 'latest';
 const evermind = new Evermind();
-const options = { fifo: true, wait: 30 * 60_000, lease: 60_000, metadata: { version } };
+const options = { wait: 30 * 60_000, lease: 60_000, metadata: { version } };
 
 await evermind.withLock('deploy/production', options, async ({ signal }) => {
   for (const step of ['migrate', 'restart']) {

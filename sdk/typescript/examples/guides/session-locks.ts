@@ -4,7 +4,7 @@ const evermind = new Evermind();
 const session = await evermind.session({ ttl: 15_000 });
 
 try {
-  const options = { wait: Infinity, fifo: true };
+  const options = { wait: Infinity };
   const first = await session.lock('shards/1', options);
   const second = await session.lock('shards/2', options);
   for (const lock of [first, second]) {

@@ -38,8 +38,7 @@ for (const count of [1, 5]) {
 test.for([
   [{}, 30_000],
   [{ maxHold: 15_000 }, 30_000],
-  [{ minHold: 15_000 }, 30_000],
-  [{ minHold: 40_000 }, 40_000],
+  [{ minHold: 40_000 }, 30_000],
   [{ lease: 9_000 }, 9_000],
   [{ noExpiry: true }, 86_400_000],
 ] as const)('the renewal of %j asks for %i ms', async ([terms, atLeast]) => {

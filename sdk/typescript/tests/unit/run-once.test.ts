@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest';
 
 import { type Evermind, LockNotAcquiredError, RunOnce, runCoordinator } from '@evermind-sh/sdk';
 
-import { type Asked, after, faked, healthy } from '../harness/faked.ts';
+import { type Asked, type Faked, after, faked, healthy } from '../harness/faked.ts';
 
 const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 const granting = (asked: Asked) => ({ ...healthy(asked), expiresIn: 60_000 });
@@ -20,9 +20,10 @@ test('a run keeps its lock closed for the rest of minHold', async () => {
     1_000,
     tick(evermind, 60_000, () => pause(1_000)),
   );
-  expect(sent('/lock/acquire')).toMatchObject([{ lease: 60_000, retryAttempts: 0 }]);
+  expect(sent('/lock/acquire')).toMatchObject([{ retryAttempts: 0 }]);
+  expect(sent('/lock/acquire')[0]).not.toHaveProperty('lease');
   expect(sent('/lock/release')).toMatchObject([{ after: 59_000, outcome: 'success' }]);
-  await expect(evermind.lock('k', { minHold: 2_000, lease: 1_000 })).rejects.toThrow(/^minHold must/);
+  await expect(evermind.lock('k', { minHold: 2 ** 35 })).rejects.toThrow(/^minHold must/);
 });
 
 test('a run is skipped while its lock is held', async () => {
@@ -70,11 +71,34 @@ test.for([
 ] as const)('node-cron with noOverlap %s and a lease of %d asks for %o', async ([noOverlap, ttl, terms]) => {
   const { evermind, sent } = faked(suspended);
   await after(100, runCoordinator(evermind, cron, { noOverlap }).shouldRun(TICK, ttl));
-  expect(sent('/lock/acquire')).toMatchObject([{ key: TICK }, { key: 'job', ...terms }]);
+  expect(sent('/lock/acquire')).toMatchObject([
+    { key: TICK, lease: terms.lease },
+    { key: 'job', ...terms },
+  ]);
 });
 
 test('a tick that node-cron skips stays closed, and has no outcome', async () => {
   const { evermind, sent } = faked(suspended);
   expect(await after(100, runCoordinator(evermind, cron).shouldRun(TICK, 30_000))).toBe(false);
   expect(sent('/lock/release').map((fields) => Object.keys(fields))).toEqual([['key', 'uuid', 'after']]);
+});
+
+test.for([TICK, 'job'])('a freeze of %s fails the run, and is no skip', async (key) => {
+  const refusal = { code: 'lock_held', freeze: { id: 'sale' } };
+  const isFrozen = ({ fields }: Asked) => fields['key'] === key || fields['key'] === 'job';
+  const { evermind } = faked((asked) => (isFrozen(asked) ? { status: 423, ...refusal } : granting(asked)));
+  expect(await after(100, runCoordinator(evermind, cron).shouldRun(TICK, 30_000))).toMatchObject(refusal);
+  await expect(tick(evermind, 1_000, vi.fn())).rejects.toMatchObject(refusal);
+});
+
+test('a minHold that is refused in the background is a warning', async () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  let response: Faked = { status: 503, code: 'no_leader' };
+  const { evermind, seen } = faked((asked) => (asked.path === '/lock/release' ? response : granting(asked)));
+  expect(await after(4_000, tick(evermind, 2 ** 30, vi.fn()))).toBeUndefined();
+  response = { status: 403, code: 'forbidden' };
+  await vi.advanceTimersByTimeAsync(4_000);
+  expect(warn.mock.lastCall?.[0]).toContain('was refused');
+  expect(JSON.stringify(seen)).not.toContain('respond-async');
+  warn.mockRestore();
 });

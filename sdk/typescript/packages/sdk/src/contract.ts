@@ -58,7 +58,10 @@ export type LockOptions = LockTerms & Target;
 
 /** Options of {@link Evermind.lock} and {@link Evermind.withLock}, except for the keys. */
 export interface LockTerms
-  extends Without<Schemas['AcquireRequest'], 'softFail' | 'uuid' | 'session'>, Waiting, CallOptions {
+  extends
+    Without<Schemas['AcquireRequest'], 'softFail' | 'uuid' | 'session' | 'adopt'>,
+    Waiting,
+    CallOptions {
   /**
    * Identifies the holder. Two callers with the same uuid would be granted the same lock, so a unique suffix
    * is added (`<uuid>.<36 characters>`) unless `adopt` is set. The limit is 91 characters.
@@ -68,12 +71,15 @@ export interface LockTerms
    * Sends `uuid` without a suffix, to take over a lock that this uuid already holds, for example in
    * another process. No other caller may use the uuid meanwhile; this client rejects a second use.
    * Pass the same `maxHold` and `lockDelay` as the holder did, or the call fails with `uuid_in_use`.
+   *
+   * The call never waits, and never makes a new grant: it fails with `grant_ended` if the grant has
+   * ended, or does not have the optional `fencingToken`. A failed call does not release the lock.
    */
   readonly adopt?: boolean | undefined;
   /**
    * The time in ms after the grant for which no client can acquire the lock, even if it is released
-   * earlier, so that a short cron job does not run twice. No call waits for it. At most `lease`, whose
-   * default it raises.
+   * earlier, so that a short cron job does not run twice. No call waits for it. At most 366 days.
+   * The release applies it as {@link ReleaseTerms.after}, so after a crash only the lease counts.
    */
   readonly minHold?: number | undefined;
 }
@@ -95,8 +101,9 @@ export interface JobOutcome {
 export interface ReleaseTerms extends JobOutcome {
   /**
    * The time in ms for which no client can acquire the lock after the release, for example so that a
-   * short cron job does not run twice. It ends early with the remaining lease, which is usually two
-   * thirds of `lease` or more, or with the session. The call does not wait. 0 or less has no effect.
+   * short cron job does not run twice. It ends early with `maxHold` or the session, and is cut to 366 days.
+   * More than 24 h needs an exclusive lock without a session, and the permission `long_lease`.
+   * The call does not wait. 0 or less has no effect.
    * Default: the rest of the lock's `minHold`.
    */
   readonly after?: number | undefined;
@@ -179,6 +186,9 @@ export type AcquireFailure = Problem & { readonly acquired: false | null };
 export type ExtendFailure = Problem & { readonly extended: false | null };
 /** A failed release with `softFail`. */
 export type ReleaseFailure = Problem & { readonly released: false | null };
+
+/** A freeze, which stops new grants on a key or a prefix. */
+export type Freeze = Schemas['Freeze'];
 
 /** An event of a lock, such as a grant, a release or an expiry. */
 export type LockEvent = Schemas['LockEvent'];

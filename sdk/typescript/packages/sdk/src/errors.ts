@@ -1,4 +1,4 @@
-import type { Problem } from './contract.js';
+import type { Freeze, Problem } from './contract.js';
 
 /** The property that makes `instanceof` work if an application loads this package twice. */
 const KINDS = Symbol.for('evermind.error.kinds');
@@ -63,10 +63,15 @@ export class EvermindError extends Error implements ErrorDetails {
 }
 
 /**
- * The lock was still held when the wait timed out (`lock_held`), or the waiter was evicted
+ * The lock was still held or frozen when the wait timed out (`lock_held`), or the waiter was evicted
  * (`evicted`: do not retry automatically). `body.holder` describes the holder.
  */
-export class LockNotAcquiredError extends EvermindError {}
+export class LockNotAcquiredError extends EvermindError {
+  /** The freeze that covers the lock, if any. A frozen lock is refused even if it has no holder. */
+  get freeze(): Freeze | undefined {
+    return typeof this.body === 'object' ? this.body.freeze : undefined;
+  }
+}
 /** Another uuid holds the lock, or the caller's uuid is still waiting for it (`not_owner`). */
 export class NotOwnerError extends EvermindError {}
 /** The lock is free: it was never acquired, was released, or has expired (`lock_not_found`). */

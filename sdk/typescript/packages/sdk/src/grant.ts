@@ -4,7 +4,7 @@ import type { TelemetryEvent, Trouble } from './client/options.js';
 import type { ReleaseOutcome, Releases } from './client/releases.js';
 import { LONG_LEASE_MAX, monotonic } from './clock.js';
 import type { AcquireResponse, JobOutcome, ReleaseTerms, Reliance } from './contract.js';
-import { LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
+import { type EvermindError, LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
 import type { Reply } from './http/sender.js';
 import type { Transport } from './http/transport.js';
 import { SUCCESS, cleanMessage, failureOf } from './outcome.js';
@@ -125,6 +125,12 @@ export abstract class Grant implements HeldLock {
     return (this.#released ??= this.#release(this.#owner.asyncRelease && this.#terms.ours, outcome));
   }
 
+  /** @internal Stops keeping the lock alive, without a release. */
+  abandon(): void {
+    this.#released ??= Promise.resolve(false);
+    this.#finish();
+  }
+
   /**
    * Reports the lock as lost, and stops keeping it alive. Only the first cause counts.
    *
@@ -174,37 +180,44 @@ export abstract class Grant implements HeldLock {
     // The caller may have reacquired the lock under its own uuid. Do not release that grant.
     if (this.#lost && (!this.#terms.ours || this.#session?.aborted)) throw this.#lost;
     if (this.#lost && terms === SUCCESS) terms = failureOf(this.#lost);
-    const outcome = await this.#sendRelease(isAsync && !doubted, terms);
+    const delay = terms.after ?? this.#closedUntil - monotonic();
+    const after = delay > 0 ? Math.min(Math.ceil(delay), LONG_LEASE_MAX) : undefined;
+    const outcome = await this.#sendRelease(isAsync && !doubted && !after, after, terms);
     // `softened` means that an earlier attempt probably released the lock. It does not prove that
     // the lock was held until then.
     const error = outcome.softened && !doubted ? undefined : outcome.error;
     // A confirmed release shows that the lock was held until then.
     if (error && (doubted || isOver(error))) this.lose(error);
     if (this.#lost) throw this.#lost;
+    if (after && error && isRefusal(error)) throw error;
     if (error) this.#warn(error);
     return error === undefined;
   }
 
-  #warn(error: Error): void {
-    const outcome = isOver(error) ? 'was refused' : 'is not confirmed';
+  #warn(error: EvermindError): void {
+    const outcome = isOver(error) || isRefusal(error) ? 'was refused' : 'is not confirmed';
     warn(`the release of the lock ${JSON.stringify(this.key)} ${outcome}: ${error.message}`);
   }
 
-  #sendRelease(isAsync: boolean, terms: ReleaseTerms): Promise<ReleaseOutcome> {
+  #sendRelease(isAsync: boolean, after: number | undefined, terms: JobOutcome): Promise<ReleaseOutcome> {
     const { key, uuid } = this;
     const { prefix, releases, onEvent } = this.#owner;
-    const delay = terms.after ?? this.#closedUntil - monotonic();
-    // A value that the server rejects would leave the lock held.
-    const after = delay > 0 ? Math.min(Math.ceil(delay), LONG_LEASE_MAX) : undefined;
     const keys = this.keys.map((each) => prefix + each);
+    // The caller's own uuid may hold a later grant by now.
+    const fencingToken = this.#terms.ours ? undefined : this.fencingToken;
+    const outcomeMessage = cleanMessage(terms);
     return releases.send({
       path: '/lock/release',
-      body: { key: prefix + key, uuid, after, outcome: terms.outcome, outcomeMessage: cleanMessage(terms) },
+      body: { key: prefix + key, uuid, fencingToken, after, outcome: terms.outcome, outcomeMessage },
       until: this.expiresBy(),
       session: this.#session,
       isForeground: !this.#terms.ours,
       async: isAsync ? { keys, onFailure: this.#warn.bind(this) } : undefined,
-      onEnd: (error) => onEvent?.({ type: 'release', key, error }),
+      onEnd: (error) => {
+        // The caller may have returned, or may have an error of its own.
+        if (after && error && isRefusal(error)) this.#warn(error);
+        onEvent?.({ type: 'release', key, error });
+      },
     });
   }
 
@@ -213,6 +226,11 @@ export abstract class Grant implements HeldLock {
     this.#unfollow?.();
     this.#owner.forget(this);
   }
+}
+
+/** Returns true if the cluster does not allow a release, as with an `after` that is too long. */
+function isRefusal({ code }: EvermindError): boolean {
+  return code === 'forbidden' || code === 'invalid_request';
 }
 
 /** Returns true if the cluster reports that the grant has ended. */

@@ -53,9 +53,10 @@ export class Lock implements HeldLock {
    * Releases the lock. A second call has no effect. Resolves to true if a node confirmed the release
    * within the client's `timeout`. Otherwise the release is repeated in the background until the lease
    * or session ends, unless the lock was adopted. With `after`, the lock stays closed to all clients
-   * for that many ms, but not beyond its lease or session.
+   * for that many ms, whatever its lease was.
    *
-   * @throws {@link LockLostError} if the lock was already lost.
+   * @throws {@link LockLostError} if the lock was already lost; another {@link EvermindError} if the
+   * cluster refuses `after`. The lock then stays held until its lease or session ends.
    */
   release(terms?: ReleaseTerms): Promise<boolean> {
     handles?.unregister(this);

@@ -13,6 +13,7 @@ export type {
   ExtendOptions,
   ExtendResponse,
   ForceReleasedLock,
+  Freeze,
   GetLockOptions,
   JobOutcome,
   Keys,

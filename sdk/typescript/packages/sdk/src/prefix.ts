@@ -13,6 +13,10 @@ export function stripKeys(value: unknown, prefix: string, field = '', depth = 8)
   // The names in `metadata` are the application's.
   if (typeof value !== 'object' || !value || field === 'metadata' || depth === 0) return value;
   if (Array.isArray(value)) return value.map((item) => stripKeys(item, prefix, field, depth - 1));
+  if (field === 'freeze' && 'prefix' in value) {
+    // A shorter prefix covers all keys of the client, and so becomes empty.
+    return { ...value, prefix: String(value.prefix).slice(prefix.length) };
+  }
   return Object.fromEntries(
     Object.entries(value).map(([name, item]) => [name, stripKeys(item, prefix, name, depth - 1)]),
   );

@@ -68,6 +68,11 @@ export async function acquire(
   ) {
     throw invalid('wait must be a number of ms, without the retry options');
   }
+  if (body.adopt) {
+    if (ours) throw invalid('adopt needs the uuid that holds the lock');
+    // A wait would outlast the hold-off of a restore, and would repeat the call after `grant_ended`.
+    wait = 0;
+  }
   if (wait === 0) body.retryAttempts = body.retryDelay = 0;
   // The locks of a session inherit its owner.
   if (body.owner === undefined && body.session == null) body.owner = core.owner;

@@ -1,11 +1,11 @@
 import { invalid, text } from '../checked.js';
-import { monotonic } from '../clock.js';
+import { LONG_LEASE_MAX, monotonic } from '../clock.js';
 import type { Keys, LockOptions, LockTerms } from '../contract.js';
 import type { Grant, HeldLock, Terms } from '../grant.js';
 import type { Reply } from '../http/sender.js';
 import { SUCCESS, failureOf } from '../outcome.js';
 import { uuid } from '../uuid.js';
-import { type AcquireBody, LEASE, acquire, qualify, windowOf } from './acquire.js';
+import { type AcquireBody, acquire, qualify, windowOf } from './acquire.js';
 import type { Core } from './core.js';
 import { allowExit, keepRunning } from './keep-running.js';
 import { RENEWAL_LEASE } from './renewer.js';
@@ -33,7 +33,7 @@ export async function take(
   options: LockTerms | undefined,
 ): Promise<Grant> {
   const isKeys = typeof target === 'string' || Array.isArray(target);
-  const { signal, wait, adopt, minHold, ...fields } =
+  const { signal, wait, minHold, ...fields } =
     (isKeys ? options : { ...(target as LockTerms), ...options }) ?? {};
   const body: AcquireBody = fields;
   // As long as the API's default wait, but with fewer retries to charge to the quota.
@@ -44,10 +44,12 @@ export async function take(
   if (typeof target === 'string') body.key = target;
   else if (isKeys) body.keys = target;
   if (keeper.session !== undefined) body.session = keeper.session;
-  const renewalLease = body.noExpiry ? Infinity : (body.lease ?? Math.max(RENEWAL_LEASE, minHold ?? 0));
-  if (minHold !== undefined) cover(body, minHold);
+  const renewalLease = body.noExpiry ? Infinity : (body.lease ?? RENEWAL_LEASE);
+  if (minHold !== undefined && !(Number.isInteger(minHold) && minHold >= 0 && minHold <= LONG_LEASE_MAX)) {
+    throw invalid('minHold must be a whole number of ms, from 0 to 366 days');
+  }
   qualify(core, body);
-  const ours = adopt !== true || body.uuid == null;
+  const ours = !body.adopt || body.uuid == null;
   if (ours) body.uuid = unique(body.uuid);
   const adopted = ours ? undefined : reserve(core, body);
   const start = monotonic();
@@ -66,18 +68,12 @@ export async function take(
     await lock.begin(start + (wait ?? windowOf(body)) + core.transport.timeout);
     core.transport.throwIfEnded(signal);
   } catch (error) {
-    await lock.release({ after: 0 }).catch(() => undefined);
+    // After a failed adoption, the grant still belongs to the process that has obtained it.
+    if (ours) await lock.release({ after: 0 }).catch(() => undefined);
+    else lock.abandon();
     throw error;
   }
   return lock;
-}
-
-/** Makes the lease at least `minHold` ms long, because no lock stays closed beyond its lease. */
-function cover(body: AcquireBody, minHold: number): void {
-  if (!(Number.isInteger(minHold) && minHold >= 0 && minHold <= (body.lease ?? Infinity))) {
-    throw invalid('minHold must be a whole number of ms, from 0 to the lease');
-  }
-  if (body.session == null && !body.noExpiry && minHold > LEASE) body.lease ??= minHold;
 }
 
 /** Implements all forms of `withLock`. */

@@ -93,8 +93,8 @@ export class Requests {
 
   /**
    * Releases a lock, or cancels the wait of `uuid`. With `after`, the lock stays closed to all
-   * clients for that many ms, but not beyond its lease; the call does not wait for that. After a
-   * failure the release is not repeated in the background, because the caller may use `uuid` again.
+   * clients for that many ms, and the response has the resulting time in `closedFor`. After a failure
+   * the release is not repeated in the background, because the caller may use `uuid` again.
    *
    * @throws {@link LockNotFoundError} if the lock is free; {@link NotOwnerError} if another uuid
    * holds it. With `softFail`, these failures are returned instead.

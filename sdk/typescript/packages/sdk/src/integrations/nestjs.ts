@@ -24,7 +24,8 @@ interface Metadata {
  * client in its property `evermind`. The method gets the held lock as its only argument, and is skipped
  * while the lock `key` is held. The lock's history records whether it has thrown.
  *
- * The decorated method rejects with the errors of {@link Evermind.withLock}, which NestJS logs.
+ * The decorated method rejects with the errors of {@link Evermind.withLock}, which NestJS logs. A frozen
+ * lock is such an error.
  *
  * @throws TypeError without `minHold`.
  */

@@ -1,6 +1,5 @@
 import { LEASE } from '../client/acquire.js';
 import { LEASE_MAX } from '../clock.js';
-import type { LockTerms } from '../contract.js';
 import type { Evermind } from '../evermind.js';
 import { Grant } from '../grant.js';
 import { runOnce } from './run-once.js';
@@ -54,7 +53,8 @@ export interface RunCoordinator {
  *
  * A run holds two locks. `NAME:TIME` stays closed for the task's `distributedLease` (30 s by default),
  * which must be at least twice the largest difference between the clocks. `NAME` has the history of all
- * runs, with their outcomes. If the cluster is unavailable, node-cron logs the error and skips the tick.
+ * runs, with their outcomes. If the cluster is unavailable or a lock is frozen, node-cron logs the error and
+ * skips the tick.
  */
 export function runCoordinator(
   evermind: Evermind,
@@ -74,8 +74,10 @@ export function runCoordinator(
           resolve(!execution.hasEnded);
           return execution.result;
         };
-        const released: Promise<unknown> = runOnce(evermind, key, { minHold }, async (tick) => {
-          await runOnce(evermind, name, taskTerms(minHold, noOverlap), run);
+        // A task that blocks the event loop cannot renew its leases.
+        const lease = Math.min(Math.max(minHold, LEASE), LEASE_MAX);
+        const released: Promise<unknown> = runOnce(evermind, key, { lease, minHold }, async (tick) => {
+          await runOnce(evermind, name, noOverlap ? { lease } : { lease, mode: 'shared' }, run);
           // The end of the scope would record a skipped tick as a success.
           if (!releases.has(key) && tick instanceof Grant) void tick.release().catch(() => undefined);
         })
@@ -91,13 +93,6 @@ export function runCoordinator(
       await releases.get(key);
     },
   };
-}
-
-/** Returns the terms of the lock that has the task's name. */
-function taskTerms(distributedLease: number, noOverlap = false): LockTerms {
-  // A task that blocks the event loop cannot renew its lease.
-  const lease = Math.min(Math.max(distributedLease, LEASE), LEASE_MAX);
-  return noOverlap ? { lease } : { lease, mode: 'shared' };
 }
 
 /** Follows one tick through the task's events: `onComplete` has no outcome, and misses a crash or a stop. */

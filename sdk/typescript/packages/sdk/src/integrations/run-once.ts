@@ -8,6 +8,7 @@ import { Grant } from '../grant.js';
 /**
  * Runs `routine` under a lock, or resolves to undefined if the lock is held.
  *
+ * @throws {@link LockNotAcquiredError} if the lock is frozen, because no other process runs the tick.
  * @throws {@link UnavailableError} if the grant takes more than half of `minHold`: another process may
  * have run the same tick meanwhile. The other half is left for the difference between the clocks.
  */
@@ -30,7 +31,7 @@ export async function runOnce<T>(
     })
     .catch((error: unknown) => {
       // The routine may have been refused another lock.
-      if (isGranted || !LockNotAcquiredError.is(error)) throw error;
+      if (isGranted || !LockNotAcquiredError.is(error) || error.freeze) throw error;
       return undefined;
     });
 }
