@@ -43,14 +43,21 @@ def write(name: str, kind: str, **fields: object) -> None:
         os.write(1, json.dumps({"id": name, "type": kind, **fields}).encode() + b"\n")
 
 
+def summary(freeze: evermind.Freeze | None) -> dict[str, Any] | None:
+    return {"id": freeze.id, "prefix": freeze.prefix} if freeze else None
+
+
 def report_error(name: str, error: BaseException) -> None:
     kind = next((text for kind, text in CLASSES.items() if isinstance(error, kind)), "other")
     message = "".join(traceback.format_exception(error, limit=0))
-    write(name, "error", message=message, code=getattr(error, "code", None), **{"class": kind})
+    freeze = error.freeze if isinstance(error, evermind.LockNotAcquired) else None
+    fields = {"class": kind, "code": getattr(error, "code", None), "freeze": summary(freeze)}
+    write(name, "error", message=message, **fields)
 
 
 def report_event(name: str, event: evermind.Event) -> None:
-    write(name, "event", event=event.type, key=event.key, fencingToken=event.fencing_token)
+    fields = {"fencingToken": event.fencing_token, "freeze": summary(event.freeze)}
+    write(name, "event", event=event.type, key=event.key, **fields)
 
 
 def report_leader(name: str, leader: evermind.Leader | None) -> None:

@@ -5,9 +5,7 @@ import evermind
 
 version = sys.argv[1]
 client = evermind.Client()
-lock = client.lock(
-    "deploy/production", fifo=True, wait=30 * 60, lease=60, metadata={"version": version}
-)
+lock = client.lock("deploy/production", wait=30 * 60, lease=60, metadata={"version": version})
 
 with client, lock as held:
     for step in ("migrate", "restart"):

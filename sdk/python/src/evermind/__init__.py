@@ -22,7 +22,7 @@ from evermind._errors import (
     Unavailable,
 )
 from evermind._options import AnyOf, LockOptions
-from evermind._records import Event, Holder, Leader, Lease, LockInfo
+from evermind._records import Event, Freeze, Holder, Leader, Lease, LockInfo
 from evermind._telemetry import TelemetryEvent
 from evermind._version import __version__
 
@@ -38,6 +38,7 @@ __all__ = [  # noqa: RUF022
     "LockInfo",
     "Holder",
     "Event",
+    "Freeze",
     "Leader",
     "TelemetryEvent",
     "create_api_key",

@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
+from evermind._records import Freeze, freeze_of
+
 
 class EvermindError(Exception):
     """The base class of the client's errors. Codes without a subclass raise it directly."""
@@ -29,7 +31,12 @@ class EvermindError(Exception):
 
 
 class LockNotAcquired(EvermindError, TimeoutError):
-    """The lock was still held after the wait (`lock_held`), or the waiter was `evicted`."""
+    """The lock was held or frozen after the wait (`lock_held`), or the waiter was `evicted`."""
+
+    @property
+    def freeze(self) -> Freeze | None:
+        """The freeze that covers the lock, if any. A frozen lock may have no holder."""
+        return freeze_of(self.body)
 
 
 class LockLost(EvermindError):

@@ -151,9 +151,12 @@ def without_prefix(prefix: str, fields: Mapping[str, Any]) -> Mapping[str, Any]:
     for name, value in fields.items():
         if name == "key" and isinstance(value, str):
             result[name] = value.removeprefix(prefix)
+        elif name == "prefix" and isinstance(value, str):
+            # A freeze of a shorter prefix covers all keys of the client, like the empty prefix.
+            result[name] = value[len(prefix) :]
         elif name in ("keys", "anyOf") and isinstance(value, list):
             result[name] = [str(each).removeprefix(prefix) for each in value]
-        elif name in ("holder", "config") and isinstance(value, dict):
+        elif name in ("holder", "config", "freeze") and isinstance(value, dict):
             result[name] = without_prefix(prefix, value)
     return result
 

@@ -1,5 +1,6 @@
 """The values that calls return."""
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -85,6 +86,38 @@ class Leader:
 
 
 @dataclass(frozen=True)
+class Freeze:
+    """A freeze, which stops new grants on one key or on every key with a prefix."""
+
+    id: str
+    """The id, by which an operator changes or removes the freeze."""
+    key: str | None
+    """The frozen key, without the client's prefix, or `None` for a frozen prefix."""
+    prefix: str | None
+    """The frozen prefix, without the client's prefix, or `None`. If empty, it covers all keys."""
+    reason: str
+    """The explanation that the operator has given."""
+    owner: str | None
+    """The label of the operator."""
+    expires_in: float
+    """The seconds until the freeze ends, or `math.inf` if it lasts until it is removed."""
+
+
+def freeze_of(fields: Mapping[str, Any]) -> Freeze | None:
+    """Return the freeze in an event or an error of the API."""
+    if not isinstance(freeze := fields.get("freeze"), dict):
+        return None
+    return Freeze(
+        id=freeze.get("id", ""),
+        key=freeze.get("key"),
+        prefix=freeze.get("prefix"),
+        reason=freeze.get("reason", ""),
+        owner=freeze.get("owner"),
+        expires_in=freeze.get("expiresIn", math.inf) / 1000,
+    )
+
+
+@dataclass(frozen=True)
 class Event:
     """A change of a lock, or a marker in the stream of changes."""
 
@@ -96,7 +129,7 @@ class Event:
     key: str | None
     """The lock's key, without the client's prefix.
 
-    `None` for `frozen` and `unfrozen`, whose target is in `data["freeze"]`.
+    `None` for `frozen` and `unfrozen`, whose target is in `freeze`.
     """
     fencing_token: int | None
     """The token of the grant that the event is about."""
@@ -106,3 +139,8 @@ class Event:
     """The event's position. Pass it as `after` to resume."""
     data: Mapping[str, Any] = field(repr=False)
     """The whole event as the API sent it, with times in milliseconds."""
+
+    @property
+    def freeze(self) -> Freeze | None:
+        """The freeze of a `frozen` or `unfrozen` event."""
+        return freeze_of(self.data)

@@ -1,3 +1,4 @@
+import asyncio
 import math
 import pickle
 from collections.abc import Iterator
@@ -82,3 +83,18 @@ def test_a_wrong_use_of_a_lock() -> None:
 def test_errors_can_be_sent_between_processes(kind: type[evermind.EvermindError]) -> None:
     error = pickle.loads(pickle.dumps(kind("no", "code", 423, {"requestId": "r"})))
     assert (type(error), str(error), error.code, error.request_id) == (kind, "no", "code", "r")
+
+
+def test_the_wrong_kind_of_with_names_the_right_client() -> None:
+    async def enter(manager: Any) -> None:
+        async with manager:
+            pass
+
+    blocking = evermind.Client(api_key="k")
+    for manager in (blocking, blocking.lock("k")):
+        with pytest.raises(TypeError, match=r"hint: use evermind\.aio\.Client"):
+            asyncio.run(enter(manager))
+    client: Any = evermind.aio.Client(api_key="k")
+    for other in (client, client.lock("k")):
+        with pytest.raises(TypeError, match=r"hint: use evermind\.Client"), other:
+            pass

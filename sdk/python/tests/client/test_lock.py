@@ -83,12 +83,17 @@ def test_only_the_holder_releases_but_a_block_may_end_elsewhere(evermind_client:
 
 
 def test_a_release_with_after_keeps_the_lock_closed(evermind_client: Client) -> None:
-    with evermind_client.lock("k", lease=600) as held:
+    with evermind_client.lock("k") as held:
         held.release(after=300)
     info = evermind_client.get("k")
     assert info
     assert info.released
-    assert info.expires_in <= 300
+    assert 200 < info.expires_in <= 300
+
+
+def test_a_refused_after_is_raised(evermind_client: Client) -> None:
+    with evermind_client.lock("k", shared=True) as held, pytest.raises(evermind.InvalidRequest):
+        held.release(after=2 * 86_400)
 
 
 def test_a_forced_release_calls_back(evermind_cluster: DevCluster, evermind_client: Client) -> None:

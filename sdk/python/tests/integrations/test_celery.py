@@ -164,3 +164,19 @@ def test_a_run_ends_the_reservation_of_a_tuple(evermind_client: evermind.Client)
         task = app.task(base=LockedTask, **options)(sync)
         for _ in range(2):
             task.apply([[1, 2]], task_id=task.delay((1, 2)).id, throw=True)
+
+
+def test_a_freeze_is_neither_a_duplicate_nor_a_skip(
+    evermind_client: evermind.Client, freeze: Callable[..., str]
+) -> None:
+    def sync() -> None:
+        pytest.fail("ran under a freeze")
+
+    with Celery(set_as_current=False, broker="memory://") as app:
+        task = app.task(base=LockedTask, lock_client=evermind_client, shared=False)(sync)
+        queued = task.delay()
+        freeze(prefix=evermind_client._prefix)
+        with pytest.raises(evermind.LockNotAcquired, match="the sale"):
+            task.apply(task_id=queued.id, throw=True)
+        with pytest.raises(evermind.LockNotAcquired, match="the sale"):
+            task.delay()

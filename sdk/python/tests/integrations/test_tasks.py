@@ -1,5 +1,6 @@
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Callable, Iterator
 from datetime import timedelta
@@ -28,7 +29,10 @@ def client(
 
 @pytest.fixture(params=["blocking", "async"])
 def guard(
-    client: evermind.Client, evermind_cluster: DevCluster, request: pytest.FixtureRequest
+    client: evermind.Client,
+    evermind_cluster: DevCluster,
+    force_key: str,
+    request: pytest.FixtureRequest,
 ) -> Guard:
     """Return a function that decorates `body` as a task with the parameters (user, day)."""
 
@@ -43,7 +47,7 @@ def guard(
         async def main(*args: Any, **kwargs: Any) -> Any:
             async with aio.Client(
                 evermind_cluster.endpoints,
-                api_key=evermind_cluster.api_key,
+                api_key=force_key,
                 prefix=request.node.name,
                 timeout=60,
             ) as async_client:
@@ -78,7 +82,7 @@ def test_a_run_is_skipped_only_for_its_own_key(
 
 @pytest.mark.parametrize("divisor", [1, 0], ids=["returns", "raises"])
 def test_min_hold_outlasts_the_run(client: evermind.Client, guard: Guard, divisor: int) -> None:
-    task = guard(lambda: 1 / divisor, "job", min_hold=timedelta(minutes=10))
+    task = guard(lambda: 1 / divisor, "job", min_hold=timedelta(minutes=10), lease=60)
     if divisor:
         assert task() == 1
     else:
@@ -89,6 +93,35 @@ def test_min_hold_outlasts_the_run(client: evermind.Client, guard: Guard, diviso
     assert info is not None
     assert info.released
     assert info.expires_in > 500
+
+
+@pytest.mark.parametrize(("divisor", "error"), [(1, "long_lease"), (0, "by zero")])
+def test_a_refused_min_hold_is_raised_or_logged(
+    guard: Guard, divisor: int, error: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    with pytest.raises((evermind.EvermindError, ZeroDivisionError), match=error):
+        guard(lambda: 1 / divisor, "job", min_hold=timedelta(days=2))()
+    deadline = time.monotonic() + 60
+    while "the release of 'job' was refused" not in caplog.text:
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
+
+
+def test_a_freeze_is_not_a_skip(
+    client: evermind.Client, guard: Guard, freeze: Callable[..., str]
+) -> None:
+    name = freeze(key=f"{client._prefix}job")
+    with pytest.raises(evermind.LockNotAcquired) as caught:
+        guard(lambda: "ran", "job")()
+    assert caught.value.freeze == evermind.Freeze(name, "job", None, "the sale", "ann", math.inf)
+
+
+def test_a_freeze_behind_a_false_is_logged_once(
+    client: evermind.Client, freeze: Callable[..., str], caplog: pytest.LogCaptureFixture
+) -> None:
+    name = freeze(prefix=client._prefix)
+    assert not any(client.lock("job").acquire(blocking=False) for _ in range(2))
+    assert caplog.text.count(name) == 1
 
 
 def test_min_hold_counts_from_the_start(client: evermind.Client, guard: Guard) -> None:
@@ -144,8 +177,8 @@ def test_wrong_arguments_fail_before_the_first_run(client: evermind.Client) -> N
     def generator() -> Iterator[None]:
         yield
 
-    with pytest.raises(ValueError, match="lease must be from 60"):
-        skip_if_locked(client, "job", min_hold=60, lease=10)
+    with pytest.raises(ValueError, match=r"lease must be from 0\.001"):
+        skip_if_locked(client, "job", lease=0)
     with pytest.raises(ValueError, match=r"the key has \{name\}"):
         skip_if_locked(client, "job/{name}")(lambda user: None)
     with pytest.raises(TypeError, match="async function needs"):
@@ -173,3 +206,18 @@ def test_a_run_that_the_async_task_starts_is_skipped(evermind_cluster: DevCluste
 def test_a_hidden_coroutine_function_is_refused(client: evermind.Client) -> None:
     with pytest.raises(TypeError, match="after the release"):
         skip_if_locked(client, "k")(lambda: asyncio.sleep(0))()
+
+
+@pytest.mark.parametrize("requeue", [True, False])
+def test_only_a_requeued_rejection_ends_min_hold(client: evermind.Client, requeue: bool) -> None:
+    reject = pytest.importorskip("celery.exceptions").Reject
+
+    @skip_if_locked(client, "k", min_hold=600)
+    def task(is_first: bool) -> str:
+        if is_first:
+            raise reject(requeue=requeue)
+        return "ran"
+
+    with pytest.raises(reject):
+        task(is_first=True)
+    assert task(is_first=False) == ("ran" if requeue else None)

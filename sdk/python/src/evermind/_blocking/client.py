@@ -18,6 +18,7 @@ from evermind._core.session import KeptSession
 from evermind._core.watcher import Leaders, Watcher
 from evermind._errors import LockLost
 from evermind._http.transport import Transport
+from evermind._misuse import BlockingOnly
 from evermind._options import Keys, LockOptions, Terms, candidate_terms, session_body
 from evermind._outcome import Outcome, release_fields
 from evermind._records import Event, Leader, Lease, LockInfo
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
-class Client:
+class Client(BlockingOnly):
     """A client of one Evermind cluster, for threads. As a context manager, it closes at the end.
 
     A call does its I/O on the calling thread. One background thread, which starts on first use,
@@ -250,7 +251,9 @@ class Client:
         Args:
             key: The lock's key.
             uuid: The holder's id.
-            after: The time for which the lock stays closed, but not beyond its lease.
+            after: The time for which the lock stays closed to everyone, so that a short job does
+                not run twice. It ends early with `max_hold`. More than 24 hours
+                needs an exclusive lock, and the permission `long_lease`.
             outcome: `"success"` or `"failure"`, for the lock's history.
             message: A text for the history, which needs an `outcome`. It is cut to 256 bytes.
 

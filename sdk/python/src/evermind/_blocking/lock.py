@@ -13,8 +13,9 @@ from evermind._blocking.waiting import PolledEvent
 from evermind._core import plain
 from evermind._core.acquire import Acquire
 from evermind._core.grant import Grant
-from evermind._core.holds import Holds, Take, calling_block, refuse_reentry, wait_of
+from evermind._core.holds import Holds, Take, calling_block, check_refusal, refuse_reentry, wait_of
 from evermind._errors import EvermindError, LockLost, LockNotAcquired
+from evermind._misuse import BlockingOnly
 from evermind._options import Terms
 from evermind._outcome import Outcome, block_outcome, release_fields
 from evermind._records import Lease
@@ -66,21 +67,25 @@ class HeldLock(Lease):
 
         Args:
             after: The time for which the lock stays closed to everyone, so that a short job does
-                not run twice. It ends early with the remaining lease. The call does not wait.
+                not run twice. It ends early with `max_hold` or the session. More than 24 hours
+                needs an exclusive lock without a session, and the permission `long_lease`.
             outcome: `"success"` or `"failure"`, for the lock's history.
             message: A text for the history, which needs an `outcome`. It is cut to 256 bytes.
 
         Raises:
             LockLost: The lock was lost before its release.
+            EvermindError: The cluster refuses `after`. The lock then stays held until its lease or
+                session ends.
         """
         self._release(release_fields(after, outcome, message), is_scoped=False)
 
     def _release(self, fields: dict[str, Any], is_scoped: bool) -> None:
         grant = self._grant
+        refusal = None
         try:
             grant.is_returned = True
             traceparent = grant.core.config.telemetry.traceparent()
-            self._runtime.call(grant.release(fields, is_scoped), traceparent)
+            refusal = self._runtime.call(grant.release(fields, is_scoped), traceparent)
         except EvermindError:
             # The client has stopped, or belongs to the parent process.
             if not grant.is_released:
@@ -91,9 +96,11 @@ class HeldLock(Lease):
                 raise
         if grant.error:
             raise grant.error
+        if refusal:
+            raise refusal
 
 
-class Lock:
+class Lock(BlockingOnly):
     """A lock with its options: a context manager, a decorator, or `acquire` and `release`.
 
     `with lock as held:` waits for the option `wait`, and then raises `LockNotAcquired`. At its end
@@ -127,7 +134,7 @@ class Lock:
         return self._holds.newest(threading.get_ident())
 
     def acquire(self, blocking: bool = True, timeout: Duration | None = None) -> bool:
-        """Acquire the lock. Return `False` if it is still held by others after the wait.
+        """Acquire the lock. Return `False` if it is still held or frozen after the wait.
 
         An exception during the wait, such as `KeyboardInterrupt`, leaves the queue.
 
@@ -142,8 +149,7 @@ class Lock:
         try:
             self._acquire(wait_of(self._terms, blocking, timeout), block=None)
         except LockNotAcquired as error:
-            if error.code == "evicted":
-                raise
+            check_refusal(error)
             return False
         return True
 
@@ -182,7 +188,7 @@ class Lock:
         try:
             held = self._holds.of_block(threading.get_ident(), calling_block())
             held._release(block_outcome(error), is_scoped=True)
-        except LockLost:
+        except EvermindError:
             if kind is None:
                 raise
         except BaseException:

@@ -12,13 +12,14 @@ from evermind._blocking.runtime import Reentered, ThreadRuntime
 from evermind._blocking.waiting import PolledEvent
 from evermind._core.session import KeptSession
 from evermind._errors import EvermindError, LockLost
+from evermind._misuse import BlockingOnly
 from evermind._options import Keys, LockOptions, session_terms
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
-class Session:
+class Session(BlockingOnly):
     """Keeps many locks alive with one request. As a context manager, it closes at the end."""
 
     def __init__(self, engine: Engine, runtime: ThreadRuntime, kept: KeptSession) -> None:

@@ -141,13 +141,14 @@ class Grant(ABC):
         if release := self._begin_release(fields or {}):
             release.detach()
 
-    async def release(self, fields: dict[str, Any], is_scoped: bool) -> None:
+    async def release(self, fields: dict[str, Any], is_scoped: bool) -> EvermindError | None:
         """Release within `timeout`, or else in the background. `error` then has any loss.
 
         The end of a block (`is_scoped`) waits only until the leader has accepted the release.
+        Return the cluster's refusal of `after`, if any.
         """
         if self.is_released:
-            return
+            return None
         # After a pause of the process, this may run before the timer.
         if self.is_held and now() >= self.deadline():
             self.review()
@@ -160,6 +161,7 @@ class Grant(ABC):
             if isinstance(error, GRANT_ENDED):
                 self.lose(error)
         self.signals.clear()
+        return release.refusal if release else None
 
     def _begin_release(self, fields: dict[str, Any]) -> Release | None:
         if not self._release and (until := self._expiry()):

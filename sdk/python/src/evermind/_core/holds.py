@@ -1,5 +1,6 @@
 """The bookkeeping of a lock object, which both APIs share."""
 
+import functools
 import inspect
 import math
 import sys
@@ -11,9 +12,10 @@ from weakref import WeakSet
 from evermind._core.acquire import Acquire
 from evermind._core.core import Core
 from evermind._core.grant import Grant
-from evermind._errors import InvalidRequest
+from evermind._errors import InvalidRequest, LockNotAcquired
 from evermind._options import Terms
 from evermind._runtime.task import Steps
+from evermind._telemetry import log
 from evermind._time import Duration, seconds
 
 Take: TypeAlias = Callable[[Acquire], Steps[Grant]]
@@ -164,3 +166,17 @@ def refuse_reentry(core: Core, terms: Terms, caller: object) -> None:
             continue
         message = f"an enclosing block already holds {grant.names[0]!r}: pass its lock on instead"
         raise InvalidRequest(message, "reentrant")
+
+
+def check_refusal(error: LockNotAcquired) -> None:
+    """Raise an eviction and log a freeze, which the `False` of `acquire` would hide."""
+    if error.code == "evicted":
+        raise error
+    if freeze := error.freeze:
+        _warn_once(freeze.id, freeze.reason)
+
+
+# A caller that polls would fill the log.
+@functools.lru_cache(maxsize=128)
+def _warn_once(freeze_id: str, reason: str) -> None:
+    log.warning("acquire() returns False because of the freeze %r: %r", freeze_id, reason)

@@ -38,6 +38,8 @@ class Release:
     `until` is the time at which it expires by itself, or else its session.
     """
 
+    refusal: EvermindError | None = None
+    """The error with which the cluster has refused `after`."""
     _is_handled = False
     """True once it has ended, or continues in the background."""
     _has_warned = False
@@ -63,7 +65,8 @@ class Release:
         With `async_keys`, the keys of the grant, the caller returns at the leader's acceptance.
         """
         task, timeout, start = self._core.runtime.current, self._core.config.timeout, now()
-        on_accept = partial(self._accept, task, async_keys) if task and async_keys else None
+        is_async = async_keys and "after" not in self._body
+        on_accept = partial(self._accept, task, async_keys) if task and is_async else None
         error = await self._call(timeout, on_accept)
         if error and _is_unconfirmed(error):
             # A platform may freeze the process as soon as the caller has returned.
@@ -138,6 +141,11 @@ class Release:
         self._is_handled = True
         if isinstance(error, GRANT_ENDED):
             error = None
+        elif error and "after" in self._body and error.code in ("forbidden", "invalid_request"):
+            self.refusal = error
+            # The caller may have returned after an earlier warning, or have an error of its own.
+            self._has_warned = False
+            self._warn(error, "was refused")
         elif error:
             self._warn(error)
         if self._key:

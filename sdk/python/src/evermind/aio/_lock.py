@@ -11,8 +11,9 @@ from typing import Any, ParamSpec, TypeVar
 from evermind._core import plain
 from evermind._core.acquire import Acquire
 from evermind._core.grant import Grant
-from evermind._core.holds import Holds, Take, calling_block, refuse_reentry, wait_of
-from evermind._errors import EvermindError, LockLost, LockNotAcquired
+from evermind._core.holds import Holds, Take, calling_block, check_refusal, refuse_reentry, wait_of
+from evermind._errors import EvermindError, LockNotAcquired
+from evermind._misuse import AsyncOnly
 from evermind._options import Terms
 from evermind._outcome import Outcome, block_outcome, release_fields
 from evermind._records import Lease
@@ -68,23 +69,27 @@ class HeldLock(Lease):
 
         Args:
             after: The time for which the lock stays closed to everyone, so that a short job does
-                not run twice. It ends early with the remaining lease. The call does not wait.
+                not run twice. It ends early with `max_hold` or the session. More than 24 hours
+                needs an exclusive lock without a session, and the permission `long_lease`.
             outcome: `"success"` or `"failure"`, for the lock's history.
             message: A text for the history, which needs an `outcome`. It is cut to 256 bytes.
 
         Raises:
             LockLost: The lock was lost before its release.
+            EvermindError: The cluster refuses `after`. The lock then stays held until its lease or
+                session ends.
         """
         await self._release(release_fields(after, outcome, message), is_scoped=False)
 
     async def _release(self, fields: dict[str, Any], is_scoped: bool) -> None:
         grant = self._grant
+        refusal = None
         grant.is_returned = True
         if not self._has_cancelled:
             self._block = None
         try:
             traceparent = grant.core.config.telemetry.traceparent()
-            await self._runtime.call(grant.release(fields, is_scoped), traceparent)
+            refusal = await self._runtime.call(grant.release(fields, is_scoped), traceparent)
         except BaseException as error:
             self._runtime.post(functools.partial(grant.discard, fields))
             if not isinstance(error, EvermindError):
@@ -94,6 +99,8 @@ class HeldLock(Lease):
                 raise grant.loss(error) from None
         if grant.error:
             raise grant.error
+        if refusal:
+            raise refusal
 
     @staticmethod
     def _report(reference: "weakref.ref[HeldLock]", block: "asyncio.Task[Any]") -> None:
@@ -120,7 +127,7 @@ class HeldLock(Lease):
         return True
 
 
-class Lock:
+class Lock(AsyncOnly):
     """A lock with its options: a context manager, a decorator, or `acquire` and `release`.
 
     `async with lock as held:` waits for the option `wait`, and then raises `LockNotAcquired`. If
@@ -148,7 +155,7 @@ class Lock:
     def acquire(
         self, blocking: bool = True, timeout: Duration | None = None
     ) -> Coroutine[Any, Any, bool]:
-        """Acquire the lock. The result is `False` if it is still held by others after the wait.
+        """Acquire the lock. The result is `False` if it is still held or frozen after the wait.
 
         A loss does not cancel the task: watch `held.lost`.
 
@@ -200,7 +207,7 @@ class Lock:
         was_cancelled_by_loss = held._leave_block() and kind is asyncio.CancelledError
         try:
             await held._release(block_outcome(error), is_scoped=True)
-        except LockLost:
+        except EvermindError:
             if kind is None or was_cancelled_by_loss:
                 raise
 
@@ -223,8 +230,7 @@ class Lock:
         try:
             await self._acquire(caller, wait, block=None)
         except LockNotAcquired as error:
-            if error.code == "evicted":
-                raise
+            check_refusal(error)
             return False
         return True
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from evermind._core.session import KeptSession
 from evermind._errors import EvermindError
+from evermind._misuse import AsyncOnly
 from evermind._options import Keys, LockOptions, session_terms
 from evermind.aio._engine import Engine
 from evermind.aio._lock import Lock
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
-class Session:
+class Session(AsyncOnly):
     """Keeps many locks alive with one request. As a context manager, it closes at the end."""
 
     def __init__(self, engine: Engine, runtime: LoopRuntime, kept: KeptSession) -> None:

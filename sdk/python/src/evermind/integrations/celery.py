@@ -35,6 +35,8 @@ class LockedTask(celery.Task):  # type: ignore[misc]
     `delay` raises `Duplicate` while either is held. A task that finds its lock held nevertheless
     fails with `Skipped`. A retry or a redelivery is never skipped: it waits for `lock_retry_wait`,
     and then fails with `LockNotAcquired`. The API key needs the permissions `acquire` and `read`.
+
+    A freeze is neither a duplicate nor a skip: `delay` or the task raises `LockNotAcquired`.
     """
 
     lock_client: evermind.Client | None = None
@@ -68,7 +70,7 @@ class LockedTask(celery.Task):  # type: ignore[misc]
         *rest: Any,
         **options: Any,
     ) -> Any:
-        """Send the task, or raise `Duplicate`. Raises an `EvermindError` in an outage."""
+        """Send the task, or raise `Duplicate`. An outage or a freeze is an `EvermindError`."""
         key, task_id = self._key(args, kwargs), task_id or celery.uuid()
         try:
             try:
@@ -92,7 +94,7 @@ class LockedTask(celery.Task):  # type: ignore[misc]
             try:
                 held = stack.enter_context(lock)
             except evermind.LockNotAcquired as error:
-                if is_repeat:
+                if is_repeat or error.freeze:
                     raise
                 raise Skipped(str(error)) from None
             finally:
@@ -132,7 +134,9 @@ class LockedTask(celery.Task):  # type: ignore[misc]
         lease = min(seconds("lock_queued_for", self.lock_queued_for) + max(delay, 0), DAY)
         try:
             self._client().acquire(f"{key}:queued", uuid=_digest(task_id), lease=lease, wait=0)
-        except evermind.LockNotAcquired:
+        except evermind.LockNotAcquired as error:
+            if error.freeze:
+                raise
             raise Duplicate(f"a task with the key {key!r} is queued") from None
         # A run takes its lock before it ends its reservation, so this order misses neither.
         if self._client().get(key):

@@ -13,7 +13,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar, overload
 import evermind
 from evermind import aio
 from evermind._blocking.lock import finished
-from evermind._time import FIRST_LEASE, LEASE_MAX, RENEWED_LEASE, Duration, now, seconds
+from evermind._time import LEASE_MAX, Duration, now, seconds
 
 __all__ = ["skip_if_locked"]
 
@@ -51,10 +51,10 @@ def skip_if_locked(
 ) -> Any:
     """Decorate a function so that it runs under a lock, and is skipped while the lock is held.
 
-    A skipped call returns `None` at once, and is logged at INFO. If the lock cannot be requested,
-    the call raises an `EvermindError` and does not run. If the lock is lost, the call raises
-    `LockLost`: an async function is cancelled, and any other runs to its end first. The lock's
-    history records whether each run has succeeded.
+    A skipped call returns `None` at once, and is logged at INFO. If the lock is frozen or cannot
+    be requested, the call raises an `EvermindError` and does not run. If the lock is lost, the call
+    raises `LockLost`: an async function is cancelled, and any other runs to its end first. The
+    lock's history records whether each run has succeeded.
 
     The retry of a Celery task is never skipped. It waits for up to 30 s, and then raises
     `LockNotAcquired`.
@@ -66,16 +66,13 @@ def skip_if_locked(
         min_hold: Keep the lock for this many seconds after the start, even if the function
             returns or raises earlier. The call does not wait for that. It stops a machine whose
             clock is late from running a short job again. At most 366 days; more than 24 hours
-            needs the permission `long_lease`.
+            needs the permission `long_lease`, or the call raises after the function has run.
         lease: The seconds for which the lock stays held if the process dies. The default is up to
-            30, or `min_hold` if that is longer. It does not limit the run time.
+            30, whatever `min_hold` is. It does not limit the run time.
     """
     hold = seconds("min_hold", min_hold, most=LEASE_MAX)
-    # A release cannot keep the lock beyond its lease.
     if lease is not None:
-        lease = seconds("lease", lease, max(hold, 0.001), LEASE_MAX)
-    elif hold > FIRST_LEASE:
-        lease = max(hold, RENEWED_LEASE)
+        lease = seconds("lease", lease, 0.001, LEASE_MAX)
 
     def decorate(task: Callable[..., Any]) -> Callable[..., Any]:
         if inspect.isgeneratorfunction(task) or inspect.isasyncgenfunction(task):
@@ -101,9 +98,8 @@ def skip_if_locked(
                     try:
                         return finished(task(*args, **kwargs))
                     except Exception as error:
-                        # `min_hold` would keep the retry out.
-                        celery = sys.modules.get("celery.exceptions")
-                        if celery and isinstance(error, celery.Retry):
+                        # `min_hold` would keep the next delivery out.
+                        if _is_requeued(error):
                             held._grant.closed_until = now()
                         raise
 
@@ -133,6 +129,15 @@ def skip_if_locked(
     return decorate
 
 
+def _is_requeued(error: Exception) -> bool:
+    celery = sys.modules.get("celery.exceptions")
+    if not celery:
+        return False
+    if isinstance(error, celery.Reject):
+        return bool(error.requeue)
+    return isinstance(error, celery.Retry)
+
+
 def _is_celery_retry(function: Callable[..., Any]) -> bool:
     task = getattr(sys.modules.get("celery"), "current_task", None)
     if not task or not task.request.retries:
@@ -141,8 +146,10 @@ def _is_celery_retry(function: Callable[..., Any]) -> bool:
 
 
 def _skip_or_raise(error: evermind.EvermindError) -> None:
+    # Under a freeze, no other process does the work.
+    is_held = isinstance(error, evermind.LockNotAcquired) and not error.freeze
     # A run that the task itself has called is `reentrant`.
-    if not isinstance(error, evermind.LockNotAcquired) and error.code != "reentrant":
+    if not is_held and error.code != "reentrant":
         raise error
     _log.info("skipped a run: %s", error)
 
