@@ -139,20 +139,29 @@ func (c *Client) cleanUp(ctx context.Context, t *terms, operation *transport.Ope
 	r.background(ctx, err)
 }
 
-// describeRefusal adds the lock and its holder to the error for a lock that is held.
+// describeRefusal adds the lock, its holder and its freeze to the error for a lock that was refused.
 func (c *Client) describeRefusal(err error, t *terms, key string, body []byte) error {
-	var refusal struct{ Holder *lockView }
-	if e, ok := err.(*Error); ok && e.Code == "lock_held" && json.Unmarshal(body, &refusal) == nil {
-		if t.waitsForDeadline {
-			e.cause = context.DeadlineExceeded
-		}
-		if refusal.Holder == nil {
-			e.Message += fmt.Sprintf(" (lock %q)", key)
-			return e
-		}
-		e.Holder = refusal.Holder.holder(c.prefix)
-		e.Holder.Key = cmp.Or(e.Holder.Key, key)
-		e.Message += fmt.Sprintf(" (lock %q, owner %q, token %d)", e.Holder.Key, e.Holder.Owner, e.Holder.Token)
+	var refusal struct {
+		Holder *lockView
+		Freeze *freezeView
 	}
-	return err
+	e, ok := err.(*Error)
+	if !ok || json.Unmarshal(body, &refusal) != nil {
+		return err
+	}
+	e.Freeze = refusal.Freeze.freeze(c.prefix)
+	if e.Code != "lock_held" {
+		return e
+	}
+	if t.waitsForDeadline {
+		e.cause = context.DeadlineExceeded
+	}
+	if refusal.Holder == nil {
+		e.Message += fmt.Sprintf(" (lock %q)", key)
+		return e
+	}
+	e.Holder = refusal.Holder.holder(c.prefix)
+	e.Holder.Key = cmp.Or(e.Holder.Key, key)
+	e.Message += fmt.Sprintf(" (lock %q, owner %q, token %d)", e.Holder.Key, e.Holder.Owner, e.Holder.Token)
+	return e
 }

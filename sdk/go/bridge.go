@@ -11,16 +11,8 @@ import (
 
 func init() {
 	bridge.AsCandidate = Option(asCandidate)
-	bridge.WithLeaseAtLeast = withLeaseAtLeast
 	bridge.RenewGrant = (*Client).renewGrant
-}
-
-func withLeaseAtLeast(least time.Duration) Option {
-	return func(t *terms) (err error) {
-		t.isLeaseFixed = false
-		t.leaseFields, err = newLeaseFields(max(least, defaultLease))
-		return err
-	}
+	bridge.Warn = func(c *Client, message string, err error) { c.telemetry.warn(message, "error", err) }
 }
 
 func (c *Client) renewGrant(ctx context.Context, g Grant, atLeast time.Duration) (Grant, error) {

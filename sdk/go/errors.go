@@ -14,9 +14,12 @@ import (
 // The classes of errors, for [errors.Is]. An [Error] with an unknown code has no class. An error
 // also matches the class of its cause, so test for [ErrLockLost] first.
 var (
-	// ErrNotAcquired means that the lock was still held when the wait ended, or that another client
-	// evicted the waiter.
+	// ErrNotAcquired means that the lock was still held or frozen when the wait ended, or that another
+	// client evicted the waiter.
 	ErrNotAcquired = errors.New("evermind: lock not acquired")
+	// ErrFrozen means that a freeze covers the lock, so that possibly no other client does the work.
+	// The error also matches [ErrNotAcquired], and has the details in [Error.Freeze].
+	ErrFrozen = errors.New("evermind: lock frozen")
 	// ErrNotOwner means that another uuid holds the lock.
 	ErrNotOwner = errors.New("evermind: not the owner")
 	// ErrNotFound means that the lock has no holder.
@@ -91,6 +94,8 @@ type Error struct {
 	RetryAfter time.Duration
 	// Holder describes the holder after "lock_held". It is nil if the lock is only reserved or frozen.
 	Holder *Holder
+	// Freeze is the freeze that covers the lock after "lock_held" or "evicted", or nil.
+	Freeze *Freeze
 
 	cause error
 }
@@ -108,6 +113,9 @@ func (e *Error) Unwrap() error { return e.cause }
 
 // Is reports whether target is the class of e, such as [ErrNotAcquired].
 func (e *Error) Is(target error) bool {
+	if target == ErrFrozen {
+		return e.Freeze != nil
+	}
 	if class, known := classes[e.Code]; known {
 		return target == class
 	}

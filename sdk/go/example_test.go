@@ -124,8 +124,8 @@ func ExampleWithAnyOf() {
 // A short cron job runs once, even if the clocks of its hosts differ by some seconds.
 func ExampleLock_UnlockAfter() {
 	for range 2 {
-		lock, err := client.TryLock(ctx, "cron", evermind.WithLease(2*time.Minute))
-		if errors.Is(err, evermind.ErrNotAcquired) {
+		lock, err := client.TryLock(ctx, "cron")
+		if errors.Is(err, evermind.ErrNotAcquired) && !errors.Is(err, evermind.ErrFrozen) {
 			fmt.Println("skipped")
 			continue
 		} else if err != nil {

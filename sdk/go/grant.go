@@ -128,8 +128,8 @@ func (c *Client) Release(ctx context.Context, key, uuid string) error {
 	return c.ReleaseAfter(ctx, key, uuid, 0)
 }
 
-// ReleaseAfter is like [Client.Release], but no client can acquire the lock for the time after, or
-// until the lease expires if that is earlier. The call does not wait. 0 or less has no effect.
+// ReleaseAfter is like [Client.Release], but no client can acquire the lock for the time after, which
+// has the bounds of [Lock.UnlockAfter]. The call does not wait. After a refusal, uuid still holds the lock.
 func (c *Client) ReleaseAfter(ctx context.Context, key, uuid string, after time.Duration) error {
 	return c.release(ctx, key, uuid, after, nil)
 }

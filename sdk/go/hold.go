@@ -85,14 +85,6 @@ func (h *hold) longestLease() time.Duration {
 	return h.terms.lease()
 }
 
-// leaseLimit returns the longest remaining lease that the server is certain to allow.
-func (h *hold) leaseLimit() time.Duration {
-	if h.terms.lease() > day {
-		return leaseMax
-	}
-	return day
-}
-
 func (h *hold) left() time.Duration {
 	left := Forever
 	if h.keeper != nil {
@@ -127,7 +119,7 @@ func (h *hold) release(ctx context.Context, after time.Duration, isAsync bool) (
 	if s != nil && s.ctx.Err() != nil {
 		return h.lose(context.Cause(s.ctx))
 	}
-	spec := releaseCall(h.terms.keys[0], h.grant.UUID, min(after, h.leaseLimit()), h.outcome.Load())
+	spec := releaseCall(h.terms.keys[0], h.grant.UUID, after, h.outcome.Load())
 	spec.Operation = c.transport.Begin(spec)
 	r := &release{
 		client: c, spec: spec, session: s, subject: h.grant.Key,

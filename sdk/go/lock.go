@@ -165,8 +165,11 @@ func (l *Lock) Remaining() time.Duration {
 func (l *Lock) Unlock(ctx context.Context) error { return l.UnlockAfter(ctx, 0) }
 
 // UnlockAfter is like [Lock.Unlock], but no client can acquire the lock for the time after, for
-// example so that a short cron job does not run twice. That time ends early with the session or the
-// remaining lease, usually two thirds of the lease or more. 0 or less has no effect.
+// example so that a short cron job does not run twice. That time does not depend on the lease, but ends
+// early with the session or [WithMaxHold], and is cut to 366 days. 0 or less has no effect.
+//
+// More than 24 h needs an exclusive lock without a session, and the permission "long_lease". Otherwise
+// the call fails, and the lock stays held until its lease or session ends.
 func (l *Lock) UnlockAfter(ctx context.Context, after time.Duration) error {
 	return l.unlock(ctx, after, false)
 }

@@ -134,7 +134,11 @@ func (r *release) send(ctx context.Context, timeout time.Duration) (transport.Re
 	if reply.Async && !isUndecided(&reply) {
 		r.async.keptOrder = true
 	}
-	if reply.Code != transport.Cancelled {
+	if r.subject != "" && (reply.Code == "forbidden" || reply.Code == "invalid_request") {
+		// The caller may have returned after an earlier warning, or may ignore the error, as gocron does.
+		r.isQuiet = true
+		r.client.telemetry.warn("a release was refused", "of", r.subject, "error", err)
+	} else if reply.Code != transport.Cancelled {
 		r.warn(err)
 	}
 	return reply, err
@@ -172,7 +176,6 @@ func isUndecided(reply *transport.Reply) bool {
 
 // releaseCall returns the request of a release. outcome may be nil.
 func releaseCall(key, uuid string, after time.Duration, outcome *Outcome) transport.CallSpec {
-	// A value that the server refuses would leave the lock held.
 	afterMs, _ := toMs("", min(max(after, 0), leaseMax), 0, leaseMax)
 	body := holderBody{Key: key, UUID: uuid, After: afterMs}
 	if outcome != nil {

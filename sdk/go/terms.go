@@ -69,7 +69,7 @@ func (t *terms) renewedLease() time.Duration {
 	case t.isLeaseFixed:
 		return t.lease()
 	}
-	return max(t.lease(), holderLease)
+	return holderLease
 }
 
 func (c *Client) newTerms(ctx context.Context, key string, options []Option) (*terms, error) {

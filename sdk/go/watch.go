@@ -35,7 +35,7 @@ const (
 	EventForceReleased EventType = "force_released"
 	EventQueued        EventType = "queued"     // A request joined the queue.
 	EventWaitEnded     EventType = "wait_ended" // A request left the queue without the lock.
-	EventFrozen        EventType = "frozen"     // A freeze was added or replaced. It has no Key.
+	EventFrozen        EventType = "frozen"     // A freeze was added or changed. It has no Key.
 	EventUnfrozen      EventType = "unfrozen"   // A freeze has ended. It has no Key.
 	EventHeld          EventType = "held"       // A holder in a snapshot.
 	EventProgress      EventType = "progress"   // The end of a snapshot.
@@ -58,6 +58,8 @@ type Event struct {
 	Reason string `json:"reason"`
 	// Released is true if the holder in a snapshot has released the lock with a delay.
 	Released bool `json:"released"`
+	// Freeze is the subject of [EventFrozen] and [EventUnfrozen].
+	Freeze *Freeze `json:"freeze,omitempty"`
 }
 
 // WatchOptions selects events. The zero value selects the new events of all locks.
@@ -154,7 +156,10 @@ func (w *watcher) poll(ctx context.Context, window time.Duration) ([]Event, erro
 	}
 	spec.Path = "/v1/events?" + query.Encode()
 	var page struct {
-		Events []Event
+		Events []struct {
+			Event
+			View *freezeView `json:"freeze"`
+		}
 		Cursor string
 	}
 	began := time.Now()
@@ -168,7 +173,12 @@ func (w *watcher) poll(ctx context.Context, window time.Duration) ([]Event, erro
 		time.Sleep(idlePollMin - time.Since(began))
 	}
 	w.cursor = page.Cursor
-	return page.Events, nil
+	events := make([]Event, len(page.Events))
+	for i, event := range page.Events {
+		events[i] = event.Event
+		events[i].Freeze = event.View.freeze(w.client.prefix)
+	}
+	return events, nil
 }
 
 // snapshot lists the holders, because the server's own snapshot is not available with long polling.

@@ -43,3 +43,13 @@ func TestLongLockIsConfirmedAtItsLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestUnlockAfterOutlastsTheLeaseOrIsRefused(t *testing.T) {
+	client := connect(t)
+	expect(t, must(client.Lock(ctx, "k")).UnlockAfter(ctx, 3*day), nil)
+	if left := must(client.Get(ctx, "k")).ExpiresIn; left < 2*day {
+		t.Errorf("the lock is closed for %v", left)
+	}
+	reader := must(client.Lock(ctx, "shared", evermind.WithShared()))
+	expect(t, reader.UnlockAfter(ctx, 3*day), evermind.ErrInvalid)
+}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
@@ -127,4 +129,17 @@ func BenchmarkCycle(b *testing.B) {
 		}()
 	}
 	workers.Wait()
+}
+
+func TestUnknownAuthorityIsNamedOnceWithAHint(t *testing.T) {
+	var endpoints []string
+	for range 3 {
+		node := httptest.NewTLSServer(http.NotFoundHandler())
+		defer node.Close()
+		endpoints = append(endpoints, node.URL)
+	}
+	message := fmt.Sprint(errorOf(connect(t, at(endpoints...)).Acquire(ctx, "k")))
+	if strings.Count(message, "x509: ") != 1 || !strings.HasSuffix(message, "EVERMIND_CA_FILE") {
+		t.Errorf("got %s", message)
+	}
 }

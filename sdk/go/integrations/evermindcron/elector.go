@@ -2,6 +2,7 @@ package evermindcron
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -62,6 +63,11 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 		return nil
 	}
 	lock, err := e.client.TryLock(ctx, e.key, e.options...)
+	// gocron discards the error. A leader from before the freeze still runs the jobs.
+	var refusal *evermind.Error
+	if errors.As(err, &refusal) && refusal.Freeze != nil && (refusal.Holder == nil || refusal.Holder.Released) {
+		warn(e.client, "skipped a run, because the election is frozen without a leader", err)
+	}
 	if err != nil {
 		return err
 	}

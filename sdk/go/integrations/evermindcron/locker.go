@@ -6,6 +6,7 @@ package evermindcron
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -17,7 +18,7 @@ import (
 	"github.com/google/uuid"
 )
 
-var withLeaseAtLeast = bridge.WithLeaseAtLeast.(func(time.Duration) evermind.Option)
+var warn = bridge.Warn.(func(*evermind.Client, string, error))
 
 // Locker is a [gocron.Locker]. It locks the job's name, and renews the lease while the job runs. It
 // is safe for concurrent use.
@@ -31,15 +32,14 @@ type Locker struct {
 var _ gocron.Locker = (*Locker)(nil)
 
 // NewLocker returns a Locker that keeps each lock for at least minHold, 1 s to 366 days, even if the job
-// returns earlier or its process crashes. Otherwise a scheduler whose clock is behind would find the
-// lock free, and run a short job again.
+// returns earlier. Otherwise a scheduler whose clock is behind would find the lock free, and run a
+// short job again. Above 24 h, the API key needs the permission "long_lease".
 //
 // A tick runs at most once if the schedulers reach it within minHold/2 of each other. Choose minHold
 // well below the job's interval: a tick is skipped while the lock is held.
 //
-// The options apply to every lock, for example [evermind.WithOwner]. The lease is always the default,
-// 10 s and then 30 s from the first renewal on, or minHold if that is longer. Above 24 h, the API key
-// needs the permission "long_lease".
+// The options apply to every lock, for example [evermind.WithOwner]. If the process crashes during a
+// job, the lock ends with its lease, which [evermind.WithLease] sets.
 func NewLocker(client *evermind.Client, minHold time.Duration, options ...evermind.Option) (*Locker, error) {
 	switch {
 	case client == nil:
@@ -47,20 +47,21 @@ func NewLocker(client *evermind.Client, minHold time.Duration, options ...evermi
 	case minHold < time.Second || minHold > 366*24*time.Hour:
 		return nil, fmt.Errorf("%w: minHold must be 1 s to 366 days, not %v; use half the job's interval", evermind.ErrInvalid, minHold)
 	}
-	// A delayed release never outlasts the lease, so the lease must cover minHold.
-	options = append(slices.Clone(options), withLeaseAtLeast(minHold))
-	return &Locker{client: client, minHold: minHold, options: options}, nil
+	return &Locker{client: client, minHold: minHold, options: slices.Clone(options)}, nil
 }
 
 // Lock acquires the lock of a job without waiting. It fails with [evermind.ErrNotAcquired] if the
 // lock is held, and with [context.DeadlineExceeded] if the cluster has not responded within
 // minHold/2. The client's Timeout applies too. After any error, gocron skips the run and calls the
-// job's AfterLockError listener.
+// job's AfterLockError listener. [evermind.ErrFrozen] is also logged, because no scheduler runs the tick.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	// A request that is retried for longer could succeed after another scheduler's run of this tick.
 	ctx, cancel := context.WithTimeout(ctx, l.minHold/2)
 	defer cancel()
 	lock, err := l.client.TryLock(ctx, job, l.options...)
+	if errors.Is(err, evermind.ErrFrozen) {
+		warn(l.client, "skipped a run of a frozen job", err)
+	}
 	if err != nil {
 		return nil, err
 	}

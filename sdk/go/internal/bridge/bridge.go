@@ -6,11 +6,10 @@ var (
 	// AsCandidate is the evermind.Option with the defaults of an election.
 	AsCandidate any
 
-	// WithLeaseAtLeast is a func(time.Duration) evermind.Option. The option restores the default leases
-	// of the acquire and the renewals, and raises each to the given length.
-	WithLeaseAtLeast any
-
 	// RenewGrant is a func(*evermind.Client, context.Context, evermind.Grant, time.Duration)
 	// (evermind.Grant, error). It renews a grant once, and tries until the context is done.
 	RenewGrant any
+
+	// Warn is a func(*evermind.Client, string, error). It logs a warning with the client's logger.
+	Warn any
 )

@@ -164,7 +164,9 @@ func (d *driver) run(ctx context.Context, c *command) (result fields, err error)
 			if err != nil {
 				return nil, err
 			}
-			d.write(c, "event", fields{"event": event.Type, "key": event.Key, "fencingToken": event.Token})
+			d.write(c, "event", fields{
+				"event": event.Type, "key": event.Key, "fencingToken": event.Token, "freeze": summary(event.Freeze),
+			})
 		}
 	case "observe":
 		for leader, err := range d.client.Observe(ctx, key) {

@@ -122,8 +122,16 @@ func (d *driver) fail(c *command, err error) {
 	}
 	if e := (*evermind.Error)(nil); errors.As(err, &e) {
 		result["code"] = e.Code
+		result["freeze"] = summary(e.Freeze)
 	}
 	d.write(c, "error", result)
+}
+
+func summary(freeze *evermind.Freeze) fields {
+	if freeze == nil {
+		return nil
+	}
+	return fields{"id": freeze.ID, "prefix": freeze.Prefix}
 }
 
 func (d *driver) write(c *command, kind string, line fields) {

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"net/http"
 	"time"
@@ -168,8 +167,12 @@ func (c *call) isMisconfigured(now time.Duration) bool {
 	return c.queuedUntil == 0 && now < c.began+c.t.config.Timeout
 }
 
-// withCauses adds the failures of the other endpoints to the message of a reply.
+// withCauses adds the failures of the other endpoints to the message of a reply, each cause once.
 func (c *call) withCauses(reply Reply) Reply {
+	named := map[string]bool{"": true}
+	if reply.Cause != nil {
+		named[reply.Cause.Error()] = true
+	}
 	for _, n := range c.t.nodes {
 		failure, cause := c.failedAt[n], ""
 		switch {
@@ -177,12 +180,13 @@ func (c *call) withCauses(reply Reply) Reply {
 			cause = "its name is not resolved; hint: check the name server"
 		case failure == nil || failure.Code == reply.Code && failure.Cause == nil:
 			continue
-		case failure.Cause != nil && !errors.Is(reply.Cause, failure.Cause):
+		case failure.Cause != nil:
 			cause = failure.Cause.Error()
-		case failure.Cause == nil:
+		default:
 			cause = failure.Message
 		}
-		if cause != "" {
+		if !named[cause] {
+			named[cause] = true
 			reply.Message += "; " + n.endpoint.url + ": " + cause
 		}
 	}

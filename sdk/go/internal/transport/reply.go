@@ -73,6 +73,8 @@ func unreachable(endpoint string, cause error) Reply {
 		cause = fmt.Errorf("%w; hint: check that the cluster is running, and check EVERMIND_BASE_URL", cause)
 	} else if errors.As(cause, new(tls.RecordHeaderError)) {
 		cause = fmt.Errorf("%w; hint: if the cluster does not use TLS, use http://", cause)
+	} else if errors.As(cause, new(*tls.CertificateVerificationError)) {
+		cause = fmt.Errorf("%w; hint: check the endpoint's name, and Config.CAFile or EVERMIND_CA_FILE", cause)
 	} else if clientRefused.MatchString(cause.Error()) {
 		cause = fmt.Errorf("%w; hint: check whether the endpoint needs a client certificate, and accepts this one", cause)
 	}

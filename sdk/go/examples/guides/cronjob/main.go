@@ -25,8 +25,8 @@ func run(ctx context.Context) error {
 	}
 	defer client.Close()
 
-	lock, err := client.TryLock(ctx, "nightly-report", evermind.WithLease(minHold))
-	if errors.Is(err, evermind.ErrNotAcquired) {
+	lock, err := client.TryLock(ctx, "nightly-report")
+	if errors.Is(err, evermind.ErrNotAcquired) && !errors.Is(err, evermind.ErrFrozen) {
 		fmt.Println("skipped")
 		return nil
 	} else if err != nil {

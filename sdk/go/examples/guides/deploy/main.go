@@ -29,7 +29,7 @@ func main() {
 		return nil
 	}
 	err = client.Do(context.Background(), "deploy/production", deploy,
-		evermind.WithFIFO(), evermind.WithWait(30*time.Minute), evermind.WithLease(time.Minute),
+		evermind.WithWait(30*time.Minute), evermind.WithLease(time.Minute),
 		evermind.WithMetadata(map[string]string{"version": version}))
 	if err != nil {
 		log.Fatal(err)

@@ -31,7 +31,7 @@ func run(ctx context.Context) error {
 
 	var locks []*evermind.Lock
 	for _, key := range []string{"shards/1", "shards/2"} {
-		lock, err := session.Lock(ctx, key, evermind.WithWait(evermind.Forever), evermind.WithFIFO())
+		lock, err := session.Lock(ctx, key, evermind.WithWait(evermind.Forever))
 		if err != nil {
 			return err
 		}
