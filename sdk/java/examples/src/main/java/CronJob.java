@@ -2,7 +2,6 @@ import java.time.Duration;
 import java.util.Optional;
 import sh.evermind.Evermind;
 import sh.evermind.HeldLock;
-import sh.evermind.LockRequest;
 import sh.evermind.Outcome;
 
 public class CronJob {
@@ -10,8 +9,7 @@ public class CronJob {
 
   public static void main(String[] args) throws InterruptedException {
     try (Evermind evermind = Evermind.create()) {
-      Optional<HeldLock> lock =
-          evermind.tryLock(LockRequest.of("nightly-report").withLease(MIN_HOLD));
+      Optional<HeldLock> lock = evermind.tryLock("nightly-report");
       if (lock.isEmpty()) {
         System.out.println("skipped");
         return;

@@ -9,7 +9,6 @@ public class Deploy {
     String version = args[0];
     LockRequest request =
         LockRequest.of("deploy/production")
-            .fifo()
             .withWait(Duration.ofMinutes(30))
             .withLease(Duration.ofMinutes(1))
             .withMetadata(Map.of("version", version));

@@ -11,6 +11,8 @@ import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
 import sh.evermind.errors.EvermindException;
+import sh.evermind.errors.LockNotAcquiredException;
+import sh.evermind.events.Freeze;
 
 /** One command of the runner, and the translation of its fields and its result. */
 record Command(JsonObject fields) {
@@ -33,6 +35,12 @@ record Command(JsonObject fields) {
     result.put("fenceFrom", grant.fenceFrom());
     result.put("key", grant.key());
     result.put("uuid", grant.uuid());
+    return result;
+  }
+
+  static Map<String, ?> describe(Freeze freeze) {
+    JsonObject result = new JsonObject(Map.of("id", freeze.id()));
+    result.put("prefix", freeze.prefix().orElse(null));
     return result;
   }
 
@@ -112,6 +120,9 @@ record Command(JsonObject fields) {
       result.put("class", classOf(error));
       if (error instanceof EvermindException known) {
         result.put("code", known.code());
+      }
+      if (error instanceof LockNotAcquiredException refusal) {
+        refusal.freeze().ifPresent(freeze -> result.put("freeze", describe(freeze)));
       }
       write("error", result);
     }

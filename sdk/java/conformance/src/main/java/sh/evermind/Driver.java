@@ -220,6 +220,7 @@ public final class Driver {
       report.put("event", event.type());
       report.put("key", event.key().orElse(null));
       report.put("fencingToken", event.fencingToken());
+      event.freeze().ifPresent(freeze -> report.put("freeze", Command.describe(freeze)));
       command.write("event", report);
     }
   }

@@ -176,6 +176,7 @@ final class Feed implements LockWatcher {
         Optional.ofNullable(event.getString("owner")),
         LockInfo.metadata(event),
         event.getBoolean("released"),
+        Optional.ofNullable(core.freezeOf(event)),
         Optional.ofNullable(event.getString("cursor")));
   }
 }

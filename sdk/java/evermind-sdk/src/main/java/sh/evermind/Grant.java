@@ -88,7 +88,7 @@ public sealed class Grant permits HeldLock {
     Reply reply =
         core.callers.awaitUninterruptibly(
             done -> acquisition.release(delay, traceparent).await(done));
-    if (reply.failure() != null && reply.failure().endsGrant()) {
+    if (Release.isRefused(reply) || (reply.failure() != null && reply.failure().endsGrant())) {
       throw reply.failure().toException();
     }
     return Release.isConfirmed(reply);

@@ -4,6 +4,7 @@ import java.time.Duration;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
+import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.LockLostException;
 import sh.evermind.internal.Arguments;
 import sh.evermind.internal.http.Failure;
@@ -88,7 +89,11 @@ public final class HeldLock extends Grant implements AutoCloseable {
    * Like {@link #release()}, but no client can acquire the lock for the time {@code after}, for
    * example so that a short cron job does not run twice. The call does not wait for that.
    *
-   * @param after 0 to 366 days. It ends early with the remaining lease, or with the session.
+   * @param after 0 to 366 days, whatever the lease is. It ends early with {@code maxHold} or the
+   *     session. More than 24 h needs an exclusive lock without a session, and the permission
+   *     {@code long_lease}.
+   * @throws EvermindException if the cluster refuses {@code after}. The lock then stays held until
+   *     its lease or session ends.
    */
   @Override
   public boolean release(Duration after) {
@@ -132,6 +137,9 @@ public final class HeldLock extends Grant implements AutoCloseable {
 
   private boolean isConfirmed(Reply release) {
     throwIfLost();
+    if (Release.isRefused(release)) {
+      throw release.failure().toException();
+    }
     return Release.isConfirmed(release);
   }
 

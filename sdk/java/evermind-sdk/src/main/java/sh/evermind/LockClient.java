@@ -107,7 +107,8 @@ public interface LockClient extends LockSource, AutoCloseable {
 
   /**
    * Like {@link #release(String, String)}, but no client can acquire the lock for the time {@code
-   * after}: 0 to 366 days, and at most the remaining lease. The call does not wait for that.
+   * after}: 0 to 366 days, whatever the lease is, but not beyond {@code maxHold}. The call does not
+   * wait for that. More than 24 h needs an exclusive lock, and the permission {@code long_lease}.
    */
   void release(String key, String uuid, Duration after) throws InterruptedException;
 
@@ -120,8 +121,8 @@ public interface LockClient extends LockSource, AutoCloseable {
   /**
    * Releases a grant within the client's timeout, even if the thread is interrupted.
    *
-   * @param after the time for which no client can acquire the lock: 0 to 366 days, and at most the
-   *     remaining lease
+   * @param after the time for which no client can acquire the lock, with the bounds of {@link
+   *     HeldLock#release(Duration)}. The call throws if the cluster refuses that time.
    * @return true if a node confirmed the release. Otherwise it is repeated in the background for up
    *     to 24 h or a longer lease, unless the caller chose the uuid.
    * @throws LockNotFoundException if the lock is free

@@ -33,7 +33,11 @@ public interface LockSource {
   /** Acquires an exclusive lock if it is free, or else returns empty without waiting. */
   Optional<HeldLock> tryLock(String key) throws InterruptedException;
 
-  /** Acquires a lock, or returns empty if it is held after the request's wait (default: none). */
+  /**
+   * Acquires a lock, or returns empty if it is held or frozen after the request's wait (default:
+   * none). To tell the two apart, use {@link #lock(LockRequest)} and {@link
+   * LockNotAcquiredException#freeze}.
+   */
   Optional<HeldLock> tryLock(LockRequest request) throws InterruptedException;
 
   /** Like {@link #withLock(LockRequest, Routine)}, for an exclusive lock and a wait of 5 s. */

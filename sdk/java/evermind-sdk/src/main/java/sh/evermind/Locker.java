@@ -4,6 +4,7 @@ import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import sh.evermind.events.Freeze;
 import sh.evermind.internal.Arguments;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.lease.Acquisition;
@@ -20,6 +21,9 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
 
   /** The session of the locks, or null. */
   final KeptSession session;
+
+  /** The freeze of the last warning, so that a caller that polls does not fill the log. */
+  private volatile String loggedFreezeId;
 
   /**
    * Work that runs under a lock.
@@ -55,7 +59,7 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
 
   @Override
   public final Optional<HeldLock> tryLock(LockRequest request) throws InterruptedException {
-    return prepareBlocking(request, Duration.ZERO, Kind.RENEWED).await(Locker::unlessRefused);
+    return prepareBlocking(request, Duration.ZERO, Kind.RENEWED).await(this::unlessRefused);
   }
 
   @Override
@@ -107,7 +111,7 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
 
   @Override
   public final CompletableFuture<Optional<HeldLock>> tryLockAsync(LockRequest request) {
-    return prepare(request, Duration.ZERO, Kind.RENEWED).submit(Locker::unlessRefused);
+    return prepare(request, Duration.ZERO, Kind.RENEWED).submit(this::unlessRefused);
   }
 
   /** Acquires a lock within the request's wait, and preserves the interrupt status. */
@@ -120,7 +124,7 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
    */
   final Optional<HeldLock> tryLockUninterruptibly(LockRequest request) {
     return prepareBlocking(request, Duration.ZERO, Kind.RENEWED)
-        .awaitUninterruptibly(Locker::unlessRefused);
+        .awaitUninterruptibly(this::unlessRefused);
   }
 
   /** Only a blocking call is certain to wait for a routine of its own thread. */
@@ -143,9 +147,16 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
     return new Acquisition(core, session, request.terms(defaultWait), kind);
   }
 
-  private static Optional<HeldLock> unlessRefused(Acquisition acquisition, Reply reply) {
-    return reply.failedWith("lock_held")
-        ? Optional.empty()
-        : Optional.of(new HeldLock(acquisition, reply));
+  private Optional<HeldLock> unlessRefused(Acquisition acquisition, Reply reply) {
+    if (!reply.failedWith("lock_held")) {
+      return Optional.of(new HeldLock(acquisition, reply));
+    }
+    // An empty result would pass for another holder.
+    Freeze freeze = reply.failure().freeze();
+    if (freeze != null && !freeze.id().equals(loggedFreezeId)) {
+      loggedFreezeId = freeze.id();
+      core.reporter.warn("tryLock fails because of a freeze: " + reply.failure().message());
+    }
+    return Optional.empty();
   }
 }

@@ -16,6 +16,7 @@ import java.util.Optional;
  * @param owner the label of the holder or waiter, if it has one
  * @param metadata the metadata of the holder or waiter, which may be empty
  * @param released true for a {@code held} event whose holder has released the lock with a delay
+ * @param freeze the freeze of a {@code frozen} or {@code unfrozen} event
  * @param cursor the position for {@link WatchRequest#after}; empty for {@code held} and {@code
  *     lagged}
  */
@@ -26,4 +27,5 @@ public record LockEvent(
     Optional<String> owner,
     Map<String, Object> metadata,
     boolean released,
+    Optional<Freeze> freeze,
     Optional<String> cursor) {}

@@ -21,8 +21,8 @@ import sh.evermind.errors.LockNotAcquiredException;
  * <p>The name of a lock is its key, after the prefix of the client. {@code lockAtMostFor} is the
  * lease. Unless the provider is {@link #renewing}, a task that runs longer loses its lock. No task
  * is stopped, so send {@link #fencingToken} with its writes. {@code lockAtLeastFor} counts from the
- * grant or the last extension. Neither duration depends on a wall clock. A {@code lockAtMostFor}
- * above 24 hours needs an API key with the permission {@code long_lease}.
+ * grant or the last extension. Neither duration depends on a wall clock. A duration above 24 hours
+ * needs an API key with the permission {@code long_lease}.
  *
  * <p>{@link SimpleLock#extend} sets the remaining lease to its {@code lockAtMostFor}, and returns
  * an empty result if the lock has expired or was force-released. {@link SimpleLock#unlock} logs a
@@ -101,9 +101,10 @@ public final class EvermindLockProvider implements ExtensibleLockProvider {
    * @return the lock, or an empty result if it is held, also by this process
    * @throws IllegalArgumentException if {@code lockAtMostFor} is not between 1 ms and 366 days, or
    *     the name is not a valid key
-   * @throws LockException if the cluster refuses the request or is unavailable for the client's
-   *     timeout, or the thread is interrupted. Also if the grant arrives after its lease, or after
-   *     a positive {@code lockAtLeastFor} (at least 1 s): another instance may have run the tick.
+   * @throws LockException if the lock is frozen, the cluster refuses the request or is unavailable
+   *     for the client's timeout, or the thread is interrupted. Also if the grant arrives after its
+   *     lease, or after a positive {@code lockAtLeastFor} (at least 1 s): another instance may have
+   *     run the tick.
    */
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
@@ -115,6 +116,10 @@ public final class EvermindLockProvider implements ExtensibleLockProvider {
     try {
       grant = isRenewing ? client.lock(request) : client.acquire(request);
     } catch (LockNotAcquiredException e) {
+      // ShedLock takes an empty result to mean that another instance runs the task.
+      if (e.freeze().isPresent()) {
+        throw TaskGrant.failure("acquire", name, e);
+      }
       return Optional.empty();
     } catch (EvermindException | InterruptedException e) {
       throw TaskGrant.failure("acquire", name, e);

@@ -23,6 +23,17 @@ class LongLockTest extends ProviderFixture {
   }
 
   @Test
+  void aRefusedLockAtLeastForFailsTheUnlock(DevCluster cluster) throws Exception {
+    String ordinaryKey = cluster.builder().createApiKey(cluster.licenceKey());
+    try (Evermind ordinary = cluster.builder().apiKey(ordinaryKey).build()) {
+      SimpleLock lock =
+          EvermindLockProvider.renewing(ordinary).lock(config(HOUR, ZERO)).orElseThrow();
+      var error = assertThrows(LockException.class, lock.extend(WEEK, WEEK).orElseThrow()::unlock);
+      assertTrue(error.getMessage().contains("`long_lease`"), error.getMessage());
+    }
+  }
+
+  @Test
   void aKeyWithoutThePermissionIsNotMistakenForAHeldLock(DevCluster cluster) throws Exception {
     String ordinaryKey = cluster.builder().createApiKey(cluster.licenceKey());
     try (Evermind ordinary = cluster.builder().apiKey(ordinaryKey).build()) {

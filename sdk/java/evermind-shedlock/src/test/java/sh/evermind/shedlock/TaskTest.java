@@ -58,9 +58,9 @@ class TaskTest extends ProviderFixture {
   }
 
   @Test
-  void aRenewingProviderKeepsLockAtLeastFor() throws Exception {
+  void aRenewingProviderKeepsLockAtLeastForBeyondItsLease() throws Exception {
     provider = EvermindLockProvider.renewing(client);
-    SimpleLock lock = provider.lock(config(HOUR.multipliedBy(2), ZERO)).orElseThrow();
+    SimpleLock lock = provider.lock(config(Duration.ofMinutes(1), ZERO)).orElseThrow();
     assertTrue(provider.lock(config(HOUR, ZERO)).isEmpty());
     lock.extend(HOUR, HOUR).orElseThrow().unlock();
     assertExpiresInAbout(HOUR);

@@ -1,6 +1,7 @@
 package sh.evermind.tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
@@ -11,8 +12,10 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
 import sh.evermind.Evermind;
+import sh.evermind.Grant;
 import sh.evermind.HeldLock;
 import sh.evermind.LockRequest;
+import sh.evermind.errors.InvalidRequestException;
 import sh.evermind.junit.EvermindExtension;
 
 @ExtendWith(EvermindExtension.class)
@@ -29,6 +32,16 @@ class LongLeaseTest {
         assertTrue(evermind.get("long").orElseThrow().expiresIn().toDays() >= 24);
         assertEquals(23, lock.remaining().toHours());
       }
+    }
+  }
+
+  @Test
+  void delayOfAReleaseOutlastsTheLeaseOrIsRefused(Evermind evermind) throws Exception {
+    evermind.lock("long-after").release(WEEK);
+    assertTrue(evermind.get("long-after").orElseThrow().expiresIn().toDays() >= 6);
+    LockRequest shared = LockRequest.of("long-after-shared").shared();
+    for (Grant grant : List.of(evermind.lock(shared), evermind.acquire(shared))) {
+      assertThrows(InvalidRequestException.class, () -> evermind.release(grant, WEEK));
     }
   }
 

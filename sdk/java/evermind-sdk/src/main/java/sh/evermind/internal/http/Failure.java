@@ -17,15 +17,17 @@ import sh.evermind.errors.OutcomeUnknownException;
 import sh.evermind.errors.QuotaExceededException;
 import sh.evermind.errors.RateLimitedException;
 import sh.evermind.errors.UnavailableException;
+import sh.evermind.events.Freeze;
 
 /**
  * The reason why a request or a call failed. It becomes an exception in the caller's thread, so
  * that the stack trace is the caller's.
  *
  * @param status the HTTP status, or 0 without a response
+ * @param freeze the freeze that has refused an acquire, or null
  */
 public record Failure(
-    String code, String message, int status, Duration retryAfter, Throwable cause) {
+    String code, String message, int status, Duration retryAfter, Throwable cause, Freeze freeze) {
   public static final Failure CANCELLED = of("cancelled", "the call was cancelled");
   public static final Failure CLOSED = of("client_closed", "the client was closed");
 
@@ -44,12 +46,20 @@ public record Failure(
   private static final Set<String> UNAVAILABLE =
       Set.of("no_leader", "no_cluster", "not_ready", "restoring", "stopping", "wrong_cluster");
 
+  public Failure(String code, String message, int status, Duration retryAfter, Throwable cause) {
+    this(code, message, status, retryAfter, cause, null);
+  }
+
   public static Failure of(String code, String message) {
     return new Failure(code, message, 0, Duration.ZERO, null);
   }
 
   public Failure withMessage(String text) {
-    return new Failure(code, text, status, retryAfter, cause);
+    return new Failure(code, text, status, retryAfter, cause, freeze);
+  }
+
+  public Failure withFreeze(Freeze covering) {
+    return new Failure(code, message, status, retryAfter, cause, covering);
   }
 
   public boolean is(String other) {
@@ -141,7 +151,8 @@ public record Failure(
   /** Returns a new exception of the class for the code. */
   public EvermindException toException() {
     return switch (code) {
-      case "lock_held", "evicted" -> new LockNotAcquiredException(message, code, status, cause);
+      case "lock_held", "evicted" ->
+          new LockNotAcquiredException(message, code, status, cause, freeze);
       case "not_owner" -> new NotOwnerException(message, code, status, cause);
       case "lock_not_found" -> new LockNotFoundException(message, code, status, cause);
       case "lock_lost", "grant_ended", "force_released", "session_not_found" ->

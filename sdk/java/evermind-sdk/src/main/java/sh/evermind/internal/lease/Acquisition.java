@@ -291,7 +291,7 @@ public final class Acquisition {
         : keys;
   }
 
-  /** Adds the lock and its holder to the message of a refusal. */
+  /** Adds the lock, its holder and its freeze to a refusal. */
   private Failure named(Failure failure, JsonObject body) {
     JsonObject holder = body.getObject("holder", new JsonObject());
     String key =
@@ -299,6 +299,8 @@ public final class Acquisition {
             ? core.withoutPrefix(held)
             : String.join(", ", keys);
     String by = holder.has("owner") ? ", held by \"" + holder.getString("owner") + '"' : "";
-    return failure.withMessage(failure.message() + " (lock \"" + key + '"' + by + ")");
+    return failure
+        .withFreeze(core.freezeOf(body))
+        .withMessage(failure.message() + " (lock \"" + key + '"' + by + ")");
   }
 }

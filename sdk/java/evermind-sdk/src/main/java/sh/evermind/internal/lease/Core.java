@@ -3,10 +3,12 @@ package sh.evermind.internal.lease;
 import static sh.evermind.internal.runtime.Durations.min;
 import static sh.evermind.internal.runtime.Durations.scale;
 
+import com.grack.nanojson.JsonObject;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -14,6 +16,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
+import sh.evermind.events.Freeze;
 import sh.evermind.internal.http.CallSpec;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
@@ -92,6 +95,22 @@ public final class Core {
   /** Removes the client's prefix from a key of a response. Any thread may call this. */
   public String withoutPrefix(String key) {
     return key.startsWith(prefix) ? key.substring(prefix.length()) : key;
+  }
+
+  /** Returns the freeze in an event or an error of the API, or null. */
+  public Freeze freezeOf(JsonObject body) {
+    if (!(body.get("freeze") instanceof JsonObject freeze)) {
+      return null;
+    }
+    return new Freeze(
+        freeze.getString("id", ""),
+        Optional.ofNullable(freeze.getString("key")).map(this::withoutPrefix),
+        Optional.ofNullable(freeze.getString("prefix"))
+            .map(frozen -> frozen.startsWith(prefix) ? withoutPrefix(frozen) : ""),
+        freeze.getString("reason", ""),
+        Optional.ofNullable(freeze.getString("owner")),
+        Optional.ofNullable(freeze.getNumber("expiresIn"))
+            .map(ms -> Duration.ofMillis(ms.longValue())));
   }
 
   /** Closes the client from an application thread. */

@@ -194,6 +194,10 @@ public final class Release implements TimerGroup.Member {
       warn("was accepted, but then refused", reply.failure());
     }
     if (!isOver && key != null) {
+      // The caller may have returned after an earlier warning.
+      if (isRefused(reply)) {
+        warn("was refused", reply.failure());
+      }
       core.reporter.emit(hook -> hook.released(key, isConfirmed(reply)));
     }
     isOver = true;
@@ -203,7 +207,7 @@ public final class Release implements TimerGroup.Member {
   private void answer(Reply reply) {
     if (answer == null) {
       answer = reply;
-      if (key != null && !isConfirmed(reply)) {
+      if (key != null && !isConfirmed(reply) && !isRefused(reply)) {
         warn("is not confirmed", reply.failure());
       }
       callers.forEach(caller -> caller.accept(reply));
@@ -213,6 +217,11 @@ public final class Release implements TimerGroup.Member {
   private void warn(String problem, Failure failure) {
     core.reporter.warn(
         "the release of the lock \"" + key + "\" " + problem + ": " + failure.message());
+  }
+
+  /** Returns true if the cluster does not allow the release, as with a delay that is too long. */
+  public static boolean isRefused(Reply reply) {
+    return reply.failedWith("forbidden") || reply.failedWith("invalid_request");
   }
 
   /** Returns true if the cluster reports that the uuid no longer holds the lock. */
