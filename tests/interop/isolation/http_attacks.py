@@ -8,10 +8,11 @@ import re
 from contextlib import suppress
 
 from .attack import dialogue, keys, pipeline
-from .tenant import BUSY_KEYS, DAY_MS, EXTENDED, LABELS, POOL, RING_SIZE
+from .tenant import ADMITTED_KEYS, BUSY_KEYS, DAY_MS, EXTENDED, LABELS, POOL, RING_SIZE
 from .wire import Http, http
 
 ACQUIRE = "POST /lock/acquire"
+ADMIT = "POST /v1/waiters/{ticket}/admit"
 REASON = "r" * 256
 # A node allows 20 forced changes a second. Without a pause, one route would use them all.
 FORCED_PAUSE_S = 0.4
@@ -38,7 +39,7 @@ def cycle(number):
 
 
 def short_freeze(number):
-    freeze = {"key": f"idle.{number}", "reason": REASON, "expiresIn": 1, "replace": True}
+    freeze = {"key": f"idle.{number}", "reason": REASON, "expiresIn": 1}
     return [http("POST /v1/freezes", body=freeze)]
 
 
@@ -90,6 +91,23 @@ async def evictions(connection, *_):
     page = await connection.fetch(http("GET /v1/waiters", "key=evicted&limit=1"))
     ticket = page["waiters"][0]["ticket"] if page.get("waiters") else 1
     await connection.send(http("DELETE /v1/waiters/{ticket}", "key=evicted", parameter=ticket, tolerated="404"))
+
+
+@dialogue(Http, 3, "POST /v1/freezes", "PATCH /v1/freezes/{id}", "DELETE /v1/freezes/{id}", pause_s=FORCED_PAUSE_S)
+async def freezes_of_waiters(connection, *_):
+    # The freeze expires, because its removal may exceed the rate limit.
+    terms = {"reason": REASON, "expiresIn": 2000}
+    freeze = await connection.fetch(http("POST /v1/freezes", body={"prefix": BUSY_KEYS[-1][:-2], **terms}))
+    named = {"parameter": freeze.get("id", "none"), "tolerated": "404|409"}
+    await connection.send(http("PATCH /v1/freezes/{id}", body=terms, **named), http("DELETE /v1/freezes/{id}", **named))
+
+
+@dialogue(Http, 3, ADMIT, pause_s=FORCED_PAUSE_S)
+async def admissions(connection, *_):
+    query = f"key={ADMITTED_KEYS[0]}"
+    page = await connection.fetch(http("GET /v1/waiters", f"{query}&limit=1"))
+    ticket = page["waiters"][0]["ticket"] if page.get("waiters") else 1
+    await connection.send(http(ADMIT, query, {"freezes": ["gate"] * 128}, parameter=ticket, tolerated="404|409"))
 
 
 @dialogue(Http, 3, "POST /api-key", "GET /api-key", "DELETE /api-key", pause_s=0.15, credential="licence_key")
@@ -159,14 +177,12 @@ LOCKS = [
 ]
 
 LIMIT_CHANGES = [http("PATCH /v1/locks", "key=pool", {"limit": limit}) for limit in (3, 4)]
-THAWS = [
-    http("POST /v1/freezes", body={"prefix": BUSY_KEYS[-1][:-2], "reason": REASON, "replace": True}),
-    http("DELETE /v1/freezes", f"prefix={BUSY_KEYS[-1][:-2]}", tolerated="404"),
-]
 ADMINISTRATION = [
     pipeline("semaphore-waiters", Http, 90, [wait(**POOL, permits=2)._replace(tolerated="409|423")]),
     pipeline("limit-changes", Http, 3, LIMIT_CHANGES, pause_s=FORCED_PAUSE_S),
-    pipeline("freezes-of-waiters", Http, 3, THAWS, pause_s=FORCED_PAUSE_S),
+    freezes_of_waiters,
+    pipeline("admitted-waiters", Http, 6, [wait(keys=ADMITTED_KEYS, lease=1)]),
+    admissions,
     pipeline("evicted-waiters", Http, 6, [wait(keys=["evicted", *keys("evicted", 63)])]),
     evictions,
     forced_releases,

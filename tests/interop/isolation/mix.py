@@ -7,7 +7,7 @@ from .script_attacks import ENDLESS, SCRIPTS, memory_limit
 from .wire import Http, Redis, http, redis
 
 # The `--max-connections` of each node. One process could not fill three nodes with the default.
-CONNECTIONS_MAX = 400
+CONNECTIONS_MAX = 2000
 CROWD_SIZE = 3 * (CONNECTIONS_MAX + 100)
 
 
@@ -34,7 +34,7 @@ HTTP_CROWD = crowd(
         routes.STREAM,
         *routes.cycle("crowd"),
         *routes.LIMIT_CHANGES,
-        *routes.THAWS,
+        *routes.short_freeze("crowd"),
         *routes.LARGE_READS,
         *routes.PAGES,
     ],

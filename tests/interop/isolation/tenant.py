@@ -10,6 +10,7 @@ from .wire import Http, Redis, http, redis
 DAY_MS = 86_400_000
 # The largest owner and metadata.
 LABELS = {"owner": "o" * 128, "metadata": {"text": "m" * 1000}}
+ADMITTED_KEYS = keys("admitted")
 BUSY_KEYS = keys("busy")
 EXTENDED = {"keys": keys("extended"), "uuid": "u"}
 POOL = {"key": "pool", "limit": 4}
@@ -45,6 +46,7 @@ class Tenant:
         ring = [{"key": f"ring.{number}", "session": session} for number, session in enumerate(self.sessions)]
         await self._create([http("POST /lock/acquire", body=lock) for lock in ring])
         freezes = [{"prefix": prefix, "reason": "r" * 256} for prefix in keys("frozen", 45, 512)]
+        freezes.append({"id": "gate", "key": ADMITTED_KEYS[-1], "reason": "r"})
         await self._create([http("POST /v1/freezes", body=freeze) for freeze in freezes])
         connection = self.connect(Redis)
         assert await connection.send(redis("SET", "own", 1, "NX", "PX", DAY_MS)) == "ok"
