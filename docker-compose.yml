@@ -7,6 +7,9 @@
 #   docker compose exec cli evermind console --print       print a link to the console
 #   docker compose down                                    stop; --volumes also deletes data and keys
 #
+# The browser warns about the console's certificate, because the cluster has its own CA. Accept it
+# for this address only. See "Docker Compose" in docs/start/install.md, which also takes a lock.
+#
 # If the nodes lose their volumes, `up` fails instead of starting a new cluster, because clients may
 # still hold the old locks. See "If a volume is lost" in docs/start/install.md.
 #
