@@ -249,6 +249,11 @@ guides: _debug
     go -C sdk/go/examples/guides vet ./...
     {{ with_debug }} python3 -m tests.interop.docs
 
+# An incident, a plan and its apply, and a restore, each across several pages of the manual
+[group("full")]
+workflows: _debug
+    {{ with_debug }} python3 -m tests.interop.docs.workflows
+
 # 100 replaced nodes and 100 fresh seeds in the optimised simulator
 [group("full"), script]
 sim:

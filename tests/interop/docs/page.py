@@ -25,6 +25,8 @@ class Block:
     tab: str | None
     # The line and the reason of the marker that leaves the block to the nightly run.
     nightly: tuple | None
+    # The nearest heading above the block.
+    section: str
     output: "Block | None" = None
 
     @property
@@ -70,11 +72,12 @@ def read(name):
     page = Page(name)
     markers, tab, nightly, previous = {}, None, None, None
     level = tab_level = nightly_level = 0
+    section = ""
     lines = enumerate((ROOT / name).read_text().splitlines(), 1)
     for number, line in lines:
         if fence := FENCE.fullmatch(line):
             indent, closing, language = fence.groups()
-            block = Block(number, indent, language, [], markers, tab, nightly)
+            block = Block(number, indent, language, [], markers, tab, nightly, section)
             for _, inner in lines:
                 if inner.strip() == closing:
                     break
@@ -96,6 +99,7 @@ def read(name):
             markers, previous = {}, None
             if heading := HEADING.fullmatch(line):
                 level = len(heading[1])
+                section = heading[2]
                 if level <= nightly_level:
                     nightly = None
                 if level <= tab_level:

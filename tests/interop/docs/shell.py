@@ -55,6 +55,8 @@ class Shell:
     def run(self, block, commands):
         """Runs the commands of a block. Raises `Failure` unless they succeed with the block's output."""
         script = self._directory / f"block-{block.line}"
+        # A block of another page may have had the same line.
+        Path(f"{script}.done").unlink(missing_ok=True)
         # The messages of bash then have the line numbers of the page.
         script.write_text("\n" * block.line + commands)
         self._process.stdin.write(f"{script}\n".encode())

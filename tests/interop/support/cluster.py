@@ -28,7 +28,7 @@ def clean_environment(directory):
     clean = {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(("EVERMIND_", "PG")) and not name.lower().endswith("_proxy")
+        if not name.startswith(("EVERMIND_", "PG", "TF_")) and not name.lower().endswith("_proxy")
     }
     return {**clean, "XDG_CONFIG_HOME": str(directory), "XDG_RUNTIME_DIR": str(directory)}
 
