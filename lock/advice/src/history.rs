@@ -9,6 +9,7 @@
 //! prefixes. Nothing in it may depend on batch boundaries, slot numbers, hashes or the allocator.
 
 mod coverage;
+mod freeze_period;
 mod freezes;
 mod gaps;
 mod groups;
@@ -27,7 +28,7 @@ use parking_lot::RwLock;
 use serde::{Serialize, Serializer};
 
 pub use self::coverage::Coverage;
-pub use self::freezes::FreezePeriod;
+pub use self::freeze_period::FreezePeriod;
 pub use self::job_prefix::{JOB_PREFIXES_MAX, JobPrefix};
 pub use self::jobs::{Job, JobReport};
 pub use self::lock::ENDED_PER_LOCK_MAX;

@@ -6,10 +6,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use evermind_lock::freeze::{FreezeTarget, FreezeView};
-use evermind_lock::names::{FreezeId, Owner, Reason, TenantId};
+use evermind_lock::freeze::FreezeView;
+use evermind_lock::names::TenantId;
 use serde::{Deserialize, Serialize};
 
+use super::freeze_period::FreezePeriod;
 use super::query::Query;
 use super::time::Moment;
 
@@ -18,43 +19,7 @@ pub(super) const PERIODS_PER_TENANT_MAX: usize = 1_024;
 /// Maximum number of periods of all tenants.
 pub(super) const PERIODS_MAX: usize = 4_096;
 
-/// The time for which one freeze was in force.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FreezePeriod {
-    /// The id within the tenant.
-    pub id: FreezeId,
-    /// The frozen keys.
-    pub target: FreezeTarget,
-    /// The latest owner of the freeze.
-    pub owner: Option<Owner>,
-    /// The latest reason for the freeze.
-    pub reason: Reason,
-    /// The time at which the freeze was added. Its date is an estimate if the history missed it.
-    pub started: Moment,
-    /// The time of the log entry that ended the freeze; `None` while the freeze is in force.
-    pub ended: Option<Moment>,
-}
-
 impl FreezePeriod {
-    /// The memory of a period with the longest texts, in bytes.
-    pub(super) const BYTES_MAX: usize = 1_280;
-
-    pub(super) fn new(view: &FreezeView, now: Moment) -> Self {
-        Self {
-            id: view.id.clone(),
-            target: view.target.clone(),
-            owner: view.owner.clone(),
-            reason: view.reason.clone(),
-            started: now.moved_to(now.cluster_ms.saturating_sub(view.age_ms)),
-            ended: None,
-        }
-    }
-
-    /// Identifies the freeze. An id can be used again once the lock table has forgotten it.
-    fn name(&self) -> (u64, &FreezeId) {
-        (self.started.cluster_ms, &self.id)
-    }
-
     fn matches(&self, query: &Query) -> bool {
         let covers = match &query.key {
             Some(key) => self.target.covers(key.as_str()),

@@ -6,7 +6,7 @@ use evermind_lock::lock_event::{LockChange, LockEvent, LockUse, WaitEnd};
 use evermind_lock::names::{Metadata, OutcomeMessage, Owner, Resource, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::freezes::FreezePeriod;
+use super::freeze_period::FreezePeriod;
 use super::time::Moment;
 
 /// An applied log entry.
