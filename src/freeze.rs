@@ -3,6 +3,7 @@
 mod add;
 mod change;
 mod holders;
+pub(crate) mod lookup;
 mod reserve;
 pub(crate) mod show;
 mod target;
@@ -10,7 +11,6 @@ mod terms;
 mod wait;
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::Subcommand;
 use evermind_client::{Client, Code, Error, Freeze, FreezeTarget};
@@ -19,6 +19,8 @@ use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
 use self::holders::Holders;
+use self::lookup::COVERING_TIMEOUT;
+pub(crate) use self::lookup::covering;
 use self::target::Target;
 pub(crate) use self::terms::parse_id;
 use crate::admin::tenant::Found;
@@ -27,9 +29,6 @@ use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::lock::admin::Scope;
-
-/// The time limit of an extra read, such as [`covering`]. The command already has its result.
-const COVERING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Stop new grants on a lock or a prefix, such as deployments
 ///
@@ -131,21 +130,6 @@ async fn tenant_name(client: &Client, tenant: Option<&str>) -> String {
         Ok(Ok(Some(tenant))) => format!("the tenant {tenant:?}"),
         _ => "the tenant of the API key".to_owned(),
     }
-}
-
-/// Returns the freezes that cover a key of `target`, for a command that shows them beside its own
-/// result. A failure is only a warning.
-pub(crate) async fn covering(
-    client: &Client,
-    tenant: Option<&str>,
-    target: FreezeTarget<'_>,
-) -> Vec<Freeze> {
-    match tokio::time::timeout(COVERING_TIMEOUT, client.freezes(tenant, target)).await {
-        Ok(Ok(response)) => return response.value.freezes,
-        Ok(Err(error)) => say!("warning: cannot read the freezes: {error}"),
-        Err(_) => say!("warning: cannot read the freezes: {NO_RESPONSE_YET}"),
-    }
-    Vec::new()
 }
 
 /// Returns the target of a `--prefix` that filters a list, and is empty by default.

@@ -1,7 +1,7 @@
 //! `evermind lock`: the lock API for shells, and commands that run under a lock.
 
 pub(crate) mod admin;
-pub(crate) mod admit;
+mod admit;
 pub(crate) mod elect;
 pub(crate) mod explain;
 mod force;
@@ -12,6 +12,7 @@ pub(crate) mod run;
 pub(crate) mod session_id;
 mod share;
 pub(crate) mod show;
+pub(crate) mod suggest;
 pub(crate) mod waiting;
 mod watch;
 

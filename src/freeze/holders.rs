@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::show::arguments;
 use super::{COVERING_TIMEOUT, tenant_name};
 use crate::cli::{duration, table};
-use crate::lock::admit;
 use crate::lock::show::{self, shown};
+use crate::lock::suggest;
 
 /// Maximum locks that are shown.
 pub(super) const LOCKS_MAX: usize = 20;
@@ -140,7 +140,7 @@ impl Holders<'_> {
         if all.len() > keys.len() || pages.iter().any(|page| page.value.cursor.is_some()) {
             text += "and more: see `evermind lock waiters KEY`\n";
         }
-        let admit = admit::command(self.tenant, "KEY", None);
+        let admit = suggest::admit(self.tenant, "KEY", None);
         let _ = writeln!(text, "To let one waiter pass: {admit}");
         Ok(text)
     }

@@ -13,7 +13,7 @@ use super::show::remove_command;
 use super::{COVERING_TIMEOUT, find};
 use crate::cli::client_error::to_failure;
 use crate::cli::progress;
-use crate::lock::{admit, explain, show};
+use crate::lock::{explain, show, suggest};
 
 /// The pause between two listings of the holders, and so the delay after the last release.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -88,7 +88,7 @@ impl Holders<'_> {
                     .ticket
                     .is_some_and(|ticket| reported.insert(ticket))
                 {
-                    let admit = admit::command(self.tenant, &wait.key, wait.waiter.ticket);
+                    let admit = suggest::admit(self.tenant, &wait.key, wait.waiter.ticket);
                     say!(
                         "warning: {} stays held, because {}",
                         lock.key,

@@ -8,8 +8,8 @@ use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
-use super::admit;
 use super::show::shown;
+use super::suggest;
 use crate::admin::tenant::{Found, Search};
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::connection::Connection;
@@ -17,7 +17,7 @@ use crate::cli::duration;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::table;
-use crate::freeze;
+use crate::freeze::lookup::covering;
 
 /// The lock to administer, and the credentials to use.
 #[derive(Debug, clap::Args)]
@@ -186,9 +186,9 @@ pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Found, Er
     let nothing = response.value.waiters.is_empty().then_some("no waiters");
     if nothing.is_none() && !args.target.scope.json {
         let LockOf { identity, key } = args.target.lock();
-        let freezes = freeze::covering(client, identity, FreezeTarget::Key(key)).await;
+        let freezes = covering(client, identity, FreezeTarget::Key(key)).await;
         if !freezes.is_empty() || response.value.waiters.iter().any(|it| it.suspended) {
-            let admit = admit::command(identity, key, None);
+            let admit = suggest::admit(identity, key, None);
             say!("hint: a freeze is in the way; `{admit}` lets one waiter pass");
         }
     }

@@ -133,9 +133,3 @@ fn failure(error: Error) -> Failure {
     };
     to_failure(error).hint(hint)
 }
-
-/// Returns the command that admits a waiter, with a placeholder if the user has to choose one.
-pub(crate) fn command(tenant: Option<&str>, key: &str, ticket: Option<u64>) -> String {
-    let ticket = ticket.map_or_else(|| "TICKET".to_owned(), |ticket| ticket.to_string());
-    explain::command_in(tenant, &format!("admit --ticket {ticket}"), key)
-}

@@ -11,12 +11,11 @@ use evermind_process::exit::{Failure, NOT_HELD};
 use evermind_process::say;
 
 use super::admin::{self, Target};
-use super::{admit, show};
+use super::{show, suggest};
 use crate::cli::client_error::to_failure;
 use crate::cli::duration;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::shell::quote;
 use crate::freeze::show::{remove_command, sentence as freeze_sentence, who_and_why};
 
 /// Maximum waiters that are shown.
@@ -111,7 +110,7 @@ async fn explain(client: &Client, target: &Target, may_have_queue: bool) -> Stri
     };
     let mut text = queue.unwrap_or_else(warn);
     if !text.is_empty() && blockers.as_ref().is_ok_and(|it| it.value.freeze.is_some()) {
-        let admit = admit::command(target.scope.tenant.as_deref(), &target.key, None);
+        let admit = suggest::admit(target.scope.tenant.as_deref(), &target.key, None);
         let _ = writeln!(text, "To let one waiter pass: {admit}");
     }
     text + &blockers.map_or_else(warn, |it| reasons(target, &it.value))
@@ -165,7 +164,7 @@ fn reasons(target: &Target, blockers: &Blockers) -> String {
         }
     }
     for wait in &blockers.frozen_waits {
-        let admit = admit::command(
+        let admit = suggest::admit(
             target.scope.tenant.as_deref(),
             &wait.key,
             wait.waiter.ticket,
@@ -262,15 +261,7 @@ fn name(party: &WaitParty) -> String {
     format!("{first} ({})", details.join(", "))
 }
 
-/// Returns a `lock` command that is safe to paste: another client has chosen the key.
+/// Returns a `lock` command for the tenant of `target`.
 pub(super) fn command(target: &Target, verb: &str, key: &str) -> String {
-    command_in(target.scope.tenant.as_deref(), verb, key)
-}
-
-/// Works like [`command`], given the value of `--tenant`.
-pub(super) fn command_in(tenant: Option<&str>, verb: &str, key: &str) -> String {
-    let tenant = tenant.map(|tenant| format!(" --tenant {}", quote(tenant)));
-    let end = if key.starts_with('-') { " --" } else { "" };
-    let tenant = tenant.unwrap_or_default();
-    format!("evermind lock {verb}{tenant}{end} {}", quote(key))
+    suggest::lock(target.scope.tenant.as_deref(), verb, key)
 }
