@@ -111,8 +111,8 @@ fn a_stale_stage_fails_and_leaves_a_later_grant_alone() {
         let stale = acquire();
         let path = script.display();
         let line = format!("lock run k --uuid u --lease 1h {flags} -- sh {path}");
-        let stage = start(&cluster, &line);
-        until("the stage runs", SOON, || {
+        let job = start(&cluster, &line);
+        until("the job runs", SOON, || {
             script.with_extension("started").exists().then_some(())
         });
         let release = format!("lock release k --uuid u --token {stale}");
@@ -120,7 +120,7 @@ fn a_stale_stage_fails_and_leaves_a_later_grant_alone() {
         let later = acquire();
         std::fs::remove_file(&script).unwrap();
 
-        assert_eq!(stage.end(SOON).status.code(), Some(LOST), "{flags}");
+        assert_eq!(job.end(SOON).status.code(), Some(LOST), "{flags}");
         cluster.operate(&release).failed(NOT_HELD, "--token");
         cluster.succeeds(&format!("lock release k --uuid u --token {later}"));
     }
