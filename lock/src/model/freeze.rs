@@ -92,7 +92,7 @@ pub struct FreezeView {
     pub expires_in_ms: u64,
 }
 
-/// Whether a freeze is in force.
+/// The state of a freeze: active or ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FreezeState {
     /// No log entry has ended the freeze, although its time may be up.
