@@ -99,17 +99,16 @@ impl Ledger {
                 _ => capacity.tenant_max,
             };
             usage.units + units <= key_max.unwrap_or(usize::MAX)
-                && self.is_fair(key, units, is_long_lived)
+                && self.is_fair(key, usage, units, is_long_lived)
         };
         fits.then_some(()).ok_or(self.limit.refusal)
     }
 
-    fn is_fair(&self, key: &FairShareKey, units: usize, is_long_lived: bool) -> bool {
+    fn is_fair(&self, key: &FairShareKey, usage: Usage, units: usize, is_long_lived: bool) -> bool {
         let capacity = &self.limit.capacity;
         let Some(shared) = capacity.shared else {
             return true;
         };
-        let usage = self.usage(key);
         // If the last unit fits, all do.
         let earlier = units.saturating_sub(1);
         let total = self.total.units + earlier;
