@@ -73,6 +73,8 @@ def operations(reader):
     # Without a token in effect, the metrics of a node on loopback would be open.
     reader.check(status("/metrics"), "401")
     reader.check("curl -sS http://127.0.0.2:9090/api/v1/rules | grep -q EvermindNoLeader")
+    reader.follow("docs/operate/monitoring.md", "Test an alert")
+    reader.follow("docs/operate/failures.md", "Example: lose a node and its disk")
     reader.follow("docs/operate/licences.md", "Replace the first API key")
     reader.check("evermind lock acquire long --lease forever --uuid holder")
     reader.follow("docs/operate/backups.md", "Example: restore a cluster")
