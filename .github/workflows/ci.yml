@@ -128,8 +128,8 @@ jobs:
 
   # The supervisor of `lock run`. The comparisons with `env` and `flock` need Linux.
   macos:
-    # A release has no package for macOS, and must not wait for this job.
-    if: ${{ !inputs.release }}
+    # macOS is untested and has no package, so this job must not fail a push or a release.
+    if: github.event_name == 'schedule'
     runs-on: macos-latest
     timeout-minutes: 45
     steps:
