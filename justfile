@@ -97,15 +97,6 @@ alerts:
 deny:
     cargo deny --workspace --all-features --locked check --hide-inclusion-graph bans licenses sources
 
-# Known vulnerabilities of the dependencies, if their database can be reached
-[group("lints"), script]
-advisories:
-    status=0
-    output=$(cargo deny --workspace --all-features --locked check advisories 2>&1) || status=$?
-    echo "$output" >&2
-    [[ $output == *"failed to fetch advisory database"* ]] || exit "$status"
-    echo "not run: advisories (the database could not be reached)"
-
 # The lints of the Rust code
 [group("lints")]
 clippy:
@@ -286,6 +277,17 @@ mutants:
 [group("full")]
 fuzz-corpus:
     cargo xtask fuzz --replay
+
+# Known vulnerabilities of the dependencies, if their database can be reached
+[group("nightly"), script]
+advisories:
+    status=0
+    output=$(cargo deny --workspace --all-features --locked check advisories 2>&1) || status=$?
+    echo "$output" >&2
+    [[ $output == *"failed to fetch advisory database"* ]] || exit "$status"
+    echo "not run: advisories (the database could not be reached)"
+    # GitHub would show the job as passed, and let a release proceed.
+    [[ -z ${GITHUB_ACTIONS:-} ]]
 
 # The instruction counts of the hot paths
 [group("nightly")]
