@@ -1,16 +1,8 @@
 # A tag vVERSION builds the packages, installs and tests each one, and publishes those same files.
-# Nothing is published unless every part of CI passes on the tagged commit.
+# Nothing is published unless CI passes on the tagged commit, and every registry accepts its credentials.
 # A manual run is a dry run: each job that publishes checks its files instead, and needs no secret.
 #
-# The project does not own all of these names: read "Names" in CONTRIBUTING.md first.
-# Set up once:
-# - The environments `release` and `release-python`. Limit both to the tags v*, or a changed workflow on
-#   any branch could publish.
-# - This workflow as a trusted publisher on PyPI: of `evermind-server` with `release`, and of `evermind-sdk`
-#   with `release-python`. PyPI accepts only one new project for each workflow and environment.
-# - In `release`, the secret NPM_TOKEN for `evermind` and the scope @evermind-sh.
-# - Maven Central and Go: see "Publishing" in sdk/README.md.
-# After the first release, check that the packages `evermind` and `charts/evermind` on GitHub are public.
+# The project does not own all of these names: read docs/internals/releasing.md first.
 name: Release
 
 on:
@@ -25,6 +17,52 @@ env:
   DRY_RUN: ${{ github.event_name != 'push' }}
 
 jobs:
+  # A trusted publisher is bound to one environment, so each environment needs a job.
+  credentials:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    environment: ${{ github.event_name == 'push' && matrix.environment || 'dry-run' }}
+    strategy:
+      fail-fast: false
+      matrix:
+        environment: [release, release-python]
+    permissions:
+      contents: write
+      id-token: write
+      packages: write
+    steps:
+      - uses: actions/checkout@v5
+      - if: env.DRY_RUN == 'false'
+        run: .ci/credentials ${{ matrix.environment }}
+        env:
+          GH_TOKEN: ${{ github.token }}
+      - if: env.DRY_RUN == 'true'
+        run: 'echo "::notice::not run: credentials (a dry run has none)"'
+
+  # A separate job, so that Maven's plugins do not get the permissions above.
+  maven-credentials:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 17
+          server-id: central
+          server-username: CENTRAL_USERNAME
+          server-password: CENTRAL_PASSWORD
+      - if: env.DRY_RUN == 'false'
+        run: .ci/credentials maven
+        env:
+          CENTRAL_USERNAME: ${{ secrets.CENTRAL_USERNAME }}
+          CENTRAL_PASSWORD: ${{ secrets.CENTRAL_PASSWORD }}
+          MAVEN_GPG_KEY: ${{ secrets.MAVEN_GPG_KEY }}
+          MAVEN_GPG_PASSPHRASE: ${{ secrets.MAVEN_GPG_PASSPHRASE }}
+
   test:
     uses: ./.github/workflows/ci.yml
     with:
@@ -74,7 +112,7 @@ jobs:
   # One job for each registry, so that a failed one can be run again alone.
   publish:
     name: publish (${{ matrix.to }})
-    needs: [test, build]
+    needs: [credentials, maven-credentials, test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 20
     environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
@@ -100,8 +138,15 @@ jobs:
         with:
           subject-checksums: SHA256SUMS
       - if: matrix.to == 'github' && env.DRY_RUN == 'false'
-        run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes ./*
+        run: |
+          # An interrupted attempt leaves a draft. gh publishes the draft only after the last upload.
+          case $(gh release view "$GITHUB_REF_NAME" --json isDraft --jq .isDraft) in
+            false) exit ;;
+            true) gh release delete "$GITHUB_REF_NAME" --yes ;;
+          esac
+          gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes ./*
         env:
+          GH_REPO: ${{ github.repository }}
           GH_TOKEN: ${{ github.token }}
 
       - if: matrix.to == 'pypi'
@@ -115,16 +160,14 @@ jobs:
         uses: actions/setup-node@v5
         with:
           node-version: 24
-          registry-url: https://registry.npmjs.org
-      # `evermind` comes last, because it depends on the others.
+      # `evermind` comes last, because it depends on the others. Without --tag, npm refuses a version
+      # below a previous owner's. Provenance needs a `repository`, which the server's packages lack.
       - if: matrix.to == 'npm'
         run: |
           for file in ./evermind-sh-*.tgz ./evermind-[0-9]*.tgz; do
             package=$(tar -xOzf "$file" package/package.json | jq -r '.name + "@" + .version')
-            npm view "$package" version || npm publish --dry-run="$DRY_RUN" "$file"
+            npm view "$package" version || npm publish --tag latest --provenance=false --dry-run="$DRY_RUN" "$file"
           done
-        env:
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
 
       - if: matrix.to == 'image'
         run: skopeo copy --all "oci-archive:evermind-$VERSION.oci.tar" "dir:$RUNNER_TEMP/image"
@@ -139,7 +182,7 @@ jobs:
   # The rest is published from the tagged sources.
   python:
     name: publish (python client)
-    needs: [test, build]
+    needs: [credentials, maven-credentials, test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 20
     environment: ${{ github.event_name == 'push' && 'release-python' || 'dry-run' }}
@@ -197,7 +240,7 @@ jobs:
 
   maven:
     name: publish (maven)
-    needs: [test, build]
+    needs: [credentials, maven-credentials, test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 45
     environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
@@ -215,7 +258,9 @@ jobs:
       - if: env.DRY_RUN == 'true'
         run: sdk/java/tasks.sh release verify -Dgpg.skip
       - if: env.DRY_RUN == 'false'
-        run: sdk/java/tasks.sh release deploy -Drepository.url="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+        run: >-
+          sdk/java/tasks.sh release deploy -DautoPublish -DignorePublishedComponents
+          -Drepository.url="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
         env:
           CENTRAL_USERNAME: ${{ secrets.CENTRAL_USERNAME }}
           CENTRAL_PASSWORD: ${{ secrets.CENTRAL_PASSWORD }}
@@ -224,7 +269,7 @@ jobs:
 
   go:
     name: publish (go)
-    needs: [test, build]
+    needs: [credentials, maven-credentials, test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 20
     environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}

@@ -217,9 +217,6 @@
             <artifactId>central-publishing-maven-plugin</artifactId>
             <version>0.11.0</version>
             <extensions>true</extensions>
-            <configuration>
-              <autoPublish>true</autoPublish>
-            </configuration>
           </plugin>
         </plugins>
       </build>

@@ -80,7 +80,7 @@ hosts() {
   run_tests "${options[@]}" -Dopentelemetry.version=1.68.0
 }
 
-# Builds the published modules for Maven Central, up to a phase: `verify`, or `deploy` to publish.
+# Builds the published modules for Maven Central, up to a phase: `verify`, or `deploy` to upload.
 release() {
   local modules=(evermind-*) IFS=,
   maven --activate-profiles release --projects "${modules[*]}" --also-make -Dmaven.test.skip "$@"
