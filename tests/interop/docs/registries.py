@@ -1,6 +1,7 @@
 """Finds commands that fetch one of the project's names from a registry.
 
-Other people own some of these names, so such a command runs their code: see "Names" in CONTRIBUTING.md.
+Other people own some of these names, so such a command runs their code.
+See "Names" in docs/internals/releasing.md.
 """
 
 import re
