@@ -140,15 +140,19 @@ fn an_outage_and_many_elections_raise_an_alert() {
     let dir = tempfile::tempdir().unwrap();
     let prometheus = Prometheus::start(&cluster, dir.path(), "groups: []");
     // Only changes after the first scrape count as an increase.
-    prometheus.await_series("evermind_leader_changes_total", NODES.len());
+    prometheus.await_series("evermind_failovers_total", NODES.len());
 
-    // 1. The leader changes again and again.
+    // 1. The leader fails again and again.
     assert_eq!(prometheus.firing(), Some(Vec::new()));
     for _ in 0..5 {
-        let to = cluster.followers()[0];
-        cluster.hand_over(to, to);
+        let leader = cluster.leader();
+        let followers = cluster.followers();
+        cluster.pause(leader);
+        cluster.leader_among(&followers);
+        cluster.resume(leader);
+        cluster.await_ready();
     }
-    prometheus.await_alert("EvermindLeaderChanges", true);
+    prometheus.await_alert("EvermindFrequentFailovers", true);
 
     // 2. Two of three nodes are gone: the third cannot serve.
     for id in &NODES[..2] {

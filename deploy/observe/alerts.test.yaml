@@ -74,18 +74,18 @@ tests:
         values: 0x80
       - series: evermind_voters{instance="alone"}
         values: 1x80
-      - series: evermind_leader_changes_total{instance="n1"}
+      - series: evermind_failovers_total{instance="n1"}
         values: 1x11 2x11 3x11 4x11 5x11 6x20
     alert_rule_test:
       - eval_time: 18m
         alertname: EvermindNoFailureTolerance
       - eval_time: 6m
-        alertname: EvermindLeaderChanges
+        alertname: EvermindFrequentFailovers
       - eval_time: 15m
-        alertname: EvermindLeaderChanges
+        alertname: EvermindFrequentFailovers
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: The leader has changed 5 times in 15 minutes}
+            exp_annotations: {summary: The leader has failed 5 times in 15 minutes}
 
   # Half of the syncs take between 50 and 100 ms.
   - interval: 1m

@@ -34,7 +34,7 @@ macro_rules! metrics {
 metrics! {
     HAS_LEADER = "evermind_has_leader" Gauge [] "1 if this node has a leader and can serve lock requests",
     IS_LEADER = "evermind_is_leader" Gauge [] "1 if this node is the leader",
-    LEADER_CHANGES = "evermind_leader_changes" Counter [] "Leader changes seen by this node",
+    FAILOVERS = "evermind_failovers" Counter [] "Leader changes seen by this node, other than leadership transfers",
     TERM = "evermind_raft_term" Gauge [] "The current Raft term",
     APPLIED_INDEX = "evermind_raft_applied_index" Gauge [] "Index of the last log entry that this node has applied",
     VOTERS = "evermind_voters" Gauge [] "Number of voting members",

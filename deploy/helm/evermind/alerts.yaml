@@ -24,14 +24,14 @@ groups:
         annotations:
           summary: The failure of one more node stops the cluster
 
-      - alert: EvermindLeaderChanges
-        expr: max by (job) (increase(evermind_leader_changes_total[15m])) >= 4
+      - alert: EvermindFrequentFailovers
+        expr: max by (job) (increase(evermind_failovers_total[15m])) >= 4
         # Later than the alerts that name a cause.
         for: 3m
         labels:
           severity: warning
         annotations:
-          summary: The leader has changed {{ $value | humanize }} times in 15 minutes
+          summary: The leader has failed {{ $value | humanize }} times in 15 minutes
 
       - alert: EvermindDiskStalled
         # A write that never completes is in no bucket of `evermind_disk_sync_seconds`.

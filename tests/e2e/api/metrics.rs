@@ -41,6 +41,31 @@ fn sum(cluster: &TestCluster, name: &str) -> u64 {
 }
 
 #[test]
+fn a_start_and_a_transfer_are_no_failovers() {
+    const TRANSFERS: u64 = 6;
+    let cluster = TestCluster::start();
+    let failovers = || sum(&cluster, "evermind_failovers_total");
+    let before = failovers();
+    for _ in 0..TRANSFERS {
+        let to = cluster.followers()[0];
+        cluster.hand_over(to, to);
+    }
+    // A busy machine may cause a real failover, and a node may learn of a transfer too late.
+    assert!(failovers() - before < TRANSFERS);
+
+    let leader = cluster.leader();
+    let follower = cluster.followers()[0];
+    let own = || scrape(&cluster, follower)["evermind_failovers_total"].clone();
+    cluster.kill(follower);
+    cluster.restart(follower);
+    assert_eq!(own(), "0");
+    cluster.kill(leader);
+    until("the failover is counted", Duration::from_secs(30), || {
+        (own() != "0").then_some(())
+    });
+}
+
+#[test]
 fn only_a_freeze_without_an_end_has_an_age() {
     let cluster = TestCluster::start_alone();
     let freeze = |body| {

@@ -9,9 +9,9 @@ use crate::metrics::page::Page;
 use crate::metrics::process;
 use crate::metrics::table::{
     ACCEPTED_RELEASES, APPLIED_INDEX, BUILD_INFO, DISK_STALLED, DISK_SYNC, FAILING_RULES,
-    FAILURE_TOLERANCE, GRANTS, HAS_LEADER, HEARTBEAT_INTERVAL, IS_LEADER, LAST_CONTACT,
-    LEADER_CHANGES, LEASES, LEASES_ENDED, LIMIT_USAGE, REPLICATION_LAG, REPLICATION_LAG_TIME,
-    ROUND_TRIP, SCHEDULING_DELAY, TERM, VOTERS, WAITERS, WRITES_STALLED,
+    FAILOVERS, FAILURE_TOLERANCE, GRANTS, HAS_LEADER, HEARTBEAT_INTERVAL, IS_LEADER, LAST_CONTACT,
+    LEASES, LEASES_ENDED, LIMIT_USAGE, REPLICATION_LAG, REPLICATION_LAG_TIME, ROUND_TRIP,
+    SCHEDULING_DELAY, TERM, VOTERS, WAITERS, WRITES_STALLED,
 };
 use crate::request::state::AppState;
 
@@ -86,7 +86,7 @@ fn write_cluster(page: &mut Page, status: &ClusterStatus, has_leader: bool) {
 }
 
 fn write_node(page: &mut Page, node: NodeMetrics, (connections, connections_max): (usize, usize)) {
-    page.count(LEADER_CHANGES, &[], node.leader_changes);
+    page.count(FAILOVERS, &[], node.failovers);
     for (peer, time) in &node.round_trips {
         page.number(ROUND_TRIP, &[&peer.to_string()], time.as_secs_f64());
     }

@@ -28,8 +28,8 @@ pub struct NodeMetrics {
     pub expiries: u64,
     /// Number of locks that were force-released.
     pub forced_releases: u64,
-    /// Number of leader changes that this node has seen.
-    pub leader_changes: u64,
+    /// Number of leader changes that this node has seen, other than leadership transfers.
+    pub failovers: u64,
     /// Latency histogram of this process's `fdatasync` calls.
     pub syncs: Distribution,
     /// The median latency of the last five `fdatasync` calls.
@@ -70,7 +70,7 @@ impl Node {
             accepted_releases: counted(&counters.accepted_releases),
             expiries: counted(&counters.expiries),
             forced_releases: counted(&counters.forced_releases),
-            leader_changes: counted(&state.leadership.changes),
+            failovers: counted(&state.leadership.failovers),
             syncs: disk::sync_times().read(),
             recent_sync: disk::recent_sync_time(),
             scheduling_delay: health.scheduling_delays.lock().percentile(50),

@@ -63,11 +63,16 @@ pub(crate) async fn run(observer: Observer, shutdown: Arc<Shutdown>) {
             leadership.condition.send_replace(decision.condition);
         }
         if decision.leader != previous.leader {
-            // A term has one leader. Losing contact with it and regaining it is no change.
+            // A term has one leader. Losing contact with it and regaining it is no failover.
             if let Some(term) = decision.leader.term()
-                && counted_term.replace(term) != Some(term)
+                && let Some(last_term) = counted_term.replace(term)
+                && last_term != term
+                && leadership
+                    .liveness
+                    .resigned_for(last_term, stepped_at)
+                    .is_none()
             {
-                leadership.changes.fetch_add(1, Ordering::Relaxed);
+                leadership.failovers.fetch_add(1, Ordering::Relaxed);
             }
             leadership.leader.send_replace(decision.leader);
         }

@@ -25,6 +25,7 @@ pub(crate) async fn transfer(
     let requested = to;
     let metrics = raft.metrics();
     let me = metrics.borrow_watched().id;
+    let term = metrics.borrow_watched().current_term;
     // A successor must acknowledge a heartbeat within the leader's lease, because a transfer to a
     // failed node would interrupt writes.
     let lease = Duration::from_millis(raft.config().election_timeout_max);
@@ -60,6 +61,7 @@ pub(crate) async fn transfer(
         check_responds(raft, to, lease).await?;
     }
     tracing::info!(to, "transferring leadership");
+    leadership.liveness.record_resignation(term, Instant::now());
     let triggered = raft.trigger().transfer_leader(to).await;
     triggered.map_err(|error| error.to_string())?;
     let is_moved =

@@ -31,8 +31,8 @@ pub(crate) struct Condition {
 #[derive(Default)]
 pub(crate) struct Leadership {
     pub(crate) leader: watch::Sender<LeaderHint>,
-    /// Number of leader changes since the node started.
-    pub(crate) changes: AtomicU64,
+    /// Number of leader changes without a transfer since the node started.
+    pub(crate) failovers: AtomicU64,
     pub(crate) liveness: LeaderLiveness,
     pub(crate) condition: watch::Sender<Condition>,
     /// True once this node is about to stop.

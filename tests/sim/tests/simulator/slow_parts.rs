@@ -91,16 +91,16 @@ fn no_node_is_ready_while_nothing_commits() {
 }
 
 #[test]
-fn losing_contact_with_the_leader_is_no_leader_change() {
+fn losing_contact_with_the_leader_is_no_failover() {
     let mut cluster = Cluster::start();
     let follower = cluster.followers[0];
     let node = cluster.world.node(follower).unwrap();
-    let before = node.metrics().leader_changes;
+    let before = node.metrics().failovers;
     for is_cut in [true, false] {
         cluster.change_links(follower, |link| link.cut = is_cut);
         assert!(cluster.within(5, |cluster| cluster.is_ready(follower) != is_cut));
     }
-    assert_eq!(node.metrics().leader_changes, before);
+    assert_eq!(node.metrics().failovers, before);
 }
 
 #[test]
