@@ -3,6 +3,7 @@
 //! A node scans the backup directory when it starts, when it becomes the leader, and at each
 //! interval in which it does not lead. So the leader knows the newest backup in a shared directory
 //! or a bucket, whichever node saved it, and a follower with wrong settings is reported early.
+//! A new leader continues from that backup, so changes of the leader cannot postpone the next one.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -75,6 +76,12 @@ impl Schedule {
         }
     }
 
+    /// Returns the time until a new leader's first backup, if the newest that it sees has this age.
+    fn pause_after_election(&self, age: Option<Duration>) -> Duration {
+        let left = self.pause(0).saturating_sub(age.unwrap_or(Duration::MAX));
+        left.max(FIRST_AFTER)
+    }
+
     /// Runs until the node stops. A failed backup is logged, counted and retried.
     pub(crate) async fn run(self, node: Node, gauges: Arc<Gauges>) {
         let worker = Worker::new();
@@ -88,7 +95,7 @@ impl Schedule {
             );
         };
         gauges.set_backup_interval(self.every);
-        report(self.scan(&node, &worker, &gauges).await);
+        report(self.scan(&node, &worker, &gauges).await.map(drop));
         // If the scan failed, the stale-backup alert counts from now.
         gauges.expect_backups_since(SystemTime::now());
         let (mut due, mut led_term) = (Instant::now() + FIRST_AFTER.min(self.every), 0);
@@ -105,7 +112,10 @@ impl Schedule {
             let result = if is_due && node.status().role == Role::Leader {
                 self.save(&node, &worker, Arc::clone(&gauges)).await
             } else {
-                self.scan(&node, &worker, &gauges).await
+                self.scan(&node, &worker, &gauges).await.map(|newest| {
+                    let age = newest.map(|saved| saved.elapsed().unwrap_or_default());
+                    due = due.min(Instant::now() + self.pause_after_election(age));
+                })
             };
             if is_due {
                 // Retries after a backup that was saved would push the older backups out.
@@ -120,7 +130,13 @@ impl Schedule {
         }
     }
 
-    async fn scan(&self, node: &Node, worker: &Worker, gauges: &Gauges) -> Result<(), Failure> {
+    /// Returns the time of the newest backup.
+    async fn scan(
+        &self,
+        node: &Node,
+        worker: &Worker,
+        gauges: &Gauges,
+    ) -> Result<Option<SystemTime>, Failure> {
         let (dir, cluster) = (self.dir.clone(), node.cluster_id());
         let scan = move || child::scan_in_child(&dir, cluster);
         let scan = worker.run(SCAN_TIMEOUT, scan).await?;
@@ -129,7 +145,7 @@ impl Schedule {
             // A restart must not silence the stale-backup alert.
             gauges.expect_backups_since(created.min(SystemTime::now()));
         }
-        Ok(())
+        Ok(scan.newest)
     }
 
     async fn save(&self, node: &Node, worker: &Worker, gauges: Arc<Gauges>) -> Result<(), Failure> {
@@ -218,6 +234,16 @@ mod tests {
         assert!(Schedule::new(None, Some(every), None).is_err());
         assert!(Schedule::new(None, None, None).unwrap().is_none());
         assert!("10s".parse::<Every>().is_err());
+    }
+
+    #[test]
+    fn a_new_leader_continues_from_the_newest_backup() {
+        let schedule = Schedule::new(Some("dir".into()), None, None)
+            .unwrap()
+            .unwrap();
+        let ages = [Some(0), Some(45), Some(600), None].map(|age| age.map(Duration::from_mins));
+        let seconds = ages.map(|age| schedule.pause_after_election(age).as_secs());
+        assert_eq!(seconds, [3_600, 900, 60, 60]);
     }
 
     #[test]

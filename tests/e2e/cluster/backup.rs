@@ -319,6 +319,24 @@ fn slow_a_restored_node_grows_to_a_cluster_of_three() {
 }
 
 #[test]
+fn slow_a_new_leader_that_sees_no_recent_backup_saves_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = TestCluster::start_with(&["--backup-dir", dir.path().to_str().unwrap()]);
+    let saves = |id| cluster.log_says(id, "saved a backup", Duration::from_mins(2));
+    let successors = cluster.followers();
+    assert!(saves(cluster.leader()));
+    // The first successor may still save by its own timer, which started with the leader's.
+    for successor in successors {
+        // As if the backup were on the disk of the former leader.
+        for file in dir.path().read_dir().unwrap() {
+            fs::remove_file(file.unwrap().path()).unwrap();
+        }
+        cluster.hand_over(successor, successor);
+        assert!(saves(successor));
+    }
+}
+
+#[test]
 fn slow_the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
     let dir = tempfile::tempdir().unwrap();
     let named = |time: &str| dir.path().join(format!("evermind-{time}.backup"));
