@@ -56,8 +56,8 @@ impl fmt::Debug for Target {
 }
 
 impl Selection {
-    /// Fails if the context does not exist, the two variables disagree, or it is unclear which of
-    /// several development clusters is meant.
+    /// Fails if the context does not exist, the two variables share no URL, or it is unclear which
+    /// of several development clusters is meant.
     pub(super) fn target(
         &self,
         contexts: &Contexts,
@@ -76,6 +76,15 @@ impl Selection {
         }
         if let Some(name) = name {
             let context = contexts.get(name)?;
+            // `session run` sets both variables, and a node may leave the context during its job.
+            let has_both = self.url_flag.is_none() && self.context_variable.is_some();
+            let is_own = |url: &String| owns(context, std::slice::from_ref(url));
+            if has_both
+                && let Some(urls) = &mut urls
+                && urls.iter().any(is_own)
+            {
+                urls.retain(is_own);
+            }
             let is_foreign =
                 |urls: &Option<Vec<String>>| urls.as_ref().is_some_and(|urls| !owns(context, urls));
             if !is_foreign(&urls) {
@@ -87,7 +96,7 @@ impl Selection {
                     ..Target::default()
                 });
             }
-            if self.url_flag.is_none() && self.context_variable.is_some() {
+            if has_both {
                 return Err(Failure::usage(format!(
                     "{URL_VARIABLE} does not match the context `{name}` in {CONTEXT_VARIABLE}"
                 ))

@@ -55,6 +55,7 @@ fn flags_override_variables_the_current_context_and_dev() {
             "https://t test",
         ),
         ("--context=prod --url=https://A:443/", "https://A:443/ prod"),
+        ("CONTEXT=prod URL=https://gone,https://a", "https://a prod"),
         // An empty variable is an error later, and never means another cluster.
         ("URL=", " dev"),
     ] {
