@@ -70,7 +70,7 @@ fn slow_nodes_with_a_round_trip_of_150_ms_keep_a_leader_and_replace_a_lost_one()
 /// Nodes with different election timeouts work together while an operator changes them.
 #[test]
 fn slow_a_rolling_restart_changes_the_election_timeout_under_load() {
-    let cluster = TestCluster::start_with(&[]);
+    let cluster = TestCluster::start_with(&["--election-timeout", "1s"]);
     let history = History::default();
     let ((), report) = under_load(&cluster, 8, &history, |load| {
         for seconds in [3, 1] {
