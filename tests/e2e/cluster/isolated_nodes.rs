@@ -95,7 +95,8 @@ fn is_granted(cluster: &TestCluster, leader: u64, key: &str, waiter: thread::Joi
     // The attempts count as without the interruption: the first, and one per 500 ms. The node was
     // suspended for 7 s, but cluster time does not advance without a leader.
     let attempts = granted.number("lockAcquisitionAttempts");
-    assert!((12..=60).contains(&attempts), "{granted}");
+    let attempts_max = 1 + granted.number("waited").div_ceil(500);
+    assert!((12..=attempts_max).contains(&attempts), "{granted}");
     assert!(granted.number("waited") >= 5_500, "{granted}");
 }
 
