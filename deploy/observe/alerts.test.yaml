@@ -187,6 +187,8 @@ tests:
         values: 1000000000-10000000x90
       - series: evermind_disk_free_bytes{instance="n2"}
         values: 1000000000x200
+      - series: evermind_disk_free_bytes{instance="one-large-write"}
+        values: 10000000000x45 8000000000x155
     alert_rule_test:
       - eval_time: 0m
         alertname: EvermindCertificateExpires

@@ -178,7 +178,10 @@ groups:
           summary: The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B free
 
       - alert: EvermindDiskFull
-        expr: predict_linear(evermind_disk_free_bytes[1h], 4 * 3600) < 0
+        # One large write bends the trend of a whole hour, so the disk must still be filling.
+        expr: >-
+          predict_linear(evermind_disk_free_bytes[1h], 4 * 3600) < 0
+          and predict_linear(evermind_disk_free_bytes[10m], 4 * 3600) < 0
         for: 15m
         labels:
           severity: warning
