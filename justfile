@@ -478,6 +478,12 @@ packages:
     bash deploy/packages/smoke.sh {{ quote(target / "packages") }}
     cargo-zigbuild check --locked --package evermind --target aarch64-apple-darwin
 
+# Two hours of operations and faults around holders, with the packaged server
+[group("nightly")]
+rehearsal: _debug
+    cargo xtask dist --skip-claims
+    EVERMIND_BIN={{ quote(target / "pgo/evermind") }} python3 -m tests.interop.rehearsal
+
 # The Helm chart on a real API server (root)
 [group("nightly"), script]
 kubernetes: _debug

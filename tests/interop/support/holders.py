@@ -62,6 +62,11 @@ class LockRun:
         self._environment = environment
         self._processes = []
 
+    @property
+    def pid(self):
+        """The process of the latest lock."""
+        return self._processes[-1].pid
+
     def hold(self, key):
         command = [BINARY, "lock", "run", key, f"--wait={WAIT_S}s", *self._flags, "--", "sh", "-c", JOB]
         pipes = {"stdin": subprocess.PIPE, "stderr": subprocess.PIPE}
@@ -97,6 +102,7 @@ class Library:
         # The library warns of each loss, even of an expected one. Its output matters only if it exits.
         self._log = tempfile.TemporaryFile("a+")
         self._process = start(stack, command, signal.SIGKILL, env=environment, stdin=subprocess.PIPE, stderr=self._log)
+        self.pid = self._process.pid
         self._ids = itertools.count()
         self._results = {}
         self._losses = {}
@@ -121,6 +127,13 @@ class Library:
     def hold_each_kind(self, key):
         return [self.hold(key), self.hold(f"{key}.session", in_session=True)]
 
+    def cycle(self, key, **terms):
+        """Acquires a lock and releases it."""
+        grant = self._call(op="lock", key=key, **terms)
+        end = self._call(op="end", of=grant["id"])
+        for name in (grant["id"], end["id"]):
+            del self._results[name], self._losses[name]
+
     def kill(self):
         self._process.kill()
 
@@ -131,7 +144,7 @@ class Library:
         self._process.stdin.write(json.dumps({"id": name, **command}).encode() + b"\n")
         result = self._results[name].result(WAIT_S + TIMEOUT_S)
         if result["type"] == "error":
-            raise DriverError(result["message"])
+            raise DriverError(f"{result['message']} ({result.get('code')})")
         return result
 
     def _read(self):
@@ -171,8 +184,10 @@ def losses(holders, cluster):
 
         def is_decided():
             nonlocal lock
-            _, lock = call(f"{cluster.urls[0]}/v1/locks/{holder.key}", cluster.api_key, tls=cluster.tls)
-            return holder.loss() or lock.get("expiresIn", 0) > PUNCTUAL_MS
+            status, lock = call(f"{cluster.urls[0]}/v1/locks/{holder.key}", cluster.api_key, tls=cluster.tls)
+            # Redisson does not report a loss.
+            is_gone = status == 200 and lock.get("fencingToken") != holder.token
+            return holder.loss() or is_gone or lock.get("expiresIn", 0) > PUNCTUAL_MS
 
         until(f"{holder.key} is renewed or lost", is_decided, interval_s=0.5)
         if lock.get("fencingToken") != holder.token:

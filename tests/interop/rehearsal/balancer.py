@@ -1,0 +1,35 @@
+"""The HAProxy of docs/operate/proxies.md."""
+
+import signal
+
+from ..docs.page import read
+from ..docs.reader import REHEARSAL_SUBNET
+from ..support.process import run, start, until
+
+
+def save_from_manual(page, name, deployment):
+    """Saves the file `name` of a page, with the addresses of the deployment."""
+    block = next(block for block in read(page).blocks if block.markers.get("save") == name)
+    (deployment.directory / name).write_text(block.text.replace(REHEARSAL_SUBNET, deployment.subnet))
+
+
+class Balancer:
+    """One address for all nodes. It terminates TLS with a certificate of its own."""
+
+    def __init__(self, stack, deployment):
+        directory = deployment.directory
+        self.host = f"{deployment.subnet}10"
+        self.ca_file = directory / "proxy.crt"
+        request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=proxy -out proxy.crt -keyout proxy.crt.key"
+        extensions = ["-addext", f"subjectAltName=IP:{self.host}", "-addext", "basicConstraints=CA:false"]
+        run(*request.split(), *extensions, cwd=directory)
+        save_from_manual("docs/operate/proxies.md", "haproxy.cfg", deployment)
+        log = stack.enter_context(open(directory / "haproxy.txt", "ab"))
+        command = ["haproxy", "-W", "-db", "-f", "haproxy.cfg"]
+        self._process = start(stack, command, signal.SIGTERM, cwd=directory, stderr=log)
+        ready = ["curl", "--fail", "--noproxy", "*", "--cacert", self.ca_file, f"https://{self.host}:7600/readyz"]
+        until("the proxy serves", lambda: run(*ready, check=False).returncode == 0, interval_s=0.5)
+
+    def reload(self):
+        """Does what `systemctl reload haproxy` does."""
+        self._process.send_signal(signal.SIGUSR2)
