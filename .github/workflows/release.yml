@@ -15,6 +15,8 @@ permissions:
 
 env:
   DRY_RUN: ${{ github.event_name != 'push' }}
+  CENTRAL_HOST: ${{ vars.CENTRAL_HOST }}
+  PYPI_HOST: ${{ vars.PYPI_HOST }}
 
 jobs:
   # A trusted publisher is bound to one environment, so each environment needs a job.
