@@ -74,7 +74,8 @@ pub(super) fn without_a_key(clients: &[Client]) -> Statuses {
     flood(clients, Manner::HasNoKey, commands.repeat(256).as_bytes())
 }
 
-/// Repeats `commands` on every connection, for [`lasting`] after the first reply.
+/// Repeats `commands` on every connection, for [`lasting`] after the first reply other than a 429.
+/// The tenant may still be throttled for the previous attack.
 pub(super) fn flood(clients: &[Client], manner: Manner, commands: &[u8]) -> Statuses {
     let commands: Arc<[u8]> = commands.into();
     let statuses = Arc::new(Mutex::new(Statuses::new()));
@@ -104,7 +105,9 @@ pub(super) fn flood(clients: &[Client], manner: Manner, commands: &[u8]) -> Stat
                 while let Ok(Some(line)) = lines.next_line().await {
                     if let Some(status) = status(&line) {
                         *statuses.lock().unwrap().entry(status).or_default() += 1;
-                        answered.notify_one();
+                        if status != 429 {
+                            answered.notify_one();
+                        }
                     }
                     if manner == Manner::StopsReading {
                         return;
