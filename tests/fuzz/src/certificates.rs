@@ -15,6 +15,7 @@ mod tls {
     mod any_name;
     mod certificate;
     mod chain;
+    mod client_acceptor;
     pub mod loaded;
 }
 
