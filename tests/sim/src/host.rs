@@ -1,5 +1,7 @@
 //! A machine: a tokio runtime whose time the simulator advances at the machine's clock rate.
 
+mod task_panics;
+
 use std::future::Future;
 use std::time::Duration;
 
@@ -78,10 +80,7 @@ impl Host {
         let mut seed = [0; 32];
         self.rng.fill(&mut seed);
         #[cfg(tokio_unstable)]
-        {
-            builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed));
-            builder.unhandled_panic(tokio::runtime::UnhandledPanic::ShutdownRuntime);
-        }
+        builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed));
         let runtime = builder.build().expect("the system gives a runtime");
         {
             let _context = runtime.enter();
@@ -139,7 +138,7 @@ impl Host {
             let jump = Duration::from_millis(self.owed_us / 1_000);
             self.owed_us %= 1_000;
             // All timers at once, as the process would see it.
-            runtime.block_on(async { tokio::time::advance(jump).await });
+            task_panics::propagate(|| runtime.block_on(tokio::time::advance(jump)));
         }
     }
 
@@ -164,7 +163,8 @@ impl Host {
         let ms = self.owed_us / 1_000;
         self.owed_us %= 1_000;
         if ms > 0 {
-            runtime.block_on(async { tokio::time::sleep(Duration::from_millis(ms)).await });
+            let sleep = async { tokio::time::sleep(Duration::from_millis(ms)).await };
+            task_panics::propagate(|| runtime.block_on(sleep));
         }
     }
 }
