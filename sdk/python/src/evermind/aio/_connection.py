@@ -58,6 +58,9 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
         self.buffer_updated(0)
 
     def connection_lost(self, exc: Exception | None) -> None:
+        # Python 3.10 does not call `eof_received` after the `close_notify` of TLS.
+        if exc is None and self._transport and not self.is_closed:
+            self.eof_received()
         self._run(partial(self._fail, exc or ConnectionError("the connection was closed")))
 
     def _write(self, data: bytes) -> None:
