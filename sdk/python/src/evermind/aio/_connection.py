@@ -43,7 +43,7 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
         if self.is_closed:
-            self._transport.abort()
+            self._abort()
         else:
             self._transport.write(self._request)
             self._establish()
@@ -59,17 +59,17 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         # Python 3.10 does not call `eof_received` after the `close_notify` of TLS.
-        if exc is None and self._transport and not self.is_closed:
+        if exc is None and self._transport:
             self.eof_received()
         self._run(partial(self._fail, exc or ConnectionError("the connection was closed")))
 
     def _write(self, data: bytes) -> None:
-        if not self._transport:
+        if not self._transport and not self.is_closed:
             self._request = data
             self._opening = start_task(self._open())
             self._opening.add_done_callback(self._opened)
             self._openings.add(self._opening)
-        elif self._transport.is_closing():
+        elif not self._transport or self._transport.is_closing():
             raise ConnectionError("the connection was closed")
         else:
             self._transport.write(data)
@@ -81,6 +81,9 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
                 self._transport.abort()
             elif self._opening:
                 self._opening.cancel()
+        # A closed TLS transport still refers to this object. That cycle would keep its buffers of
+        # about 400 KiB until a full garbage collection, which is rare in a quiet program.
+        self._transport = None
 
     async def _open(self) -> None:
         loop, target = asyncio.get_running_loop(), self.target
