@@ -6,7 +6,7 @@ import shutil
 import signal
 from contextlib import suppress
 from pathlib import Path
-from statistics import median
+from statistics import median, quantiles
 
 from ..support.http_calls import call
 from ..support.process import ROOT, run, start, until
@@ -58,13 +58,15 @@ class Monitor:
         samples = self._record.read("resources")
         length_s = self._record.now_s() - since_s
 
-        def level(name, field, first, last):
-            window = [row for row in samples if row["name"] == name and first <= (row["at_s"] - since_s) / length_s <= last]
-            return median(row[field] for row in window)
+        def windows(name, field):
+            rows = [row for row in samples if row["name"] == name]
+            for first, last in [(0.5, 0.65), (0.85, 1)]:
+                yield [row[field] for row in rows if first <= (row["at_s"] - since_s) / length_s <= last]
 
         for name in [survivor, *self._clients]:
-            memory_mib = [level(name, "memory_mib", *window) for window in [(0.5, 0.65), (0.85, 1)]]
-            files = [level(name, "files", *window) for window in [(0.5, 0.65), (0.85, 1)]]
+            memory_mib = list(map(median, windows(name, "memory_mib")))
+            # A leader has twice the connections of a follower. A leak raises the first decile too.
+            files = [quantiles(window, n=10)[0] for window in windows(name, "files")]
             text = "{}: {:.1f} to {:.1f} MiB, {:.0f} to {:.0f} open files".format(name, *memory_mib, *files)
             print(text)
             # In the other clients, a tracing garbage collector decides when the heap grows.
