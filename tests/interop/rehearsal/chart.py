@@ -25,7 +25,7 @@ def draw_events(axes, events, others):
         for row in rows:
             colour = "#d55e00" if row["is_fault"] else "#333333"
             span = [row["began_s"] / 60, row["at_s"] / 60]
-            axes.plot(span, [-lane, -lane], color=colour, linewidth=5)
+            axes.plot(span, [-lane, -lane], "s-", color=colour, linewidth=5, ms=4)
             for other in others:
                 other.axvspan(*span, color=colour, alpha=0.08)
     labels = [name.replace("_ca", " CA").replace("api", "API").replace("_", " ") for name in lanes]
