@@ -17,6 +17,8 @@ async function fencedStore() {
       const token = Number(body);
       response.statusCode = token < highest ? 409 : 204;
       highest = Math.max(highest, token);
+      // Node closes an idle connection after 6 s, just as the holder resumes and would use it again.
+      response.setHeader('Connection', 'close');
       response.end();
     });
   });
