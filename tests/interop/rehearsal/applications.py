@@ -93,7 +93,7 @@ class Applications:
         try:
             client.cycle(key, wait=RIVAL_WAIT_S * 1000)
         except DriverError as error:
-            if time.monotonic() - began < 0.9 * RIVAL_WAIT_S or "(lock_held)" not in str(error):
+            if time.monotonic() - began < 0.9 * RIVAL_WAIT_S or error.code != "lock_held":
                 self._record.fail(f"a wait for {key} failed: {error}")
         else:
             raise AssertionError(f"a rival got {key}")

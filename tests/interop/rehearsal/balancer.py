@@ -2,15 +2,7 @@
 
 import signal
 
-from ..docs.page import read
-from ..docs.reader import REHEARSAL_SUBNET
 from ..support.process import run, start, until
-
-
-def save_from_manual(page, name, deployment):
-    """Saves the file `name` of a page, with the addresses of the deployment."""
-    block = next(block for block in read(page).blocks if block.markers.get("save") == name)
-    (deployment.directory / name).write_text(block.text.replace(REHEARSAL_SUBNET, deployment.subnet))
 
 
 class Balancer:
@@ -23,7 +15,7 @@ class Balancer:
         request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=proxy -out proxy.crt -keyout proxy.crt.key"
         extensions = ["-addext", f"subjectAltName=IP:{self.host}", "-addext", "basicConstraints=CA:false"]
         run(*request.split(), *extensions, cwd=directory)
-        save_from_manual("docs/operate/proxies.md", "haproxy.cfg", deployment)
+        deployment.save_from_manual("docs/operate/proxies.md", "haproxy.cfg")
         log = stack.enter_context(open(directory / "haproxy.txt", "ab"))
         command = ["haproxy", "-W", "-db", "-f", "haproxy.cfg"]
         self._process = start(stack, command, signal.SIGTERM, cwd=directory, stderr=log)

@@ -3,11 +3,14 @@
 import os
 import random
 import secrets
+import shutil
 import signal
 import ssl
 from contextlib import ExitStack
 from http.client import HTTPException
 
+from ..docs.page import read
+from ..docs.reader import REHEARSAL_SUBNET
 from ..support.cluster import clean_environment
 from ..support.http_calls import call
 from ..support.process import BINARY, TIMEOUT_S, run, start, until
@@ -38,6 +41,7 @@ class Deployment:
         self.processes = {}
         self.ca_file = directory / "ca.crt"
         self.key_file = directory / "api.key"
+        self._binary = os.path.abspath(shutil.which(BINARY) or BINARY)
         self._environment = clean_environment(directory)
         self.command("init", *self.hosts)
         token = secrets.token_hex(32)
@@ -65,16 +69,21 @@ class Deployment:
 
     def command(self, *arguments):
         """Runs a command in the operator's context, and returns its stdout."""
-        done = run(os.path.abspath(BINARY), *arguments, env=self._environment, cwd=self.directory)
+        done = run(self._binary, *arguments, env=self._environment, cwd=self.directory)
         with open(self.directory / "commands.txt", "a") as transcript:
             print("$ evermind", *arguments, f"\n{done.stderr}{done.stdout}", file=transcript)
         return done.stdout
+
+    def save_from_manual(self, page, name):
+        """Saves the file `name` of a page, with the addresses of this deployment."""
+        block = next(block for block in read(page).blocks if block.markers.get("save") == name)
+        (self.directory / name).write_text(block.text.replace(REHEARSAL_SUBNET, self.subnet))
 
     def data_dir(self, host):
         return self.directory / f"data-{host}"
 
     def start(self, host):
-        command = [os.path.abspath(BINARY), "serve", "--config", "node.toml", "--name", host]
+        command = [self._binary, "serve", "--config", "node.toml", "--name", host]
         command += ["--data-dir", self.data_dir(host), "--backup-dir", f"backups-{host}"]
         command += ["--redis-listen", f"{host}:7800"]
         (self.directory / f"backups-{host}").mkdir(exist_ok=True)

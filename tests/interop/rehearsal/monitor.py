@@ -10,7 +10,6 @@ from statistics import median, quantiles
 
 from ..support.http_calls import call
 from ..support.process import ROOT, run, start, until
-from .balancer import save_from_manual
 
 INTERVAL_S = 5
 # These two are the limits of tests/e2e/load/soak.rs.
@@ -30,7 +29,7 @@ class Monitor:
         self._firing = set()
         self._address = f"{deployment.subnet}11:9090"
         directory = deployment.directory
-        save_from_manual("docs/operate/monitoring.md", "prometheus.yml", deployment)
+        deployment.save_from_manual("docs/operate/monitoring.md", "prometheus.yml")
         shutil.copy(ROOT / "deploy/helm/evermind/alerts.yaml", directory)
         command = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=metrics"]
         log = stack.enter_context(open(directory / "prometheus.txt", "ab"))
@@ -70,7 +69,8 @@ class Monitor:
             text = "{}: {:.1f} to {:.1f} MiB, {:.0f} to {:.0f} open files".format(name, *memory_mib, *files)
             print(text)
             # In the other clients, a tracing garbage collector decides when the heap grows.
-            leaks_memory = name.startswith((survivor, "rust", "lock-run", "python")) and memory_mib[1] > memory_mib[0] * MEMORY_GROWTH_MAX
+            frees_at_once = name.startswith((survivor, "rust", "lock-run", "python"))
+            leaks_memory = frees_at_once and memory_mib[1] > memory_mib[0] * MEMORY_GROWTH_MAX
             if leaks_memory or files[1] > files[0] + FILES_GROWTH_MAX:
                 self._record.fail(f"growth of {text}")
         disk_mib = max(row.get("disk_mib", 0) for row in samples)

@@ -92,7 +92,11 @@ class LockRun:
 
 
 class DriverError(Exception):
-    """A command has failed, or the driver has exited."""
+    """A command has failed, or the driver has exited. `code` is the library's error code, if there is one."""
+
+    def __init__(self, message, code=None):
+        super().__init__(f"{message} ({code})" if code else message)
+        self.code = code
 
 
 class Library:
@@ -144,7 +148,7 @@ class Library:
         self._process.stdin.write(json.dumps({"id": name, **command}).encode() + b"\n")
         result = self._results[name].result(WAIT_S + TIMEOUT_S)
         if result["type"] == "error":
-            raise DriverError(f"{result['message']} ({result.get('code')})")
+            raise DriverError(result["message"], result.get("code"))
         return result
 
     def _read(self):
