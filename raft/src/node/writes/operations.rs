@@ -34,8 +34,8 @@ use self::window::CongestionWindow;
 use crate::api::NodeError;
 use crate::node::shared::LeaderHint;
 
-/// Initial resend timeout, doubled at each resend. Only a safety net: a new leader or a broken
-/// connection triggers a resend immediately.
+/// Initial resend timeout, doubled each time that it expires. It recovers a command that the leader
+/// has dropped. A new leader, a rejection or a broken connection triggers a resend immediately.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
 /// Caps the backoff of resends, so that a lost operation is not delayed without bound.
 const RESEND_AFTER_MAX: Duration = Duration::from_secs(8);
@@ -54,6 +54,8 @@ struct OpenOperation {
     /// The leader to which the operation was last sent, and when; `None` if it needs sending.
     sent: Option<(LeaderHint, Duration)>,
     sendings: u32,
+    /// The current resend timeout.
+    resend_after: Duration,
     /// True if an earlier attempt to send this operation may have added it to a node's Raft log.
     maybe_logged: bool,
     /// Deadline for sending the operation, as time since boot; `None` for internal commands.
@@ -212,6 +214,7 @@ impl Operations {
             answered_below: self.answered_below,
             sent: None,
             sendings: 0,
+            resend_after: RESEND_AFTER,
             maybe_logged: false,
             expires,
             caller,
@@ -382,10 +385,15 @@ impl Operations {
             match open.sent {
                 _ if open.expires.is_none() && open.sendings > 0 && sequence >= window_end => {}
                 None => due.push(sequence),
-                Some((to, at)) => {
-                    let resend_after = RESEND_AFTER * (1 << open.sendings.clamp(1, 7)) / 2;
-                    // A new leader may lack it. Sending it twice is safe, as it takes effect once.
-                    if to != leader || now >= at.max(progress_at) + resend_after.min(resend_max) {
+                // A new leader may lack it. Sending it twice is safe, as it takes effect once.
+                Some((to, _)) if to != leader => {
+                    open.maybe_logged = true;
+                    due.push(sequence);
+                }
+                Some((_, at)) => {
+                    let timeout = open.resend_after.min(resend_max);
+                    if now >= at.max(progress_at) + timeout {
+                        open.resend_after = 2 * timeout;
                         open.maybe_logged = true;
                         due.push(sequence);
                     }

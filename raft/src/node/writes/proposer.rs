@@ -123,7 +123,7 @@ pub(crate) async fn run(
             sender.send(sequence, false).await;
         }
         for command in forwarded.drain(..) {
-            // After a change of the leader, the other node resends its command.
+            // Otherwise the other node resends its command: to a new leader, or after its timeout.
             if leader == (LeaderHint::Local { term: command.term }) {
                 propose_forwarded(&writer, &raft, command, inflight.enter()).await;
             }

@@ -113,7 +113,9 @@ async fn a_node_that_does_not_serve_sends_only_commands_that_give_back() {
             .is_some()
     );
     // The node sees no decision, so it resends more and more rarely.
-    for _ in 0..6 {
+    for second in [1, 3, 7, 15] {
+        let now = NOW + Duration::from_secs(second);
+        assert!(operations.due(NOT_SERVING, now).contains(&abandon.sequence));
         operations.send(abandon.sequence, NOT_SERVING, now);
     }
     let later = now + Duration::from_secs(30);
@@ -362,4 +364,31 @@ fn after_an_outage_the_clean_up_is_resent_slowly_and_nothing_else_waits() {
         due.len()
     };
     assert_eq!([later; 5].map(round), [1, 2, 4, 8, 6]);
+}
+
+/// After a burst of packet loss, a renewal once waited for 8 s in a healthy cluster.
+#[test]
+fn only_a_timeout_lengthens_the_resend_timeout() {
+    let failures: [fn(&mut Operations, u64); 3] = [
+        Operations::sending_rejected,
+        Operations::sending_lost,
+        |operations, sequence| drop(operations.send(sequence, LEADER_3, NOW)),
+    ];
+    for fail in failures {
+        let (mut operations, id, _answered) = one_sent();
+        for _ in 0..5 {
+            fail(&mut operations, id.sequence);
+            assert_eq!(operations.due(LEADER_2, NOW), [id.sequence]);
+            operations.send(id.sequence, LEADER_2, NOW);
+        }
+        let mut resent_at_s = Vec::new();
+        for second in 0..10 {
+            let now = NOW + Duration::from_secs(second);
+            for sequence in operations.due(LEADER_2, now) {
+                operations.send(sequence, LEADER_2, now);
+                resent_at_s.push(second);
+            }
+        }
+        assert_eq!(resent_at_s, [1, 3, 7]);
+    }
 }
