@@ -41,6 +41,7 @@ pub(crate) async fn run(observer: Observer, shutdown: Arc<Shutdown>) {
     let mut request = Fuse::terminated();
     let mut elected = None;
     let mut counted_term = None;
+    let mut stepped_down_in = None;
     let mut jitter = endpoint.nonce()[0];
     let mut stepped_at = Instant::now();
     loop {
@@ -67,16 +68,19 @@ pub(crate) async fn run(observer: Observer, shutdown: Arc<Shutdown>) {
             if let Some(term) = decision.leader.term()
                 && let Some(last_term) = counted_term.replace(term)
                 && last_term != term
-                && leadership
-                    .liveness
-                    .resigned_for(last_term, stepped_at)
-                    .is_none()
             {
-                leadership.failovers.fetch_add(1, Ordering::Relaxed);
+                let resignation = leadership.liveness.resigned_for(last_term, stepped_at);
+                // A step-down is a transfer too, and only the former leader knows its reason.
+                if resignation.is_none() || stepped_down_in == Some(last_term) {
+                    leadership.failovers.fetch_add(1, Ordering::Relaxed);
+                }
             }
             leadership.leader.send_replace(decision.leader);
         }
         if let Some(action) = decision.action {
+            if matches!(action, Action::StepDown(_)) {
+                stepped_down_in = Some(now.term);
+            }
             let takeover = TransferLeaderRequest::new(current.vote, current.id, None);
             request = send(&observer, action, takeover).fuse();
             jitter = endpoint.nonce()[0];

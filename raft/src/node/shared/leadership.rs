@@ -31,7 +31,7 @@ pub(crate) struct Condition {
 #[derive(Default)]
 pub(crate) struct Leadership {
     pub(crate) leader: watch::Sender<LeaderHint>,
-    /// Number of leader changes without a transfer since the node started.
+    /// Number of leader changes since the node started: those without a transfer, and its own step-downs.
     pub(crate) failovers: AtomicU64,
     pub(crate) liveness: LeaderLiveness,
     pub(crate) condition: watch::Sender<Condition>,

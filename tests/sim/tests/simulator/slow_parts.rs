@@ -104,6 +104,19 @@ fn losing_contact_with_the_leader_is_no_failover() {
 }
 
 #[test]
+fn a_step_down_is_a_failover() {
+    let mut cluster = Cluster::start();
+    let leader = cluster.leader;
+    let node = cluster.world.node(leader).unwrap();
+    let before = node.metrics().failovers;
+    cluster.slow_disk(leader, 5_000);
+    assert!(cluster.within(10, |cluster| !cluster.is_ready(leader)));
+    cluster.slow_disk(leader, 0);
+    assert!(cluster.within(15, |cluster| cluster.is_ready(leader)));
+    assert_eq!(node.metrics().failovers, before + 1);
+}
+
+#[test]
 fn round_trips_of_450_ms_cause_no_election_and_allow_a_failover() {
     let mut cluster = Cluster::start();
     let term = cluster.status(cluster.leader).term;
