@@ -112,10 +112,12 @@ impl Schedule {
             let result = if is_due && node.status().role == Role::Leader {
                 self.save(&node, &worker, Arc::clone(&gauges)).await
             } else {
-                self.scan(&node, &worker, &gauges).await.map(|newest| {
-                    let age = newest.map(|saved| saved.elapsed().unwrap_or_default());
-                    due = due.min(Instant::now() + self.pause_after_election(age));
-                })
+                let scanned = self.scan(&node, &worker, &gauges).await;
+                // A failed scan counts as an empty one, so that the next attempt comes soon.
+                let newest = scanned.as_ref().ok().copied().flatten();
+                let age = newest.map(|saved| saved.elapsed().unwrap_or_default());
+                due = due.min(Instant::now() + self.pause_after_election(age));
+                scanned.map(drop)
             };
             if is_due {
                 // Retries after a backup that was saved would push the older backups out.

@@ -337,6 +337,30 @@ fn slow_a_new_leader_that_sees_no_recent_backup_saves_one() {
 }
 
 #[test]
+fn slow_a_new_leader_that_cannot_list_the_backups_tries_again() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("backups");
+    fs::create_dir(&dir).unwrap();
+    let cluster = TestCluster::start_with(&["--backup-dir", dir.to_str().unwrap()]);
+    let leader = cluster.leader();
+    let follower = cluster.followers()[0];
+    assert!(cluster.log_says(leader, "saved a backup", Duration::from_mins(2)));
+
+    // The leader's own timer is now due in an hour. It is elected again while the directory is unusable.
+    fs::remove_dir_all(&dir).unwrap();
+    fs::write(&dir, "").unwrap();
+    cluster.hand_over(follower, follower);
+    cluster.hand_over(leader, leader);
+    assert!(cluster.log_says(leader, "scheduled backup failed", Duration::from_mins(1)));
+    fs::remove_file(&dir).unwrap();
+    fs::create_dir(&dir).unwrap();
+    until("a backup is saved", Duration::from_secs(90), || {
+        let mut files = dir.read_dir().unwrap().flatten();
+        files.find(|file| !file.file_name().to_string_lossy().starts_with('.'))
+    });
+}
+
+#[test]
 fn slow_the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
     let dir = tempfile::tempdir().unwrap();
     let named = |time: &str| dir.path().join(format!("evermind-{time}.backup"));
