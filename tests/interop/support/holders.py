@@ -190,7 +190,7 @@ def losses(holders, cluster):
             nonlocal lock
             status, lock = call(f"{cluster.urls[0]}/v1/locks/{holder.key}", cluster.api_key, tls=cluster.tls)
             # Redisson does not report a loss.
-            is_gone = status == 200 and lock.get("fencingToken") != holder.token
+            is_gone = status in (200, 404) and lock.get("fencingToken") != holder.token
             return holder.loss() or is_gone or lock.get("expiresIn", 0) > PUNCTUAL_MS
 
         until(f"{holder.key} is renewed or lost", is_decided, interval_s=0.5)
