@@ -54,7 +54,7 @@ def draw_memory(axes, samples):
             points = [(row["at_s"] / 60, row["memory_mib"]) for row in life]
             [line] = axes.plot(*zip(*points), color=NODE_COLOURS[index], linewidth=1, zorder=5 - index)
         line.set_label(f"node {index + 1}" + " (never killed)" * (index == 0))
-    axes.set(ylabel="resident memory (MiB)", xlabel="minutes", ylim=0, xlim=0)
+    axes.set(ylabel="anonymous memory (MiB)", xlabel="minutes", ylim=0, xlim=0)
 
 
 def main(record, picture):

@@ -85,7 +85,9 @@ class Monitor:
         for name, process in (self._deployment.processes | self._clients).items():
             # A node may be down, or may delete a file meanwhile.
             with suppress(FileNotFoundError, ProcessLookupError):
-                pages = int(Path(f"/proc/{process.pid}/statm").read_text().split()[1])
+                # Only anonymous memory counts. The kernel reclaims the pages of files, which would hide a leak.
+                resident, shared = map(int, Path(f"/proc/{process.pid}/statm").read_text().split()[1:3])
+                pages = resident - shared
                 sample = {"memory_mib": pages * os.sysconf("SC_PAGE_SIZE") / 2**20}
                 sample["files"] = len(os.listdir(f"/proc/{process.pid}/fd"))
                 if name not in self._clients:
