@@ -38,14 +38,14 @@ public class RedissonHolder {
     config.setSslTruststorePassword("changeit");
     var addresses = args[2].split(",");
     if (addresses.length == 1) {
-      config.useSingleServer().setAddress(addresses[0]).setTimeout(5_000);
+      config.useSingleServer().setAddress(addresses[0]).setTimeout(3_500);
     } else {
       config
           .useSentinelServers()
           .addSentinelAddress(addresses)
           .setMasterName("evermind")
           .setReadMode(ReadMode.MASTER)
-          .setTimeout(5_000);
+          .setTimeout(3_500);
     }
     Redisson.create(config).getLock(args[0]).lock();
     System.out.println("granted");

@@ -152,7 +152,7 @@ public class Main {
           .setPassword(password)
           .setClientName("billing@web-3")
           .setDatabase(database)
-          .setTimeout(5_000);
+          .setTimeout(3_500);
       return config;
     }
     var servers =
@@ -163,7 +163,7 @@ public class Main {
             .setClientName("billing@web-3")
             .setDatabase(database)
             .setReadMode(ReadMode.MASTER)
-            .setTimeout(5_000);
+            .setTimeout(3_500);
     for (var address : sentinels.split(",")) {
       servers.addSentinelAddress("redis://" + address);
     }
