@@ -47,6 +47,7 @@ def maven(directory, version=""):
     run("javac", "-proc:none", "-cp", f"{jars}/*", "-d", jars, PROGRAMS / directory / "Main.java")
     # The JVM's own warnings would go to stdout.
     options = ["-XX:TieredStopAtLevel=1", "-Xlog:disable", "-Dslf4j.internal.verbosity=ERROR"]
+    options.append("-Dorg.slf4j.simpleLogger.defaultLogLevel=off")
     return ["java", *options, "-cp", f"{jars}:{jars}/*", "Main"]
 
 

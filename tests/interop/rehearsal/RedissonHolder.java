@@ -32,6 +32,9 @@ public class RedissonHolder {
   }
 
   public static void main(String[] args) throws Exception {
+    // Only the log tells when Redisson found a new master, and why a renewal failed.
+    System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "info");
+    System.setProperty("org.slf4j.simpleLogger.showDateTime", "true");
     var config = new Config();
     config.setCredentialsResolver(new KeyFile(Path.of(System.getenv("EVERMIND_API_KEY_FILE"))));
     config.setSslTruststore(Path.of(args[1]).toUri().toURL());

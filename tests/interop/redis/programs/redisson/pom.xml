@@ -13,5 +13,10 @@
       <artifactId>redisson</artifactId>
       <version>${library.version}</version>
     </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-simple</artifactId>
+      <version>2.0.17</version>
+    </dependency>
   </dependencies>
 </project>
