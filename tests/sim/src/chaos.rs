@@ -268,7 +268,7 @@ impl Chaos {
     /// Starts a fault that lasts until [`Self::heal`].
     pub fn start_permanent(&mut self, world: &mut World, fault: Fault) {
         trace!(world.trace, "permanent fault: {fault:?}");
-        self.begin(world, &fault);
+        self.begin(world, &fault, u64::MAX);
         self.under_way.push((u64::MAX, fault));
     }
 
@@ -282,7 +282,7 @@ impl Chaos {
         *self.injected.entry(kind).or_default() += 1;
         let until_us = world.now_us() + lasts_us;
         let watch = Watch::new(kind, &fault, until_us, world);
-        self.begin(world, &fault);
+        self.begin(world, &fault, until_us);
         self.observed.add(watch);
         self.under_way.push((until_us, fault));
     }

@@ -50,6 +50,8 @@ pub struct Link {
     pub latency_us: (u64, u64),
     /// Segment loss rate, in parts per thousand.
     pub loss_per_mille: u64,
+    /// The time at which the loss ends, in microseconds. Later retransmissions arrive.
+    pub loss_until_us: u64,
     /// The bandwidth, which all connections share; `None` if it is unlimited.
     pub bytes_per_second: Option<u64>,
     /// The size above which a segment is dropped, as in an MTU black hole. Its connection stalls.
@@ -265,15 +267,17 @@ impl Inner {
         }
         self.slowed += u64::from(link.latency_us.0 >= SLOW_US);
         let loss = link.loss_per_mille;
-        let mut due = self.now_us + self.latency_us(from, to);
+        let loss_until_us = link.loss_until_us;
+        let latency_us = self.latency_us(from, to);
+        let mut sent_us = self.now_us;
         let mut wait_us = RESEND_US;
         // The timeout doubles each time, as in TCP.
-        while wait_us < RESEND_US << 10 && loss > 0 && self.rng.chance(loss) {
+        while wait_us < RESEND_US << 10 && sent_us < loss_until_us && self.rng.chance(loss) {
             self.effects.lost += 1;
-            due += wait_us;
+            sent_us += wait_us;
             wait_us *= 2;
         }
-        Some(due)
+        Some(sent_us + latency_us)
     }
 
     /// The time that a segment waits for the link and occupies it; `None` if it is too large.
@@ -394,5 +398,21 @@ impl Inner {
                 connection.acknowledge(side);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_retransmission_after_the_loss_arrives() {
+        let link = Link {
+            loss_per_mille: 1_000,
+            loss_until_us: 2 * RESEND_US,
+            ..Link::default()
+        };
+        let net = Net::new(&[1, 2], &link, Rng::new(1), Trace::new(None));
+        assert_eq!(net.lock().due(1, 2), Some(3 * RESEND_US));
     }
 }

@@ -79,7 +79,7 @@ impl Chaos {
         }
     }
 
-    pub(super) fn begin(&mut self, world: &mut World, fault: &Fault) {
+    pub(super) fn begin(&mut self, world: &mut World, fault: &Fault, until_us: u64) {
         match fault {
             Fault::Cut(links) => {
                 for (from, to) in links {
@@ -90,7 +90,10 @@ impl Chaos {
             // See `Chaos::advance`.
             Fault::Cascade(..) | Fault::ShortPauses(_) => {}
             Fault::Reject(links) => set_rejection(world, links, true),
-            Fault::Loss(per_mille) => on_every_link(world, |link| link.loss_per_mille = *per_mille),
+            Fault::Loss(per_mille) => on_every_link(world, |link| {
+                link.loss_per_mille = *per_mille;
+                link.loss_until_us = until_us;
+            }),
             Fault::Delay(us) => on_every_link(world, |link| link.latency_us = (*us / 2, *us)),
             Fault::SlowLink(from, to, us) => {
                 let latency_us = (*us / 2, *us);
@@ -165,7 +168,7 @@ impl Chaos {
                     self.pauses.end(world, *id);
                 }
             }
-            Fault::Loss(_) => on_every_link(world, |link| link.loss_per_mille = 0),
+            Fault::Loss(_) => on_every_link(world, |link| link.loss_until_us = 0),
             Fault::Delay(_) => {
                 on_every_link(world, |link| link.latency_us = usual_link().latency_us);
             }
