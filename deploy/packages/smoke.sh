@@ -125,6 +125,9 @@ check_image() {
 
 if [[ ${1:-} == --inside ]]; then
     ip link set lo up
+    # The private /tmp would hide packages that are below it.
+    mount --bind --mkdir "$PACKAGES" "$WORK/packages"
+    PACKAGES=$WORK/packages
     mount -t tmpfs -o mode=1777 none /tmp
     DEV_FLAGS=()
     "check_$2"
