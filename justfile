@@ -429,7 +429,7 @@ openapi: _debug
 [group("nightly")]
 faults-nightly:
     # Row 40 compares latencies, so the server is optimised. It keeps its assertions.
-    env CARGO_PROFILE_RELEASE_{DEBUG_ASSERTIONS,OVERFLOW_CHECKS}=true cargo xtask faults --all --clients --release
+    env CARGO_PROFILE_RELEASE_{DEBUG_ASSERTIONS,OVERFLOW_CHECKS}=true cargo xtask faults --minutes 60 --clients --release
 
 # The seeded bugs in the lock rules and in the clients
 [group("nightly"), script]
