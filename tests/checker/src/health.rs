@@ -254,7 +254,7 @@ fn outside_contract(record: &Record) -> Option<String> {
         (401, "unauthorized")
         | (403, "licence_inactive" | "forbidden")
         | (429, "rate_limited" | "limit_reached")
-        | (503, "no_leader" | "no_cluster" | "not_ready") => true,
+        | (503, "no_leader" | "no_cluster" | "not_ready" | "stopping") => true,
         (402, "quota_exceeded")
         | (423, "lock_held" | "evicted")
         | (503, "restoring")
@@ -376,6 +376,9 @@ mod tests {
             found(record(6_000, 6_001, no_leader.clone(), None)),
             [Check::Availability]
         );
+        let stopping = |sent_ms| record(sent_ms, sent_ms + 1, refused(503, "stopping"), None);
+        assert_eq!(found(stopping(6_000)), [Check::Availability]);
+        assert_eq!(found(stopping(4_000)), []);
         // Sent during a fault, or on a connection opened during a fault.
         assert_eq!(found(record(4_000, 4_001, no_leader.clone(), None)), []);
         let mut old = record(6_000, 6_001, no_leader, None);
