@@ -177,6 +177,7 @@ fn lost_packets_are_retransmitted() {
         cut: false,
         latency_us: (LATENCY_US, LATENCY_US),
         loss_per_mille: 300,
+        loss_until_us: u64::MAX,
         ..Link::default()
     });
     let (mut a, mut b) = wire.connected();
