@@ -158,13 +158,18 @@ impl PeerHandler for Handler {
             self.check_term(&request.vote)?;
             // A term has one leader. A late transfer must not override the lease of a newer one.
             let own = self.raft.server_metrics().borrow_watched().vote;
-            if is_transfer && own.leader_id.term + 1 == request.vote.leader_id.term {
+            let term = own.leader_id.term;
+            let is_successor = is_transfer && term + 1 == request.vote.leader_id.term;
+            if is_successor {
                 request.leadership_transfer_from = Some(own);
             }
-            self.state
-                .leadership
-                .note_election(request.vote.leader_id.term, &self.state.replica);
-            self.raft.vote(request).await.map_err(unable)
+            let leadership = &self.state.leadership;
+            leadership.note_election(request.vote.leader_id.term, &self.state.replica);
+            let response = self.raft.vote(request).await.map_err(unable)?;
+            if is_successor && !response.vote_granted {
+                leadership.liveness.record_rejected_successor(term);
+            }
+            Ok(response)
         })
     }
 

@@ -28,6 +28,8 @@ pub(crate) struct LeaderLiveness {
     led_term: AtomicU64,
     /// The latest term whose leader has announced a transfer, and the time of that.
     resignation: Mutex<Option<(u64, Instant)>>,
+    /// The latest term whose leader was to be replaced by a candidate that this node has rejected.
+    rejected_successor_term: AtomicU64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -107,6 +109,16 @@ impl LeaderLiveness {
     pub(crate) fn resigned_for(&self, term: u64, now: Instant) -> Option<Duration> {
         let (known, at) = (*self.resignation.lock())?;
         (known == term).then(|| now.duration_since(at))
+    }
+
+    /// Records that this node has denied its vote to a successor of the leader of `term`.
+    pub(crate) fn record_rejected_successor(&self, term: u64) {
+        self.rejected_successor_term
+            .fetch_max(term, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_rejected_successor(&self, term: u64) -> bool {
+        self.rejected_successor_term.load(Ordering::Relaxed) == term
     }
 
     pub(crate) fn lead(&self, term: u64) {

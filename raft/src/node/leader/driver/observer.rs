@@ -133,6 +133,7 @@ impl Observer {
             leader,
             silence: liveness.silence(leader, term, now),
             resigned_for: liveness.resigned_for(term, now),
+            has_rejected_successor: liveness.has_rejected_successor(term),
             last_heard: heard.map_or(Duration::MAX, |at| at.elapsed()),
             lag: liveness.lag(leader, self.replica.applied_index(), now),
             link: self.peers.link_state(leader),

@@ -83,7 +83,8 @@ impl Campaigns {
         };
         let takeover_delay = after(turn_to_take_over(now), self.timing.takeover_spacing());
         let campaign_delay = after(turn_to_campaign(now), self.timing.campaign_spacing());
-        let action = if self.outvoted_for >= Some(takeover_delay) {
+        let action = if self.outvoted_for >= Some(takeover_delay) || self.has_blocked_takeover(now)
+        {
             Action::TakeOver
         } else if self.silence >= patience + campaign_delay {
             Action::Campaign
@@ -110,6 +111,23 @@ impl Campaigns {
     /// Returns a lost leader that still runs. It must not win the election that is held to replace it.
     pub(super) fn refused_candidate(&self) -> Option<NodeId> {
         self.lost.map(|(leader, _)| leader)
+    }
+
+    /// Returns `true` if this node has lost the leader, but had to reject its successor. A leader
+    /// behind a firewall still sends entries, so this log can grow after the turns were assigned.
+    ///
+    /// openraft keeps the old term when it rejects a shorter log. Without a takeover of its own, the
+    /// node would wait for the deposed leader, and then spend a campaign on learning the term.
+    fn has_blocked_takeover(&self, now: &Observation) -> bool {
+        matches!(&now.role, Role::Follower(following) if following.has_rejected_successor)
+            && self.is_witness(now)
+    }
+
+    /// Returns `true` if this node is a voter that has lost the leader.
+    fn is_witness(&self, now: &Observation) -> bool {
+        // openraft keeps a learner from campaigning, but not from taking over.
+        let is_voter = now.voter_sets.iter().any(|voters| voters.contains(&now.id));
+        is_voter && self.lost_leader(now).is_some()
     }
 
     fn advance(&mut self, now: &Observation, running: Duration) {
@@ -146,9 +164,7 @@ impl Campaigns {
 
         let mut witnesses = now.peers_where(|peer| loss_reported_by(peer, now).is_some());
         witnesses.insert(now.id);
-        // openraft keeps a learner from campaigning, but not from taking over.
-        let is_voter = now.voter_sets.iter().any(|voters| voters.contains(&now.id));
-        let is_witness = is_voter && self.lost_leader(now).is_some();
+        let is_witness = self.is_witness(now);
         let is_outvoted = is_witness && now.is_quorum(&witnesses);
         evermind_lock::mutant!(OneWitnessDeposes: let is_outvoted = is_witness);
         let outvoted_for = self.outvoted_for.map_or(Duration::ZERO, |t| t + running);

@@ -60,6 +60,8 @@ pub(crate) struct Following {
     pub(crate) silence: Duration,
     /// The time since the leader has announced a transfer, if it has.
     pub(crate) resigned_for: Option<Duration>,
+    /// True if a voter has tried to succeed the leader, with a shorter log than this node's.
+    pub(crate) has_rejected_successor: bool,
     /// The time since the leader's last frame of any kind.
     pub(crate) last_heard: Duration,
     /// The time for which a committed entry has been waiting to be applied.

@@ -37,6 +37,7 @@ impl Node {
                 leader: 1,
                 silence: Duration::ZERO,
                 resigned_for: None,
+                has_rejected_successor: false,
                 last_heard: Duration::ZERO,
                 lag: Duration::ZERO,
                 link: LinkState::Connected,
@@ -219,6 +220,11 @@ fn a_follower_takes_over() {
             set_link(now, LinkState::Refused);
             witness(now, TERM, 11);
         }, after(1_000)),
+        ("a takeover by a shorter log", |now, _| {
+            set_link(now, LinkState::Refused);
+            following(now).has_rejected_successor = true;
+        }, after(0)),
+        ("the same, but this node reaches the leader", |now, _| following(now).has_rejected_successor = true, None),
         ("a crash, seen by a learner", |now, _| {
             now.voter_sets = vec![[1, 2, 4].into()];
             set_link(now, LinkState::Refused);
