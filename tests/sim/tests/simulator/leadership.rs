@@ -79,6 +79,26 @@ fn only_the_firewalls_of_a_majority_depose_a_leader() {
     assert!(failover_ms(&mut cluster) < 1_000);
 }
 
+/// The leader still reaches its followers. It sends an entry while the candidate syncs its vote, so
+/// the other follower has the longer log.
+#[test]
+fn a_rejected_takeover_is_followed_by_one_campaign() {
+    let mut cluster = Cluster::start();
+    let before = term(&cluster);
+    cluster.within(2, |_| false);
+    assert!(cluster.grants_within(2));
+    // The next requests come a second after the granted ones, which is in about 0.1 s.
+    (0..870).for_each(|_| cluster.world.tick());
+    cluster.slow_disk(cluster.followers[0], 200);
+    for from in &cluster.followers {
+        let net = &cluster.world.net;
+        net.change(*from, cluster.leader, |link| link.rejects = true);
+    }
+    let ms = failover_ms(&mut cluster);
+    assert_eq!(term(&cluster), before + 2, "only the takeover fails");
+    assert!(ms < 2_200, "{ms} ms");
+}
+
 /// The tie-breaker hears the leader last, so it may be the only node that can win.
 #[test]
 fn a_region_whose_links_fail_one_after_the_other_is_replaced_within_three_seconds() {
