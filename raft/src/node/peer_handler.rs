@@ -67,6 +67,14 @@ impl Handler {
         Ok(coverage)
     }
 
+    /// Ends the lease of a leader that has resigned, as a transfer to another node does. openraft keeps
+    /// it on a target that cannot take over, where it would defeat the first campaign of every voter.
+    async fn end_lease(&self, leader: Vote) -> Result<(), HandlerError> {
+        let request = TransferLeaderRequest::new(leader, leader.leader_id.voted_for, None);
+        let handled = self.raft.handle_transfer_leader(request).await;
+        handled.map(drop).map_err(unable)
+    }
+
     fn not_leader(&self) -> NotLeader {
         let hint = self.state.leadership.leader();
         let leader = hint.other_leader(self.state.replica.id);
@@ -203,9 +211,11 @@ impl PeerHandler for Handler {
             let leadership = &self.state.leadership;
             leadership.liveness.record_resignation(term, Instant::now());
             leadership.alarm.notify_one();
-            if *request.to_node_id() == self.state.replica.id
-                && self.state.leadership.condition().declines_leadership
-            {
+            let is_target = *request.to_node_id() == self.state.replica.id;
+            if is_target {
+                self.end_lease(*request.from_leader()).await?;
+            }
+            if is_target && leadership.condition().declines_leadership {
                 tracing::warn!(
                     "declined the leadership, because this node recently committed nothing as the leader"
                 );

@@ -99,6 +99,21 @@ fn a_rejected_takeover_is_followed_by_one_campaign() {
     assert!(ms < 2_200, "{ms} ms");
 }
 
+/// A second campaign would come at a random time instead of in turn, and could split the vote.
+#[test]
+fn a_transfer_to_a_node_that_lacks_entries_is_followed_by_one_campaign() {
+    let mut cluster = Cluster::start();
+    cluster.within(2, |_| false);
+    cluster.change_links(cluster.leader, |link| link.segment_bytes_max = Some(600));
+    let has_stepped_down = |cluster: &Cluster| {
+        let node = cluster.world.node(cluster.leader).unwrap();
+        node.leader().is_none()
+    };
+    assert!(cluster.within(10, has_stepped_down));
+    let ms = failover_ms(&mut cluster);
+    assert!(ms < 900, "{ms} ms");
+}
+
 /// The tie-breaker hears the leader last, so it may be the only node that can win.
 #[test]
 fn a_region_whose_links_fail_one_after_the_other_is_replaced_within_three_seconds() {
