@@ -100,14 +100,11 @@ fn run(args: &Args) -> Result<()> {
 }
 
 fn here(args: &Args) -> Result<()> {
+    if std::env::var_os("RUST_LOG").is_some() {
+        start_logging();
+    }
     mad_turmoil::rand::set_rng(rand::SeedableRng::seed_from_u64(args.seed));
     pick_mutant()?;
-    if std::env::var_os("RUST_LOG").is_some() {
-        tracing_subscriber::fmt()
-            .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
-            .with_writer(std::io::stderr)
-            .init();
-    }
     let out = match &args.trace {
         Some(path) => {
             let file = File::create(path).with_context(|| format!("cannot write {path}"))?;
@@ -127,6 +124,19 @@ fn here(args: &Args) -> Result<()> {
     };
     println!("{line}");
     Ok(())
+}
+
+/// Logs to stderr. The filter's hash maps draw random keys, which would change the run. So this must
+/// precede the seeding, and uses a thread of its own.
+fn start_logging() {
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            tracing_subscriber::fmt()
+                .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
+                .with_writer(std::io::stderr)
+                .init();
+        });
+    });
 }
 
 /// Runs a seed in its own process, because libraries have process-wide counters such as task ids.
