@@ -7,6 +7,7 @@ use evermind_sim::rng::Rng;
 use evermind_sim::world::World;
 
 use crate::cluster::Cluster;
+use crate::slow_parts::black_hole;
 
 fn term(cluster: &Cluster) -> u64 {
     let nodes = NODES.into_iter().filter_map(|id| cluster.world.node(id));
@@ -104,7 +105,7 @@ fn a_rejected_takeover_is_followed_by_one_campaign() {
 fn a_transfer_to_a_node_that_lacks_entries_is_followed_by_one_campaign() {
     let mut cluster = Cluster::start();
     cluster.within(2, |_| false);
-    cluster.change_links(cluster.leader, |link| link.segment_bytes_max = Some(600));
+    cluster.change_links(cluster.leader, black_hole);
     let has_stepped_down = |cluster: &Cluster| {
         let node = cluster.world.node(cluster.leader).unwrap();
         node.leader().is_none()

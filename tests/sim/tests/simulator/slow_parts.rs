@@ -8,7 +8,7 @@ use evermind_sim::node::NODES;
 
 use crate::cluster::Cluster;
 
-fn black_hole(link: &mut Link) {
+pub(crate) fn black_hole(link: &mut Link) {
     link.segment_bytes_max = Some(600);
 }
 
