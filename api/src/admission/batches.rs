@@ -69,7 +69,12 @@ impl BatchLimits {
     pub(crate) async fn start_as_stranger(&self, from: IpAddr, count: usize) {
         let address = format!("_{}", network(from)).replace(['.', ':'], "-");
         let address = TenantId::new(&address).expect("an address has at most 45 characters");
-        self.wait_to_start(&address, count).await;
+        // The address keeps its turn while it waits. Otherwise its backlog would move to the shared queue.
+        let _turn = loop {
+            if let Ok(turn) = self.starts.acquire(&address, count).await {
+                break turn;
+            }
+        };
         self.wait_to_start(&STRANGERS, count).await;
     }
 
@@ -113,8 +118,13 @@ impl BatchPermits {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::RefCell;
+    use std::time::Duration;
+
     use evermind_protocol::Code;
     use futures_util::FutureExt as _;
+    use futures_util::future::join_all;
+    use tokio::time::sleep;
 
     use super::*;
 
@@ -171,6 +181,26 @@ mod tests {
         assert!(!is_immediate(&busy, 1));
         assert!(is_immediate(&other, 256));
         assert!(batches.start(&busy, 1_000).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_flood_from_one_address_has_one_turn_ahead_of_other_strangers() {
+        let batches = BatchLimits::new();
+        let started = RefCell::new(Vec::new());
+        let start = async |host: u8| {
+            let from = IpAddr::from([192, 0, 2, host]);
+            batches.start_as_stranger(from, 256).await;
+            started.borrow_mut().push(host);
+        };
+        let earlier_turn = batches.starts.try_acquire(&STRANGERS, 256).unwrap();
+        let newcomer = async {
+            // The paused clock advances once the flood can get no further.
+            sleep(Duration::from_millis(1)).await;
+            drop(earlier_turn);
+            start(2).await;
+        };
+        tokio::join!(join_all([1; 4].map(&start)), newcomer);
+        assert_eq!(*started.borrow(), [1, 2, 1, 1, 1]);
     }
 
     #[tokio::test(start_paused = true)]
