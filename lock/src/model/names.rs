@@ -17,6 +17,7 @@ use crate::limits::{
 mod error;
 mod holder;
 mod node;
+mod order;
 mod value;
 
 pub use error::NameError;
@@ -39,7 +40,7 @@ macro_rules! name {
                 if ArcStr::ptr_eq(&self.0, &other.0) {
                     return Ordering::Equal;
                 }
-                self.0.cmp(&other.0)
+                order::compare(&self.0, &other.0)
             }
         }
 
