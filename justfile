@@ -12,6 +12,7 @@ set ignore-comments
 target := absolute_path(env("CARGO_TARGET_DIR", "target"))
 with_debug := "EVERMIND_BIN=" + quote(target / "debug/evermind")
 with_release := "EVERMIND_BIN=" + quote(target / "release/evermind")
+with_packaged := "EVERMIND_BIN=" + quote(target / "pgo/evermind")
 at_full_size := "EVERMIND_FULL_SIZE=1 EVERMIND_BIN=" + quote(target / "dist/evermind")
 slow_tests := 'test(/::slow_\w+$/)'
 
@@ -30,6 +31,9 @@ _release:
 
 _dist:
     cargo build --locked --profile dist -p evermind
+
+_packaged:
+    cargo xtask dist --skip-claims
 
 # The format of the Rust code
 [group("lints")]
@@ -339,12 +343,13 @@ scenarios: _release
     cargo xtask upgrade --procedure
     {{ with_release }} cargo test --locked --test scenarios members::grow -- --nocapture
 
-# A hostile tenant and a flood of tokens, at full size
+# A hostile tenant and a flood of tokens, at full size, with the packaged server
 [group("nightly"), script]
-hostile-tenant: _dist
+hostile-tenant: _packaged
     {{ keep_going }}
-    {{ at_full_size }} cargo test --locked --test e2e hostile_tenant:: -- --nocapture
-    {{ at_full_size }} cargo test --locked --test e2e tokens::flood:: -- --nocapture
+    # Some attacks cost far more with musl than with glibc.
+    EVERMIND_FULL_SIZE=1 {{ with_packaged }} cargo test --locked --test e2e hostile_tenant:: -- --nocapture
+    EVERMIND_FULL_SIZE=1 {{ with_packaged }} cargo test --locked --test e2e tokens::flood:: -- --nocapture
 
 # Real holders beside a hostile tenant and a hostile read-only key, for ten minutes each
 [group("nightly"), script]
@@ -480,9 +485,8 @@ packages:
 
 # Two hours of operations and faults around holders, with the packaged server
 [group("nightly")]
-rehearsal: _debug
-    cargo xtask dist --skip-claims
-    EVERMIND_BIN={{ quote(target / "pgo/evermind") }} python3 -m tests.interop.rehearsal
+rehearsal: _debug _packaged
+    {{ with_packaged }} python3 -m tests.interop.rehearsal
 
 # The Helm chart on a real API server (root)
 [group("nightly"), script]
