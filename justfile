@@ -366,7 +366,9 @@ load: _dist
     {{ keep_going }}
     {{ at_full_size }} cargo test --locked --test e2e disk_use:: -- --nocapture
     {{ at_full_size }} cargo test --locked --test e2e load::history:: -- --nocapture
-    {{ at_full_size }} cargo test --locked --test e2e at_the_leader:: -- --nocapture --test-threads 1
+    # With 5,000 waiters in one process, an unoptimised client reconnects seconds too late.
+    {{ at_full_size }} cargo test --locked --config profile.dev.package.evermind-client.opt-level=2 \
+        --test e2e at_the_leader:: -- --nocapture --test-threads 1
     {{ at_full_size }} cargo test --locked --test e2e concurrent_order:: -- --test-threads 1
     {{ at_full_size }} npm --prefix sdk/typescript run test:console
 
