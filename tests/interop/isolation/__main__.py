@@ -110,7 +110,7 @@ class Run:
 
 def run(stack, arguments):
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    assert files_max >= 2 * CROWD_SIZE, f"too few open files are allowed\nhint: ulimit -n {2 * CROWD_SIZE}"
+    assert files_max >= 3 * CROWD_SIZE, f"too few open files are allowed\nhint: ulimit -n {3 * CROWD_SIZE}"
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     LIBRARIES[REDISSON].install()
     attacker = "a read-only key" if arguments.read_only else "another tenant"

@@ -11,13 +11,13 @@ CONNECTIONS_MAX = 2000
 CROWD_SIZE = 3 * (CONNECTIONS_MAX + 100)
 
 
-def crowd(name, protocol, requests):
+def crowd(name, protocol, requests, connections=CROWD_SIZE):
     """Returns an attack with more connections than the nodes have. Each repeats one of the requests."""
 
     async def step(connection, _, number):
         await connection.send(requests[number // 3 % len(requests)])
 
-    return Attack(name, protocol, CROWD_SIZE, frozenset([requests[0].name]), step, pause_s=10)
+    return Attack(name, protocol, connections, frozenset([requests[0].name]), step, pause_s=10)
 
 
 # A node cannot evict a connection that waits or streams.
@@ -38,6 +38,8 @@ HTTP_CROWD = crowd(
         *routes.LARGE_READS,
         *routes.PAGES,
     ],
+    # After a page or a forbidden write, a node soon closes the connection. The other half must fill the nodes.
+    connections=2 * CROWD_SIZE,
 )
 REDIS_CROWD = crowd("redis-crowd", Redis, [free("PING"), free("SUBSCRIBE", "+switch-master"), redis("GET", "own")])
 CROWDS = [WAITING_CROWD, HTTP_CROWD, REDIS_CROWD]
