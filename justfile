@@ -348,7 +348,11 @@ scenarios: _release
 hostile-tenant: _packaged
     {{ keep_going }}
     # Some attacks cost far more with musl than with glibc.
-    EVERMIND_FULL_SIZE=1 {{ with_packaged }} cargo test --locked --test e2e hostile_tenant:: -- --nocapture
+    # The kernel shares the cores among threads, so a node with fewer workers than its peers would fall behind.
+    for workers in 1 4; do
+        EVERMIND_WORKER_THREADS=$workers EVERMIND_FULL_SIZE=1 {{ with_packaged }} \
+            cargo test --locked --test e2e hostile_tenant:: -- --nocapture
+    done
     EVERMIND_FULL_SIZE=1 {{ with_packaged }} cargo test --locked --test e2e tokens::flood:: -- --nocapture
 
 # Real holders beside a hostile tenant and a hostile read-only key, for ten minutes each
