@@ -1,6 +1,7 @@
 """The worker of tests/interop/overload: `overload.py [--asyncio]`."""
 
 import asyncio
+import ctypes
 import itertools
 import json
 import os
@@ -15,6 +16,9 @@ from evermind import aio
 
 LOCKS, CALLERS = int(os.environ["LOCKS"]), int(os.environ["CALLERS"])
 ACQUIRES_MAX = 64
+# From <linux/prctl.h>.
+PR_FUTEX_HASH = 78
+PR_FUTEX_HASH_SET_SLOTS = 1
 
 numbers = itertools.count()
 cycles: list["Cycle"] = []
@@ -51,6 +55,7 @@ def report(lost: int, threads: int) -> None:
 def run_threads() -> None:
     # As the manual advises for more than 1,000 threads. They all leave `time.sleep` together.
     sys.setswitchinterval(0.05)
+    ctypes.CDLL(None).prctl(PR_FUTEX_HASH, PR_FUTEX_HASH_SET_SLOTS, 65536, 0, 0)
     go = threading.Event()
 
     def hold(number: int) -> evermind.HeldLock:
