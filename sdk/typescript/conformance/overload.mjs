@@ -15,8 +15,24 @@ async function trustingFetch() {
   return (url, init) => fetch(url, { ...init, dispatcher });
 }
 
-const evermind = new Evermind(process.argv.includes('--fetch') ? { fetch: await trustingFetch() } : {});
+/** Wraps a `fetch`, and records the most requests in flight to one endpoint in `report.requests`. */
+function counting(fetch) {
+  const inFlight = new Map();
+  report.requests = 0;
+  return async (url, init) => {
+    const { origin, pathname } = new URL(url);
+    // A probe for the leader is in no lane.
+    if (pathname === '/readyz') return fetch(url, init);
+    const signals = inFlight.get(origin) ?? new Set();
+    inFlight.set(origin, signals.add(init.signal));
+    report.requests = Math.max(report.requests, [...signals].filter(({ aborted }) => !aborted).length);
+    return fetch(url, init).finally(() => signals.delete(init.signal));
+  };
+}
+
 const report = { succeeded: 0, failed: {}, longestAcquireMs: 0, longestReleaseMs: 0, callerThreads: 0 };
+const options = process.argv.includes('--fetch') ? { fetch: counting(await trustingFetch()) } : {};
+const evermind = new Evermind(options);
 let isStopping = false;
 
 async function cycle(key) {

@@ -29,7 +29,7 @@ THREADS_MAX = {
 # A runtime has threads of its own: for its scheduler, compiler and garbage collector.
 RUNTIME_THREADS = 20 + 2 * os.cpu_count()
 # For each endpoint, from the same table. No acquire of this test is queued at a node.
-CONNECTIONS_MAX = 24
+REQUESTS_MAX = 24
 # A runtime wakes itself through socket pairs.
 RUNTIME_SOCKETS = 4
 # The default `timeout`, and the time that thousands of callers need to get a CPU core after it.
@@ -69,7 +69,10 @@ def problems(report, client, scenario, arguments):
     size, _ = SCENARIOS[scenario]
     threads, threads_per_endpoint = THREADS_MAX[client]
     threads_max = RUNTIME_THREADS + threads + size * threads_per_endpoint
-    connections_max = RUNTIME_SOCKETS + size * CONNECTIONS_MAX
+    uses_fetch = client == "typescript-fetch"
+    # Node's `fetch` continues the handshake of an aborted request, while the next request opens a connection.
+    connections_per_request = 2 if uses_fetch else 1
+    connections_max = RUNTIME_SOCKETS + size * REQUESTS_MAX * connections_per_request
     checks = {
         "the client reported lost locks": report["lost"] == 0,
         f"the cluster has {report['held']} of {arguments.locks} locks": report["held"] == arguments.locks,
@@ -82,6 +85,8 @@ def problems(report, client, scenario, arguments):
         f"more than {threads_max} threads": report["threads"] <= threads_max,
         f"the worker exited with {report['exitCode']}": report["exitCode"] == 0,
     }
+    if uses_fetch:
+        checks[f"{report['requests']} requests to one endpoint at once"] = 0 < report["requests"] <= REQUESTS_MAX
     return [message for message, holds in checks.items() if not holds]
 
 
