@@ -50,18 +50,13 @@ impl BatchLimits {
     /// Waits until `tenant` may do the work of `count` operations, which counts as at most one full
     /// batch. Fails with 429 after 500 ms.
     pub(crate) async fn start(&self, tenant: &TenantId, count: usize) -> Result<(), Problem> {
-        let permit = self.starts.acquire(tenant, count).await?;
-        // The units return after the other ready tasks have run. The batch does not wait for that.
-        tokio::spawn(async move {
-            yield_now().await;
-            drop(permit);
-        });
+        end_turn(self.starts.acquire(tenant, count).await?);
         Ok(())
     }
 
     /// Like [`Self::start`], but waits for as long as it takes.
     pub(crate) async fn wait_to_start(&self, tenant: &TenantId, count: usize) {
-        while self.start(tenant, count).await.is_err() {}
+        end_turn(self.starts.wait(tenant, count).await);
     }
 
     /// Like [`Self::wait_to_start`], for a client that is not yet authenticated. It first waits
@@ -70,11 +65,7 @@ impl BatchLimits {
         let address = format!("_{}", network(from)).replace(['.', ':'], "-");
         let address = TenantId::new(&address).expect("an address has at most 45 characters");
         // The address keeps its turn while it waits. Otherwise its backlog would move to the shared queue.
-        let _turn = loop {
-            if let Ok(turn) = self.starts.acquire(&address, count).await {
-                break turn;
-            }
-        };
+        let _turn = self.starts.wait(&address, count).await;
         self.wait_to_start(&STRANGERS, count).await;
     }
 
@@ -89,6 +80,14 @@ impl BatchLimits {
             response,
         })
     }
+}
+
+/// Returns the units after the other ready tasks have run. The caller does not wait for that.
+fn end_turn(permit: Permit) {
+    tokio::spawn(async move {
+        yield_now().await;
+        drop(permit);
+    });
 }
 
 impl BatchPermits {
@@ -201,6 +200,36 @@ mod tests {
         };
         tokio::join!(join_all([1; 4].map(&start)), newcomer);
         assert_eq!(*started.borrow(), [1, 2, 1, 1, 1]);
+    }
+
+    /// Starts three requests 200 ms apart, and returns their order after `earlier_turn` has ended.
+    async fn order_after(earlier_turn: Permit, start: impl AsyncFn()) -> Vec<u64> {
+        let started = RefCell::new(Vec::new());
+        let arrive = async |number: u64| {
+            sleep(Duration::from_millis(200 * number)).await;
+            start().await;
+            started.borrow_mut().push(number);
+        };
+        let end = async {
+            sleep(limits::BATCH_STARTS.wait_max + Duration::from_millis(100)).await;
+            drop(earlier_turn);
+        };
+        tokio::join!(join_all([0, 1, 2].map(&arrive)), end);
+        started.into_inner()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pipelines_and_strangers_keep_their_positions_in_a_long_queue() {
+        let batches = BatchLimits::new();
+        let busy = tenant(0);
+        let turn = batches.starts.try_acquire(&busy, 256).unwrap();
+        let pipeline = async || batches.wait_to_start(&busy, 256).await;
+        assert_eq!(order_after(turn, pipeline).await, [0, 1, 2]);
+
+        let address = IpAddr::from([192, 0, 2, 1]);
+        let turn = batches.starts.try_acquire(&STRANGERS, 256).unwrap();
+        let stranger = async || batches.start_as_stranger(address, 256).await;
+        assert_eq!(order_after(turn, stranger).await, [0, 1, 2]);
     }
 
     #[tokio::test(start_paused = true)]

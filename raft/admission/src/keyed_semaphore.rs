@@ -34,11 +34,14 @@ impl KeyedSemaphore {
     /// Waits for `units`, and fails after [`SemaphoreLimit::wait_max`]. Dropping the future leaves
     /// the queue.
     pub async fn acquire(&self, tenant: &TenantId, units: usize) -> Result<Permit, Refusal> {
-        let waiting = wait(self.semaphores.get(tenant), self.capped(units));
-        match timeout(self.limit.wait_max, waiting).await {
-            Ok(units) => Ok(Permit(Source::Semaphore { _units: units })),
-            Err(_) => Err(self.limit.refusal),
-        }
+        let waited = timeout(self.limit.wait_max, self.wait(tenant, units)).await;
+        waited.map_err(|_| self.limit.refusal)
+    }
+
+    /// Waits for `units` without a time limit. Dropping the future leaves the queue.
+    pub async fn wait(&self, tenant: &TenantId, units: usize) -> Permit {
+        let units = wait(self.semaphores.get(tenant), self.capped(units)).await;
+        Permit(Source::Semaphore { _units: units })
     }
 
     fn capped(&self, units: usize) -> u32 {
