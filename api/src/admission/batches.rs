@@ -1,7 +1,6 @@
 //! Applies the limits on batches: their start, their operations in progress, and their responses.
 
 use std::net::IpAddr;
-use std::sync::LazyLock;
 
 use bytes::Bytes;
 use evermind_admission::{FairShare, KeyedSemaphore, Permit, limits};
@@ -15,16 +14,19 @@ use crate::contract::problem::Problem;
 
 const _: () = assert!(limits::BATCH_STARTS.capacity == BATCH_OPERATIONS_MAX);
 
-/// The name under which all clients that are not yet authenticated share the turns of one tenant.
-static STRANGERS: LazyLock<TenantId> =
-    LazyLock::new(|| TenantId::new("_without-api-key").expect("the name is valid"));
-
-/// The name under which the Redis clients that cannot hold locks share the turns of one tenant.
-pub(crate) static READERS: LazyLock<TenantId> =
-    LazyLock::new(|| TenantId::new("_without-acquire").expect("the name is valid"));
+/// Clients that together have the turns of one tenant.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    /// All clients that are not yet authenticated.
+    Strangers,
+    /// The Redis clients that cannot hold locks.
+    Readers,
+}
 
 pub(crate) struct BatchLimits {
     starts: KeyedSemaphore,
+    groups: KeyedSemaphore<Group>,
+    addresses: KeyedSemaphore<IpAddr>,
     acquires: FairShare,
     releases: FairShare,
     responses: FairShare,
@@ -41,6 +43,8 @@ impl BatchLimits {
     pub(crate) fn new() -> Self {
         Self {
             starts: KeyedSemaphore::new(limits::BATCH_STARTS),
+            groups: KeyedSemaphore::new(limits::BATCH_STARTS),
+            addresses: KeyedSemaphore::new(limits::BATCH_STARTS),
             acquires: FairShare::new(limits::BATCHED_ACQUIRES),
             releases: FairShare::new(limits::BATCHED_RELEASES),
             responses: FairShare::new(limits::BATCH_RESPONSES),
@@ -59,14 +63,17 @@ impl BatchLimits {
         end_turn(self.starts.wait(tenant, count).await);
     }
 
+    /// Like [`Self::wait_to_start`], for a Redis client that cannot hold locks.
+    pub(crate) async fn start_as_reader(&self, count: usize) {
+        end_turn(self.groups.wait(&Group::Readers, count).await);
+    }
+
     /// Like [`Self::wait_to_start`], for a client that is not yet authenticated. It first waits
     /// behind its own address, so that a flood from one address barely delays the others.
     pub(crate) async fn start_as_stranger(&self, from: IpAddr, count: usize) {
-        let address = format!("_{}", network(from)).replace(['.', ':'], "-");
-        let address = TenantId::new(&address).expect("an address has at most 45 characters");
         // The address keeps its turn while it waits. Otherwise its backlog would move to the shared queue.
-        let _turn = self.starts.wait(&address, count).await;
-        self.wait_to_start(&STRANGERS, count).await;
+        let _turn = self.addresses.wait(&network(from), count).await;
+        end_turn(self.groups.wait(&Group::Strangers, count).await);
     }
 
     /// Reserves room for the results of `count` operations, or fails with 429 if the tenant has
@@ -191,7 +198,7 @@ mod tests {
             batches.start_as_stranger(from, 256).await;
             started.borrow_mut().push(host);
         };
-        let earlier_turn = batches.starts.try_acquire(&STRANGERS, 256).unwrap();
+        let earlier_turn = batches.groups.try_acquire(&Group::Strangers, 256).unwrap();
         let newcomer = async {
             // The paused clock advances once the flood can get no further.
             sleep(Duration::from_millis(1)).await;
@@ -227,7 +234,7 @@ mod tests {
         assert_eq!(order_after(turn, pipeline).await, [0, 1, 2]);
 
         let address = IpAddr::from([192, 0, 2, 1]);
-        let turn = batches.starts.try_acquire(&STRANGERS, 256).unwrap();
+        let turn = batches.groups.try_acquire(&Group::Strangers, 256).unwrap();
         let stranger = async || batches.start_as_stranger(address, 256).await;
         assert_eq!(order_after(turn, stranger).await, [0, 1, 2]);
     }

@@ -14,7 +14,6 @@ use evermind_protocol::Code;
 
 use super::pipeline::{self, Intent, Pipeline};
 use crate::admission::Purpose;
-use crate::admission::batches::READERS;
 use crate::admission::slots::Slot;
 use crate::backend::Backend;
 use crate::contract::problem::Problem;
@@ -154,13 +153,12 @@ impl<B: Backend> GatewayClient<B> {
         // Every command counts as activity, so that a health check protects from eviction.
         self.slot.accept_key();
         self.slot.end_request(false);
-        let queue = if login.forbidden.is_some() {
-            &READERS
-        } else {
-            &login.tenant
-        };
         // Unlike a batch, a pipeline cannot be refused as a whole. Its socket applies backpressure.
-        self.state.batches.wait_to_start(queue, cost).await;
+        if login.forbidden.is_some() {
+            self.state.batches.start_as_reader(cost).await;
+        } else {
+            self.state.batches.wait_to_start(&login.tenant, cost).await;
+        }
         Ok(())
     }
 

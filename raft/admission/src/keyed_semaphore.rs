@@ -8,13 +8,13 @@ use crate::permit::{Permit, Source};
 use crate::semaphores::{Semaphores, wait};
 
 /// One weighted FIFO semaphore for each tenant. A request for more units than a tenant has takes
-/// all of them.
-pub struct KeyedSemaphore {
+/// all of them. With another key `K`, such as an address, each value counts as a tenant.
+pub struct KeyedSemaphore<K = TenantId> {
     limit: SemaphoreLimit,
-    semaphores: Semaphores<TenantId>,
+    semaphores: Semaphores<K>,
 }
 
-impl KeyedSemaphore {
+impl<K: Ord + Clone> KeyedSemaphore<K> {
     /// Creates a semaphore in which every tenant has all its units.
     pub fn new(limit: SemaphoreLimit) -> Self {
         Self {
@@ -25,7 +25,7 @@ impl KeyedSemaphore {
 
     /// Takes `units` without waiting. Returns `None` if the tenant has too few free units, or if
     /// its earlier requests are still queued.
-    pub fn try_acquire(&self, tenant: &TenantId, units: usize) -> Option<Permit> {
+    pub fn try_acquire(&self, tenant: &K, units: usize) -> Option<Permit> {
         let semaphore = self.semaphores.get(tenant);
         let units = semaphore.try_acquire_many_owned(self.capped(units)).ok()?;
         Some(Permit(Source::Semaphore { _units: units }))
@@ -33,13 +33,13 @@ impl KeyedSemaphore {
 
     /// Waits for `units`, and fails after [`SemaphoreLimit::wait_max`]. Dropping the future leaves
     /// the queue.
-    pub async fn acquire(&self, tenant: &TenantId, units: usize) -> Result<Permit, Refusal> {
+    pub async fn acquire(&self, tenant: &K, units: usize) -> Result<Permit, Refusal> {
         let waited = timeout(self.limit.wait_max, self.wait(tenant, units)).await;
         waited.map_err(|_| self.limit.refusal)
     }
 
     /// Waits for `units` without a time limit. Dropping the future leaves the queue.
-    pub async fn wait(&self, tenant: &TenantId, units: usize) -> Permit {
+    pub async fn wait(&self, tenant: &K, units: usize) -> Permit {
         let units = wait(self.semaphores.get(tenant), self.capped(units)).await;
         Permit(Source::Semaphore { _units: units })
     }
