@@ -28,7 +28,7 @@ use evermind_raft::api::{Consistency, NodeError};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
-use self::rejection::Rejection;
+use self::rejection::{Rejection, Tried};
 pub use self::saved_keys::SavedKeys;
 pub(crate) use self::verifier::Token;
 use self::verifier::Verifier;
@@ -65,7 +65,7 @@ impl Tokens {
         self.verifier(backend).remembered(hash, now_ms)
     }
 
-    /// Verifies the token `text`, and remembers it under `hash`.
+    /// Verifies the token `text`, and remembers it under `hash`. The caller must check the expiry.
     ///
     /// Fails with 401, or with 503 if the cluster or the issuer is needed and does not respond.
     pub(crate) async fn verify(
@@ -78,12 +78,16 @@ impl Tokens {
     ) -> Result<Arc<Token>, Problem> {
         let mut has_caught_up = false;
         let mut has_issuer_responded = None;
+        let mut tried_so_far = Tried::default();
         loop {
             // Anyone can send a token, so all of them together get the CPU share of one tenant.
             turns.start_as_stranger(from, CHECK_COST).await;
             let now_ms = backend.now_ms(Clock::Wall);
-            match self.verifier(backend).verify(text, hash, now_ms) {
+            let tried = std::mem::take(&mut tried_so_far);
+            // Without a key id, the keys of up to 1,024 rules may fit. Each set takes a turn.
+            match (self.verifier(backend)).verify_in_part(text, hash, now_ms, tried, 1) {
                 Ok(token) => return Ok(token),
+                Err(Rejection::Unsigned(tried)) if tried.has_more => tried_so_far = tried,
                 Err(Rejection::Invalid(problem)) => return Err(problem),
                 // The rule may have just been created through another node.
                 Err(_) if !has_caught_up => {
@@ -115,10 +119,8 @@ impl Tokens {
         hash: KeyHash,
         key: KeyId,
     ) -> Result<(), Problem> {
-        let verifier = self.verifier(backend);
         let now_ms = backend.now_ms(Clock::Wall);
-        let verify = || verifier.verify(text, hash, now_ms);
-        match verifier.remembered(&hash, now_ms).map_or_else(verify, Ok) {
+        match self.verifier(backend).verify(text, hash, now_ms) {
             Ok(token) if token.key == key => Ok(()),
             Ok(_) => Err(rule_changed()),
             // The rule has just got another CA.

@@ -57,29 +57,42 @@ impl KeySet {
         self.0.is_empty()
     }
 
+    /// Returns `true` if [`Self::verify`] has to check a signature for a token with this header.
+    pub(crate) fn has_candidates(&self, header: &Header) -> bool {
+        self.candidates(header).next().is_some()
+    }
+
     /// Checks the signature of the token `text`, whose header is `header`.
     pub(crate) fn verify(&self, text: &[u8], header: &Header) -> Signature {
-        let is_named = |jwk: &Jwk| header.kid.is_some() && jwk.common.key_id == header.kid;
         let mut validation = Validation::new(header.alg);
         // `Jwt` checks the claims, by the node's clock.
         validation.required_spec_claims.clear();
         validation.validate_exp = false;
         validation.validate_aud = false;
-        let is_valid = (self.0.iter())
-            .filter(|jwk| is_named(jwk) || header.kid.is_none() || jwk.common.key_id.is_none())
-            .filter(|jwk| (jwk.common.key_algorithm).is_none_or(|own| own == header.alg.into()))
-            .flat_map(DecodingKey::from_jwk)
-            .filter(|key| key.family() == header.alg.family())
-            .take(TRIES_MAX)
-            .any(|key| decode::<IgnoredAny>(text, &key, &validation).is_ok());
-        if is_valid {
+        let mut candidates = self.candidates(header);
+        if candidates.any(|key| decode::<IgnoredAny>(text, &key, &validation).is_ok()) {
             Signature::Valid
-        } else if self.0.iter().any(is_named) {
+        } else if self.0.iter().any(|jwk| is_named(jwk, header)) {
             Signature::Invalid
         } else {
             Signature::UnknownKey
         }
     }
+
+    /// Returns the keys that are tried for a token with this header.
+    fn candidates(&self, header: &Header) -> impl Iterator<Item = DecodingKey> {
+        let lacks_id = |jwk: &Jwk| header.kid.is_none() || jwk.common.key_id.is_none();
+        (self.0.iter())
+            .filter(move |jwk| is_named(jwk, header) || lacks_id(jwk))
+            .filter(|jwk| (jwk.common.key_algorithm).is_none_or(|own| own == header.alg.into()))
+            .flat_map(DecodingKey::from_jwk)
+            .filter(|key| key.family() == header.alg.family())
+            .take(TRIES_MAX)
+    }
+}
+
+fn is_named(jwk: &Jwk, header: &Header) -> bool {
+    header.kid.is_some() && jwk.common.key_id == header.kid
 }
 
 /// Parses a key of a supported size or curve. Issuers in wide use pad their Base64, or add or drop

@@ -1,5 +1,8 @@
 //! Verifies tokens under one version of the trust rules.
 
+#[cfg(test)]
+mod tests;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
@@ -107,6 +110,8 @@ impl Verifier {
 
     /// Verifies the token `text` with the keys that are known now, and remembers it under `hash`.
     ///
+    /// A remembered token is returned as it is, so the caller must check the expiry.
+    ///
     /// This never waits, because a parsed token can be a hundred times as large as its text.
     pub(super) fn verify(
         &self,
@@ -114,15 +119,32 @@ impl Verifier {
         hash: KeyHash,
         now_ms: u64,
     ) -> Result<Arc<Token>, Rejection> {
+        self.verify_in_part(text, hash, now_ms, Tried::default(), usize::MAX)
+    }
+
+    /// Like [`Self::verify`], but skips the key sets in `tried`, and searches at most `sets_max`
+    /// others. If more remain, the rejection has [`Tried::has_more`], and can be passed in again.
+    pub(super) fn verify_in_part(
+        &self,
+        text: &[u8],
+        hash: KeyHash,
+        now_ms: u64,
+        tried: Tried,
+        sets_max: usize,
+    ) -> Result<Arc<Token>, Rejection> {
+        if let Some(token) = self.remembered(&hash, now_ms) {
+            return Ok(token);
+        }
         let jwt = Jwt::parse(text).map_err(Rejection::Invalid)?;
         jwt.lifetime.check(now_ms).map_err(Rejection::Invalid)?;
         let rules = self.rules_for(&jwt, now_ms).map_err(untrusted)?;
         // The signature comes first, so that a stranger can neither probe the patterns nor make the
         // node match them.
-        let mut keys = self.signers(rules.iter().map(|(id, _)| *id), text, &jwt)?;
+        let ids = rules.iter().map(|(id, _)| *id);
+        let mut keys = self.signers(ids, text, &jwt, tried, sets_max)?;
         let key = self.matching_rule(rules, &jwt).map_err(untrusted)?;
         if !Arc::ptr_eq(&keys, &self.issuers[&key].keys()) {
-            keys = self.signers([key], text, &jwt)?;
+            keys = self.signers([key], text, &jwt, Tried::default(), 1)?;
         }
         let token = Arc::new(Token {
             key,
@@ -218,14 +240,24 @@ impl Verifier {
         rules: impl IntoIterator<Item = KeyId>,
         text: &[u8],
         jwt: &Jwt,
+        mut tried: Tried,
+        mut sets_max: usize,
     ) -> Result<Arc<KeySet>, Rejection> {
-        let mut tried = Tried::default();
-        let mut seen = HashSet::new();
+        let seen = tried.sources.iter().map(|(_, keys)| Arc::as_ptr(keys));
+        let mut seen: HashSet<_> = seen.collect();
+        tried.has_more = false;
         for rule in rules {
             let issuer = &self.issuers[&rule];
             let keys = issuer.keys();
             if !seen.insert(Arc::as_ptr(&keys)) {
                 continue;
+            }
+            if keys.has_candidates(&jwt.header) {
+                if sets_max == 0 {
+                    tried.has_more = true;
+                    break;
+                }
+                sets_max -= 1;
             }
             match keys.verify(text, &jwt.header) {
                 Signature::Valid => return Ok(keys),

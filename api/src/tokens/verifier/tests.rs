@@ -1,0 +1,91 @@
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
+use evermind_lock::key_terms::Permissions;
+use evermind_lock::trust_rule::{KeySource, Pattern};
+use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
+use serde_json::json;
+
+use super::*;
+
+/// The Ed25519 key of RFC 8037, appendix A.1: the public key, and the private key as PKCS #8.
+const PUBLIC_KEY: &str = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo";
+const PRIVATE_KEY: &[u8] = b"302e020100300506032b657004220420\
+    9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60";
+const HASH: KeyHash = KeyHash([0; _]);
+const RULES: u8 = 5;
+
+/// Returns a verifier whose rules have one key each. Only the last key has signed [`token`].
+fn verifier() -> Verifier {
+    let rule = |number: u8| {
+        let other_key = BASE64URL_NOPAD.encode(&[number; 32]);
+        let x = if number == RULES {
+            PUBLIC_KEY
+        } else {
+            &other_key
+        };
+        let key = json!({ "kty": "OKP", "crv": "Ed25519", "x": x, "kid": number.to_string() });
+        let rule = TrustRule {
+            issuer: TrustText::new("issuer").unwrap(),
+            audience: TrustText::new("audience").unwrap(),
+            subject: Pattern::try_from(number.to_string()).unwrap(),
+            claims: BTreeMap::new(),
+            keys: KeySource::Inline(json!({ "keys": [key] }).to_string()),
+        };
+        (KeyId(number.into()), Arc::new(rule))
+    };
+    let rules: TrustRules = Arc::new((1..=RULES).map(rule).collect());
+    let rights = |id: &KeyId| {
+        let licence = LicenceId(1);
+        let terms = KeyTerms {
+            name: None,
+            expires_ms: None,
+            prefix: None,
+            permissions: Permissions::DEFAULT,
+        };
+        (*id, Rights { licence, terms })
+    };
+    let rights = rules.keys().map(rights).collect();
+    Verifier::default().with_rules(rules, rights, &SavedKeys::default())
+}
+
+fn token(subject: u8, key_id: Option<u8>) -> Vec<u8> {
+    let mut header = Header::new(Algorithm::EdDSA);
+    header.kid = key_id.map(|id| id.to_string());
+    let claims =
+        json!({ "iss": "issuer", "aud": "audience", "sub": subject.to_string(), "exp": 1 });
+    let key = EncodingKey::from_ed_der(&HEXLOWER.decode(PRIVATE_KEY).unwrap());
+    encode(&header, &claims, &key).unwrap().into_bytes()
+}
+
+/// Searches one key set in each turn. Returns the number of turns, and the token's rule.
+fn verify_in_turns(text: &[u8]) -> (u8, Option<KeyId>) {
+    let verifier = verifier();
+    let mut tried = Tried::default();
+    for turn in 1..=RULES {
+        match verifier.verify_in_part(text, HASH, 0, tried, 1) {
+            Err(Rejection::Unsigned(so_far)) if so_far.has_more => tried = so_far,
+            result => return (turn, result.ok().map(|token| token.key)),
+        }
+    }
+    panic!("a key set was searched twice");
+}
+
+#[test]
+fn each_key_set_that_fits_a_token_takes_a_turn() {
+    let last = Some(KeyId(RULES.into()));
+    assert_eq!(verify_in_turns(&token(RULES, None)), (RULES, last));
+    assert_eq!(verify_in_turns(&token(RULES, Some(RULES))), (1, last));
+    assert_eq!(verify_in_turns(&token(RULES, Some(1))), (1, None));
+}
+
+#[test]
+fn the_key_of_one_rule_does_not_sign_for_another_in_a_later_turn() {
+    assert_eq!(verify_in_turns(&token(1, None)), (RULES, None));
+}
+
+#[test]
+fn queued_copies_of_a_token_are_verified_once() {
+    let verifier = verifier();
+    let text = token(RULES, None);
+    let [first, second] = [(); 2].map(|()| verifier.verify(&text, HASH, 0).ok().unwrap());
+    assert!(Arc::ptr_eq(&first, &second));
+}
