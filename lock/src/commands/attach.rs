@@ -46,9 +46,11 @@ pub(super) fn attach(
     }
 
     // 2. A request that does not wait is refused if the lock is held or frozen. The wait of the
-    //    others continues.
+    //    others continues. A waiter stays suspended after a freeze, until the sweep reaches it.
     let progress = request.progress;
-    let is_open = |lock: &Resource| !t.state.is_any_frozen(lock, waiter.granted_keys());
+    let is_open = |lock: &Resource| {
+        !waiter.is_suspended && !t.state.is_any_frozen(lock, waiter.granted_keys())
+    };
     if !is_retry && acquire.window_ms <= progress.waited_ms && !free.as_ref().is_some_and(is_open) {
         t.state
             .accounts

@@ -174,3 +174,19 @@ fn a_freeze_that_ends_during_a_sweep_keeps_the_order_of_its_queue() {
         matches!(events[..], [Event::WaitEnded { operation, .. }] if operation.sequence == 3);
     assert!(is_first, "{events:?}");
 }
+
+#[test]
+fn a_try_is_refused_while_the_wait_of_its_uuid_is_still_suspended() {
+    let mut log = slow_log_with_waiters(20, "freeze a x");
+    log.own("freeze c x");
+    let queued = log.run("acquire c late keys=c,d window=600000");
+    assert_eq!(queued, Outcome::Queued);
+    // The sweep has to visit the 20 earlier waiters first.
+    log.own("unfreeze c");
+    let (outcome, events) = log.run_on(2, "acquire c late keys=c,d window=0");
+    assert!(
+        matches!(outcome, Outcome::Refused(Refusal::LockHeld { .. })),
+        "{outcome:?}"
+    );
+    assert!(events.is_empty(), "{events:?}");
+}
