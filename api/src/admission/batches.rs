@@ -210,15 +210,16 @@ mod tests {
     }
 
     /// Starts three requests 200 ms apart, and returns their order after `earlier_turn` has ended.
-    async fn order_after(earlier_turn: Permit, start: impl AsyncFn()) -> Vec<u64> {
+    async fn order_after(earlier_turn: Permit, start: impl AsyncFn(u8)) -> Vec<u8> {
         let started = RefCell::new(Vec::new());
-        let arrive = async |number: u64| {
-            sleep(Duration::from_millis(200 * number)).await;
-            start().await;
+        let arrive = async |number: u8| {
+            sleep(Duration::from_millis(200) * number.into()).await;
+            start(number).await;
             started.borrow_mut().push(number);
         };
         let end = async {
-            sleep(limits::BATCH_STARTS.wait_max + Duration::from_millis(100)).await;
+            // The first two have then waited for longer than a batch may.
+            sleep(limits::BATCH_STARTS.wait_max + Duration::from_millis(300)).await;
             drop(earlier_turn);
         };
         tokio::join!(join_all([0, 1, 2].map(&arrive)), end);
@@ -230,13 +231,17 @@ mod tests {
         let batches = BatchLimits::new();
         let busy = tenant(0);
         let turn = batches.starts.try_acquire(&busy, 256).unwrap();
-        let pipeline = async || batches.wait_to_start(&busy, 256).await;
+        let pipeline = async |_| batches.wait_to_start(&busy, 256).await;
         assert_eq!(order_after(turn, pipeline).await, [0, 1, 2]);
 
-        let address = IpAddr::from([192, 0, 2, 1]);
-        let turn = batches.groups.try_acquire(&Group::Strangers, 256).unwrap();
-        let stranger = async || batches.start_as_stranger(address, 256).await;
-        assert_eq!(order_after(turn, stranger).await, [0, 1, 2]);
+        for address_count in [1, 3] {
+            let turn = batches.groups.wait(&Group::Strangers, 256).await;
+            let stranger = async |number: u8| {
+                let address = IpAddr::from([192, 0, 2, number % address_count]);
+                batches.start_as_stranger(address, 256).await;
+            };
+            assert_eq!(order_after(turn, stranger).await, [0, 1, 2]);
+        }
     }
 
     #[tokio::test(start_paused = true)]
