@@ -27,8 +27,9 @@ use evermind_protocol::{BATCH_OPERATIONS_MAX, Code};
 use evermind_raft::api::{Consistency, NodeError};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
+use tokio::task::yield_now;
 
-use self::rejection::{Rejection, Tried};
+use self::rejection::Rejection;
 pub use self::saved_keys::SavedKeys;
 pub(crate) use self::verifier::Token;
 use self::verifier::Verifier;
@@ -78,16 +79,15 @@ impl Tokens {
     ) -> Result<Arc<Token>, Problem> {
         let mut has_caught_up = false;
         let mut has_issuer_responded = None;
-        let mut tried_so_far = Tried::default();
         loop {
+            let checking = async {
+                let now_ms = backend.now_ms(Clock::Wall);
+                let verifier = self.verifier(backend);
+                verifier.verify(text, hash, now_ms, yield_now).await
+            };
             // Anyone can send a token, so all of them together get the CPU share of one tenant.
-            turns.start_as_stranger(from, CHECK_COST).await;
-            let now_ms = backend.now_ms(Clock::Wall);
-            let tried = std::mem::take(&mut tried_so_far);
-            // Without a key id, the keys of up to 1,024 rules may fit. Each set takes a turn.
-            match (self.verifier(backend)).verify_in_part(text, hash, now_ms, tried, 1) {
+            match turns.run_as_stranger(from, CHECK_COST, checking).await {
                 Ok(token) => return Ok(token),
-                Err(Rejection::Unsigned(tried)) if tried.has_more => tried_so_far = tried,
                 Err(Rejection::Invalid(problem)) => return Err(problem),
                 // The rule may have just been created through another node.
                 Err(_) if !has_caught_up => {
@@ -120,7 +120,7 @@ impl Tokens {
         key: KeyId,
     ) -> Result<(), Problem> {
         let now_ms = backend.now_ms(Clock::Wall);
-        match self.verifier(backend).verify(text, hash, now_ms) {
+        match self.verifier(backend).verify_at_once(text, hash, now_ms) {
             Ok(token) if token.key == key => Ok(()),
             Ok(_) => Err(rule_changed()),
             // The rule has just got another CA.

@@ -71,9 +71,22 @@ impl BatchLimits {
     /// Like [`Self::wait_to_start`], for a client that is not yet authenticated. It first waits
     /// behind its own address, so that a flood from one address barely delays the others.
     pub(crate) async fn start_as_stranger(&self, from: IpAddr, count: usize) {
+        self.run_as_stranger(from, count, async {}).await;
+    }
+
+    /// Like [`Self::start_as_stranger`], but keeps the turn until `work` has ended.
+    pub(crate) async fn run_as_stranger<T>(
+        &self,
+        from: IpAddr,
+        count: usize,
+        work: impl Future<Output = T>,
+    ) -> T {
         // The address keeps its turn while it waits. Otherwise its backlog would move to the shared queue.
         let _turn = self.addresses.wait(&network(from), count).await;
-        end_turn(self.groups.wait(&Group::Strangers, count).await);
+        let shared_turn = self.groups.wait(&Group::Strangers, count).await;
+        let output = work.await;
+        end_turn(shared_turn);
+        output
     }
 
     /// Reserves room for the results of `count` operations, or fails with 429 if the tenant has
@@ -242,6 +255,17 @@ mod tests {
             };
             assert_eq!(order_after(turn, stranger).await, [0, 1, 2]);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stranger_keeps_its_turn_while_its_work_pauses() {
+        let batches = BatchLimits::new();
+        let work = async {
+            sleep(Duration::from_secs(1)).await;
+            batches.groups.try_acquire(&Group::Strangers, 1).is_none()
+        };
+        let address = IpAddr::from([192, 0, 2, 1]);
+        assert!(batches.run_as_stranger(address, 256, work).await);
     }
 
     #[tokio::test(start_paused = true)]

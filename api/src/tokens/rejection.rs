@@ -25,8 +25,6 @@ pub(super) struct Tried {
     pub(super) sources: Vec<(Issuer, Arc<KeySet>)>,
     /// True if one of them has the token's key id.
     pub(super) is_key_known: bool,
-    /// True if further keys were left for the next turn.
-    pub(super) has_more: bool,
 }
 
 impl Tried {

@@ -5,6 +5,7 @@ mod tests;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::future::ready;
 use std::sync::{Arc, Weak};
 
 use evermind_lock::command::{KeyHash, KeyId, LicenceId};
@@ -13,6 +14,7 @@ use evermind_lock::limits::OWNER_BYTES_MAX;
 use evermind_lock::names::{Owner, TrustText};
 use evermind_lock::table::LockTable;
 use evermind_lock::trust_rule::{TrustRule, TrustRules};
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
 use super::issuer::Issuer;
@@ -33,7 +35,7 @@ pub(crate) struct Token {
     /// The subject, cut to the length of an owner label.
     pub(crate) owner: Owner,
     pub(crate) lifetime: Lifetime,
-    /// The keys that verified it. They are dropped when the issuer publishes others.
+    /// The keys that verified it. It must be verified again when the issuer publishes others.
     signers: Weak<KeySet>,
     /// The expiry of its rule, in ms since 1970.
     rule_expires_ms: u64,
@@ -105,32 +107,35 @@ impl Verifier {
 
     pub(super) fn remembered(&self, hash: &KeyHash, now_ms: u64) -> Option<Arc<Token>> {
         let token = self.remembered.lock().get(hash).cloned();
-        token.filter(|token| token.signers.strong_count() > 0 && now_ms < token.rule_expires_ms)
+        token.filter(|token| {
+            // Another verification may keep withdrawn keys alive.
+            let current = self.issuers[&token.key].keys();
+            token.signers.as_ptr() == Arc::as_ptr(&current) && now_ms < token.rule_expires_ms
+        })
     }
 
-    /// Verifies the token `text` with the keys that are known now, and remembers it under `hash`.
-    ///
-    /// A remembered token is returned as it is, so the caller must check the expiry.
-    ///
-    /// This never waits, because a parsed token can be a hundred times as large as its text.
-    pub(super) fn verify(
+    /// Like [`Self::verify`], without pauses.
+    pub(super) fn verify_at_once(
         &self,
         text: &[u8],
         hash: KeyHash,
         now_ms: u64,
     ) -> Result<Arc<Token>, Rejection> {
-        self.verify_in_part(text, hash, now_ms, Tried::default(), usize::MAX)
+        let verifying = self.verify(text, hash, now_ms, || ready(()));
+        verifying.now_or_never().expect("only a pause can wait")
     }
 
-    /// Like [`Self::verify`], but skips the key sets in `tried`, and searches at most `sets_max`
-    /// others. If more remain, the rejection has [`Tried::has_more`], and can be passed in again.
-    pub(super) fn verify_in_part(
+    /// Verifies the token `text` with the keys that are known now, and remembers it under `hash`.
+    /// A remembered token is returned as it is, so the caller must check the expiry.
+    ///
+    /// Without a key id, the keys of up to 1,024 rules may fit, so this awaits `pause` between two
+    /// key sets. Few calls may pause at once: a parsed token can be a hundred times its text.
+    pub(super) async fn verify<F: Future<Output = ()>>(
         &self,
         text: &[u8],
         hash: KeyHash,
         now_ms: u64,
-        tried: Tried,
-        sets_max: usize,
+        pause: impl Fn() -> F,
     ) -> Result<Arc<Token>, Rejection> {
         if let Some(token) = self.remembered(&hash, now_ms) {
             return Ok(token);
@@ -140,11 +145,11 @@ impl Verifier {
         let rules = self.rules_for(&jwt, now_ms).map_err(untrusted)?;
         // The signature comes first, so that a stranger can neither probe the patterns nor make the
         // node match them.
-        let ids = rules.iter().map(|(id, _)| *id);
-        let mut keys = self.signers(ids, text, &jwt, tried, sets_max)?;
+        let ids: Vec<_> = rules.iter().map(|(id, _)| *id).collect();
+        let mut keys = self.signers(&ids, text, &jwt, &pause).await?;
         let key = self.matching_rule(rules, &jwt).map_err(untrusted)?;
         if !Arc::ptr_eq(&keys, &self.issuers[&key].keys()) {
-            keys = self.signers([key], text, &jwt, Tried::default(), 1)?;
+            keys = self.signers(&[key], text, &jwt, &pause).await?;
         }
         let token = Arc::new(Token {
             key,
@@ -235,29 +240,24 @@ impl Verifier {
     }
 
     /// Returns the first key set of these rules that has signed the token.
-    fn signers(
+    async fn signers<F: Future<Output = ()>>(
         &self,
-        rules: impl IntoIterator<Item = KeyId>,
+        rules: &[KeyId],
         text: &[u8],
         jwt: &Jwt,
-        mut tried: Tried,
-        mut sets_max: usize,
+        pause: &impl Fn() -> F,
     ) -> Result<Arc<KeySet>, Rejection> {
-        let seen = tried.sources.iter().map(|(_, keys)| Arc::as_ptr(keys));
-        let mut seen: HashSet<_> = seen.collect();
-        tried.has_more = false;
+        let mut tried = Tried::default();
+        let mut seen = HashSet::new();
+        let mut has_checked = false;
         for rule in rules {
-            let issuer = &self.issuers[&rule];
+            let issuer = &self.issuers[rule];
             let keys = issuer.keys();
-            if !seen.insert(Arc::as_ptr(&keys)) {
+            if !seen.insert(Arc::as_ptr(&keys).addr()) {
                 continue;
             }
-            if keys.has_candidates(&jwt.header) {
-                if sets_max == 0 {
-                    tried.has_more = true;
-                    break;
-                }
-                sets_max -= 1;
+            if keys.has_candidates(&jwt.header) && std::mem::replace(&mut has_checked, true) {
+                pause().await;
             }
             match keys.verify(text, &jwt.header) {
                 Signature::Valid => return Ok(keys),

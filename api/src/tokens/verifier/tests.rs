@@ -1,3 +1,5 @@
+use std::cell::Cell;
+
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use evermind_lock::key_terms::Permissions;
 use evermind_lock::trust_rule::{KeySource, Pattern};
@@ -56,17 +58,15 @@ fn token(subject: u8, key_id: Option<u8>) -> Vec<u8> {
     encode(&header, &claims, &key).unwrap().into_bytes()
 }
 
-/// Searches one key set in each turn. Returns the number of turns, and the token's rule.
+/// Returns the number of turns that a verification takes, and the token's rule.
 fn verify_in_turns(text: &[u8]) -> (u8, Option<KeyId>) {
-    let verifier = verifier();
-    let mut tried = Tried::default();
-    for turn in 1..=RULES {
-        match verifier.verify_in_part(text, HASH, 0, tried, 1) {
-            Err(Rejection::Unsigned(so_far)) if so_far.has_more => tried = so_far,
-            result => return (turn, result.ok().map(|token| token.key)),
-        }
-    }
-    panic!("a key set was searched twice");
+    let turns = Cell::new(1);
+    let pause = || {
+        turns.set(turns.get() + 1);
+        ready(())
+    };
+    let result = verifier().verify(text, HASH, 0, pause).now_or_never();
+    (turns.get(), result.unwrap().ok().map(|token| token.key))
 }
 
 #[test]
@@ -86,6 +86,20 @@ fn the_key_of_one_rule_does_not_sign_for_another_in_a_later_turn() {
 fn queued_copies_of_a_token_are_verified_once() {
     let verifier = verifier();
     let text = token(RULES, None);
-    let [first, second] = [(); 2].map(|()| verifier.verify(&text, HASH, 0).ok().unwrap());
+    let [first, second] = [(); 2].map(|()| verifier.verify_at_once(&text, HASH, 0).ok().unwrap());
     assert!(Arc::ptr_eq(&first, &second));
+}
+
+#[test]
+fn a_token_of_withdrawn_keys_is_forgotten_although_they_are_still_in_use() {
+    let mut verifier = verifier();
+    let token = verifier
+        .verify_at_once(&token(RULES, None), HASH, 0)
+        .ok()
+        .unwrap();
+    let _in_use = verifier.issuers[&token.key].keys();
+    assert!(verifier.remembered(&HASH, 0).is_some());
+    let other_keys = verifier.issuers[&KeyId(1)].clone();
+    verifier.issuers.insert(token.key, other_keys);
+    assert!(verifier.remembered(&HASH, 0).is_none());
 }
