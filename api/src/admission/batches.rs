@@ -25,6 +25,7 @@ enum Group {
 
 pub(crate) struct BatchLimits {
     starts: KeyedSemaphore,
+    pipelines: KeyedSemaphore,
     groups: KeyedSemaphore<Group>,
     addresses: KeyedSemaphore<IpAddr>,
     acquires: FairShare,
@@ -43,6 +44,7 @@ impl BatchLimits {
     pub(crate) fn new() -> Self {
         Self {
             starts: KeyedSemaphore::new(limits::BATCH_STARTS),
+            pipelines: KeyedSemaphore::new(limits::BATCH_STARTS),
             groups: KeyedSemaphore::new(limits::BATCH_STARTS),
             addresses: KeyedSemaphore::new(limits::BATCH_STARTS),
             acquires: FairShare::new(limits::BATCHED_ACQUIRES),
@@ -60,6 +62,8 @@ impl BatchLimits {
 
     /// Like [`Self::start`], but waits for as long as it takes.
     pub(crate) async fn wait_to_start(&self, tenant: &TenantId, count: usize) {
+        // A backlog of pipelines stays here. In the other queue it would make every batch time out.
+        let _turn = self.pipelines.wait(tenant, count).await;
         end_turn(self.starts.wait(tenant, count).await);
     }
 
@@ -266,6 +270,18 @@ mod tests {
         };
         let address = IpAddr::from([192, 0, 2, 1]);
         assert!(batches.run_as_stranger(address, 256, work).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_waits_behind_one_turn_of_pipelines() {
+        let batches = BatchLimits::new();
+        let busy = tenant(0);
+        let turn = batches.starts.try_acquire(&busy, 256).unwrap();
+        let start = async |number| match number {
+            2 => batches.start(&busy, 256).await.unwrap(),
+            _ => batches.wait_to_start(&busy, 256).await,
+        };
+        assert_eq!(order_after(turn, start).await, [0, 2, 1]);
     }
 
     #[tokio::test(start_paused = true)]
