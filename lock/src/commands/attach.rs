@@ -3,7 +3,6 @@
 use super::request::Request;
 use crate::command::Acquire;
 use crate::limits::{ATTACHMENTS_PER_WAITER_MAX, IDEMPOTENCY_KEYS_PER_WAITER_MAX};
-use crate::names::Resource;
 use crate::outcome::{Limit, Outcome, Refusal};
 use crate::state::locks::waiter::Waiter;
 use crate::transition::Transition;
@@ -46,12 +45,9 @@ pub(super) fn attach(
     }
 
     // 2. A request that does not wait is refused if the lock is held or frozen. The wait of the
-    //    others continues. A waiter stays suspended after a freeze, until the sweep reaches it.
+    //    others continues.
     let progress = request.progress;
-    let is_open = |lock: &Resource| {
-        !waiter.is_suspended && !t.state.is_any_frozen(lock, waiter.granted_keys())
-    };
-    if !is_retry && acquire.window_ms <= progress.waited_ms && !free.as_ref().is_some_and(is_open) {
+    if !is_retry && acquire.window_ms <= progress.waited_ms && free.is_none() {
         t.state
             .accounts
             .check_quota(request.bill, t.state.wall_ms)?;

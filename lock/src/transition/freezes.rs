@@ -39,11 +39,13 @@ impl State {
         self.locks.choose_member(lead, pool, ticket, is_frozen)
     }
 
-    /// Returns the lock that a connected waiter would get now: a member of its pool that is not
-    /// frozen, or else `lead`, even if that is frozen.
+    /// Returns the lock that a connected waiter would get now: a member of its pool, or else `lead`.
+    /// After a freeze, a waiter stays suspended until the sweep reaches it.
     pub(crate) fn open_for(&self, lead: &Resource, waiter: &Waiter) -> Option<Resource> {
         let is_frozen = |member: &Resource| self.freezes.is_frozen(member);
-        self.locks.open_for(lead, waiter, is_frozen)
+        let free = self.locks.open_for(lead, waiter, is_frozen)?;
+        let is_stopped = waiter.is_suspended || self.is_any_frozen(&free, waiter.granted_keys());
+        (!is_stopped).then_some(free)
     }
 
     pub(crate) fn note_freeze(
