@@ -2,8 +2,8 @@
 //! cluster refuse a free lock, or cause an election. That includes the commands of Redis clients.
 //!
 //! The small size has few connections and a generous bound. The full size has 1,000 connections at
-//! each node, and a bound of 250 ms. It needs `cargo build --profile dist -p evermind`:
-//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/dist/evermind cargo nextest run --test e2e hostile_tenant:: --no-capture`.
+//! each node, and a bound of 250 ms. It attacks the packaged server, with one worker and with four:
+//! `.ci/run hostile-tenant`.
 
 mod flood;
 mod honest;
