@@ -27,7 +27,6 @@ use evermind_protocol::{BATCH_OPERATIONS_MAX, Code};
 use evermind_raft::api::{Consistency, NodeError};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
-use tokio::task::yield_now;
 
 use self::rejection::Rejection;
 pub use self::saved_keys::SavedKeys;
@@ -82,8 +81,7 @@ impl Tokens {
         loop {
             let checking = async {
                 let now_ms = backend.now_ms(Clock::Wall);
-                let verifier = self.verifier(backend);
-                verifier.verify(text, hash, now_ms, yield_now).await
+                self.verifier(backend).verify(text, hash, now_ms)
             };
             // Anyone can send a token, so all of them together get the CPU share of one tenant.
             match turns.run_as_stranger(from, CHECK_COST, checking).await {
@@ -120,7 +118,7 @@ impl Tokens {
         key: KeyId,
     ) -> Result<(), Problem> {
         let now_ms = backend.now_ms(Clock::Wall);
-        match self.verifier(backend).verify_at_once(text, hash, now_ms) {
+        match self.verifier(backend).verify(text, hash, now_ms) {
             Ok(token) if token.key == key => Ok(()),
             Ok(_) => Err(rule_changed()),
             // The rule has just got another CA.

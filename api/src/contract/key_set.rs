@@ -1,8 +1,8 @@
 //! The public keys of an issuer: a JWK Set (RFC 7517).
 
 use data_encoding::BASE64URL_NOPAD;
-use jsonwebtoken::jwk::{Jwk, KeyOperations, PublicKeyUse};
-use jsonwebtoken::{DecodingKey, Header, Validation, decode};
+use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, KeyOperations, PublicKeyUse};
+use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation, decode};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -20,15 +20,6 @@ const MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1_024;
 /// The keys of a set that can verify a signature.
 #[derive(Default, PartialEq, Serialize)]
 pub(crate) struct KeySet(Vec<Jwk>);
-
-/// The result of checking a token's signature.
-pub(crate) enum Signature {
-    Valid,
-    /// The key that the token names did not sign it.
-    Invalid,
-    /// No key has signed it, and none has its key id.
-    UnknownKey,
-}
 
 impl KeySet {
     /// Parses a JWK Set, and ignores the keys that are not for signatures or not supported. Fails
@@ -57,38 +48,46 @@ impl KeySet {
         self.0.is_empty()
     }
 
-    /// Returns `true` if [`Self::verify`] has to check a signature for a token with this header.
+    /// Returns `true` if a key has the key id of this header.
+    pub(crate) fn has_key_id(&self, header: &Header) -> bool {
+        self.0.iter().any(|jwk| is_named(jwk, header))
+    }
+
+    /// Returns `true` if [`Self::has_signed`] has to check a signature for a token with this header.
     pub(crate) fn has_candidates(&self, header: &Header) -> bool {
         self.candidates(header).next().is_some()
     }
 
-    /// Checks the signature of the token `text`, whose header is `header`.
-    pub(crate) fn verify(&self, text: &[u8], header: &Header) -> Signature {
+    /// Returns `true` if a key has signed the token `text`, whose header is `header`.
+    pub(crate) fn has_signed(&self, text: &[u8], header: &Header) -> bool {
         let mut validation = Validation::new(header.alg);
         // `Jwt` checks the claims, by the node's clock.
         validation.required_spec_claims.clear();
         validation.validate_exp = false;
         validation.validate_aud = false;
-        let mut candidates = self.candidates(header);
-        if candidates.any(|key| decode::<IgnoredAny>(text, &key, &validation).is_ok()) {
-            Signature::Valid
-        } else if self.0.iter().any(|jwk| is_named(jwk, header)) {
-            Signature::Invalid
-        } else {
-            Signature::UnknownKey
-        }
+        self.candidates(header)
+            .flat_map(DecodingKey::from_jwk)
+            .any(|key| decode::<IgnoredAny>(text, &key, &validation).is_ok())
     }
 
     /// Returns the keys that are tried for a token with this header.
-    fn candidates(&self, header: &Header) -> impl Iterator<Item = DecodingKey> {
+    fn candidates(&self, header: &Header) -> impl Iterator<Item = &Jwk> {
         let lacks_id = |jwk: &Jwk| header.kid.is_none() || jwk.common.key_id.is_none();
         (self.0.iter())
             .filter(move |jwk| is_named(jwk, header) || lacks_id(jwk))
             .filter(|jwk| (jwk.common.key_algorithm).is_none_or(|own| own == header.alg.into()))
-            .flat_map(DecodingKey::from_jwk)
-            .filter(|key| key.family() == header.alg.family())
+            .filter(|jwk| is_of_family(jwk, header.alg.family()))
             .take(TRIES_MAX)
     }
+}
+
+fn is_of_family(jwk: &Jwk, family: AlgorithmFamily) -> bool {
+    matches!(
+        (&jwk.algorithm, family),
+        (AlgorithmParameters::RSA(_), AlgorithmFamily::Rsa)
+            | (AlgorithmParameters::EllipticCurve(_), AlgorithmFamily::Ec)
+            | (AlgorithmParameters::OctetKeyPair(_), AlgorithmFamily::Ed)
+    )
 }
 
 fn is_named(jwk: &Jwk, header: &Header) -> bool {

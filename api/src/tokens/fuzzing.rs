@@ -22,5 +22,5 @@ pub fn verify(
     };
     let rights = rules.keys().map(|&id| (id, rights(id))).collect();
     let verifier = Verifier::default().with_rules(rules, rights, &SavedKeys::default());
-    Ok(verifier.verify_at_once(token, KeyHash([0; _]), now_ms)?.key)
+    Ok(verifier.verify(token, KeyHash([0; _]), now_ms)?.key)
 }

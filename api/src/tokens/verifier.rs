@@ -5,7 +5,7 @@ mod tests;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::future::ready;
+use std::iter::once;
 use std::sync::{Arc, Weak};
 
 use evermind_lock::command::{KeyHash, KeyId, LicenceId};
@@ -14,7 +14,6 @@ use evermind_lock::limits::OWNER_BYTES_MAX;
 use evermind_lock::names::{Owner, TrustText};
 use evermind_lock::table::LockTable;
 use evermind_lock::trust_rule::{TrustRule, TrustRules};
-use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
 use super::issuer::Issuer;
@@ -22,10 +21,14 @@ use super::jwt::{Jwt, Lifetime, refused};
 use super::rejection::{Rejection, Tried};
 use super::saved_keys::SavedKeys;
 use crate::contract::ids::key_id;
-use crate::contract::key_set::{KeySet, Signature};
+use crate::contract::key_set::KeySet;
 
 /// The most verified tokens that are remembered. Beyond it, the rule with the most loses them.
 const REMEMBERED_MAX: usize = 32_768;
+
+/// The most key sets that are searched for the signer of one token. Only a missing or repeated key id
+/// needs several. Without a bound, a forged token could delay the new tokens of all tenants.
+const SOURCES_CHECKED_MAX: usize = 4;
 
 /// A verified token.
 pub(crate) struct Token {
@@ -114,42 +117,28 @@ impl Verifier {
         })
     }
 
-    /// Like [`Self::verify`], without pauses.
-    pub(super) fn verify_at_once(
-        &self,
-        text: &[u8],
-        hash: KeyHash,
-        now_ms: u64,
-    ) -> Result<Arc<Token>, Rejection> {
-        let verifying = self.verify(text, hash, now_ms, || ready(()));
-        verifying.now_or_never().expect("only a pause can wait")
-    }
-
     /// Verifies the token `text` with the keys that are known now, and remembers it under `hash`.
     /// A remembered token is returned as it is, so the caller must check the expiry.
-    ///
-    /// Without a key id, the keys of up to 1,024 rules may fit, so this awaits `pause` between two
-    /// key sets. Few calls may pause at once: a parsed token can be a hundred times its text.
-    pub(super) async fn verify<F: Future<Output = ()>>(
+    pub(super) fn verify(
         &self,
         text: &[u8],
         hash: KeyHash,
         now_ms: u64,
-        pause: impl Fn() -> F,
     ) -> Result<Arc<Token>, Rejection> {
         if let Some(token) = self.remembered(&hash, now_ms) {
             return Ok(token);
         }
         let jwt = Jwt::parse(text).map_err(Rejection::Invalid)?;
         jwt.lifetime.check(now_ms).map_err(Rejection::Invalid)?;
-        let rules = self.rules_for(&jwt, now_ms).map_err(untrusted)?;
-        // The signature comes first, so that a stranger can neither probe the patterns nor make the
-        // node match them.
-        let ids: Vec<_> = rules.iter().map(|(id, _)| *id).collect();
-        let mut keys = self.signers(&ids, text, &jwt, &pause).await?;
+        let mut rules = self.rules_for(&jwt, now_ms).map_err(untrusted)?;
+        // The subject is short, and only decides which keys are tried first.
+        rules.sort_by_cached_key(|(_, rule)| !rule.subject.matches(jwt.subject.as_str()));
+        // The signature precedes the refusal of a subject or a claim, so that a stranger can neither
+        // probe the patterns nor make the node match long claims.
+        let mut keys = self.signers(rules.iter().map(|(id, _)| *id), text, &jwt)?;
         let key = self.matching_rule(rules, &jwt).map_err(untrusted)?;
         if !Arc::ptr_eq(&keys, &self.issuers[&key].keys()) {
-            keys = self.signers(&[key], text, &jwt, &pause).await?;
+            keys = self.signers(once(key), text, &jwt)?;
         }
         let token = Arc::new(Token {
             key,
@@ -240,30 +229,29 @@ impl Verifier {
     }
 
     /// Returns the first key set of these rules that has signed the token.
-    async fn signers<F: Future<Output = ()>>(
+    fn signers(
         &self,
-        rules: &[KeyId],
+        rules: impl Iterator<Item = KeyId>,
         text: &[u8],
         jwt: &Jwt,
-        pause: &impl Fn() -> F,
     ) -> Result<Arc<KeySet>, Rejection> {
+        let header = &jwt.header;
         let mut tried = Tried::default();
         let mut seen = HashSet::new();
-        let mut has_checked = false;
+        let mut checked_count = 0;
         for rule in rules {
-            let issuer = &self.issuers[rule];
+            let issuer = &self.issuers[&rule];
             let keys = issuer.keys();
             if !seen.insert(Arc::as_ptr(&keys).addr()) {
                 continue;
             }
-            if keys.has_candidates(&jwt.header) && std::mem::replace(&mut has_checked, true) {
-                pause().await;
+            if checked_count < SOURCES_CHECKED_MAX && keys.has_candidates(header) {
+                checked_count += 1;
+                if keys.has_signed(text, header) {
+                    return Ok(keys);
+                }
             }
-            match keys.verify(text, &jwt.header) {
-                Signature::Valid => return Ok(keys),
-                Signature::Invalid => tried.is_key_known = true,
-                Signature::UnknownKey => {}
-            }
+            tried.is_key_known |= keys.has_key_id(header);
             tried.sources.push((issuer.clone(), keys));
         }
         Err(Rejection::Unsigned(tried))

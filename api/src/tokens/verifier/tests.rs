@@ -1,5 +1,3 @@
-use std::cell::Cell;
-
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use evermind_lock::key_terms::Permissions;
 use evermind_lock::trust_rule::{KeySource, Pattern};
@@ -58,35 +56,42 @@ fn token(subject: u8, key_id: Option<u8>) -> Vec<u8> {
     encode(&header, &claims, &key).unwrap().into_bytes()
 }
 
-/// Returns the number of turns that a verification takes, and the token's rule.
-fn verify_in_turns(text: &[u8]) -> (u8, Option<KeyId>) {
-    let turns = Cell::new(1);
-    let pause = || {
-        turns.set(turns.get() + 1);
-        ready(())
-    };
-    let result = verifier().verify(text, HASH, 0, pause).now_or_never();
-    (turns.get(), result.unwrap().ok().map(|token| token.key))
+/// Returns the rule that accepts a token.
+fn rule_of(verifier: &Verifier, text: &[u8]) -> Option<KeyId> {
+    verifier.verify(text, HASH, 0).ok().map(|token| token.key)
 }
 
 #[test]
-fn each_key_set_that_fits_a_token_takes_a_turn() {
+fn the_keys_of_the_matching_rule_are_found_among_many_sources() {
     let last = Some(KeyId(RULES.into()));
-    assert_eq!(verify_in_turns(&token(RULES, None)), (RULES, last));
-    assert_eq!(verify_in_turns(&token(RULES, Some(RULES))), (1, last));
-    assert_eq!(verify_in_turns(&token(RULES, Some(1))), (1, None));
+    assert_eq!(rule_of(&verifier(), &token(RULES, None)), last);
+    assert_eq!(rule_of(&verifier(), &token(RULES, Some(RULES))), last);
+    assert_eq!(rule_of(&verifier(), &token(RULES, Some(1))), None);
 }
 
 #[test]
-fn the_key_of_one_rule_does_not_sign_for_another_in_a_later_turn() {
-    assert_eq!(verify_in_turns(&token(1, None)), (RULES, None));
+fn a_token_without_a_key_id_is_checked_against_four_sources() {
+    // No rule has this subject, so the refusal shows whether the signer was found.
+    let text = token(0, None);
+    let mut verifier = verifier();
+    let refusal = verifier.verify(&text, HASH, 0);
+    assert!(matches!(refusal, Err(Rejection::Unsigned(_))));
+
+    Arc::make_mut(&mut verifier.rules).remove(&KeyId(1));
+    let refusal = verifier.verify(&text, HASH, 0);
+    assert!(matches!(refusal, Err(Rejection::Untrusted(_))));
+}
+
+#[test]
+fn the_key_of_one_rule_does_not_sign_for_another() {
+    assert_eq!(rule_of(&verifier(), &token(1, Some(RULES))), None);
 }
 
 #[test]
 fn queued_copies_of_a_token_are_verified_once() {
     let verifier = verifier();
     let text = token(RULES, None);
-    let [first, second] = [(); 2].map(|()| verifier.verify_at_once(&text, HASH, 0).ok().unwrap());
+    let [first, second] = [(); 2].map(|()| verifier.verify(&text, HASH, 0).ok().unwrap());
     assert!(Arc::ptr_eq(&first, &second));
 }
 
@@ -94,7 +99,7 @@ fn queued_copies_of_a_token_are_verified_once() {
 fn a_token_of_withdrawn_keys_is_forgotten_although_they_are_still_in_use() {
     let mut verifier = verifier();
     let token = verifier
-        .verify_at_once(&token(RULES, None), HASH, 0)
+        .verify(&token(RULES, None), HASH, 0)
         .ok()
         .unwrap();
     let _in_use = verifier.issuers[&token.key].keys();
