@@ -7,6 +7,7 @@ use evermind_admission::{FairShare, KeyedSemaphore, Permit, limits};
 use evermind_lock::names::TenantId;
 use evermind_protocol::BATCH_OPERATIONS_MAX;
 use tokio::task::yield_now;
+use tokio::time::timeout;
 
 use super::Purpose;
 use super::rate_limit::network;
@@ -25,6 +26,9 @@ enum Group {
 
 pub(crate) struct BatchLimits {
     starts: KeyedSemaphore,
+    /// The backlogs of batches and of pipelines. Each sends one turn at a time into `starts`, so that
+    /// neither waits behind the whole backlog of the other.
+    batches: KeyedSemaphore,
     pipelines: KeyedSemaphore,
     groups: KeyedSemaphore<Group>,
     addresses: KeyedSemaphore<IpAddr>,
@@ -44,6 +48,7 @@ impl BatchLimits {
     pub(crate) fn new() -> Self {
         Self {
             starts: KeyedSemaphore::new(limits::BATCH_STARTS),
+            batches: KeyedSemaphore::new(limits::BATCH_STARTS),
             pipelines: KeyedSemaphore::new(limits::BATCH_STARTS),
             groups: KeyedSemaphore::new(limits::BATCH_STARTS),
             addresses: KeyedSemaphore::new(limits::BATCH_STARTS),
@@ -56,14 +61,19 @@ impl BatchLimits {
     /// Waits until `tenant` may do the work of `count` operations, which counts as at most one full
     /// batch. Fails with 429 after 500 ms.
     pub(crate) async fn start(&self, tenant: &TenantId, count: usize) -> Result<(), Problem> {
-        end_turn(self.starts.acquire(tenant, count).await?);
-        Ok(())
+        let limit = limits::BATCH_STARTS;
+        let starting = self.start_behind(&self.batches, tenant, count);
+        let started = timeout(limit.wait_max, starting).await;
+        Ok(started.map_err(|_| limit.refusal)?)
     }
 
     /// Like [`Self::start`], but waits for as long as it takes.
     pub(crate) async fn wait_to_start(&self, tenant: &TenantId, count: usize) {
-        // A backlog of pipelines stays here. In the other queue it would make every batch time out.
-        let _turn = self.pipelines.wait(tenant, count).await;
+        self.start_behind(&self.pipelines, tenant, count).await;
+    }
+
+    async fn start_behind(&self, backlog: &KeyedSemaphore, tenant: &TenantId, count: usize) {
+        let _turn = backlog.wait(tenant, count).await;
         end_turn(self.starts.wait(tenant, count).await);
     }
 
@@ -282,6 +292,27 @@ mod tests {
             _ => batches.wait_to_start(&busy, 256).await,
         };
         assert_eq!(order_after(turn, start).await, [0, 2, 1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn batches_and_pipelines_alternate() {
+        let batches = BatchLimits::new();
+        let busy = tenant(0);
+        let started = RefCell::new(String::new());
+        let start = async |kind: char| {
+            match kind {
+                'b' => batches.start(&busy, 256).await.unwrap(),
+                _ => batches.wait_to_start(&busy, 256).await,
+            }
+            started.borrow_mut().push(kind);
+        };
+        let earlier_turn = batches.starts.try_acquire(&busy, 256).unwrap();
+        let end = async {
+            sleep(Duration::from_millis(1)).await;
+            drop(earlier_turn);
+        };
+        tokio::join!(join_all("bbbppp".chars().map(&start)), end);
+        assert_eq!(*started.borrow(), "bpbpbp");
     }
 
     #[tokio::test(start_paused = true)]
