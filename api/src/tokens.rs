@@ -121,8 +121,8 @@ impl Tokens {
         match self.verifier(backend).verify(text, hash, now_ms) {
             Ok(token) if token.key == key => Ok(()),
             Ok(_) => Err(rule_changed()),
-            // The rule has just got another CA.
-            Err(Rejection::Unsigned(tried)) if tried.is_incomplete() => Ok(()),
+            // The rule may have just got another CA, and only a new request can wait for its keys.
+            Err(Rejection::Unsigned(tried)) if tried.is_incomplete() => Err(rule_changed()),
             Err(rejection) => Err(rejection.into()),
         }
     }

@@ -17,6 +17,7 @@ use crate::admission::Purpose;
 use crate::admission::slots::Slot;
 use crate::backend::Backend;
 use crate::contract::problem::Problem;
+use crate::contract::secrets::hash;
 use crate::request::auth::{Admitted, authenticate_key, check_acquire, check_key, check_token};
 use crate::request::connection::{ClientConnection, full};
 use crate::request::state::AppState;
@@ -131,10 +132,9 @@ impl<B: Backend> GatewayClient<B> {
     pub async fn wait_for_turn(&mut self, cost: usize) -> Result<(), Problem> {
         let is_first = std::mem::take(&mut self.is_new);
         if let Some(login) = &self.login
-            && login.token.is_some()
-            && check_key(&self.state, login.key_id).is_err()
+            && self.is_token_outdated(login)
         {
-            // Another trust rule may accept the token.
+            // Another trust rule may accept the token, or the issuer may have withdrawn its key.
             let token = login.api_key.clone();
             Box::pin(self.log_in(&token)).await?;
         }
@@ -197,6 +197,13 @@ impl<B: Backend> GatewayClient<B> {
             TargetState::Foreign { expires_at_ms } => expires_at_ms.is_none(),
             TargetState::Stored { .. } => false,
         })
+    }
+
+    /// Returns `true` if `login` has a token, and its rule or its issuer's keys may have changed.
+    fn is_token_outdated(&self, login: &Login) -> bool {
+        let state = &*self.state;
+        let remembered = || (state.tokens).remembered(&state.backend, &hash(&login.api_key));
+        login.token.is_some() && (check_key(state, login.key_id).is_err() || remembered().is_none())
     }
 
     async fn admit(&self, api_key: &[u8]) -> Result<Admitted, Problem> {

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::SOON;
 use super::expiry::Stream;
-use super::issuer::Issuer;
+use super::issuer::{Health, Issuer};
 use super::team::{SUBJECT, Team, assert_problem};
 use crate::harness::command::Running;
 use crate::harness::jwt::Key;
@@ -86,4 +86,25 @@ pub(super) fn streams_and_connections_follow_their_token(cluster: &TestCluster) 
     assert_eq!(kept_redis.call("SET k v NX PX 1000"), Reply::ok());
     assert!(removed_redis.call("SET l v NX PX 1000").code().is_some());
     assert_problem(&clients[1].get("/v1/locks"), 401, "unauthorized", "`sub`");
+}
+
+pub(super) fn streams_and_connections_end_with_their_signing_key(cluster: &TestCluster) {
+    let team = Team::new(cluster, Issuer::start());
+    let inline = |key: &Key| json!({ "jwks": json!({ "keys": [key.jwk()] }).to_string() });
+    let id = team.trust(&inline(&team.key), &json!({}));
+    // The keys of another rule never arrive, so no node can be sure that the token is forged.
+    team.issuer.set_health(Health::Disconnects);
+    let other = team.try_trust(&json!({ "subject": "repo:other/*" }), &json!({}));
+    assert_eq!(other.status, 201, "{other}");
+    let token = team.token();
+    let stream = Stream::open(&cluster.client_with(1, &token));
+    let mut redis = cluster.redis_with(1, &token);
+
+    team.trust(
+        &inline(&Key::new("k1", "ES256")),
+        &json!({ "replaces": id }),
+    );
+    let reply = redis.call("SUBSCRIBE redisson_lock__channel:{k}");
+    assert!(reply.code().is_some(), "{reply:?}");
+    assert_eq!(stream.end(), json!(["progress", null]));
 }

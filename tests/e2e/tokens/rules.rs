@@ -29,6 +29,7 @@ fn a_token_acts_as_the_api_key_of_its_rule() {
         changes::new_signing_keys_keep_the_api_key,
         changes::waiters_return_to_their_positions,
         changes::streams_and_connections_follow_their_token,
+        changes::streams_and_connections_end_with_their_signing_key,
     ];
     run_cases(&TestCluster::start_with_redis(&[]), cases);
 }

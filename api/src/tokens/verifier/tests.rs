@@ -98,10 +98,7 @@ fn queued_copies_of_a_token_are_verified_once() {
 #[test]
 fn a_token_of_withdrawn_keys_is_forgotten_although_they_are_still_in_use() {
     let mut verifier = verifier();
-    let token = verifier
-        .verify(&token(RULES, None), HASH, 0)
-        .ok()
-        .unwrap();
+    let token = verifier.verify(&token(RULES, None), HASH, 0).ok().unwrap();
     let _in_use = verifier.issuers[&token.key].keys();
     assert!(verifier.remembered(&HASH, 0).is_some());
     let other_keys = verifier.issuers[&KeyId(1)].clone();
