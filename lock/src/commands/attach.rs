@@ -44,7 +44,7 @@ pub(super) fn attach(
         return Err(Refusal::LimitReached(limit));
     }
 
-    // 2. A request that does not wait is refused if the lock is held or frozen. The wait of the
+    // 2. A request that does not wait is refused unless it gets the lock now. The wait of the
     //    others continues.
     let progress = request.progress;
     if !is_retry && acquire.window_ms <= progress.waited_ms && free.is_none() {

@@ -40,11 +40,15 @@ impl State {
     }
 
     /// Returns the lock that a connected waiter would get now: a member of its pool, or else `lead`.
-    /// After a freeze, a waiter stays suspended until the sweep reaches it.
+    /// After a freeze, a waiter stays suspended, and a queue parked, until the sweep reaches it.
     pub(crate) fn open_for(&self, lead: &Resource, waiter: &Waiter) -> Option<Resource> {
         let is_frozen = |member: &Resource| self.freezes.is_frozen(member);
         let free = self.locks.open_for(lead, waiter, is_frozen)?;
-        let is_stopped = waiter.is_suspended || self.is_any_frozen(&free, waiter.granted_keys());
+        let keys = waiter.granted_keys();
+        let parked = &self.locks.index.parked;
+        let is_stopped = waiter.is_suspended
+            || self.is_any_frozen(&free, keys)
+            || free.each(keys).any(|lock| parked.contains(&lock));
         (!is_stopped).then_some(free)
     }
 

@@ -190,3 +190,23 @@ fn a_try_is_refused_while_the_wait_of_its_uuid_is_still_suspended() {
     );
     assert!(events.is_empty(), "{events:?}");
 }
+
+#[test]
+fn a_try_is_refused_while_the_queue_of_its_uuid_is_still_parked() {
+    for request in ["acquire c late", "acquire c late keys=c,e any"] {
+        let mut log = slow_log_with_waiters(20, "freeze a x");
+        log.run("acquire e holder");
+        log.own("freeze c x");
+        let queued = log.run(&format!("{request} window=600000"));
+        assert_eq!(queued, Outcome::Queued);
+        // A queue with a suspended waiter stays parked until the sweep reaches it.
+        log.run("acquire c neighbour keys=c,d window=600000");
+        log.own("unfreeze c");
+        let (outcome, events) = log.run_on(2, &format!("{request} window=0"));
+        assert!(
+            matches!(outcome, Outcome::Refused(Refusal::LockHeld { .. })),
+            "{request}: {outcome:?}"
+        );
+        assert!(events.is_empty(), "{request}: {events:?}");
+    }
+}

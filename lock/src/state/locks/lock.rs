@@ -35,6 +35,18 @@ impl Lock {
         self.grants.is_empty() && first.is_none_or(|first| first >= ticket)
     }
 
+    /// Returns `true` if the holders admit a waiter for this one key, and no connected waiter has to
+    /// be granted before it.
+    pub(super) fn is_turn_of(&self, waiter: &Waiter) -> bool {
+        let ticket = waiter.ticket;
+        let first = self.queue.first_attached();
+        let is_first = first.is_none_or(|first| first >= ticket);
+        let may_overtake = || {
+            !waiter.fifo && self.grants.is_in_phase(ticket) && self.queue.lets_reader_pass(ticket)
+        };
+        self.grants.admits(waiter.mode()) && (is_first || may_overtake())
+    }
+
     /// Returns the lock as restored from a backup, with no waiters; `None` if it is no longer held.
     pub(crate) fn restored(
         self,

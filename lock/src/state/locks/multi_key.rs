@@ -134,13 +134,7 @@ impl Locks {
         let ticket = waiter.ticket;
         let Some(keys) = waiter.keys() else {
             let lock = self.get(resource);
-            return lock.is_none_or(|lock| {
-                // A free key may be kept for an earlier wait.
-                let first = lock.queue.first_attached();
-                let kept =
-                    first.filter(|first| *first < ticket && lock.queue.key_count_of(*first) > 1);
-                lock.grants.admits(waiter.mode()) && kept.is_none()
-            });
+            return lock.is_none_or(|lock| lock.is_turn_of(waiter));
         };
         resource.each(Some(keys)).all(|resource| {
             self.get(&resource)

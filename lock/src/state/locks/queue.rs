@@ -200,14 +200,19 @@ impl Queue {
         }
     }
 
-    /// Returns the ticket of the first shared waiter, if it may overtake earlier waiters. It may
-    /// not if any waiter requires strict FIFO order, or if a multi-key waiter is ahead of it.
+    /// Returns the ticket of the first shared waiter, if it may overtake earlier waiters.
     pub(super) fn first_shared(&self) -> Option<u64> {
-        let queue = self.0.as_ref()?;
-        let (first, ()) = queue.shared.first()?;
-        let multi_key = queue.multi_key.first();
-        let may_pass = queue.strict == 0 && multi_key.is_none_or(|(ticket, ())| first < ticket);
-        may_pass.then_some(*first)
+        let (first, ()) = self.0.as_ref()?.shared.first()?;
+        self.lets_reader_pass(*first).then_some(*first)
+    }
+
+    /// Returns `true` if no connected waiter requires strict FIFO order, and no connected multi-key
+    /// waiter is ahead of `ticket`.
+    pub(super) fn lets_reader_pass(&self, ticket: u64) -> bool {
+        self.0.as_ref().is_none_or(|queue| {
+            let multi_key = queue.multi_key.first();
+            queue.strict == 0 && multi_key.is_none_or(|(first, ())| ticket < *first)
+        })
     }
 
     pub(crate) fn has_options(&self) -> bool {

@@ -164,6 +164,12 @@ impl Model {
             .copied()
     }
 
+    /// Returns `true` if this ticket queued before the first of the present holders was granted.
+    pub(super) fn is_before_phase(&self, resource: &Resource, ticket: u64) -> bool {
+        let holding = self.holding(resource);
+        holding.is_some_and(|holding| ticket < holding.phase.0)
+    }
+
     /// The mode of the first holder, or else of the first waiter.
     pub(super) fn present_share(&self, resource: &Resource) -> Option<LockMode> {
         let holding = self.holding(resource);

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use evermind_lock::claim::LockMode;
 use evermind_lock::key_set::KeySet;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::Refusal;
@@ -69,27 +70,33 @@ impl Model {
     pub(super) fn open_for(&self, resource: &Resource, ticket: u64) -> Option<Resource> {
         let waiter = self.waiter_at(resource, ticket)?;
         if waiter.terms.pool.is_some() {
-            return self.pick_member(&queues_of(resource, &waiter.terms), ticket);
+            let member = self.pick_member(&queues_of(resource, &waiter.terms), ticket);
+            return member.filter(|member| !self.parked.contains(member));
         }
         self.is_open_for(resource, waiter).then(|| resource.clone())
     }
 
     fn is_open_for(&self, resource: &Resource, waiter: &WaiterRecord) -> bool {
         let ticket = waiter.ticket;
-        if waiter.is_suspended || self.is_any_frozen(&locks_of(resource, &waiter.terms)) {
+        let locks = locks_of(resource, &waiter.terms);
+        let is_parked = locks.iter().any(|lock| self.parked.contains(lock));
+        if waiter.is_suspended || is_parked || self.is_any_frozen(&locks) {
             return false;
         }
         if waiter.terms.keys.is_some() {
-            return self.all_free_for(&locks_of(resource, &waiter.terms), ticket);
+            return self.all_free_for(&locks, ticket);
         }
-        // The lock may be reserved for an earlier multi-key waiter.
-        let connected = self.connected.get(resource);
-        let first = connected.and_then(BTreeSet::first);
-        let is_kept = first.is_some_and(|first| {
-            let before = self.waiter_at(resource, *first);
-            *first < ticket && before.is_some_and(|before| before.terms.keys.is_some())
-        });
-        self.fits(resource, waiter.terms.mode) && !is_kept
+        let connected = self.connected.get(resource).into_iter().flatten();
+        let others = connected.filter_map(|other| self.waiter_at(resource, *other));
+        let others: Vec<_> = others.collect();
+        let mut earlier = others.iter().filter(|other| other.ticket < ticket);
+        let is_first = earlier.clone().next().is_none();
+        let may_overtake = waiter.terms.mode == LockMode::Shared
+            && self.is_before_phase(resource, ticket)
+            && !waiter.fifo
+            && others.iter().all(|other| !other.fifo)
+            && earlier.all(|other| other.terms.keys.is_none());
+        self.fits(resource, waiter.terms.mode) && (is_first || may_overtake)
     }
 
     /// Checks that a uuid always uses a lock with the same set of keys.
