@@ -70,14 +70,28 @@ fn the_keys_of_the_matching_rule_are_found_among_many_sources() {
 }
 
 #[test]
-fn a_token_without_a_key_id_is_checked_against_four_sources() {
+fn a_claim_can_select_the_source() {
+    let mut verifier = verifier();
+    for rule in Arc::make_mut(&mut verifier.rules).values_mut() {
+        let rule = Arc::make_mut(rule);
+        let same_subject = Pattern::try_from(RULES.to_string()).unwrap();
+        let own_number = std::mem::replace(&mut rule.subject, same_subject);
+        rule.claims = [(TrustText::new("/sub").unwrap(), own_number)].into();
+    }
+    let last = Some(KeyId(RULES.into()));
+    assert_eq!(rule_of(&verifier, &token(RULES, None)), last);
+}
+
+#[test]
+fn a_token_without_a_key_id_is_checked_against_two_sources() {
     // No rule has this subject, so the refusal shows whether the signer was found.
     let text = token(0, None);
     let mut verifier = verifier();
+    Arc::make_mut(&mut verifier.rules).retain(|id, _| id.0 >= 3);
     let refusal = verifier.verify(&text, HASH, 0);
     assert!(matches!(refusal, Err(Rejection::Unsigned(_))));
 
-    Arc::make_mut(&mut verifier.rules).remove(&KeyId(1));
+    Arc::make_mut(&mut verifier.rules).remove(&KeyId(3));
     let refusal = verifier.verify(&text, HASH, 0);
     assert!(matches!(refusal, Err(Rejection::Untrusted(_))));
 }
