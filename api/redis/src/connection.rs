@@ -159,6 +159,8 @@ async fn publish<B: Backend, S: Socket>(
         Notice::Leader(messages) => messages,
         Notice::Locks(due_count) => {
             admit(session, due_count.max(1)).await?;
+            let checked = session.client.recheck_token().await;
+            checked.map_err(|problem| refuse(session, &problem))?;
             let wake_ups = session.subscriptions.take_wake_ups(&session.client);
             wake_ups.map_err(|error| session.output.close_with(&Reply::Error(error)))?
         }
@@ -176,6 +178,12 @@ async fn execute<B: Backend, S: Socket>(
 ) -> Result<(), Close> {
     let mut pipeline = Vec::new();
     for (name, args) in frames.iter().filter_map(|frame| frame.words.split_first()) {
+        // A client must be able to replace a token that is no longer accepted.
+        let is_login = name.eq_ignore_ascii_case(b"AUTH") || name.eq_ignore_ascii_case(b"HELLO");
+        if !is_login && let Err(problem) = session.client.recheck_token().await {
+            session.run(&mut pipeline).await?;
+            return Err(refuse(session, &problem));
+        }
         if let Some(call) = session.translate(name, args).await {
             pipeline.push(call);
         } else {

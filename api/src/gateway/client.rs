@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::command::KeyId;
+use evermind_lock::command::{KeyHash, KeyId};
 use evermind_lock::conditional::TargetState;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::{Key, TenantId};
@@ -39,6 +39,7 @@ pub struct GatewayClient<B> {
 struct Login {
     /// Each pipeline is authenticated and admitted like a request.
     api_key: Box<[u8]>,
+    hash: KeyHash,
     key_id: KeyId,
     tenant: TenantId,
     /// The refusal of every lock command, if the key lacks the permission `acquire`.
@@ -117,12 +118,32 @@ impl<B: Backend> GatewayClient<B> {
         let Admitted { caller, token, .. } = admitted?;
         self.login = Some(Login {
             api_key: api_key.into(),
+            hash: hash(api_key),
             key_id: caller.id,
             forbidden: check_acquire(&caller).err(),
             tenant: caller.tenant,
             token,
         });
         Ok(())
+    }
+
+    /// Fails if the connection has a token that is no longer accepted, for example because its issuer
+    /// has withdrawn the signing key. The connection must then be closed.
+    pub async fn recheck_token(&mut self) -> Result<(), Problem> {
+        let Some(login) = self.login.as_ref().filter(|login| login.token.is_some()) else {
+            return Ok(());
+        };
+        let AppState {
+            tokens, backend, ..
+        } = &*self.state;
+        match tokens.recheck(backend, &login.api_key, login.hash, login.key_id) {
+            // Another rule accepts the token, or the keys that could do so have yet to arrive.
+            Err(problem) if !problem.refuses_key() => {
+                let token = login.api_key.clone();
+                Box::pin(self.log_in(&token)).await
+            }
+            checked => checked,
+        }
     }
 
     /// Waits until the connection may do as much work as starting `cost` operations. Call it for
@@ -132,9 +153,10 @@ impl<B: Backend> GatewayClient<B> {
     pub async fn wait_for_turn(&mut self, cost: usize) -> Result<(), Problem> {
         let is_first = std::mem::take(&mut self.is_new);
         if let Some(login) = &self.login
-            && self.is_token_outdated(login)
+            && login.token.is_some()
+            && check_key(&self.state, login.key_id).is_err()
         {
-            // Another trust rule may accept the token, or the issuer may have withdrawn its key.
+            // Another trust rule may accept the token.
             let token = login.api_key.clone();
             Box::pin(self.log_in(&token)).await?;
         }
@@ -197,13 +219,6 @@ impl<B: Backend> GatewayClient<B> {
             TargetState::Foreign { expires_at_ms } => expires_at_ms.is_none(),
             TargetState::Stored { .. } => false,
         })
-    }
-
-    /// Returns `true` if `login` has a token, and its rule or its issuer's keys may have changed.
-    fn is_token_outdated(&self, login: &Login) -> bool {
-        let state = &*self.state;
-        let remembered = || (state.tokens).remembered(&state.backend, &hash(&login.api_key));
-        login.token.is_some() && (check_key(state, login.key_id).is_err() || remembered().is_none())
     }
 
     async fn admit(&self, api_key: &[u8]) -> Result<Admitted, Problem> {

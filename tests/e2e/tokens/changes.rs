@@ -98,13 +98,21 @@ pub(super) fn streams_and_connections_end_with_their_signing_key(cluster: &TestC
     assert_eq!(other.status, 201, "{other}");
     let token = team.token();
     let stream = Stream::open(&cluster.client_with(1, &token));
-    let mut redis = cluster.redis_with(1, &token);
+    let [mut redis, mut subscriber, mut renewed] = [(); 3].map(|()| cluster.redis_with(1, &token));
+    assert_eq!(renewed.call("SET held v NX PX 600000"), Reply::ok());
+    let subscribed = subscriber.call("SUBSCRIBE redisson_lock__channel:{held}");
+    assert_eq!(subscribed.code(), None);
 
-    team.trust(
-        &inline(&Key::new("k1", "ES256")),
-        &json!({ "replaces": id }),
-    );
+    let key = Key::new("k1", "ES256");
+    team.trust(&inline(&key), &json!({ "replaces": id }));
     let reply = redis.call("SUBSCRIBE redisson_lock__channel:{k}");
     assert!(reply.code().is_some(), "{reply:?}");
+    assert!(redis.is_over());
     assert_eq!(stream.end(), json!(["progress", null]));
+
+    let new_token = key.sign(&team.claims(&json!({})));
+    assert_eq!(renewed.call(&format!("AUTH {new_token}")), Reply::ok());
+    assert_eq!(renewed.call("DEL held"), Reply::Integer(1));
+    let wake_up = subscriber.receive().unwrap();
+    assert!(wake_up.code().is_some(), "{wake_up:?}");
 }
