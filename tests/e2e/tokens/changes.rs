@@ -100,8 +100,8 @@ pub(super) fn streams_and_connections_end_with_their_signing_key(cluster: &TestC
     let stream = Stream::open(&cluster.client_with(1, &token));
     let [mut redis, mut subscriber, mut renewed] = [(); 3].map(|()| cluster.redis_with(1, &token));
     assert_eq!(renewed.call("SET held v NX PX 600000"), Reply::ok());
-    let subscribed = subscriber.call("SUBSCRIBE redisson_lock__channel:{held}");
-    assert_eq!(subscribed.code(), None);
+    let confirmation = subscriber.call("SUBSCRIBE redisson_lock__channel:{held}");
+    assert_eq!(confirmation.code(), None);
 
     let key = Key::new("k1", "ES256");
     team.trust(&inline(&key), &json!({ "replaces": id }));
