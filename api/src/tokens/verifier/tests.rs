@@ -98,6 +98,7 @@ fn a_token_without_a_key_id_is_checked_against_two_sources() {
 
 #[test]
 fn the_key_of_one_rule_does_not_sign_for_another() {
+    assert_eq!(rule_of(&verifier(), &token(1, None)), None);
     assert_eq!(rule_of(&verifier(), &token(1, Some(RULES))), None);
 }
 
