@@ -460,9 +460,10 @@ fleet: _release
     {{ with_release }} python3 -m tests.interop.fleet --clients 4000 --lease 10 --max-connections 1500 --fault kill
     {{ with_release }} python3 -m tests.interop.fleet --clients 8000 --lease 10 --node-cores 0.15 --rate 100 --fault kill
 
-# Waits of ten minutes behind real proxies
+# Slow health checks, and waits of ten minutes, behind real proxies
 [group("nightly")]
 proxies: _release
+    {{ with_release }} python3 -m tests.interop.rehearsal.slow_handshakes
     {{ with_release }} python3 -m tests.interop.proxies
 
 # All Redis lock libraries, also in a failover

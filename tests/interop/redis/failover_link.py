@@ -1,10 +1,11 @@
-"""A network link that can be cut, without root."""
+"""A network link that can be cut or slowed, without root."""
 
 import os
 import select
 import socket
 import struct
 import threading
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,11 +19,12 @@ INODE_OFFSET = 84
 class Link:
     """Forwards the connections to its `address` to `target`. A cut drops data silently, as a network does."""
 
-    def __init__(self, stack, target):
+    def __init__(self, stack, target, address=("127.0.0.1", 0)):
         self._target = target
-        self._listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        self._listener = stack.enter_context(socket.create_server(address))
         self._is_cut = False
         self._cut_pid = None
+        self._delay_s = 0
         self.address = self._listener.getsockname()
         # Closing alone does not wake `accept`.
         stack.callback(self._listener.shutdown, socket.SHUT_RDWR)
@@ -35,6 +37,10 @@ class Link:
         """Cuts only the connections that the process `pid` has opened, or opens later."""
         self._cut_pid = pid
 
+    def delay_connections(self, delay_s):
+        """Delays each new connection. Those that are open stay fast."""
+        self._delay_s = delay_s
+
     def _accept(self):
         with suppress(OSError):
             while True:
@@ -42,6 +48,7 @@ class Link:
                 threading.Thread(target=self._forward, args=[near], daemon=True).start()
 
     def _forward(self, near):
+        time.sleep(self._delay_s)
         with suppress(OSError), near, socket.create_connection(self._target) as far:
             for side in near, far:
                 side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

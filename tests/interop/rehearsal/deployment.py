@@ -23,6 +23,11 @@ backup-keep = 2
 """
 
 
+def random_subnet():
+    """Returns the first three parts of a loopback address, such as `127.64.0.`."""
+    return f"127.{random.randrange(64, 255)}.{random.randrange(256)}."
+
+
 def replace_file(path, text):
     """Replaces a file atomically, as a configuration manager does."""
     path.with_suffix(".new").write_text(text)
@@ -36,7 +41,7 @@ class Deployment:
         # With a stack of their own, nodes that were restarted still outlive their clients.
         self._stack = stack.enter_context(ExitStack())
         self.directory = directory
-        self.subnet = f"127.{random.randrange(64, 255)}.{random.randrange(256)}."
+        self.subnet = random_subnet()
         self.hosts = [f"{self.subnet}{number}" for number in (2, 3, 4)]
         self.processes = {}
         self.ca_file = directory / "ca.crt"
@@ -74,10 +79,10 @@ class Deployment:
             print("$ evermind", *arguments, f"\n{done.stderr}{done.stdout}", file=transcript)
         return done.stdout
 
-    def save_from_manual(self, page, name):
-        """Saves the file `name` of a page, with the addresses of this deployment."""
+    def save_from_manual(self, page, name, subnet=None):
+        """Saves the file `name` of a page, with addresses in `subnet` or else those of this deployment."""
         block = next(block for block in read(page).blocks if block.markers.get("save") == name)
-        (self.directory / name).write_text(block.text.replace(REHEARSAL_SUBNET, self.subnet))
+        (self.directory / name).write_text(block.text.replace(REHEARSAL_SUBNET, subnet or self.subnet))
 
     def data_dir(self, host):
         return self.directory / f"data-{host}"
