@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
 use evermind_lock::names::TrustText;
-use evermind_lock::trust_rule::Pattern;
+use evermind_lock::trust_rule::{Pattern, TrustRule};
 use evermind_protocol::{Code, TOKEN_REFUSED_PREFIX};
 use jsonwebtoken::{AlgorithmFamily, Header, decode_header};
 use serde_json::Value;
@@ -23,7 +23,10 @@ const LEEWAY_MS: u64 = 60_000;
 const TYPES: [&str; 3] = ["jwt", "at+jwt", "jose"];
 
 /// The most items of an array that are compared with each rule.
-const ITEMS_MAX: usize = 256;
+pub(super) const ITEMS_MAX: usize = 256;
+
+/// The longest claim that is compared before the signature is checked.
+const UNVERIFIED_BYTES_MAX: usize = 128;
 
 /// The most bytes of a claim that an error repeats.
 const QUOTED_BYTES_MAX: usize = 256;
@@ -92,9 +95,27 @@ impl Jwt {
         }
     }
 
+    /// Returns the items of a claim that are compared with a pattern.
+    pub(super) fn compared_items(&self, name: &str) -> &[Value] {
+        let items = items(self.claim(name));
+        items.get(..ITEMS_MAX).unwrap_or(items)
+    }
+
+    /// Returns `false` if the subject or a small claim differs from `rule`. Arrays and long strings
+    /// are not compared, so this is cheap enough for a forged token.
+    pub(super) fn may_match(&self, rule: &TrustRule) -> bool {
+        let may_have = |name: &str, pattern| match self.claim(name) {
+            Value::Array(_) => true,
+            Value::String(text) if text.len() > UNVERIFIED_BYTES_MAX => true,
+            _ => self.has_claim(name, pattern),
+        };
+        let mut claims = rule.claims.iter();
+        rule.subject.matches(self.subject.as_str())
+            && claims.all(|(name, pattern)| may_have(name.as_str(), pattern))
+    }
+
     pub(super) fn has_claim(&self, name: &str, pattern: &Pattern) -> bool {
-        let mut items = items(self.claim(name)).iter().take(ITEMS_MAX);
-        items.any(|value| match value {
+        self.compared_items(name).iter().any(|value| match value {
             Value::String(text) => pattern.matches(text),
             Value::Bool(_) | Value::Number(_) => pattern.matches(&value.to_string()),
             Value::Null | Value::Array(_) | Value::Object(_) => false,

@@ -5,18 +5,19 @@ mod tests;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::iter::once;
 use std::sync::{Arc, Weak};
 
 use evermind_lock::command::{KeyHash, KeyId, LicenceId};
 use evermind_lock::key_terms::KeyTerms;
-use evermind_lock::limits::OWNER_BYTES_MAX;
+use evermind_lock::limits::{OWNER_BYTES_MAX, TRUST_RULES_MAX};
 use evermind_lock::names::{Owner, TrustText};
 use evermind_lock::table::LockTable;
 use evermind_lock::trust_rule::{TrustRule, TrustRules};
 use parking_lot::Mutex;
 
 use super::issuer::Issuer;
-use super::jwt::{Jwt, Lifetime, refused};
+use super::jwt::{ITEMS_MAX, Jwt, Lifetime, refused};
 use super::rejection::{Rejection, Tried};
 use super::saved_keys::SavedKeys;
 use crate::contract::ids::key_id;
@@ -24,6 +25,13 @@ use crate::contract::key_set::KeySet;
 
 /// The most verified tokens that are remembered. Beyond it, the rule with the most loses them.
 const REMEMBERED_MAX: usize = 32_768;
+
+/// The most key sets that are searched for the signer of one token. Only a missing or repeated key id
+/// needs several. Without a bound, a forged token could delay the new tokens of all tenants.
+const SOURCES_CHECKED_MAX: usize = 2;
+
+/// The most comparisons of a claim's item with a pattern, for one token: a full array for each rule.
+const COMPARISONS_MAX: usize = TRUST_RULES_MAX * ITEMS_MAX;
 
 /// A verified token.
 pub(crate) struct Token {
@@ -125,12 +133,15 @@ impl Verifier {
         }
         let jwt = Jwt::parse(text).map_err(Rejection::Invalid)?;
         jwt.lifetime.check(now_ms).map_err(Rejection::Invalid)?;
-        let rules = self.rules_for(&jwt, now_ms).map_err(untrusted)?;
-        // The signature comes first, so that a stranger cannot probe the patterns.
-        let mut keys = self.signers(&rules, text, &jwt)?;
+        let mut rules = self.rules_for(&jwt, now_ms).map_err(untrusted)?;
+        // This only decides which keys are tried first.
+        rules.sort_by_cached_key(|(_, rule)| !jwt.may_match(rule));
+        // The signature precedes the refusal of a subject or a claim, so that a stranger can neither
+        // probe the patterns nor make the node match large claims.
+        let mut keys = self.signers(rules.iter().map(|(id, _)| *id), text, &jwt)?;
         let key = self.matching_rule(rules, &jwt).map_err(untrusted)?;
         if !Arc::ptr_eq(&keys, &self.issuers[&key].keys()) {
-            keys = self.signers(&[(key, &self.rules[&key])], text, &jwt)?;
+            keys = self.signers(once(key), text, &jwt)?;
         }
         let token = Arc::new(Token {
             key,
@@ -189,6 +200,11 @@ impl Verifier {
             found.map(|(name, _)| name.clone())
         };
         rules.retain(|(_, rule)| rule.subject.matches(jwt.subject.as_str()));
+        let names = rules.iter().flat_map(|(_, rule)| rule.claims.keys());
+        let comparisons = names.map(|name| jwt.compared_items(name.as_str()).len());
+        if comparisons.sum::<usize>() > COMPARISONS_MAX {
+            return Err("its claims have too many items for the number of trust rules".to_owned());
+        }
         // With the rule that expires last, no request is on its way to the log under an expiring
         // key while another rule would accept it.
         rules.sort_by_cached_key(|(id, _)| Reverse(self.expires_ms(*id)));
@@ -220,41 +236,31 @@ impl Verifier {
         }
     }
 
-    /// Returns a key set of these rules that has signed the token.
-    ///
-    /// Without a unique key id, the keys of up to 1,024 rules may fit. At most two sets are checked,
-    /// because a forged token would otherwise delay the new tokens of all tenants.
+    /// Returns the first key set of these rules that has signed the token.
     fn signers(
         &self,
-        rules: &[(KeyId, &TrustRule)],
+        rules: impl Iterator<Item = KeyId>,
         text: &[u8],
         jwt: &Jwt,
     ) -> Result<Arc<KeySet>, Rejection> {
         let header = &jwt.header;
         let mut tried = Tried::default();
         let mut seen = HashSet::new();
-        for (id, _) in rules {
-            let issuer = &self.issuers[id];
+        let mut checked_count = 0;
+        for rule in rules {
+            let issuer = &self.issuers[&rule];
             let keys = issuer.keys();
-            if seen.insert(Arc::as_ptr(&keys).addr()) {
-                tried.is_key_known |= keys.has_key_id(header);
-                tried.sources.push((issuer.clone(), keys));
+            if !seen.insert(Arc::as_ptr(&keys).addr()) {
+                continue;
             }
-        }
-        let key_sets = tried.sources.iter().map(|(_, keys)| keys);
-        let mut fitting = key_sets.filter(|keys| keys.has_candidates(header)).cloned();
-        if let Some(first) = fitting.next()
-            && first.has_signed(text, header)
-        {
-            return Ok(first);
-        }
-        if let Some(second) = fitting.next() {
-            // A token is checked and refused in the same way whether or not a rule matches.
-            let matching = self.matching_rule(rules.to_vec(), jwt);
-            let keys = matching.map_or(second, |key| self.issuers[&key].keys());
-            if keys.has_signed(text, header) {
-                return Ok(keys);
+            if checked_count < SOURCES_CHECKED_MAX && keys.has_candidates(header) {
+                checked_count += 1;
+                if keys.has_signed(text, header) {
+                    return Ok(keys);
+                }
             }
+            tried.is_key_known |= keys.has_key_id(header);
+            tried.sources.push((issuer.clone(), keys));
         }
         Err(Rejection::Unsigned(tried))
     }

@@ -2,7 +2,7 @@ use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use evermind_lock::key_terms::Permissions;
 use evermind_lock::trust_rule::{KeySource, Pattern};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 
@@ -47,11 +47,28 @@ fn verifier() -> Verifier {
     Verifier::default().with_rules(rules, rights, &SavedKeys::default())
 }
 
+/// Returns a [`verifier`] whose rules differ only in their keys, and in the claim `number`.
+fn verifier_by_claim() -> Verifier {
+    let mut verifier = verifier();
+    for rule in Arc::make_mut(&mut verifier.rules).values_mut() {
+        let rule = Arc::make_mut(rule);
+        let same_subject = Pattern::try_from(RULES.to_string()).unwrap();
+        let own_number = std::mem::replace(&mut rule.subject, same_subject);
+        rule.claims = [(TrustText::new("number").unwrap(), own_number)].into();
+    }
+    verifier
+}
+
 fn token(subject: u8, key_id: Option<u8>) -> Vec<u8> {
+    token_with(subject, key_id, &Value::Null)
+}
+
+fn token_with(subject: u8, key_id: Option<u8>, number: &Value) -> Vec<u8> {
     let mut header = Header::new(Algorithm::EdDSA);
     header.kid = key_id.map(|id| id.to_string());
-    let claims =
-        json!({ "iss": "issuer", "aud": "audience", "sub": subject.to_string(), "exp": 1 });
+    let claims = json!({
+        "iss": "issuer", "aud": "audience", "sub": subject.to_string(), "exp": 1, "number": number,
+    });
     let key = EncodingKey::from_ed_der(&HEXLOWER.decode(PRIVATE_KEY).unwrap());
     encode(&header, &claims, &key).unwrap().into_bytes()
 }
@@ -71,15 +88,30 @@ fn the_keys_of_the_matching_rule_are_found_among_many_sources() {
 
 #[test]
 fn a_claim_can_select_the_source() {
-    let mut verifier = verifier();
-    for rule in Arc::make_mut(&mut verifier.rules).values_mut() {
-        let rule = Arc::make_mut(rule);
-        let same_subject = Pattern::try_from(RULES.to_string()).unwrap();
-        let own_number = std::mem::replace(&mut rule.subject, same_subject);
-        rule.claims = [(TrustText::new("/sub").unwrap(), own_number)].into();
-    }
+    let text = token_with(RULES, None, &json!(RULES));
     let last = Some(KeyId(RULES.into()));
-    assert_eq!(rule_of(&verifier, &token(RULES, None)), last);
+    assert_eq!(rule_of(&verifier_by_claim(), &text), last);
+}
+
+#[test]
+fn an_array_is_not_compared_before_the_signature() {
+    let rule_with = |key_id| {
+        let text = token_with(RULES, key_id, &json!([RULES]));
+        rule_of(&verifier_by_claim(), &text)
+    };
+    assert_eq!(rule_with(None), None);
+    assert_eq!(rule_with(Some(RULES)), Some(KeyId(RULES.into())));
+}
+
+#[test]
+fn the_comparisons_for_one_token_are_bounded() {
+    let verifier = verifier_by_claim();
+    let id = KeyId(RULES.into());
+    let text = token_with(RULES, None, &json!(vec![RULES; ITEMS_MAX]));
+    let jwt = Jwt::parse(&text).unwrap();
+    let among = |count| verifier.matching_rule(vec![(id, &*verifier.rules[&id]); count], &jwt);
+    assert_eq!(among(TRUST_RULES_MAX), Ok(id));
+    assert!(among(TRUST_RULES_MAX + 1).is_err_and(|why| why.contains("too many items")));
 }
 
 #[test]
