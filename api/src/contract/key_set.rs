@@ -72,9 +72,10 @@ impl KeySet {
 
     /// Returns the keys that are tried for a token with this header.
     fn candidates(&self, header: &Header) -> impl Iterator<Item = &Jwk> {
-        let lacks_id = |jwk: &Jwk| header.kid.is_none() || jwk.common.key_id.is_none();
-        (self.0.iter())
-            .filter(move |jwk| is_named(jwk, header) || lacks_id(jwk))
+        let lacks_id = |jwk: &&Jwk| header.kid.is_none() || jwk.common.key_id.is_none();
+        let named = self.0.iter().filter(|jwk| is_named(jwk, header));
+        named
+            .chain(self.0.iter().filter(lacks_id))
             .filter(|jwk| (jwk.common.key_algorithm).is_none_or(|own| own == header.alg.into()))
             .filter(|jwk| is_of_family(jwk, header.alg.family()))
             .take(TRIES_MAX)

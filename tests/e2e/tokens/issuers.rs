@@ -38,6 +38,7 @@ fn slow_keys_come_only_from_the_issuer_and_survive_its_outage() {
         a_rotation_adds_and_withdraws_keys,
         a_new_key_may_have_the_old_id,
         keys_may_deviate_from_the_standard,
+        the_named_key_is_tried_first,
         an_empty_key_set_is_an_outage,
         a_hanging_issuer_affects_no_known_key,
         a_dead_issuer_affects_no_known_key,
@@ -162,6 +163,15 @@ fn keys_may_deviate_from_the_standard(cluster: &TestCluster) {
         team.trust(&json!({}), &json!({}));
         team.accepts(&key.sign(&team.claims(&json!({}))));
     }
+}
+
+fn the_named_key_is_tried_first(cluster: &TestCluster) {
+    let team = Team::new(cluster, Issuer::start());
+    let unnamed = |_| with(Key::new("k", "ES256").jwk(), &json!({ "kid": null }));
+    let keys: Vec<_> = (0..4).map(unnamed).chain([team.key.jwk()]).collect();
+    team.issuer.publish(&keys);
+    team.trust(&json!({}), &json!({}));
+    team.accepts(&team.token());
 }
 
 fn an_empty_key_set_is_an_outage(cluster: &TestCluster) {
