@@ -97,10 +97,11 @@ impl Tokens {
                     has_issuer_responded = Some(tried.refresh().await);
                 }
                 Err(Rejection::Unsigned(tried))
-                    if has_issuer_responded == Some(false) && !tried.is_key_known =>
+                    if has_issuer_responded == Some(false)
+                        && (!tried.is_key_known || tried.is_incomplete()) =>
                 {
                     // The cause would tell a stranger about the node's network.
-                    let detail = "the token's signing key (`kid`) is not known to this node, and fetching the issuer's keys failed; the node's log has the cause";
+                    let detail = "the token's signing key (`kid`) is not known to this node, and fetching the issuer's keys is slow or has failed; the node's log has the cause of a failure";
                     return Err(Problem::new(Code::NotReady, detail).retry_after(issuer::PAUSE_MIN));
                 }
                 Err(rejection) => return Err(rejection.into()),

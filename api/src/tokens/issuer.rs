@@ -81,7 +81,7 @@ impl Issuer {
     /// Asks for a fetch, and waits until there are other keys than `tried`, or that fetch has ended.
     /// Returns `false` if the issuer does not respond.
     ///
-    /// `is_forgery_likely` skips the wait if the keys are only seconds old.
+    /// `is_forgery_likely` skips the wait if there are keys, and they are only seconds old.
     pub(super) async fn refresh(mut self, tried: Arc<KeySet>, is_forgery_likely: bool) -> bool {
         let asked = Instant::now();
         let Some(fetch_trigger) = &self.fetch_trigger else {
@@ -89,7 +89,8 @@ impl Issuer {
         };
         fetch_trigger.notify_one();
         let began = self.fetched.borrow().began;
-        if is_forgery_likely && began.is_some_and(|began| asked < began + 2 * PAUSE_MIN) {
+        let is_recent = began.is_some_and(|began| asked < began + 2 * PAUSE_MIN);
+        if is_forgery_likely && is_recent && !tried.is_empty() {
             return true;
         }
         let is_done =

@@ -40,6 +40,7 @@ fn slow_keys_come_only_from_the_issuer_and_survive_its_outage() {
         keys_may_deviate_from_the_standard,
         the_named_key_is_tried_first,
         an_empty_key_set_is_an_outage,
+        an_outage_is_reported_although_another_source_has_the_key_id,
         a_hanging_issuer_affects_no_known_key,
         a_dead_issuer_affects_no_known_key,
     ];
@@ -172,6 +173,14 @@ fn the_named_key_is_tried_first(cluster: &TestCluster) {
     team.issuer.publish(&keys);
     team.trust(&json!({}), &json!({}));
     team.accepts(&team.token());
+}
+
+fn an_outage_is_reported_although_another_source_has_the_key_id(cluster: &TestCluster) {
+    let team = Team::new(cluster, Issuer::start());
+    let jwks = json!({ "keys": [Key::new("k1", "ES256").jwk()] }).to_string();
+    team.trust(&json!({ "subject": "other", "jwks": jwks }), &json!({}));
+    team.issuer.set_health(Health::Disconnects);
+    has_no_keys(&team, &json!({}), "");
 }
 
 fn an_empty_key_set_is_an_outage(cluster: &TestCluster) {
