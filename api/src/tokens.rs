@@ -39,7 +39,7 @@ use crate::contract::refusals::rule_changed;
 
 /// The work of checking one token, in batched operations: a whole turn. A P-384 signature, or a token
 /// of the greatest length, takes about as long as a full batch.
-const CHECK_COST: usize = BATCH_OPERATIONS_MAX;
+pub(crate) const CHECK_COST: usize = BATCH_OPERATIONS_MAX;
 
 /// The interval at which a node looks for new rules, if no token makes it look.
 pub(crate) const FOLLOW_RULES_INTERVAL: Duration = Duration::from_secs(5);
@@ -110,7 +110,7 @@ impl Tokens {
     }
 
     /// Fails unless the token `text` still acts as the API key `key`. Never waits. The caller must
-    /// check the expiry.
+    /// check the expiry, and account for the work unless the token is [remembered](Self::remembered).
     pub(crate) fn recheck(
         &self,
         backend: &impl Backend,

@@ -8,6 +8,7 @@ mod expiry;
 mod flood;
 mod issuer;
 mod issuers;
+mod redis;
 mod restart;
 mod rfc_8725;
 mod rules;

@@ -67,6 +67,8 @@ async fn converse<B: Backend, S: Socket>(
         let turn = Turn::split(&input, session.client.tenant().is_some());
         admit(session, turn.cost).await?;
         execute(session, &turn.frames).await?;
+        // A turn of failed logins or of empty lines has not checked the token.
+        recheck_token(session).await?;
         if let Some(error) = turn.error {
             let reply = Reply::Error(Error::invalid(error.to_string()));
             return Err(session.output.close_with(&reply));
@@ -92,6 +94,12 @@ async fn admit<B: Backend, S: Socket>(
         admitted = session.listener.gateway.ready().await;
     }
     admitted.map_err(|problem| refuse(session, &problem))
+}
+
+/// Fails if the connection has a token that is no longer accepted.
+async fn recheck_token<B: Backend, S: Socket>(session: &mut Session<B, S>) -> Result<(), Close> {
+    let checked = session.client.recheck_token().await;
+    checked.map_err(|problem| refuse(session, &problem))
 }
 
 fn refuse<B: Backend, S: Socket>(session: &mut Session<B, S>, problem: &Problem) -> Close {
@@ -141,7 +149,7 @@ async fn receive<B: Backend, S: Socket>(
             () = timed_out => return Err(Close),
             () = listener.stopping.cancelled() => return Err(Close),
             // A revoked licence would otherwise keep its share of the connections.
-            () = sleep(idle_timeout) => if session.client.is_revoked() {
+            () = sleep(idle_timeout) => if session.client.is_revoked() || session.client.recheck_token().await.is_err() {
                 return Err(Close);
             },
             notice = session.subscriptions.next_notice(listener) => publish(session, notice).await?,
@@ -159,8 +167,7 @@ async fn publish<B: Backend, S: Socket>(
         Notice::Leader(messages) => messages,
         Notice::Locks(due_count) => {
             admit(session, due_count.max(1)).await?;
-            let checked = session.client.recheck_token().await;
-            checked.map_err(|problem| refuse(session, &problem))?;
+            recheck_token(session).await?;
             let wake_ups = session.subscriptions.take_wake_ups(&session.client);
             wake_ups.map_err(|error| session.output.close_with(&Reply::Error(error)))?
         }

@@ -21,7 +21,7 @@ use crate::contract::secrets::hash;
 use crate::request::auth::{Admitted, authenticate_key, check_acquire, check_key, check_token};
 use crate::request::connection::{ClientConnection, full};
 use crate::request::state::AppState;
-use crate::tokens::Token;
+use crate::tokens::{CHECK_COST, Token};
 
 /// Each command of a connection without an API key needs a write of its own, and perhaps the hash of a key.
 const STRANGER_WEIGHT: usize = 8;
@@ -136,30 +136,26 @@ impl<B: Backend> GatewayClient<B> {
         let AppState {
             tokens, backend, ..
         } = &*self.state;
-        match tokens.recheck(backend, &login.api_key, login.hash, login.key_id) {
-            // Another rule accepts the token, or the keys that could do so have yet to arrive.
-            Err(problem) if !problem.refuses_key() => {
-                let token = login.api_key.clone();
-                Box::pin(self.log_in(&token)).await
-            }
-            checked => checked,
+        if tokens.remembered(backend, &login.hash).is_none() {
+            // After a change of the rules or the keys, all connections of a tenant get here at once.
+            self.wait_as(login, CHECK_COST).await;
         }
+        let checked = tokens.recheck(backend, &login.api_key, login.hash, login.key_id);
+        if checked.is_ok() && check_key(&self.state, login.key_id).is_ok() {
+            return Ok(());
+        }
+        // Another rule may accept the token, or this node may lack the issuer's newest keys.
+        let token = login.api_key.clone();
+        Box::pin(self.log_in(&token)).await
     }
 
     /// Waits until the connection may do as much work as starting `cost` operations. Call it for
     /// all commands, valid or not, so that one tenant's connections cannot delay other tenants.
     ///
-    /// Fails if the connection's API key is no longer valid. The connection must then be closed.
+    /// Fails if the connection's API key is no longer valid, or its token has expired. The connection
+    /// must then be closed. A token also needs [`Self::recheck_token`].
     pub async fn wait_for_turn(&mut self, cost: usize) -> Result<(), Problem> {
         let is_first = std::mem::take(&mut self.is_new);
-        if let Some(login) = &self.login
-            && login.token.is_some()
-            && check_key(&self.state, login.key_id).is_err()
-        {
-            // Another trust rule may accept the token.
-            let token = login.api_key.clone();
-            Box::pin(self.log_in(&token)).await?;
-        }
         let Some(login) = &self.login else {
             // The first command is usually the login, which must not wait behind a flood.
             if !is_first {
@@ -170,17 +166,14 @@ impl<B: Backend> GatewayClient<B> {
             }
             return Ok(());
         };
-        check_key(&self.state, login.key_id)?;
-        check_token(&self.state, login.token.as_deref())?;
+        match login.token.as_deref() {
+            None => check_key(&self.state, login.key_id)?,
+            token => check_token(&self.state, token)?,
+        }
         // Every command counts as activity, so that a health check protects from eviction.
         self.slot.accept_key();
         self.slot.end_request(false);
-        // Unlike a batch, a pipeline cannot be refused as a whole. Its socket applies backpressure.
-        if login.forbidden.is_some() {
-            self.state.batches.start_as_reader(cost).await;
-        } else {
-            self.state.batches.wait_to_start(&login.tenant, cost).await;
-        }
+        self.wait_as(login, cost).await;
         Ok(())
     }
 
@@ -219,6 +212,15 @@ impl<B: Backend> GatewayClient<B> {
             TargetState::Foreign { expires_at_ms } => expires_at_ms.is_none(),
             TargetState::Stored { .. } => false,
         })
+    }
+
+    async fn wait_as(&self, login: &Login, cost: usize) {
+        // Unlike a batch, a pipeline cannot be refused as a whole. Its socket applies backpressure.
+        if login.forbidden.is_some() {
+            self.state.batches.start_as_reader(cost).await;
+        } else {
+            self.state.batches.wait_to_start(&login.tenant, cost).await;
+        }
     }
 
     async fn admit(&self, api_key: &[u8]) -> Result<Admitted, Problem> {
