@@ -135,7 +135,10 @@ impl Verifier {
         jwt.lifetime.check(now_ms).map_err(Rejection::Invalid)?;
         let mut rules = self.rules_for(&jwt, now_ms).map_err(untrusted)?;
         // This only decides which keys are tried first.
-        rules.sort_by_cached_key(|(_, rule)| !jwt.may_match(rule));
+        rules.sort_by_cached_key(|(id, rule)| {
+            let has_key_id = self.issuers[id].keys().has_key_id(&jwt.header);
+            Reverse((jwt.may_match(rule), has_key_id))
+        });
         // The signature precedes the refusal of a subject or a claim, so that a stranger can neither
         // probe the patterns nor make the node match large claims.
         let mut keys = self.signers(rules.iter().map(|(id, _)| *id), text, &jwt)?;

@@ -104,6 +104,20 @@ fn an_array_is_not_compared_before_the_signature() {
 }
 
 #[test]
+fn a_source_with_the_key_id_precedes_those_without_ids() {
+    let verifier = verifier_by_claim();
+    let mut rules = verifier.rules;
+    for (id, rule) in Arc::make_mut(&mut rules).range_mut(..KeyId(RULES.into())) {
+        let x = BASE64URL_NOPAD.encode(&[id.0.to_le_bytes(); 4].concat());
+        let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": x }] });
+        Arc::make_mut(rule).keys = KeySource::Inline(keys.to_string());
+    }
+    let verifier = Verifier::default().with_rules(rules, verifier.rights, &SavedKeys::default());
+    let text = token_with(RULES, Some(RULES), &json!([RULES]));
+    assert_eq!(rule_of(&verifier, &text), Some(KeyId(RULES.into())));
+}
+
+#[test]
 fn the_comparisons_for_one_token_are_bounded() {
     let verifier = verifier_by_claim();
     let id = KeyId(RULES.into());
