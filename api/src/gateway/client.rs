@@ -140,13 +140,16 @@ impl<B: Backend> GatewayClient<B> {
             // After a change of the rules or the keys, all connections of a tenant get here at once.
             self.wait_as(login, CHECK_COST).await;
         }
-        let checked = tokens.recheck(backend, &login.api_key, login.hash, login.key_id);
-        if checked.is_ok() && check_key(&self.state, login.key_id).is_ok() {
-            return Ok(());
+        match tokens.recheck(backend, &login.api_key, login.hash, login.key_id) {
+            Ok(()) if check_key(&self.state, login.key_id).is_ok() => Ok(()),
+            // Waiting for the issuer would delay a client that already has a newer token.
+            Err(problem) if problem.refuses_key() => Err(problem),
+            // Another rule accepts the token, or the keys that could do so have yet to arrive.
+            _ => {
+                let token = login.api_key.clone();
+                Box::pin(self.log_in(&token)).await
+            }
         }
-        // Another rule may accept the token, or this node may lack the issuer's newest keys.
-        let token = login.api_key.clone();
-        Box::pin(self.log_in(&token)).await
     }
 
     /// Waits until the connection may do as much work as starting `cost` operations. Call it for

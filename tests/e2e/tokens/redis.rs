@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::issuer::Issuer;
+use super::issuer::{Health, Issuer};
 use super::team::Team;
 use super::{cases, run_cases};
 use crate::harness::TestCluster;
@@ -17,7 +17,7 @@ fn slow_connections_follow_the_rules_and_the_keys() {
     let cases = cases![
         a_new_token_can_follow_a_new_rule,
         a_command_without_a_new_token_ends_the_connection,
-        a_stale_key_set_does_not_end_the_connection,
+        a_withdrawn_key_is_refused_without_waiting_for_the_issuer,
     ];
     run_cases(&TestCluster::start_with_redis(&[]), cases);
 }
@@ -46,16 +46,16 @@ fn a_command_without_a_new_token_ends_the_connection(cluster: &TestCluster) {
     }
 }
 
-fn a_stale_key_set_does_not_end_the_connection(cluster: &TestCluster) {
+fn a_withdrawn_key_is_refused_without_waiting_for_the_issuer(cluster: &TestCluster) {
     let team = Team::trusted(cluster);
     let mut redis = cluster.redis_with(1, &team.token());
-    // One replica of the issuer still has the previous key.
-    let previous = Key::new("k0", "ES256");
-    team.issuer.publish(&[previous.jwk()]);
-    team.accepts(&previous.sign(&team.claims(&json!({}))));
+    let key = Key::new("k2", "ES256");
+    team.issuer.publish(&[key.jwk()]);
+    team.accepts(&key.sign(&team.claims(&json!({}))));
 
-    team.issuer.publish(&[previous.jwk(), team.key.jwk()]);
-    assert_eq!(redis.call("SET k v NX PX 1000"), Reply::ok());
+    team.issuer.set_health(Health::Hangs);
+    // A wait would take 5 s, and end with `TRYAGAIN`.
+    assert_error(&redis.call("PING"), "WRONGPASS", "");
 }
 
 #[test]
