@@ -461,8 +461,9 @@ fleet: _release
     {{ with_release }} python3 -m tests.interop.fleet --clients 8000 --lease 10 --node-cores 0.15 --rate 100 --fault kill
 
 # Slow health checks, and waits of ten minutes, behind real proxies
-[group("nightly")]
+[group("nightly"), script]
 proxies: _release
+    {{ keep_going }}
     {{ with_release }} python3 -m tests.interop.rehearsal.slow_handshakes
     {{ with_release }} python3 -m tests.interop.proxies
 
