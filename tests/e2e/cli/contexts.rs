@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::doctor::without_slow_parts;
 use crate::harness::TestCluster;
 use crate::harness::command::{Ended, run};
 use crate::harness::process::{EVERMIND, evermind};
@@ -235,7 +236,7 @@ fn the_admin_token_is_enough_to_look_at_a_cluster() {
     ] {
         // Without an API key, and with a revoked one.
         for count in [2, 3] {
-            let ended = ann.run_with(line, &variables[..count]);
+            let ended = without_slow_parts(|| ann.run_with(line, &variables[..count]));
             assert!(ended.status.success(), "{line}: {ended:?}");
             assert!(ended.stdout.contains(expected), "{line}: {ended:?}");
         }

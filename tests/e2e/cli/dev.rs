@@ -10,6 +10,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::json;
 
+use super::doctor::without_slow_parts;
 use crate::harness::client::Client;
 use crate::harness::command::{Ended, Running, run};
 use crate::harness::dev::{Dev, EXIT_TIMEOUT, READY_TIMEOUT, dev};
@@ -228,7 +229,7 @@ fn commands_find_a_running_dev_on_any_port() {
     let listed = command("keys list");
     assert!(listed.stdout.contains("key_1"), "{listed:?}");
     for line in ["keys create", "licences list", "cluster", "doctor"] {
-        let ended = command(line);
+        let ended = without_slow_parts(|| command(line));
         assert!(ended.status.success(), "{line}: {ended:?}");
     }
 

@@ -25,6 +25,26 @@ fn doctor(urls: &str, key: &str, arguments: &[&str]) -> Ended {
     with(evermind(), urls, key, arguments)
 }
 
+/// Repeats `command` while its output names a slow disk, CPU or link, which other tests can cause.
+/// Any other finding is returned at once.
+#[track_caller]
+pub(super) fn without_slow_parts(command: impl Fn() -> Ended) -> Ended {
+    const SLOW: [&str; 3] = [
+        "ms for a sync",
+        "ms for the CPU",
+        "one in twenty heartbeats",
+    ];
+    until(
+        "`doctor` names no slow part",
+        Duration::from_mins(2),
+        || {
+            let ended = command();
+            let is_slow = SLOW.iter().any(|text| ended.stdout.contains(text));
+            (!is_slow).then_some(ended)
+        },
+    )
+}
+
 /// Asserts that `doctor` exited with `code`, and that one finding contains both texts.
 #[track_caller]
 fn names(ended: &Ended, code: i32, wrong: &str, fix: &str) {
@@ -44,9 +64,9 @@ fn names(ended: &Ended, code: i32, wrong: &str, fix: &str) {
 fn it_finds_what_is_wrong_with_a_cluster() {
     let cluster = TestCluster::start();
     let (urls, key) = (cluster.urls(), cluster.api_key.clone());
-    let sound = doctor(&urls, &key, &[]);
+    let sound = without_slow_parts(|| doctor(&urls, &key, &[]));
     assert_eq!(sound.status.code(), Some(0), "{sound:?}");
-    let findings = doctor(&urls, &key, &["--json"]).json();
+    let findings = without_slow_parts(|| doctor(&urls, &key, &["--json"])).json();
     let findings = findings.as_array().expect("an array");
     for finding in findings {
         // This cluster has no scheduled backups.

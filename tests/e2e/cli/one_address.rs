@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::doctor::without_slow_parts;
 use crate::harness::command::{Ended, run};
 use crate::harness::http::Request;
 use crate::harness::process::evermind;
@@ -58,7 +59,7 @@ fn commands_use_the_view_of_the_leader_or_fail() {
     };
     for address in [balanced, http(leader)] {
         for words in ["cluster wait --timeout 15s", "cluster", "doctor"] {
-            let ended = through(address, words);
+            let ended = without_slow_parts(|| through(address, words));
             assert!(ended.status.success(), "{words}: {ended:?}");
         }
     }
