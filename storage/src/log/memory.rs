@@ -236,8 +236,8 @@ impl Memory {
         self.cache.shrink(self.cache_bytes_max, synced);
     }
 
-    /// Locates the entries of `[start, end)` on disk and in the cache, up to `bytes_max` bytes.
-    /// Ignores indexes outside the log.
+    /// Locates a prefix of `[start, end)` on disk and in the cache, ignoring indexes outside the
+    /// log. It exceeds `bytes_max` bytes only by its first frame or its first cached entry.
     pub(super) fn find(&self, start: u64, end: u64, bytes_max: usize) -> EntryLocations {
         let start = start.max(self.state.first_index());
         let end = end.min(self.state.end_index());
@@ -255,8 +255,12 @@ impl Memory {
                 found.on_disk.push((segment, frame));
             }
         }
-        // A size-limited read returns only one of the parts; the caller asks again for the rest.
-        if found.on_disk.is_empty() || bytes_max == usize::MAX {
+        // Take the cached entries now. While the frames are read, new entries evict them, so a
+        // reader that asked again would go to the disk again, for as long as the log grows.
+        let last_frame = found.on_disk.last();
+        if last_frame.is_none_or(|(_, frame)| frame.last + 1 == cached) {
+            let disk_bytes = found.on_disk.iter().map(|(_, frame)| frame.bytes).sum();
+            let bytes_max = bytes_max.saturating_sub(disk_bytes);
             found.decoded = self.cache.read(start.max(cached), end, bytes_max);
         }
         found

@@ -22,7 +22,8 @@ use super::shared::SharedLog;
 use crate::disk;
 use crate::types::{Entry, TypeConfig, Vote};
 
-/// Maximum encoded bytes of log entries in one size-limited read or one chunk of a stream.
+/// Maximum encoded bytes of log entries in one size-limited read or one chunk of a stream, plus
+/// one entry.
 pub(super) const READ_BYTES_MAX: usize = 4 << 20;
 
 /// A read handle of the log. It stays usable after the [`super::LogStore`] is dropped.

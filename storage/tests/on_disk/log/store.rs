@@ -192,6 +192,25 @@ async fn old_entries_are_read_from_disk_in_bounded_steps() {
     assert!(entries(&mut log).await.unwrap() == all);
 }
 
+/// A reader that had to ask again for the cached entries would find the first of them evicted, and
+/// would never catch up with a log that grows during each read.
+#[tokio::test]
+async fn a_read_from_disk_continues_in_the_cache() {
+    let mut log = open(&SimDisk::default()).unwrap();
+    let all: Vec<_> = (0..20).map(|index| entry(1, index, 40)).collect();
+    for entry in &all {
+        append_synced(&mut log, vec![entry.clone()]).await;
+    }
+    let mut reader = log.get_log_reader().await;
+    let is_cached = |index| {
+        let mut reader = reader.clone();
+        let read = reader.try_get_log_entries(index..=index);
+        read.now_or_never().is_some()
+    };
+    assert!(!is_cached(0) && is_cached(19));
+    assert_eq!(reader.limited_get_log_entries(0, 20).await.unwrap(), all);
+}
+
 #[tokio::test]
 async fn last_synced_follows_the_disk_and_not_the_queue() {
     let disk = SimDisk::default();
