@@ -41,13 +41,18 @@ public class RedissonHolder {
     config.setSslTruststorePassword("changeit");
     var addresses = args[2].split(",");
     if (addresses.length == 1) {
-      config.useSingleServer().setAddress(addresses[0]).setTimeout(3_500);
+      config
+          .useSingleServer()
+          .setAddress(addresses[0])
+          .setConnectionMinimumIdleSize(1)
+          .setTimeout(3_500);
     } else {
       config
           .useSentinelServers()
           .addSentinelAddress(addresses)
           .setMasterName("evermind")
           .setReadMode(ReadMode.MASTER)
+          .setMasterConnectionMinimumIdleSize(1)
           .setTimeout(3_500);
     }
     Redisson.create(config).getLock(args[0]).lock();

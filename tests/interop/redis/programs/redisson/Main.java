@@ -152,6 +152,7 @@ public class Main {
           .setPassword(password)
           .setClientName("billing@web-3")
           .setDatabase(database)
+          .setConnectionMinimumIdleSize(1)
           .setTimeout(3_500);
       return config;
     }
@@ -163,6 +164,7 @@ public class Main {
             .setClientName("billing@web-3")
             .setDatabase(database)
             .setReadMode(ReadMode.MASTER)
+            .setMasterConnectionMinimumIdleSize(1)
             .setTimeout(3_500);
     for (var address : sentinels.split(",")) {
       servers.addSentinelAddress("redis://" + address);
