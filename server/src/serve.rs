@@ -163,6 +163,7 @@ pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<
     let log_kept = LogKept {
         bytes: args.log_bytes_kept,
         entries: args.log_entries_kept,
+        ..LogKept::default()
     };
     // Now, because an upgrade may replace the file while the node runs.
     let program = std::env::current_exe();

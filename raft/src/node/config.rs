@@ -66,6 +66,9 @@ pub struct LogKept {
     /// Number of log entries kept after a snapshot has covered them (default: 10,000). A follower
     /// that needs older entries is sent the snapshot instead.
     pub entries: u64,
+    /// The most bytes that those entries may take (default: 64 MiB), because a tenant chooses their
+    /// size.
+    pub covered_bytes: u64,
 }
 
 impl Default for LogKept {
@@ -73,6 +76,7 @@ impl Default for LogKept {
         Self {
             bytes: 64 << 20,
             entries: 10_000,
+            covered_bytes: 64 << 20,
         }
     }
 }

@@ -54,6 +54,19 @@ async fn a_window_of_requests_is_sent_ahead_and_no_more() {
 }
 
 #[tokio::test]
+async fn a_stream_fails_once_it_delays_an_overdue_purge() {
+    let (one, _two) = pair().await;
+    let mut network = one.network(2).await;
+    let input = stream::iter((1..=100).map(append));
+    let mut replies = network.stream_append(input, option()).await.unwrap();
+    one.client.end_append_streams_before(1);
+    assert!(matches!(replies.next().await, Some(Ok(Ok(_)))));
+    one.client.end_append_streams_before(3);
+    let reply = replies.next().await.unwrap();
+    assert!(matches!(reply, Err(RPCError::Unreachable(_))), "{reply:?}");
+}
+
+#[tokio::test]
 async fn an_empty_log_has_lost_nothing() {
     let (one, two) = pair().await;
     two.node.conflict_at.store(0, Ordering::Relaxed);

@@ -1,18 +1,22 @@
 //! The data directory stays within the bound in `docs/reference/limits.md`, while a tenant keeps
-//! changing the largest records and writing the largest entries.
+//! changing the largest records and writing the largest entries, and while a follower lags.
 //!
 //! Ten minutes at full size need an optimised server:
 //! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo test --test e2e disk_use:: -- --nocapture`.
 
 use std::path::Path;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use super::masses::sized;
-use crate::harness::TestCluster;
 use crate::harness::client::Client;
 use crate::harness::command::run;
+use crate::harness::holders::Holders;
+use crate::harness::redis::Reply;
+use crate::harness::relay::Relay;
+use crate::harness::{TestCluster, until};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -86,7 +90,7 @@ fn slow_the_largest_records_do_not_fill_the_disk() {
         table_peak = table_peak.max(bytes_in(&dir.join("table")));
         blobs_peak = blobs_peak.max(bytes_in(&dir.join("table/blobs")));
         // Paces the load: checkpoints are written by the second.
-        std::thread::sleep(Duration::from_millis(50));
+        thread::sleep(Duration::from_millis(50));
     }
 
     let backup = cluster.dir().join("backup");
@@ -104,4 +108,59 @@ fn slow_the_largest_records_do_not_fill_the_disk() {
     }
     assert!(table_peak <= (64 << 20) + 7 * state);
     assert!(peak <= (256 << 20) + 10 * state);
+}
+
+/// The follower acknowledges entries all the time, so no timeout ends its replication.
+#[test]
+fn slow_a_lagging_follower_does_not_fill_the_disk_of_the_leader() {
+    const WRITERS: u64 = 4;
+    /// An entry has the old and the new value of each key: 62 KiB. That makes 300 MiB in all.
+    const ENTRIES: u64 = 5_000;
+    const REPLACE: &str = "for _, key in ipairs(KEYS) do \
+        redis.call('GET', key) redis.call('SET', key, ARGV[1], 'PX', 600000) end return 'done'";
+
+    let cluster = TestCluster::prepare().with_redis();
+    let inner = format!("127.0.0.1:{}", cluster.spare_port(0));
+    let link = Relay::start(cluster.peer_address(3), inner.parse().unwrap());
+    cluster.node(1).start();
+    cluster.node(2).start();
+    cluster.node(3).start_with("--peer-listen", &inner);
+    cluster.bootstrap();
+    if cluster.leader() == 3 {
+        cluster.hand_over(3, 1);
+    }
+    let leader = cluster.leader();
+    let holders = Holders::start(|| cluster.command(&[]));
+
+    link.throttle(Some(256 << 10));
+    let write = |writer: u64| {
+        let mut connection = cluster.redis(leader);
+        let keys: Vec<_> = (0..31).map(|key| format!("{writer}-{key}")).collect();
+        let sizes = (0..ENTRIES / WRITERS).map(|round| {
+            let reply = connection.eval(REPLACE, &keys.join(" "), &format!("{round:v>1024}"));
+            assert_eq!(reply, Reply::text("done"));
+            bytes_in(&cluster.node(leader).data_dir)
+        });
+        sizes.max().unwrap()
+    };
+    let peak = thread::scope(|scope| {
+        let writers: Vec<_> = (0..WRITERS)
+            .map(|n| scope.spawn(move || write(n)))
+            .collect();
+        let peaks = writers.into_iter().map(|writer| writer.join().unwrap());
+        peaks.max().unwrap()
+    });
+    assert!(peak <= 256 << 20, "the leader's data took {peak} bytes");
+    assert!(cluster.log_says(leader, "is sent a snapshot", Duration::ZERO));
+
+    link.throttle(None);
+    cluster.client(leader).take("last", "u", HOUR_MS);
+    until("node 3 has caught up", Duration::from_mins(1), || {
+        let seen = cluster.client(3).get("/v1/locks/last?consistency=stale");
+        (seen.status == 200).then_some(())
+    });
+    cluster.kill(leader);
+    cluster.leader();
+    cluster.client(3).take("after", "u", HOUR_MS);
+    holders.assert_kept();
 }

@@ -1,5 +1,5 @@
-//! A TCP relay that can be cut, to simulate a one-way partition, or delayed, to simulate a WAN
-//! link.
+//! A TCP relay that can be cut, to simulate a one-way partition, or delayed and throttled, to
+//! simulate a WAN link.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -16,6 +16,8 @@ pub struct Relay(Arc<Mutex<State>>);
 struct State {
     cut: bool,
     streams: Vec<TcpStream>,
+    /// The time that each byte takes on a connection.
+    per_byte: Duration,
     /// All forwarded bytes in order of arrival, if recording is on.
     recorded: Option<Vec<u8>>,
 }
@@ -55,14 +57,18 @@ impl Relay {
                 };
                 for (read, write) in [(&outer, &inner), (&inner, &outer)] {
                     let (read, write) = (read.try_clone().unwrap(), write.try_clone().unwrap());
-                    let recorder = Arc::clone(&shared);
+                    let shared = Arc::clone(&shared);
                     thread::spawn(move || {
-                        let record = |bytes: &[u8]| {
-                            if let Some(recorded) = &mut recorder.lock().unwrap().recorded {
+                        let on_read = |bytes: &[u8]| {
+                            let mut state = shared.lock().unwrap();
+                            if let Some(recorded) = &mut state.recorded {
                                 recorded.extend_from_slice(bytes);
                             }
+                            let pause = state.per_byte * u32::try_from(bytes.len()).unwrap();
+                            drop(state);
+                            thread::sleep(pause);
                         };
-                        let _ = forward(read, &write, delay, record);
+                        let _ = forward(read, &write, delay, on_read);
                         let _ = write.shutdown(Shutdown::Both);
                     });
                 }
@@ -70,6 +76,12 @@ impl Relay {
             }
         });
         Self(state)
+    }
+
+    /// Limits the bandwidth of each connection of a relay without a delay; `None` lifts the limit.
+    pub fn throttle(&self, bytes_per_second: Option<u32>) {
+        let per_byte = bytes_per_second.map(|bytes| Duration::from_secs(1) / bytes);
+        self.0.lock().unwrap().per_byte = per_byte.unwrap_or_default();
     }
 
     /// Closes all connections and refuses new ones.
@@ -91,12 +103,12 @@ fn forward(
     mut read: TcpStream,
     mut write: &TcpStream,
     delay: Duration,
-    record: impl Fn(&[u8]),
+    on_read: impl Fn(&[u8]),
 ) -> io::Result<()> {
     if delay.is_zero() {
         let mut buffer = vec![0; 1 << 16];
         while let count @ 1.. = read.read(&mut buffer)? {
-            record(&buffer[..count]);
+            on_read(&buffer[..count]);
             write.write_all(&buffer[..count])?;
         }
         return Ok(());

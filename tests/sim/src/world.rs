@@ -73,7 +73,8 @@ pub struct World {
     clock_rates: ClockRates,
     clients_host: Host,
     now_us: u64,
-    log_kept: LogKept,
+    /// The log retention of the processes that start from now on.
+    pub(crate) log_kept: LogKept,
     apply_budget: ApplyBudget,
     clients_started: u64,
 }
@@ -148,6 +149,7 @@ impl World {
             log_kept: LogKept {
                 bytes: setup.pick(&[4 << 10, 16 << 10, 64 << 10, 64 << 20]),
                 entries: setup.pick(&[0, 5, 50, 10_000]),
+                ..LogKept::default()
             },
             // Usually so small that much is due and not yet processed.
             apply_budget: setup.pick(&[

@@ -6,6 +6,7 @@ use evermind_lock::command::KeyHash;
 use evermind_lock::names::NodeName;
 use evermind_storage::state_machine::SnapshotStore;
 
+use crate::node::config::LogKept;
 use crate::node::handle::Inner;
 use crate::node::leader::driver::{self, Observer};
 use crate::node::leader::leader_tasks::{Bootstrap, LeaderTasks};
@@ -103,7 +104,7 @@ pub(super) fn spawn_member_tasks(
     ));
 }
 
-pub(super) fn spawn_storage_tasks(node: &Inner, snapshots: Arc<SnapshotStore>, bytes_kept: u64) {
+pub(super) fn spawn_storage_tasks(node: &Inner, snapshots: Arc<SnapshotStore>, kept: LogKept) {
     let background = &node.resources.background;
     let state = &node.state;
     let applied = || state.replica.applied.subscribe();
@@ -111,8 +112,14 @@ pub(super) fn spawn_storage_tasks(node: &Inner, snapshots: Arc<SnapshotStore>, b
     let log = || node.resources.log.clone();
 
     background.spawn(log_failure::run(Arc::clone(&state.shutdown), log()));
-    let compaction = compaction::run(applied(), raft(), log(), Arc::clone(&snapshots), bytes_kept);
-    background.spawn(compaction);
+    background.spawn(compaction::run(
+        applied(),
+        raft(),
+        log(),
+        Arc::clone(&snapshots),
+        node.peers.clone(),
+        kept,
+    ));
     let directory = Arc::clone(&state.directory);
     background.spawn(snapshot_repair::run(directory, raft(), snapshots));
     let table = state.replica.table.clone();

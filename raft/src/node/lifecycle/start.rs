@@ -164,7 +164,7 @@ impl Node {
         });
         background::spawn_consensus_tasks(&inner, terms, queue, bootstrap);
         background::spawn_member_tasks(&inner, seeds, config.name, bootstrap_key);
-        background::spawn_storage_tasks(&inner, snapshots, config.log_kept.bytes);
+        background::spawn_storage_tasks(&inner, snapshots, config.log_kept);
         Ok(Node { inner })
     }
 }

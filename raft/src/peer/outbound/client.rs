@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use evermind_lock::command::{Command, NodeId};
@@ -161,6 +162,15 @@ impl PeerClient {
         for connection in self.control_connections() {
             connection.tell(Call::Synced(entry));
         }
+    }
+
+    /// From now on, fails an append stream at its next reply if the follower lacks the entry
+    /// `index`. openraft can then purge the log up to that entry, and sends a snapshot instead.
+    ///
+    /// The caller must have requested that purge: otherwise openraft would only reopen the stream.
+    pub fn end_append_streams_before(&self, index: u64) {
+        let overdue_purge = &self.endpoint().overdue_purge;
+        overdue_purge.fetch_max(index, Ordering::Relaxed);
     }
 
     /// Returns the control connections that are up, in the order of the peers' ids.
