@@ -73,6 +73,10 @@ const TOKENS_FROM: u64 = 12;
 /// In every n-th seed from this seed on, waiting clients ask for heartbeats.
 const HEARTBEATS_SEED_INTERVAL: u64 = 3;
 const HEARTBEATS_FROM: u64 = 50;
+/// In every n-th seed from this seed on, a follower that lags by a few KiB delays a purge too long,
+/// and is sent a snapshot.
+const SHORT_LOG_SEED_INTERVAL: u64 = 7;
+const SHORT_LOG_FROM: u64 = 102;
 /// Every n-th seed from this seed on ends with permanent faults, unless it has a spare node or no
 /// faults at all: see [`liveness`].
 const LIVENESS_SEED_INTERVAL: u64 = 3;
@@ -178,6 +182,11 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     world.has_redis = seed >= REDIS_FROM && seed.is_multiple_of(REDIS_SEED_INTERVAL);
     if seed >= TOKENS_FROM && seed.is_multiple_of(TOKENS_SEED_INTERVAL) {
         world.clients.issued.enable_trust_rules();
+    }
+    let since_first = seed.checked_sub(SHORT_LOG_FROM);
+    if since_first.is_some_and(|since| since.is_multiple_of(SHORT_LOG_SEED_INTERVAL)) {
+        world.log_kept.bytes = 4 << 10;
+        world.log_kept.covered_bytes = 4 << 10;
     }
     world.start_initial_members();
     world.start_clients(rng.named("how many").between(2, 8));
