@@ -169,14 +169,8 @@ fn has_freezes(seed: u64) -> bool {
     !WITHOUT_FREEZES.iter().any(|seeds| seeds.contains(&seed))
 }
 
-/// Runs the simulation for one seed, and checks it.
-pub fn seed(seed: u64, trace: &Trace) -> Report {
-    if seed.is_multiple_of(RESTORE_SEED_INTERVAL) {
-        return restore::seed(seed, trace);
-    }
-    let rng = Rng::new(seed);
-    let layout = Layout::draw(&rng.named("layout"));
-    let mut world = World::with_layout(&rng, trace.clone(), layout);
+/// Makes the settings that follow from the number of the seed.
+fn configure(world: &mut World, seed: u64) {
     world.clients.has_heartbeats =
         seed >= HEARTBEATS_FROM && seed.is_multiple_of(HEARTBEATS_SEED_INTERVAL);
     world.has_redis = seed >= REDIS_FROM && seed.is_multiple_of(REDIS_SEED_INTERVAL);
@@ -188,6 +182,17 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         world.log_kept.bytes = 4 << 10;
         world.log_kept.covered_bytes = 4 << 10;
     }
+}
+
+/// Runs the simulation for one seed, and checks it.
+pub fn seed(seed: u64, trace: &Trace) -> Report {
+    if seed.is_multiple_of(RESTORE_SEED_INTERVAL) {
+        return restore::seed(seed, trace);
+    }
+    let rng = Rng::new(seed);
+    let layout = Layout::draw(&rng.named("layout"));
+    let mut world = World::with_layout(&rng, trace.clone(), layout);
+    configure(&mut world, seed);
     world.start_initial_members();
     world.start_clients(rng.named("how many").between(2, 8));
     let chaos = Chaos::new(rng.named("chaos"), layout);
