@@ -5,6 +5,7 @@
 //! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo test --test e2e disk_use:: -- --nocapture`.
 
 use std::path::Path;
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ use super::masses::sized;
 use crate::harness::client::Client;
 use crate::harness::command::run;
 use crate::harness::holders::Holders;
+use crate::harness::process::{evermind, stripped};
 use crate::harness::redis::Reply;
 use crate::harness::relay::Relay;
 use crate::harness::{TestCluster, until};
@@ -163,4 +165,33 @@ fn slow_a_lagging_follower_does_not_fill_the_disk_of_the_leader() {
     cluster.leader();
     cluster.client(3).take("after", "u", HOUR_MS);
     holders.assert_kept();
+}
+
+/// A build ends with a sync of the directory. Meanwhile the next snapshot becomes due, and openraft
+/// ignores the request for it. The simulator cannot show this, because its disk jobs are atomic.
+#[test]
+fn slow_snapshots_continue_on_a_slow_disk() {
+    let cluster = TestCluster::prepare_with(&["--log-bytes-kept", "1"]);
+    let node = cluster.node(1);
+    let mut strace = stripped(Command::new("strace"));
+    strace.args(["--daemonize", "--follow-forks", "--output=/dev/null"]);
+    strace.args(["--trace=fsync", "--inject=fsync:delay_enter=1500ms"]);
+    strace
+        .arg("--trace-path")
+        .arg(node.data_dir.join("snapshot"));
+    strace.arg(evermind().get_program());
+    node.start_as(strace);
+    cluster.node(2).start();
+    cluster.node(3).start();
+    cluster.bootstrap();
+
+    let client = cluster.client(1);
+    client.take("k", "u", HOUR_MS);
+    for _ in 0..3 {
+        let before = node.snapshot("built");
+        until("another snapshot is built", Duration::from_secs(30), || {
+            assert_eq!(client.extend("k", "u", 1).status, 200);
+            (node.snapshot("built") > before).then_some(())
+        });
+    }
 }

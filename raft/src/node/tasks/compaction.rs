@@ -7,7 +7,7 @@ use evermind_storage::log::LogStore;
 use evermind_storage::state_machine::SnapshotStore;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::node::config::LogKept;
 use crate::node::consensus::Raft;
@@ -15,9 +15,6 @@ use crate::peer::PeerClient;
 
 /// The pause between two checks of the log's size, so that the task does not wake for every entry.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Time after which a snapshot is requested again if the previous request produced none.
-const RETRY_AFTER: Duration = Duration::from_mins(1);
 
 /// Returns the index up to which the log must be purged, so that at most `covered_bytes` are left up
 /// to the index `covered`.
@@ -43,7 +40,6 @@ pub(crate) async fn run(
     peers: PeerClient,
     kept: LogKept,
 ) {
-    let mut requested: Option<(u64, Instant)> = None;
     loop {
         applied.mark_unchanged();
         let (covered, snapshot_bytes) = snapshots.current().map_or((0, 0), |snapshot| {
@@ -66,13 +62,9 @@ pub(crate) async fn run(
             }
         }
         let is_due = log.bytes_since(covered) > uncovered_bytes_max;
-        let is_requested =
-            requested.is_some_and(|(after, at)| after == covered && at.elapsed() < RETRY_AFTER);
-        if is_due && !is_requested {
-            requested = Some((covered, Instant::now()));
-            if raft.trigger().snapshot().await.is_err() {
-                return;
-            }
+        // openraft silently ignores a request while it builds a snapshot, so each check repeats it.
+        if is_due && raft.trigger().snapshot().await.is_err() {
+            return;
         }
         sleep(CHECK_INTERVAL).await;
         // Without new entries there is nothing new to cover.
