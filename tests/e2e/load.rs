@@ -1,5 +1,6 @@
 //! Resource usage and latency, from an idle cluster to a hostile load.
 
+mod compaction;
 mod disk_use;
 mod history;
 mod hostile_streams;

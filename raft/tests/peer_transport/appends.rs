@@ -205,6 +205,23 @@ async fn a_stream_without_replies_fails_and_does_not_delay_heartbeats() {
 }
 
 #[tokio::test]
+async fn a_stream_behind_unanswered_requests_fails_too() {
+    let (one, two) = pair().await;
+    two.node.hold();
+    let mut network = one.network(2).await;
+    // The first stream leaves a whole window of requests behind.
+    for _ in 0..2 {
+        let input = stream::iter((1..=100).map(append));
+        let mut replies = network.stream_append(input, option()).await.unwrap();
+        let reply = tokio::time::timeout(Duration::from_secs(30), replies.next()).await;
+        assert!(
+            matches!(reply, Ok(Some(Err(RPCError::Timeout(_))))),
+            "{reply:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_stream_ends_with_the_server_and_works_again_when_it_returns() {
     let (one, mut two) = pair().await;
     let mut network = one.network(2).await;

@@ -57,7 +57,7 @@ impl Appends {
     /// stream of their replies, in order. Requests are sent only while the stream is polled.
     ///
     /// The stream ends after the last reply, or after the first rejection or error. It fails if an
-    /// outstanding request gets no reply for `idle`.
+    /// outstanding request gets no reply for `idle`, or if earlier streams leave it no room for that long.
     pub(in crate::peer) fn stream<S>(
         self: Arc<Self>,
         input: S,
@@ -152,8 +152,8 @@ struct Pipeline<S> {
     /// A slot within the limit on in-flight requests, reserved for the next frame.
     permit: Option<OwnedSemaphorePermit>,
     outstanding: usize,
-    /// The time from which the reply timeout is measured: when the last reply arrived, or when a
-    /// frame was sent while no other frame was outstanding.
+    /// The time from which the reply timeout is measured: when the stream began, when the last reply
+    /// arrived, or when a frame was sent while no other frame was outstanding.
     progress_at: Instant,
     idle: Duration,
 }
@@ -199,7 +199,11 @@ where
                         None => self.input = None,
                     }
                 }
-                () = sleep_until(self.progress_at + self.idle), if self.outstanding > 0 => {
+                // The unanswered requests of earlier streams may hold every permit. openraft purges
+                // no entry that a stream has yet to send, so this wait must end too.
+                () = sleep_until(self.progress_at + self.idle),
+                    if self.outstanding > 0 || may_send =>
+                {
                     return Some(Err(AppendError::Idle(self.idle)));
                 }
             }
