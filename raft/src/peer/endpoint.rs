@@ -10,7 +10,6 @@ pub(super) mod liveness;
 pub(super) mod stats;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use evermind_lock::command::NodeId;
 use tokio::sync::{Notify, watch};
@@ -59,8 +58,6 @@ pub struct PeerEndpoint {
     pub(crate) connect_failures: watch::Sender<()>,
     pub(super) stats: PeerStats,
     pub(crate) commit_notices: Arc<CommitNotices>,
-    /// The log must be purged up to this index, although a follower may still need the entries.
-    pub(super) overdue_purge: AtomicU64,
     pub(super) accepted: AcceptedConnections,
     pub(crate) links: Links,
     liveness: Liveness,
@@ -90,7 +87,6 @@ impl PeerEndpoint {
             connect_failures: watch::Sender::default(),
             stats: PeerStats::default(),
             commit_notices: Arc::default(),
-            overdue_purge: AtomicU64::new(0),
             accepted: AcceptedConnections::default(),
             links: Links::default(),
             liveness: Liveness::new(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use evermind_lock::command::{Action, Command, MemberReport, Stamp};
 use evermind_lock::member::NodeInfo;
 use evermind_storage::types::{Entry, Proposal};
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use openraft::EntryPayload;
 use openraft::error::RPCError;
 use openraft::network::{RPCOption, RaftNetworkV2};
@@ -54,16 +54,23 @@ async fn a_window_of_requests_is_sent_ahead_and_no_more() {
 }
 
 #[tokio::test]
-async fn a_stream_fails_once_it_delays_an_overdue_purge() {
-    let (one, _two) = pair().await;
+async fn an_aborted_stream_fails_without_a_reply_and_the_next_one_works() {
+    let (one, two) = pair().await;
+    two.node.hold();
     let mut network = one.network(2).await;
-    let input = stream::iter((1..=100).map(append));
+    let input = stream::iter([append(1)]);
     let mut replies = network.stream_append(input, option()).await.unwrap();
-    one.client.end_append_streams_before(1);
-    assert!(matches!(replies.next().await, Some(Ok(Ok(_)))));
-    one.client.end_append_streams_before(3);
+    assert!(replies.next().now_or_never().is_none());
+    one.client.abort_append_stream(2);
     let reply = replies.next().await.unwrap();
     assert!(matches!(reply, Err(RPCError::Unreachable(_))), "{reply:?}");
+    drop(replies);
+
+    two.node.release(2);
+    let input = stream::iter([append(2)]);
+    let mut replies = network.stream_append(input, option()).await.unwrap();
+    let reply = replies.next().await.unwrap();
+    assert_eq!(reply.unwrap(), Ok(Some(log_id(3, 2))));
 }
 
 #[tokio::test]

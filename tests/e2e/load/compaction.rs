@@ -18,8 +18,7 @@ use crate::harness::{TestCluster, until};
 const HOUR_MS: u64 = 3_600_000;
 
 /// Writes more large entries than the disk may keep, and checks the size of the leader's data.
-/// Each of four writers pauses after each entry.
-fn assert_bounded_under_large_entries(cluster: &TestCluster, leader: u64, pause: Duration) {
+fn assert_bounded_under_large_entries(cluster: &TestCluster, leader: u64) {
     const WRITERS: u64 = 4;
     /// An entry has the old and the new value of each key: 62 KiB. That makes 300 MiB in all.
     const ENTRIES: u64 = 5_000;
@@ -32,7 +31,6 @@ fn assert_bounded_under_large_entries(cluster: &TestCluster, leader: u64, pause:
         let sizes = (0..ENTRIES / WRITERS).map(|round| {
             let reply = connection.eval(REPLACE, &keys.join(" "), &format!("{round:v>1024}"));
             assert_eq!(reply, Reply::text("done"));
-            thread::sleep(pause);
             bytes_in(&cluster.node(leader).data_dir)
         });
         sizes.max().unwrap()
@@ -64,7 +62,7 @@ fn slow_a_lagging_follower_does_not_fill_the_disk_of_the_leader() {
     let holders = Holders::start(|| cluster.command(&[]));
 
     link.throttle(Some(256 << 10));
-    assert_bounded_under_large_entries(&cluster, leader, Duration::ZERO);
+    assert_bounded_under_large_entries(&cluster, leader);
     assert!(cluster.log_says(leader, "is sent a snapshot", Duration::ZERO));
 
     link.throttle(None);
@@ -121,8 +119,7 @@ fn slow_a_hung_follower_does_not_fill_the_disk_of_the_leader() {
     let leader = cluster.leader();
     let holders = Holders::start(|| cluster.command(&[]));
 
-    // The leader gives up on the follower after 5 s. At this pace, the log grows by 25 MB meanwhile.
-    assert_bounded_under_large_entries(&cluster, leader, Duration::from_millis(50));
+    assert_bounded_under_large_entries(&cluster, leader);
     assert_eq!(cluster.node(3).snapshot("built"), None, "it did not hang");
     holders.assert_kept();
 }

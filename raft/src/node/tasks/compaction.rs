@@ -58,7 +58,12 @@ pub(crate) async fn run(
                 return;
             }
             if log.bytes_since(0) > kept.covered_bytes.saturating_add(uncovered_bytes_max) {
-                peers.end_append_streams_before(index);
+                let replication = raft.metrics().borrow_watched().replication.clone();
+                for (node, matched) in replication.into_iter().flatten() {
+                    if matched.is_none_or(|log_id| log_id.index < index) {
+                        peers.abort_append_stream(node);
+                    }
+                }
             }
         }
         let is_due = log.bytes_since(covered) > uncovered_bytes_max;

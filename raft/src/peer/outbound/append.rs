@@ -9,7 +9,7 @@ use evermind_storage::types::{LogId, TypeConfig, Vote};
 use futures_util::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::connection::{OutboundProtocol, RequestSender};
@@ -25,6 +25,7 @@ pub(in crate::peer) struct Appends {
     requests: RequestSender,
     request_permits: Arc<Semaphore>,
     kibibyte_permits: Arc<Semaphore>,
+    aborted: Notify,
     state: Mutex<State>,
 }
 
@@ -90,10 +91,23 @@ impl Appends {
         };
         futures_util::stream::unfold(Some(pipeline), |pipeline| async move {
             let mut pipeline = pipeline?;
-            let reply = pipeline.next().await?;
+            let connection = Arc::clone(&pipeline.connection);
+            let reply = tokio::select! {
+                biased;
+                () = connection.aborted.notified() => {
+                    Err(AppendError::Failed("the peer needs entries that must be purged".into()))
+                }
+                reply = pipeline.next() => reply?,
+            };
             let continues = matches!(reply, Ok(Ok(_)));
             Some((reply, continues.then_some(pipeline)))
         })
+    }
+
+    /// Fails the streams that are waiting for their next reply. Returns `false` if there is no stream.
+    pub(super) fn abort_streams(&self) -> bool {
+        self.aborted.notify_waiters();
+        !self.state.lock().streams.is_empty()
     }
 }
 
@@ -106,6 +120,7 @@ impl OutboundProtocol for Appends {
             requests,
             request_permits: Arc::new(Semaphore::new(APPENDS_IN_FLIGHT_MAX)),
             kibibyte_permits: Arc::new(Semaphore::new(APPEND_BYTES_IN_FLIGHT_MAX >> 10)),
+            aborted: Notify::new(),
             state: Mutex::default(),
         }
     }

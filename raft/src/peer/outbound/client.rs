@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use evermind_lock::command::{Command, NodeId};
@@ -164,13 +163,20 @@ impl PeerClient {
         }
     }
 
-    /// From now on, fails an append stream at its next reply if the follower lacks the entry
-    /// `index`. openraft can then purge the log up to that entry, and sends a snapshot instead.
+    /// Fails the append stream to `node`, if one is waiting. openraft can then purge the entries that
+    /// the node lacks, and sends it a snapshot instead.
     ///
     /// The caller must have requested that purge: otherwise openraft would only reopen the stream.
-    pub fn end_append_streams_before(&self, index: u64) {
-        let overdue_purge = &self.endpoint().overdue_purge;
-        overdue_purge.fetch_max(index, Ordering::Relaxed);
+    pub fn abort_append_stream(&self, node: NodeId) {
+        let connection = self.known_peer(node).and_then(|peer| peer.append.current());
+        if connection.is_some_and(|connection| connection.abort_streams())
+            && self.endpoint().log_throttle.allow(node, "behind")
+        {
+            tracing::warn!(
+                node,
+                "a follower is too far behind the log, and is sent a snapshot; hint: check its disk and its link"
+            );
+        }
     }
 
     /// Returns the control connections that are up, in the order of the peers' ids.

@@ -158,21 +158,6 @@ impl<S: SnapshotSource> PeerNetwork<S> {
         Unreachable::from_string("the peer lost acknowledged log entries").into()
     }
 
-    /// Fails if the peer, whose log matches up to `matching`, needs entries whose purge is overdue.
-    fn check_not_delaying_purge(&self, matching: u64) -> RpcResult<()> {
-        let endpoint = self.client.endpoint();
-        if matching >= endpoint.overdue_purge.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        if endpoint.log_throttle.allow(self.target, "behind") {
-            tracing::warn!(
-                node = self.target,
-                "a follower is too far behind the log, and is sent a snapshot; hint: check its disk and its link"
-            );
-        }
-        Err(Unreachable::from_string("the peer needs entries that must be purged").into())
-    }
-
     fn timeout(&self, action: RPCTypes, timeout: Duration) -> Timeout<TypeConfig> {
         Timeout {
             action,
@@ -299,10 +284,7 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
             let replies = replies.map(move |reply| {
                 let reply = reply.map_err(|error| self.append_error(error))?;
                 match &reply {
-                    Ok(Some(id)) => {
-                        self.acknowledged = self.acknowledged.max(Some(id.index));
-                        self.check_not_delaying_purge(id.index)?;
-                    }
+                    Ok(Some(id)) => self.acknowledged = self.acknowledged.max(Some(id.index)),
                     Err(StreamAppendError::HigherVote(vote)) => {
                         check_reply_vote(*vote, term.load(Ordering::Relaxed))?;
                     }
