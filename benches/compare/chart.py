@@ -7,7 +7,7 @@ Usage: benches/compare/chart.py docs/concepts/comparison.md > docs/pictures/thro
 import sys
 from pathlib import Path
 
-TITLE = "Evermind is slower than Redlock, close to ZooKeeper, and faster than etcd"
+TITLE = "Evermind is slower than Redlock, and close to ZooKeeper"
 NOTE = "Locks acquired and released per second: 64 clients, three servers that sync every write"
 COLUMN = "cycles per second, 64 clients"
 # PostgreSQL does not replicate its locks, and the measured Consul is from 2020.
