@@ -141,11 +141,11 @@ impl Chaos {
         self.killed_while_joint
     }
 
-    /// Starts and ends the faults that are due.
+    /// Starts and ends the faults that are due. [`Self::heal`] must not be called before `heal_us`.
     ///
     /// # Errors
     /// If a node has exited and no fault explains it.
-    pub fn tick(&mut self, world: &mut World) -> Result<(), String> {
+    pub fn tick(&mut self, world: &mut World, heal_us: u64) -> Result<(), String> {
         let now_us = world.now_us();
         self.observed.look(world);
         let (over, under_way) = std::mem::take(&mut self.under_way)
@@ -168,15 +168,19 @@ impl Chaos {
         self.next_us = now_us + self.rng.between(self.pause_us.0, self.pause_us.1);
         if self.under_way.len() < AT_ONCE_MAX && !self.kinds.is_empty() {
             let kind = self.rng.pick(&self.kinds);
-            self.inject(world, kind);
+            self.inject(world, kind, heal_us);
         }
         Ok(())
     }
 
-    fn inject(&mut self, world: &mut World, kind: Kind) {
-        let Some((fault, lasts_us)) = Fault::draw(kind, &self.rng, world) else {
+    fn inject(&mut self, world: &mut World, kind: Kind, heal_us: u64) {
+        let Some((fault, mut lasts_us)) = Fault::draw(kind, &self.rng, world) else {
             return;
         };
+        if let Fault::Loss(_) = fault {
+            // The network draws all losses of a segment when it is first sent, so this fault cannot end early.
+            lasts_us = lasts_us.min(heal_us.saturating_sub(world.now_us()));
+        }
         let excluded = self
             .under_way
             .iter()
@@ -340,10 +344,17 @@ impl Chaos {
     }
 
     /// Ends all faults at once.
+    ///
+    /// # Panics
+    /// If packet loss was planned to last longer: see [`Self::tick`].
     pub fn heal(&mut self, world: &mut World) {
         self.observed.look(world);
         self.observed.healed();
-        for (_, fault) in std::mem::take(&mut self.under_way) {
+        for (until_us, fault) in std::mem::take(&mut self.under_way) {
+            assert!(
+                !matches!(fault, Fault::Loss(_)) || until_us <= world.now_us(),
+                "retransmissions would still be lost until {until_us} us"
+            );
             self.end(world, &fault);
         }
         for id in world.layout.machines() {

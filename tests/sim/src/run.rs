@@ -334,7 +334,7 @@ impl Run {
                 }
             }
             self.world.tick();
-            self.chaos.tick(&mut self.world)?;
+            self.chaos.tick(&mut self.world, self.trouble_us)?;
             self.upgrade.tick(&self.world);
             self.live.tick(&self.world);
             self.periods.tick(&self.world, &self.chaos);
