@@ -18,6 +18,8 @@ pub struct Sent<'a> {
     pub key: &'a str,
     /// The field `uuid`; `None` if it was left out.
     pub uuid: Option<&'a str>,
+    /// True if an earlier acquire with other terms had this uuid. It may still enter the log first.
+    pub reuses_uuid: bool,
     /// The field `softFail`.
     pub soft_fail: bool,
     /// The field `owner`.
@@ -85,7 +87,7 @@ fn check_success(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
         expect(body, "expiresIn", &json!(LONGEST_LEASE_MS))?;
     }
     if let Op::Acquire { .. } = sent.op {
-        check_config(sent, &body["config"])?;
+        check_config(sent, body)?;
     }
     Ok(())
 }
@@ -149,11 +151,12 @@ fn check_failure(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
     if body["config"].is_null() && body["code"] != "lock_held" {
         return Ok(());
     }
-    check_config(sent, &body["config"])
+    check_config(sent, body)
 }
 
 /// `config` repeats an acquire, with its defaults.
-fn check_config(sent: &Sent<'_>, config: &Value) -> Result<(), String> {
+fn check_config(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
+    let config = &body["config"];
     let Op::Acquire {
         lease_ms,
         retry_attempts,
@@ -171,6 +174,11 @@ fn check_config(sent: &Sent<'_>, config: &Value) -> Result<(), String> {
     let mut expected = expected;
     if let Some(owner) = sent.owner {
         expected["owner"] = json!(owner);
+    }
+    // A request that joins a wait of its uuid gets `fifo` only if the first request had it too.
+    let has_waited = body["waited"].as_u64().is_some_and(|ms| ms > 0);
+    if sent.reuses_uuid && has_waited && config["fifo"] == false {
+        expected["fifo"] = json!(false);
     }
     sent.options.add_to(&mut expected);
     if expected["noExpiry"] == true {
@@ -227,6 +235,7 @@ mod tests {
             op: &ACQUIRE,
             key: "k",
             uuid: Some("u"),
+            reuses_uuid: false,
             soft_fail,
             owner: None,
             options: &NO_OPTIONS,
@@ -246,6 +255,35 @@ mod tests {
             "type": "urn:x", "title": "held", "status": 423, "detail": "held", "code": "lock_held",
             "requestId": "r", "holder": {"expiresIn": 1, "fencingToken": 1, "waiting": 0},
         })
+    }
+
+    #[test]
+    fn only_a_wait_with_a_reused_uuid_may_lose_fifo() {
+        let op = Op::Acquire {
+            lease_ms: 1_000,
+            retry_attempts: 2,
+            retry_delay_ms: 5,
+            retry_jitter_ms: 0,
+            fifo: true,
+        };
+        for (reuses_uuid, waited_ms, is_valid) in
+            [(true, 1, true), (true, 0, false), (false, 1, false)]
+        {
+            let sent = Sent {
+                op: &op,
+                reuses_uuid,
+                ..sent(false)
+            };
+            let granted = json!({
+                "acquired": true, "lockAcquisitionAttempts": 1, "config": config(), "message": null,
+                "fencingToken": 7, "expiresIn": 1_000, "waited": waited_ms,
+            });
+            assert_eq!(
+                check(&sent, 200, &granted).is_ok(),
+                is_valid,
+                "{sent:?} {granted}"
+            );
+        }
     }
 
     #[test]

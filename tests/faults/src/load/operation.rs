@@ -64,6 +64,7 @@ impl Operation {
             op: &self.op,
             key: &self.key,
             uuid: Some(&self.uuid),
+            reuses_uuid: false,
             soft_fail: false,
             owner: None,
             options: &self.options,

@@ -23,6 +23,8 @@ pub(super) struct ClientRequest {
     pub(super) uuid: String,
     /// True if the `uuid` field is omitted.
     pub(super) server_uuid: bool,
+    /// See [`Sent::reuses_uuid`].
+    pub(super) reuses_uuid: bool,
     pub(super) idempotency: Option<String>,
     pub(super) op: Op,
     pub(super) options: Options,
@@ -44,6 +46,7 @@ impl ClientRequest {
             key,
             uuid,
             server_uuid: false,
+            reuses_uuid: false,
             idempotency: None,
             op,
             options: Options::default(),
@@ -60,6 +63,7 @@ impl ClientRequest {
             op: &self.op,
             key: &self.key,
             uuid: (!self.server_uuid).then_some(&self.uuid),
+            reuses_uuid: self.reuses_uuid,
             soft_fail: self.soft_fail && !self.op.is_read(),
             owner: self.owner(),
             options: &self.options,

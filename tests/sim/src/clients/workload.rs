@@ -313,6 +313,7 @@ impl<'a> Client<'a> {
         if let Some(released) = self.released.take_if(|_| self.rng.chance(400)) {
             (acquire.key, acquire.uuid) = (released.key, released.uuid);
             acquire.server_uuid = false;
+            acquire.reuses_uuid = true;
         }
         // An impatient client disconnects, and must not strand those behind it in the queue.
         let reply_timeout = if self.rng.chance(120) {
