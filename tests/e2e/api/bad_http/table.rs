@@ -106,6 +106,14 @@ fn framing(api_key: &str) -> Vec<Row> {
             REFUSED,
         ),
         ("a chunk of no length", hosted(chunked, "zz\r\n"), REFUSED),
+        (
+            "a trailer that ends with a bare line feed",
+            hosted(
+                chunked,
+                &chunks.replace("0\r\n\r\n", "0\r\nA: b\nC: d\r\n\r\n"),
+            ),
+            REFUSED,
+        ),
         ("no host", ask(&length, BODY), Expect::Status(400)),
         (
             "two hosts",
