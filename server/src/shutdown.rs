@@ -56,7 +56,8 @@ impl StopSignals {
 
 /// Starts a watchdog thread that exits the process after the shutdown timeout, even if tokio hangs.
 pub(crate) fn exit_after_timeout() {
-    std::thread::spawn(|| {
+    // Without this thread, the shutdown still has its own timeout.
+    let _ = std::thread::Builder::new().spawn(|| {
         std::thread::sleep(TIMEOUT + Duration::from_millis(250));
         say!("error: the node did not stop in time, exiting");
         std::process::exit(1);

@@ -5,7 +5,8 @@
 
 use std::future::Future;
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock, mpsc};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -134,7 +135,54 @@ fn lower_priority(name: &str) {
     );
 }
 
-/// An executor that runs each job on its own thread.
+type Job = Box<dyn FnOnce() + Send>;
+
+/// The pause between two attempts to start a thread.
+const THREAD_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The queue of the thread that runs the jobs for which no thread could be started, one at a time.
+/// It is bounded like the threads that these jobs would have had: by the limits of their callers.
+static STANDBY: LazyLock<mpsc::Sender<Job>> = LazyLock::new(|| {
+    let (sender, jobs) = mpsc::channel::<Job>();
+    let work = move || jobs.into_iter().for_each(|job| job());
+    await_thread("standby", Box::new(work));
+    sender
+});
+
+/// Runs `job` on a new thread. Returns the job if the operating system refuses the thread.
+fn start_thread(name: &'static str, job: Job) -> Result<(), Job> {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    // A failed `spawn` drops its closure, so the closure must not own the job.
+    let slot = Arc::new(Mutex::new(Some(job)));
+    let own_slot = Arc::clone(&slot);
+    let started = std::thread::Builder::new()
+        .name(name.into())
+        .spawn(move || {
+            if BACKGROUND.contains(&name) {
+                lower_priority(name);
+            }
+            let job = own_slot.lock().take();
+            job.expect("only a failed start takes the job back")();
+        });
+    let Err(error) = started else {
+        return Ok(());
+    };
+    if !HAS_WARNED.swap(true, Ordering::Relaxed) {
+        tracing::warn!(%error, "cannot start a thread, which delays work on the disk; hint: raise the limit on threads, such as systemd's TasksMax=");
+    }
+    Err(slot.lock().take().expect("the thread has not started"))
+}
+
+/// Runs `job` on a new thread. Blocks until the operating system allows that.
+fn await_thread(name: &'static str, mut job: Job) {
+    while let Err(refused) = start_thread(name, job) {
+        job = refused;
+        std::thread::sleep(THREAD_RETRY_INTERVAL);
+    }
+}
+
+/// An executor that runs each job on its own thread. While the process may start no more threads,
+/// the jobs take turns on one that was started with the first job.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ThreadExecutor;
 
@@ -145,30 +193,23 @@ impl BlockingExecutor for ThreadExecutor {
         signal: Arc<Signal>,
         mut step: Box<dyn FnMut() -> ControlFlow<()> + Send>,
     ) {
-        self.spawn(
-            name,
-            Box::new(move || {
-                loop {
-                    signal.wait();
-                    if step().is_break() {
-                        return;
-                    }
+        let work = move || {
+            loop {
+                signal.wait();
+                if step().is_break() {
+                    return;
                 }
-            }),
-        );
+            }
+        };
+        // A worker would never leave the standby thread.
+        await_thread(name, Box::new(work));
     }
 
     fn spawn(&self, name: &'static str, job: Box<dyn FnOnce() + Send>) {
-        // A node cannot work without threads, so there is no fallback.
-        std::thread::Builder::new()
-            .name(name.into())
-            .spawn(move || {
-                if BACKGROUND.contains(&name) {
-                    lower_priority(name);
-                }
-                job();
-            })
-            .expect("the operating system can start a thread");
+        let standby = &*STANDBY;
+        if let Err(job) = start_thread(name, job) {
+            standby.send(job).expect("the standby thread never ends");
+        }
     }
 
     fn clean_up(&self, job: Box<dyn FnOnce() + Send>) {

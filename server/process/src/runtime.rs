@@ -1,5 +1,6 @@
 //! Resources of this process: the async runtime, open files, random bytes.
 
+use std::time::Duration;
 use std::{io, thread};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -25,6 +26,9 @@ pub fn run_with_workers<T>(
         1 => single_threaded()?,
         _ => build(Builder::new_multi_thread().worker_threads(worker_threads))?,
     };
+    // tokio panics if its pool for blocking work has no thread and cannot start one. So the first
+    // thread starts now, and `build` keeps it.
+    runtime.spawn_blocking(|| {});
     let handle = runtime.handle().clone();
     let (_running, ended) = oneshot::channel::<()>();
     let driver = thread::Builder::new()
@@ -38,7 +42,10 @@ pub fn run_with_workers<T>(
 }
 
 fn build(builder: &mut Builder) -> Result<Runtime, Failure> {
-    let runtime = builder.enable_all().build();
+    let runtime = builder
+        .enable_all()
+        .thread_keep_alive(Duration::MAX)
+        .build();
     runtime.map_err(|error| not_started(&error))
 }
 
