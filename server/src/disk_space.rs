@@ -41,7 +41,7 @@ pub(crate) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
             tracing::warn!(
                 free_bytes,
                 data_dir = %data_dir.display(),
-                "the disk is almost full: free some space, or the node will stop when it cannot write its log"
+                "the disk is almost full: free some space, or writes will wait once the log cannot grow"
             );
         }
         low_for += 1;

@@ -87,7 +87,7 @@ pub(super) fn causes(views: &[View]) -> Vec<Finding> {
 }
 
 fn stalled_disk(message: String) -> Finding {
-    let hint = "check the disk that holds the node's data directory, and whether its file system is frozen; the node recovers automatically when the stalled write completes";
+    let hint = "check the disk that holds the node's data directory, and whether its file system is full or frozen; the node recovers automatically when the stalled write completes";
     Finding::error("disk", message, hint)
 }
 
@@ -116,7 +116,7 @@ fn full_disk(node: &ClusterInfo) -> Option<Finding> {
         node.label_of(node.id),
         free >> 20
     );
-    let hint = "free at least 1 GiB: a node stops when it cannot write its log";
+    let hint = "free at least 1 GiB: a node rejects requests while its log cannot grow";
     (severity > Severity::Ok).then(|| Finding {
         severity,
         ..Finding::warning("disk space", message, hint)

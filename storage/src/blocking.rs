@@ -68,6 +68,13 @@ pub trait BlockingExecutor: Send + Sync + 'static {
     /// Runs `job` in the background. `name` names the job's thread, if the executor uses threads.
     fn spawn(&self, name: &'static str, job: Box<dyn FnOnce() + Send>);
 
+    /// Notifies `signal` after `delay`, for a worker that must try again. The default implementation
+    /// sleeps on the worker's own thread.
+    fn notify_after(&self, delay: Duration, signal: Arc<Signal>) {
+        std::thread::sleep(delay);
+        signal.notify();
+    }
+
     /// Runs a blocking clean-up job for a `Drop` implementation, so that `drop` does not block. The
     /// default implementation runs the job inline, which is correct only with a simulated disk.
     fn clean_up(&self, job: Box<dyn FnOnce() + Send>) {

@@ -12,6 +12,9 @@ pub use dry_run::DryRunDisk;
 pub(crate) use dry_run::MemoryFile;
 pub use real::{RealDisk, recent_sync_time, sync_times};
 
+/// The advice for an error for which [`is_shortage`] is true.
+pub const RELIEVE_SHORTAGE: &str = "free some space, or raise the quota or the limit on open files; delete nothing in the data directory";
+
 /// A file system. Paths are absolute or relative to the working directory, as with [`std::fs`].
 pub trait Disk: Send + Sync + 'static {
     /// Creates a directory and its parents. Durable after [`Disk::sync_dir`] of each parent.
@@ -28,13 +31,15 @@ pub trait Disk: Send + Sync + 'static {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Deletes a file. Durable after [`Disk::sync_dir`].
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Syncs a directory: makes all creates, renames and deletes in it durable.
+    /// Syncs a directory: makes all creates, renames and deletes in it durable. Waits for a free
+    /// file descriptor, because the caller cannot take those changes back.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Returns the device id of the file system that contains `path`. The default returns 0.
     fn device(&self, _path: &Path) -> io::Result<u64> {
         Ok(0)
     }
     /// Returns the free space of the file system that contains `path`, or `None` if it is unknown.
+    /// A quota that is used up counts as no free space.
     fn free_bytes(&self, _path: &Path) -> Option<u64> {
         None
     }
@@ -105,12 +110,26 @@ pub(crate) fn parent_dir(path: &Path) -> &Path {
     }
 }
 
+/// Returns `true` if a write failed for lack of space: on the disk, or in the user's quota.
+pub fn is_disk_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
+}
+
 /// Returns `true` if a file could not be opened because of the limit on open files of the process or
-/// of the system. Unlike other errors, this says nothing about the disk.
-pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+/// of the system.
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     use rustix::io::Errno;
     matches!(
         Errno::from_io_error(error),
         Some(Errno::MFILE | Errno::NFILE)
     )
+}
+
+/// Returns `true` if an operation failed for lack of space or of file descriptors. Unlike other
+/// errors, this says nothing about the health of the disk, and the operation may succeed later.
+pub fn is_shortage(error: &io::Error) -> bool {
+    is_disk_full(error) || is_out_of_descriptors(error)
 }

@@ -19,8 +19,9 @@
 //! - A vote or a truncation is on disk when its call returns; an entry is on disk when its callback
 //!   runs.
 //! - The first disk error stops the log permanently ([`LogStore::failed`]): nothing is retried and
-//!   nothing more is acknowledged. This includes a full disk, and an entry that no longer reads
-//!   back as written.
+//!   nothing more is acknowledged. This includes an entry that no longer reads back as written.
+//! - A lack of disk space or of file descriptors is no such error, unless a sync reports it. The
+//!   write waits, and so do all later ones.
 //! - Opening drops an unreadable frame only if it is provably torn: it is in the last segment; its
 //!   header is intact or the header's sector is all zero; at least one of its sectors is all zero;
 //!   and everything after it is zero. Anything else, including a segment of the wrong length, is

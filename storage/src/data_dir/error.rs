@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use evermind_lock::names::NodeName;
 
 use crate::codec::Unsupported;
+use crate::disk;
 
 /// The advice shown to the operator when a data directory has lost data.
 pub const REPLACE_OR_RESTORE: &str = "replace the node: start it with an empty --data-dir; or restore the data directory exactly \
@@ -115,14 +116,14 @@ pub enum DataDirError {
 
 impl DataDirError {
     /// Returns `true` if a write failed for lack of space. It may succeed later.
-    pub fn is_disk_full(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull)
+    pub(super) fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if disk::is_disk_full(source))
     }
 
-    /// Returns `true` if a file could not be opened because the process or the system has reached
-    /// its limit on open files. The operation may succeed later.
-    pub fn is_out_of_descriptors(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if crate::disk::is_out_of_descriptors(source))
+    /// Returns `true` if the operation failed for lack of space or of file descriptors. It may
+    /// succeed later.
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if disk::is_shortage(source))
     }
 
     /// Returns a suggested fix for the operator, if there is one.

@@ -88,6 +88,8 @@ impl SmallFile {
         let file = disk.create(&new)?;
         write_all_at(&*file, &bytes, 0)?;
         file.sync_data()?;
+        // The sync of the directory may need this descriptor.
+        drop(file);
         disk.rename(&new, &dir.join(self.name))?;
         disk.sync_dir(dir)
     }

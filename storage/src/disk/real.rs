@@ -9,13 +9,28 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::{Disk, DiskFile};
+use super::{Disk, DiskFile, is_out_of_descriptors};
 use crate::histogram::Histogram;
 use crate::recent::Recent;
 
 /// Latencies of fdatasync calls. Global, because a process runs only one node.
 static SYNC_TIMES: Histogram = Histogram::new();
 static RECENT_SYNC_TIMES: Mutex<Recent<5>> = Mutex::new(Recent::new());
+
+/// The time of the last write that exceeded a quota.
+static QUOTA_EXCEEDED_AT: Mutex<Option<Instant>> = Mutex::new(None);
+/// statvfs(3) does not show the quota of a user, so the disk counts as full for this long after such
+/// a write. The time spans two of the server's measurements of the free space.
+const QUOTA_EXCEEDED_FOR: Duration = Duration::from_secs(10);
+
+/// The pause between two attempts to get a file descriptor.
+const DESCRIPTOR_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+fn note_quota(error: &io::Error) {
+    if error.kind() == io::ErrorKind::QuotaExceeded {
+        *QUOTA_EXCEEDED_AT.lock() = Some(Instant::now());
+    }
+}
 
 /// Returns the median latency of this process's last five [`DiskFile::sync_data`] calls.
 pub fn recent_sync_time() -> Duration {
@@ -49,7 +64,8 @@ impl Disk for RealDisk {
             .read(true)
             .write(true)
             .create_new(true)
-            .open(path)?;
+            .open(path)
+            .inspect_err(note_quota)?;
         Ok(Arc::new(RealFile(file)))
     }
 
@@ -80,7 +96,18 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        File::open(dir)?.sync_all()
+        let mut has_warned = false;
+        loop {
+            match File::open(dir) {
+                Err(error) if is_out_of_descriptors(&error) => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!(%error, dir = %dir.display(), "the sync of a directory waits for a file descriptor; hint: raise the limit on open files");
+                    }
+                    std::thread::sleep(DESCRIPTOR_RETRY_INTERVAL);
+                }
+                opened => return opened?.sync_all(),
+            }
+        }
     }
 
     fn device(&self, path: &Path) -> io::Result<u64> {
@@ -89,6 +116,10 @@ impl Disk for RealDisk {
 
     fn free_bytes(&self, path: &Path) -> Option<u64> {
         let disk = rustix::fs::statvfs(path).ok()?;
+        let exceeded_at = *QUOTA_EXCEEDED_AT.lock();
+        if exceeded_at.is_some_and(|at| at.elapsed() < QUOTA_EXCEEDED_FOR) {
+            return Some(0);
+        }
         // Some file systems report no sizes.
         (disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
     }
@@ -110,12 +141,12 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        self.0.write_at(buf, offset)
+        self.0.write_at(buf, offset).inspect_err(note_quota)
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let start = Instant::now();
-        let synced = self.0.sync_data();
+        let synced = self.0.sync_data().inspect_err(note_quota);
         let elapsed = start.elapsed();
         SYNC_TIMES.observe(elapsed);
         RECENT_SYNC_TIMES.lock().record(elapsed);

@@ -29,6 +29,12 @@ impl DiskError {
             error: error.into(),
         }
     }
+
+    /// Returns `true` if the operation may be repeated once there is space, or a file descriptor. A
+    /// sync may not, even if a full disk was the cause: the kernel may have dropped the data.
+    pub(super) fn is_shortage(&self) -> bool {
+        self.action != "sync" && crate::disk::is_shortage(&self.error)
+    }
 }
 
 /// An error from opening the log. No acknowledged data was changed.

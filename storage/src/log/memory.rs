@@ -40,6 +40,14 @@ pub(super) struct Batch {
     pub(super) effect: Effect,
 }
 
+impl Batch {
+    pub(super) fn fail(self, failure: &LogFailure) {
+        for done in self.done {
+            done.complete(Err(failure.clone()));
+        }
+    }
+}
+
 /// The state of the next segment file, which is preallocated in the background.
 pub(super) enum Spare {
     None,

@@ -76,7 +76,9 @@ pub(super) fn make_blank(
         }
         Ok(file)
     };
-    let file = make().map_err(DiskError::at("zero-fill", &path))?;
+    // On a full disk, others need the space of a file that was not finished.
+    let made = make().inspect_err(|_| drop(disk.remove(&path)));
+    let file = made.map_err(DiskError::at("zero-fill", &path))?;
     Ok(Blank { path, file, bytes })
 }
 

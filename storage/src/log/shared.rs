@@ -14,7 +14,7 @@ use super::error::{DiskError, LogFailure};
 use super::memory::{Memory, Spare};
 use super::segment;
 use crate::blocking::{BlockingExecutor, Signal};
-use crate::disk::Disk;
+use crate::disk::{Disk, RELIEVE_SHORTAGE};
 use crate::types::LogId;
 
 /// The state of the latest write of a vote.
@@ -128,8 +128,8 @@ impl SharedLog {
         // Release the lock before the callbacks: they may use the log.
         let queue = std::mem::take(&mut memory.queue);
         drop(memory);
-        for done in queue.into_iter().flat_map(|batch| batch.done) {
-            done.complete(Err(failure.clone()));
+        for batch in queue {
+            batch.fail(&failure);
         }
         self.failed.send_replace(Some(failure));
         self.drained.notify_waiters();
@@ -149,9 +149,8 @@ impl SharedLog {
             match made {
                 Ok(blank) => shared.lock().spare = Spare::Ready(blank),
                 // The current segment still has room. When it is full, the writer tries again.
-                Err(error) if error.error.kind() == io::ErrorKind::StorageFull => {
-                    tracing::warn!(%error, "the disk is full: the node stops when the current log segment is used up; hint: free some space");
-                    let _ = shared.disk.remove(&error.path);
+                Err(error) if error.is_shortage() => {
+                    tracing::warn!(%error, "the next log segment is postponed: writes wait when the current one is used up; hint: {RELIEVE_SHORTAGE}");
                     shared.lock().spare = Spare::None;
                 }
                 Err(error) => {

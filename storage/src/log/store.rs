@@ -134,6 +134,7 @@ impl LogStore {
             position: log.position,
             state: log.state,
             frame: Vec::new(),
+            postponed: None,
         };
         let signal = Arc::clone(&shared.signal);
         shared

@@ -1,8 +1,10 @@
 //! The log's single writer. It drains the queue with one write and one fdatasync per batch.
 
+use std::io::ErrorKind;
 use std::mem;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::error::{DiskError, LogFailure};
 use super::frame;
@@ -11,9 +13,11 @@ use super::memory::{Batch, Spare};
 use super::record::{Head, State};
 use super::segment::{self, Segment};
 use super::shared::SharedLog;
-use crate::disk;
-
+use crate::disk::{self, RELIEVE_SHORTAGE};
 use crate::types::LogId;
+
+/// The pause between two attempts to write a batch, because no event reports free space.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct LogWriter {
     pub(super) shared: Arc<SharedLog>,
@@ -26,20 +30,31 @@ pub(super) struct LogWriter {
     /// The state of the log on disk.
     pub(super) state: State,
     pub(super) frame: Vec<u8>,
+    /// A batch that waits for disk space or a file descriptor, and the bytes that it took in the queue.
+    pub(super) postponed: Option<(Batch, usize)>,
 }
 
 impl LogWriter {
     pub(super) fn step(&mut self) -> ControlFlow<()> {
         loop {
             let mut memory = self.shared.lock();
-            if memory.failure.is_some() {
-                return self.end(memory);
+            if let Some(failure) = memory.failure.clone() {
+                let ended = self.end(memory);
+                if let Some((batch, _)) = self.postponed.take() {
+                    batch.fail(&failure);
+                }
+                return ended;
             }
             // 1. Take the next batch. Its records can no longer change, so the lock is not needed
             //    for the write.
-            let queued = memory.queue.front().map_or(0, |batch| batch.payload.len());
-            let Some(mut batch) = memory.take() else {
-                if memory.closing {
+            let is_retry = self.postponed.is_some();
+            let is_closing = memory.closing;
+            let next = self.postponed.take().or_else(|| {
+                let queued = memory.queue.front()?.payload.len();
+                Some((memory.take()?, queued))
+            });
+            let Some((mut batch, queued)) = next else {
+                if is_closing {
                     return self.end(memory);
                 }
                 return ControlFlow::Continue(());
@@ -50,13 +65,22 @@ impl LogWriter {
             //    one frame is ever unacknowledged.
             match self.write(&batch) {
                 Ok(frame) => self.complete(&mut batch, frame, queued),
+                // Nothing is lost, and an exit would not help. Meanwhile the disk counts as stalled,
+                // so a leader steps down.
+                Err(error) if error.is_shortage() && !is_closing => {
+                    if !is_retry {
+                        tracing::error!(%error, "the log cannot grow, so writes wait; hint: {RELIEVE_SHORTAGE}");
+                    }
+                    self.postponed = Some((batch, queued));
+                    let signal = Arc::clone(&self.shared.signal);
+                    self.shared.executor.notify_after(RETRY_INTERVAL, signal);
+                    return ControlFlow::Continue(());
+                }
                 Err(error) => {
                     let failure = LogFailure::from(error);
                     // Stop the log first, then notify the callers: none of them may write again.
                     self.shared.fail(failure.clone());
-                    for done in batch.done {
-                        done.complete(Err(failure.clone()));
-                    }
+                    batch.fail(&failure);
                 }
             }
         }
@@ -72,7 +96,8 @@ impl LogWriter {
         ControlFlow::Break(())
     }
 
-    /// Writes and syncs one batch. After an error the state of the batch on disk is unknown.
+    /// Writes and syncs one batch. After an error the state of the batch on disk is unknown. A
+    /// retry writes the same frame to the same place.
     fn write(&mut self, batch: &Batch) -> Result<FrameRef, DiskError> {
         // A frame never spans two segments.
         frame::write(self.sequence, &batch.payload, &mut self.frame);
@@ -191,8 +216,11 @@ impl LogWriter {
     /// power cut never leaves a gap in the segment numbers.
     fn remove(&self, segment: &Segment) -> Result<(), DiskError> {
         let (disk, dir) = (&self.shared.disk, &self.shared.dir);
-        disk.remove(&segment.path)
-            .map_err(DiskError::at("remove", &segment.path))?;
+        match disk.remove(&segment.path) {
+            // An operator who makes room may have been faster.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            removed => removed.map_err(DiskError::at("remove", &segment.path))?,
+        }
         disk.sync_dir(dir).map_err(DiskError::at("sync", dir))
     }
 }

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::blocking::{BlockingExecutor, Signal};
 
@@ -28,5 +29,12 @@ impl BlockingExecutor for InlineExecutor {
 
     fn spawn(&self, _name: &'static str, job: Box<dyn FnOnce() + Send>) {
         tokio::spawn(async move { job() });
+    }
+
+    fn notify_after(&self, delay: Duration, signal: Arc<Signal>) {
+        tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            signal.notify();
+        });
     }
 }

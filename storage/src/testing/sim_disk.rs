@@ -44,7 +44,8 @@ pub enum Fault {
     /// An I/O error (`EIO`). A write may be partly done. After a failed sync, all sectors still
     /// read back, but some are lost at a power cut.
     Io,
-    /// A full disk (`ENOSPC`), for this call and every later call that needs space.
+    /// A full disk (`ENOSPC`), for this call and every later call that needs space, until
+    /// [`SimDisk::make_room`].
     Full,
     /// A short read or write: it transfers only part of the data. No effect on other calls.
     Short,
@@ -134,6 +135,13 @@ impl SimDisk {
     /// Schedules `fault` for the disk call with sequence number `call`, counted from 0.
     pub fn fail_at(&self, call: u64, fault: Fault) {
         self.lock().faults.insert(call, fault);
+    }
+
+    /// Ends a [`Fault::Full`], whether it has begun or is only scheduled.
+    pub fn make_room(&self) {
+        let mut world = self.lock();
+        world.full = false;
+        world.faults.retain(|_, fault| *fault != Fault::Full);
     }
 
     /// Makes all later file syncs report success without persisting anything, to verify that a test

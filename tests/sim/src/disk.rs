@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use evermind_storage::blocking::{BlockingExecutor, Signal};
 use evermind_storage::data_dir::Mark;
-use evermind_storage::testing::{MemoryTables, Op, SimDisk};
+use evermind_storage::testing::{InlineExecutor, MemoryTables, Op, SimDisk};
 
 use crate::rng::Rng;
 
@@ -316,6 +316,10 @@ impl BlockingExecutor for HostDisk {
             disk.takes_time().await;
             job();
         });
+    }
+
+    fn notify_after(&self, delay: Duration, signal: Arc<Signal>) {
+        InlineExecutor.notify_after(delay, signal);
     }
 }
 

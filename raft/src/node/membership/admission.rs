@@ -66,7 +66,7 @@ impl Admission for PeerAdmission {
             match self.peer_disks.meet(peer.node, &peer.history).await {
                 Ok(met) => met,
                 // The peer connects again, which repeats the write.
-                Err(error) if error.is_out_of_descriptors() => Err(PeerRejection::NotRecorded),
+                Err(error) if error.is_shortage() => Err(PeerRejection::NotRecorded),
                 Err(error) => {
                     let reason = StopReason::DataDir(Arc::new(error));
                     self.shutdown.request(reason);

@@ -46,7 +46,7 @@ pub(crate) async fn run(
         match peer_disks.save().await {
             Ok(()) => {}
             // The disk is intact and the file is replaced atomically, so a retry is safe.
-            Err(error) if error.is_out_of_descriptors() || error.is_disk_full() => {
+            Err(error) if error.is_shortage() => {
                 if let Some(times) = DELAYED.due(()) {
                     let error = with_cause(&error);
                     tracing::warn!(error, times, "saving the disk history is postponed");

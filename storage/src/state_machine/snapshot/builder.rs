@@ -10,14 +10,15 @@ use super::SNAPSHOT_BYTES_MAX;
 use super::file::SnapshotFile;
 use super::store::{SnapshotOrigin, SnapshotStore};
 use crate::blocking::{BlockingExecutor, offload};
+use crate::disk::{self, RELIEVE_SHORTAGE};
 use crate::state_machine::observer::Observer;
 use crate::state_machine::shared_table::{SharedTable, StateView};
 use crate::types::TypeConfig;
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
-/// The interval at which a full disk is checked, because no event reports free space.
-const DISK_FULL_PAUSE: Duration = Duration::from_secs(5);
+/// The pause after a build that may succeed later, because no event reports free space.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Builds a snapshot of the table as of the creation of this builder.
 pub struct SnapshotBuilder {
@@ -45,21 +46,14 @@ impl SnapshotBuilder {
         }
     }
 
-    /// Waits until the disk has `bytes` free. Returns `false` if its free space is unknown.
-    async fn await_space(&self, bytes: u64) -> bool {
-        let free_bytes = || {
-            let snapshots = Arc::clone(&self.snapshots);
-            offload(&*self.executor, "snapshot-build", move || {
-                snapshots.free_bytes()
-            })
-        };
-        if free_bytes().await.is_none() {
-            return false;
-        }
+    /// Pauses, and then waits until the disk has `bytes` free, if its free space is known.
+    async fn await_space(&self, bytes: u64) {
         loop {
-            tokio::time::sleep(DISK_FULL_PAUSE).await;
-            if free_bytes().await >= Some(bytes) {
-                return true;
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            let snapshots = Arc::clone(&self.snapshots);
+            let has_room = move || snapshots.has_room(bytes);
+            if offload(&*self.executor, "snapshot-build", has_room).await {
+                return;
             }
         }
     }
@@ -106,13 +100,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         loop {
             match self.build().await {
                 // Any error stops consensus, although the log may still have room.
-                Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                    tracing::warn!(%error, "the disk is full: the snapshot is postponed; hint: free some space");
-                    // A snapshot that does not fit would keep taking the space that the log needs.
-                    needed_bytes = (2 * needed_bytes).clamp(1 << 20, SNAPSHOT_BYTES_MAX);
-                    if !self.await_space(needed_bytes).await {
-                        return Err(error);
+                Err(error) if disk::is_shortage(&error) => {
+                    tracing::warn!(%error, "the snapshot is postponed; hint: {RELIEVE_SHORTAGE}");
+                    if disk::is_disk_full(&error) {
+                        // A snapshot that does not fit would keep taking the space that the log needs.
+                        needed_bytes = (2 * needed_bytes).clamp(1 << 20, SNAPSHOT_BYTES_MAX);
                     }
+                    self.await_space(needed_bytes).await;
                 }
                 built => return built,
             }

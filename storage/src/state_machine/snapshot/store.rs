@@ -202,9 +202,10 @@ impl SnapshotStore {
         self.write_records(state.meta, state.records.into_records(), throttle)
     }
 
-    /// Returns the free space of the disk, or `None` if it is unknown. Blocks.
-    pub(super) fn free_bytes(&self) -> Option<u64> {
-        self.disk.free_bytes(&self.dir)
+    /// Returns `false` if the disk is known to have less than `bytes` free. Blocks.
+    pub(crate) fn has_room(&self, bytes: u64) -> bool {
+        let free_bytes = self.disk.free_bytes(&self.dir);
+        free_bytes.is_none_or(|free| free >= bytes)
     }
 
     /// Writes records to a synced temporary file, calling `throttle` between units of work. Blocks.

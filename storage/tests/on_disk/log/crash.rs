@@ -3,10 +3,13 @@
 //! A failure prints its seed. `LOG_SEED=n cargo test -p evermind-storage log::crash` replays
 //! it.
 
-use evermind_storage::testing::Fault;
+use std::time::Duration;
+
+use evermind_storage::testing::{Fault, SimDisk};
+use tokio::time::timeout;
 
 use super::model::{Crash, History};
-use super::support::{Rng, run};
+use super::support::{Rng, append, entry, id, open, run};
 
 fn seeds(count: u64) -> Vec<u64> {
     match std::env::var("LOG_SEED") {
@@ -73,7 +76,14 @@ async fn faulty(call: u64, fault: Fault, crash: Crash) -> Result<History, String
     history.round(20, Crash::Kill).await?;
     // The fault comes in the second round, so that recovery is tested too.
     history.disk.fail_at(history.disk.calls() + call, fault);
+    let disk = history.disk.clone();
+    // Time advances only while the history waits for a write, which only a full disk can cause.
+    let operator = tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        disk.make_room();
+    });
     history.round(50, crash).await?;
+    operator.abort();
     history.round(10, Crash::PowerCut).await?;
     history.round(0, Crash::Kill).await?;
     Ok(history)
@@ -106,7 +116,7 @@ fn an_io_error_at_any_call_loses_nothing_and_stops_the_log() {
 }
 
 #[test]
-fn a_full_disk_at_any_call_loses_nothing_and_stops_the_log() {
+fn a_full_disk_at_any_call_loses_nothing() {
     every_call_fails(Fault::Full);
 }
 
@@ -118,4 +128,28 @@ fn a_short_write_or_read_at_any_call_loses_nothing() {
 #[test]
 fn a_power_cut_at_any_call_loses_nothing() {
     every_call_fails(Fault::PowerOff);
+}
+
+#[test]
+fn writes_wait_on_a_full_disk_and_continue_when_it_has_room() {
+    // The calls span several segments, so that the disk fills at each step of a rollover.
+    for call in 0..60 {
+        run(async {
+            let disk = SimDisk::default();
+            let mut log = open(&disk).unwrap();
+            disk.fail_at(disk.calls() + call, Fault::Full);
+            for index in 0..20 {
+                let mut ack = append(&mut log, vec![entry(1, index, 1100)]).await.unwrap();
+                if let Ok(written) = timeout(Duration::from_mins(1), &mut ack).await {
+                    written.unwrap().unwrap();
+                } else {
+                    assert!(log.pending_write().is_some(), "call {call}");
+                    disk.make_room();
+                    ack.await.unwrap().unwrap();
+                }
+            }
+            let log = open(&disk.power_cut(call)).unwrap();
+            assert_eq!(log.recovered().last, Some(id(1, 19)), "call {call}");
+        });
+    }
 }

@@ -29,6 +29,7 @@ pub(crate) fn small() -> LogOptions {
 /// Runs a test on a single-threaded runtime, so that it is deterministic.
 pub(crate) fn run<F: Future>(test: F) -> F::Output {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_time().start_paused(true);
     runtime.build().unwrap().block_on(test)
 }
 

@@ -1,8 +1,10 @@
 //! A power cut or an I/O error at every single disk call: the next start finds a complete state
 //! with everything that was acknowledged.
 
+use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use evermind_lock::table::TableView;
 use evermind_storage::data_dir::DataDir;
@@ -24,7 +26,7 @@ fn aftermaths(disk: &SimDisk) -> Vec<SimDisk> {
     disks
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_is_built_completely_or_not_at_all() {
     let models = [model(21, 50).await, model(21, 100).await];
     for fault in FAULTS {
@@ -40,7 +42,11 @@ async fn a_snapshot_is_built_completely_or_not_at_all() {
             let at = disk.calls() + call;
             disk.fail_at(at, fault);
             let mut builder = node.machine.get_snapshot_builder().await;
-            let built = builder.build_snapshot().await;
+            let built = tokio::select! {
+                built = builder.build_snapshot() => built,
+                never = make_room_when_full(&disk) => match never {},
+            };
+            assert!(built.is_ok() || fault != Fault::Full, "at {call}");
             if disk.calls() <= at {
                 assert!(built.is_ok());
                 assert!(call > 5, "the fault came {call} times");
@@ -50,6 +56,15 @@ async fn a_snapshot_is_built_completely_or_not_at_all() {
                 let found = found(&after, 100, 50, &models);
                 assert!(found >= usize::from(built.is_ok()), "{fault:?} at {call}");
             }
+        }
+    }
+}
+
+async fn make_room_when_full(disk: &SimDisk) -> Infallible {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if disk.faults_hit() > 0 {
+            disk.make_room();
         }
     }
 }

@@ -194,9 +194,9 @@ impl Chaos {
             Fault::Stall(id, _) => world.places[id].disk.set_pace(|pace| pace.stall_ms = 0),
             Fault::Rate(id, _) => world.set_rate_ppm(*id, 0),
             Fault::Date(id, _) => world.places[id].host.clock().set_wall_off_ms(0),
-            // Disk faults end when the node is started again.
+            Fault::DiskFull(id, _) => world.places[id].disk.now().make_room(),
+            // These faults of the disk end when the node is started again.
             Fault::DiskError(..)
-            | Fault::DiskFull(..)
             | Fault::PowerCutInCall(..)
             | Fault::Rot(..)
             | Fault::OldDisk(_)
