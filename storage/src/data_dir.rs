@@ -22,7 +22,10 @@ use crate::disk::{Disk, parent_dir};
 use crate::entry::LogIdRecord;
 
 pub use disk_history::{Contradiction, DiskHistory, PeerHistories};
-pub use error::{DataDirError, IF_EVERY_LOG_IS_LOST, JOIN_THE_NEWER_CLUSTER, REPLACE_OR_RESTORE};
+pub use error::{
+    DataDirError, IF_EVERY_LOG_IS_LOST, IF_EVERY_STATE_IS_LOST, JOIN_THE_NEWER_CLUSTER,
+    REPLACE_OR_RESTORE,
+};
 pub use lock::DirLock;
 pub use marks::{Mark, SET_ASIDE_DIR};
 pub use member_file::{BootstrapPlan, LocalMember, PlannedMember};
@@ -31,8 +34,8 @@ pub use restored::{IN_PLACE_DIR, NO_DATA};
 const LOG_DIR: &str = "wal";
 const SNAPSHOT_DIR: &str = "snapshot";
 const TABLE_DIR: &str = "table";
-/// The subdirectories that must exist. The checkpoint directory is optional: it can be rebuilt.
-const REQUIRED_DIRS: [&str; 2] = [LOG_DIR, SNAPSHOT_DIR];
+/// The subdirectories that a new data directory gets.
+const DATA_DIRS: [&str; 2] = [LOG_DIR, SNAPSHOT_DIR];
 
 /// The random id of a cluster, generated at bootstrap.
 pub type ClusterId = [u8; 16];
@@ -92,7 +95,7 @@ pub struct DataDir {
 impl DataDir {
     /// Opens or creates the data directory, and durably increments its start count. `new_disk` is a
     /// random id for a new directory, and `start` a random id for this start. Blocks. Fails on an
-    /// I/O error, or if the directory is damaged or incomplete, needs a newer binary, or is being
+    /// I/O error, or if the directory is damaged, needs a newer binary, or is being
     /// restored.
     pub fn open(
         disk: &dyn Disk,
@@ -102,12 +105,6 @@ impl DataDir {
         lock: Option<DirLock>,
     ) -> Result<Self, DataDirError> {
         let mut node_file = if let Some(node_file) = NodeFile::read(disk, path)? {
-            // The node file was created after these directories, so a missing one was lost.
-            for dir in REQUIRED_DIRS.map(|name| path.join(name)) {
-                if !disk.exists(&dir).map_err(io_error(&dir))? {
-                    return Err(DataDirError::Incomplete { path: dir });
-                }
-            }
             if node_file.enrolment.settled().is_none() {
                 restored::discard_unfinished(disk, path)?;
             }
@@ -132,7 +129,13 @@ impl DataDir {
         let member = LocalMember::read(disk, path, node_file.enrolment.settled())?;
         node_file.incarnation += 1;
         node_file.previous_start = std::mem::replace(&mut node_file.start, start);
-        node_file.write(disk, path)?;
+        match node_file.write(disk, path) {
+            Err(error) if error.is_disk_full() => {
+                reserve::release_all(disk, path).map_err(|_| error)?;
+                node_file.write(disk, path)?;
+            }
+            written => written?,
+        }
         Ok(Self {
             path: path.into(),
             node_file,
@@ -158,12 +161,10 @@ impl DataDir {
         Ok(member.map(|member| member.name))
     }
 
-    /// Returns a file or subdirectory that is missing from the data directory at `path`, and
-    /// without which [`DataDir::open`] would refuse the directory. Blocks.
-    pub(crate) fn missing_part(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
-        let names = REQUIRED_DIRS.into_iter().chain([NodeFile::NAME]);
-        let mut parts = names.map(|name| path.join(name));
-        parts.find(|part| matches!(disk.exists(part), Ok(false)))
+    /// Returns the `node` file of the data directory at `path`, if that file is missing. Blocks.
+    pub(crate) fn missing_node_file(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
+        let file = path.join(NodeFile::NAME);
+        matches!(disk.exists(&file), Ok(false)).then_some(file)
     }
 
     /// Durably makes an empty directory part of a cluster. `enrolment` is
@@ -352,7 +353,7 @@ impl DataDir {
 }
 
 fn create(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
-    for dir in REQUIRED_DIRS.map(|name| path.join(name)) {
+    for dir in DATA_DIRS.map(|name| path.join(name)) {
         // Data without a node file means that the file was lost. A new one would forget the votes.
         if disk.exists(&dir).map_err(io_error(&dir))?
             && !disk.list(&dir).map_err(io_error(&dir))?.is_empty()

@@ -57,7 +57,7 @@ pub use error::{DiskError, LogFailure, LogOpenError};
 pub(crate) use preflight::find_unsupported;
 pub use reader::LogReader;
 pub use shared::VoteWrite;
-pub use store::{LogRecovery, LogStore};
+pub use store::{CheckedLog, LogRecovery, LogStore};
 
 /// Size limits of a log. Nodes use the [`Default`]; tests use smaller limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

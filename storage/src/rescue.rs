@@ -21,8 +21,8 @@ pub fn path(dir: &Path) -> PathBuf {
 /// Returns a path in the data directory `dir` that the next start needs, and that is missing or no
 /// longer names the file that `log` has open. An I/O error proves no loss, and is ignored. Blocks.
 pub fn find_lost(disk: &dyn Disk, dir: &Path, log: &LogStore) -> Option<PathBuf> {
-    DataDir::missing_part(disk, dir)
-        .or_else(|| log.lost_segment())
+    log.lost_segment()
+        .or_else(|| DataDir::missing_node_file(disk, dir))
         .or_else(|| lost_snapshot(disk, dir, log))
 }
 

@@ -7,7 +7,7 @@ use evermind_lock::lineage::Lineage;
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::{FileOwner, foreign_link};
 use evermind_process::runtime::single_threaded;
-use evermind_storage::data_dir::{DataDir, DataDirError, DirLock, IN_PLACE_DIR, NO_DATA};
+use evermind_storage::data_dir::{DataDir, DirLock, IN_PLACE_DIR, NO_DATA};
 use evermind_storage::disk::DryRunDisk;
 use evermind_storage::log::LogOpenError;
 use evermind_storage::restore::{self, OldState, RestoreError};
@@ -196,19 +196,18 @@ pub(super) fn in_place(
 }
 
 pub(super) fn failed(error: &RestoreError) -> Failure {
-    use StateOpenError::{LogVanished, StateVanished};
+    use StateOpenError::{LastCopyDamaged, LogVanished, StateVanished};
 
     let hint = match error {
         // A node's own hint is to replace it, but this directory may be the last copy of the data.
         RestoreError::Log(LogOpenError::Damaged { .. })
         | RestoreError::LogMissing { .. }
-        | RestoreError::DataDir(DataDirError::Incomplete { .. })
         | RestoreError::State(LogVanished { .. }) => Some(
             "no data was changed. Keep this directory, and use another node's directory; if no node has \
              an intact log, use a backup or `evermind cluster recover --without-log`"
                 .to_owned(),
         ),
-        RestoreError::NoCheckpoint { .. } | RestoreError::State(StateVanished { .. }) => Some(
+        RestoreError::NoCheckpoint { .. } | RestoreError::State(StateVanished { .. } | LastCopyDamaged { .. }) => Some(
             "no data was changed. Keep this directory, and use another node's directory or a backup"
                 .to_owned(),
         ),
@@ -247,10 +246,7 @@ mod tests {
             path: PathBuf::new(),
             source: std::io::Error::other("failed"),
         };
-        let incomplete = DataDirError::Incomplete {
-            path: PathBuf::new(),
-        };
-        for error in [damaged.into(), vanished.into(), incomplete.into(), io] {
+        for error in [damaged.into(), vanished.into(), io] {
             let hint = failed(&error).hint.unwrap();
             assert!(!hint.contains("empty"), "{error}: {hint}");
         }

@@ -17,6 +17,10 @@ pub const REPLACE_OR_RESTORE: &str = "replace the node: start it with an empty -
 pub const IF_EVERY_LOG_IS_LOST: &str = "if every node has lost its log, keep the data directory, and see \
     `evermind cluster recover --without-log`";
 
+/// The advice that precedes [`REPLACE_OR_RESTORE`] when both the snapshot and the checkpoint are lost.
+pub const IF_EVERY_STATE_IS_LOST: &str = "if no node has an intact snapshot or checkpoint, keep the data directory, and restore \
+    a backup, such as the `rescued.backup` in it";
+
 /// The advice shown to the operator when a newer cluster has replaced the cluster of a node.
 pub const JOIN_THE_NEWER_CLUSTER: &str = "the data is kept, and must not serve again: to join the newer cluster, move the contents of the \
     data directory away and start the node. Only if the newer cluster was a mistake and is stopped \
@@ -90,12 +94,6 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// A subdirectory is missing.
-    #[error("{path} is missing")]
-    Incomplete {
-        /// The subdirectory.
-        path: PathBuf,
-    },
     /// This process may not write to the directory.
     #[error("{path} is not writable")]
     Unwritable {
@@ -148,11 +146,6 @@ impl DataDirError {
                 return Some(format!(
                     "part of this node's data is missing, possibly including its Raft votes: \
                      {REPLACE_OR_RESTORE}"
-                ));
-            }
-            Self::Incomplete { .. } => {
-                return Some(format!(
-                    "{IF_EVERY_LOG_IS_LOST}. Otherwise {REPLACE_OR_RESTORE}"
                 ));
             }
             Self::UnfinishedRestore { .. } => {

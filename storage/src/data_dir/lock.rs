@@ -8,7 +8,7 @@ use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 
 use super::error::DataDirError;
-use super::{REQUIRED_DIRS, TABLE_DIR, io_error};
+use super::{DATA_DIRS, TABLE_DIR, io_error};
 use crate::disk::{Disk as _, RealDisk};
 
 /// Name of the empty file that a process locks while it uses the data directory.
@@ -80,7 +80,7 @@ impl DirLock {
 /// Checks at startup that the subdirectories are writable, rather than failing hours later.
 fn check_writable(dir: &Path) -> Result<(), DataDirError> {
     let access = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
-    for name in REQUIRED_DIRS.into_iter().chain([TABLE_DIR]) {
+    for name in DATA_DIRS.into_iter().chain([TABLE_DIR]) {
         let path = dir.join(name);
         match accessat(CWD, &path, access, AtFlags::EACCESS) {
             Ok(()) | Err(Errno::NOENT | Errno::NOSYS) => {}

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::REQUIRED_DIRS;
+use super::DATA_DIRS;
 use super::error::DataDirError;
 use crate::disk::Disk;
 
@@ -85,9 +85,11 @@ pub(super) fn create(disk: &dyn Disk, dir: &Path, name: &str) -> io::Result<()> 
     disk.sync_dir(dir)
 }
 
-/// Durably deletes the log and the snapshots in `dir`.
+/// Leaves the directories of the log and the snapshots in `dir` durably empty.
 pub(super) fn delete_data(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    for dir in REQUIRED_DIRS.map(|name| dir.join(name)) {
+    for dir in DATA_DIRS.map(|name| dir.join(name)) {
+        // A job that cleans up may have deleted an empty one.
+        disk.create_dir_all(&dir)?;
         for name in disk.list(&dir)? {
             disk.remove(&dir.join(name))?;
         }
@@ -98,7 +100,7 @@ pub(super) fn delete_data(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 
 fn set_aside(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let aside = path.join(SET_ASIDE_DIR);
-    for name in REQUIRED_DIRS {
+    for name in DATA_DIRS {
         disk.create_dir_all(&aside.join(name))?;
     }
     sync_both(disk, path, &aside)?;
@@ -115,7 +117,7 @@ fn set_aside(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     }
     // 2. Move the rest.
     move_files(disk, path, &aside, OTHER_FILES)?;
-    for name in REQUIRED_DIRS {
+    for name in DATA_DIRS {
         let from = path.join(name);
         if disk.exists(&from)? {
             move_files(disk, &from, &aside.join(name), disk.list(&from)?)?;

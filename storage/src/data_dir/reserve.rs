@@ -38,3 +38,16 @@ pub(super) fn release(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
     // A journalling file system reuses the blocks only after its next commit.
     file.sync_data()
 }
+
+/// Deletes the reserve and the log's other temporary files, which hold no state. Only for a node
+/// that does not run.
+pub(super) fn release_all(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
+    let dir = DataDir::log_dir(data_dir);
+    for name in disk.list(&dir)? {
+        let path = dir.join(name);
+        if path.extension().is_some_and(|extension| extension == "tmp") {
+            disk.remove(&path)?;
+        }
+    }
+    disk.sync_dir(&dir)
+}

@@ -1,6 +1,7 @@
 //! The directory of a log: creates it and lists its files.
 
 use std::collections::VecDeque;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::LogOptions;
@@ -58,9 +59,12 @@ pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Files, LogOpenError> {
     Ok(files)
 }
 
-/// Returns `true` if the directory `dir` contains a segment, or cannot be listed. Blocks.
+/// Returns `true` if the directory `dir` contains a segment, or exists but cannot be listed. Blocks.
 pub fn has_segments(disk: &dyn Disk, dir: &Path) -> bool {
-    list(disk, dir).map_or(true, |files| !files.segments.is_empty())
+    match disk.list(dir) {
+        Ok(names) => names.iter().any(|name| segment::number(name).is_some()),
+        Err(error) => error.kind() != ErrorKind::NotFound,
+    }
 }
 
 impl Files {

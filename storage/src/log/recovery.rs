@@ -42,9 +42,9 @@ pub(super) struct Recovered {
 
 /// A log that passed all checks. Its files are still unchanged.
 pub(super) struct SoundLog {
-    log: Recovered,
-    /// The contents of the last segment, zeroed after its last intact frame.
-    bytes: Vec<u8>,
+    pub(super) log: Recovered,
+    /// The contents of the last segment, zeroed after its last intact frame. `None` for a new log.
+    bytes: Option<Vec<u8>>,
 }
 
 /// Reads and verifies the segments with the given `numbers`, which must be sorted and not empty.
@@ -112,16 +112,26 @@ pub(super) fn read(
         );
         return Err(LogOpenError::damaged(&log.segments[0].path, 0, what));
     }
-    Ok(SoundLog { log, bytes })
+    Ok(SoundLog {
+        log,
+        bytes: Some(bytes),
+    })
 }
 
 impl SoundLog {
+    /// Wraps a log that this process has just created and synced.
+    pub(super) fn new(log: Recovered) -> Self {
+        Self { log, bytes: None }
+    }
+
     /// Replaces the last segment with a newly written and synced copy. An earlier failed `fsync`
     /// may have left some of the segment's data in the page cache only, and not on disk.
     pub(super) fn rewrite(self, disk: &dyn Disk, dir: &Path) -> Result<Recovered, LogOpenError> {
         let Self { mut log, bytes } = self;
-        let last = log.segments.back_mut().expect("a log has a segment");
-        last.file = rewrite(disk, dir, &last.path, &bytes)?;
+        if let Some(bytes) = bytes {
+            let last = log.segments.back_mut().expect("a log has a segment");
+            last.file = rewrite(disk, dir, &last.path, &bytes)?;
+        }
         Ok(log)
     }
 }

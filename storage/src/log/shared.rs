@@ -55,8 +55,8 @@ impl SharedLog {
         dir: PathBuf,
         options: LogOptions,
         memory: Memory,
+        last_synced: watch::Sender<Option<LogId>>,
     ) -> Self {
-        let last_synced = memory.synced.last.map(LogId::from);
         Self {
             disk,
             executor,
@@ -66,7 +66,7 @@ impl SharedLog {
             memory: Mutex::new(memory),
             drained: Notify::new(),
             failed: watch::channel(None).0,
-            last_synced: watch::channel(last_synced).0,
+            last_synced,
             vote_writes: watch::Sender::new(VoteWrite::None),
         }
     }

@@ -14,7 +14,7 @@ use super::error::{LogFailure, LogOpenError};
 use super::memory::{Completion, Memory, Spare};
 use super::reader::LogReader;
 use super::record;
-use super::recovery::{self, Recovered};
+use super::recovery::{self, SoundLog};
 use super::{LogOptions, directory};
 
 use super::shared::{SharedLog, VoteWrite};
@@ -56,47 +56,71 @@ impl Drop for Handle {
     }
 }
 
-impl LogStore {
-    /// Opens or creates the log in `dir`. Blocks. The caller must hold the
+/// A log that has passed all checks, and accepts no records yet.
+pub struct CheckedLog {
+    dir: PathBuf,
+    disk: Arc<dyn Disk>,
+    options: LogOptions,
+    found: SoundLog,
+    last_synced: watch::Sender<Option<LogId>>,
+}
+
+impl CheckedLog {
+    /// Reads and checks the log in `dir`, or creates it. Changes no segment, but deletes the
+    /// temporary files of a sound log. Blocks. The caller must hold the
     /// [`DirLock`](crate::data_dir::DirLock). Fails on an I/O error, or if the log is damaged or
     /// needs a newer binary.
     ///
     /// # Panics
     /// If the options are outside the bounds given in [`LogOptions`].
-    pub fn open(
+    pub fn read(
         dir: &Path,
         disk: Arc<dyn Disk>,
-        executor: Arc<dyn BlockingExecutor>,
         options: LogOptions,
     ) -> Result<Self, LogOpenError> {
         options.check();
         directory::create(&*disk, dir)?;
         let files = directory::list(&*disk, dir)?;
-        let log = if files.segments.is_empty() {
+        let found = if files.segments.is_empty() {
             files.remove_leftovers(&*disk)?;
-            directory::create_first_segment(&*disk, dir, &options)?
+            SoundLog::new(directory::create_first_segment(&*disk, dir, &options)?)
         } else {
             let found = recovery::read(&*disk, dir, &files.segments, &options)?;
             // Not earlier: a refused log must stay unchanged.
             files.remove_leftovers(&*disk)?;
-            found.rewrite(&*disk, dir)?
+            found
         };
-        Ok(Self::start(log, dir, disk, executor, options))
+        Ok(Self {
+            dir: dir.to_owned(),
+            disk,
+            options,
+            last_synced: watch::Sender::new(found.log.state.last.map(LogId::from)),
+            found,
+        })
     }
 
-    fn start(
-        log: Recovered,
-        dir: &Path,
-        disk: Arc<dyn Disk>,
-        executor: Arc<dyn BlockingExecutor>,
-        options: LogOptions,
-    ) -> Self {
-        let recovery = LogRecovery {
+    /// Returns the state of the log.
+    pub fn recovered(&self) -> LogRecovery {
+        let log = &self.found.log;
+        LogRecovery {
             last: log.state.last.map(LogId::from),
             purged: log.state.purged.map(LogId::from),
             torn: log.torn,
             voted: log.state.vote.is_some(),
-        };
+        }
+    }
+
+    /// Returns a channel that reports the newest log entry synced to disk, also after the start.
+    pub fn watch_synced(&self) -> watch::Receiver<Option<LogId>> {
+        self.last_synced.subscribe()
+    }
+
+    /// Rewrites the last segment, which needs the space of one segment, and starts the writer.
+    /// Blocks. Fails on an I/O error.
+    pub fn start(self, executor: Arc<dyn BlockingExecutor>) -> Result<LogStore, LogOpenError> {
+        let recovery = self.recovered();
+        let options = self.options;
+        let log = self.found.rewrite(&*self.disk, &self.dir)?;
         let segment = log.segments.back().expect("a log has a segment").clone();
         let memory = Memory {
             state: log.state,
@@ -119,11 +143,12 @@ impl LogStore {
             buffer: Vec::new(),
         };
         let shared = Arc::new(SharedLog::new(
-            disk,
+            self.disk,
             executor,
-            dir.to_owned(),
+            self.dir,
             options,
             memory,
+            self.last_synced,
         ));
         shared.make_spare();
         let mut writer = LogWriter {
@@ -140,14 +165,26 @@ impl LogStore {
         shared
             .executor
             .run_on_signal("log-write", signal, Box::new(move || writer.step()));
-        Self {
+        Ok(LogStore {
             reader: LogReader {
                 shared: Arc::clone(&shared),
             },
             recovery,
             handle: Arc::new(Handle(shared)),
             records: Vec::new(),
-        }
+        })
+    }
+}
+
+impl LogStore {
+    /// Opens or creates the log in `dir`: [`CheckedLog::read`], and then [`CheckedLog::start`].
+    pub fn open(
+        dir: &Path,
+        disk: Arc<dyn Disk>,
+        executor: Arc<dyn BlockingExecutor>,
+        options: LogOptions,
+    ) -> Result<Self, LogOpenError> {
+        CheckedLog::read(dir, disk, options)?.start(executor)
     }
 
     fn shared(&self) -> &Arc<SharedLog> {

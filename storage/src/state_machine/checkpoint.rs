@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::meta::StateMeta;
 
 pub use checkpointer::{CheckpointStep, Checkpointer};
-pub(super) use load::{CheckpointOnDisk, RestoredTable, load};
+pub(super) use load::{CheckpointOnDisk, RestoredTable, discard, load};
 pub use task::CheckpointTask;
 
 /// The key under which [`CheckpointMeta`] is stored. It starts with a zero byte, so it cannot

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::table::TableError;
 use crate::codec::Unsupported;
-use crate::data_dir::REPLACE_OR_RESTORE;
+use crate::data_dir::{IF_EVERY_LOG_IS_LOST, IF_EVERY_STATE_IS_LOST, REPLACE_OR_RESTORE};
 use crate::types::LogId;
 
 /// An error from restoring the state machine from disk. The node must not start.
@@ -36,6 +36,14 @@ pub enum StateOpenError {
         purged: LogId,
         /// The newest entry that any checkpoint or snapshot covers.
         state: Option<LogId>,
+    },
+    /// The checkpoint is damaged, and no snapshot covers the entries that were purged from the log.
+    #[error("{path} is damaged, and no intact snapshot can replace it")]
+    LastCopyDamaged {
+        /// The directory of the checkpoint.
+        path: PathBuf,
+        /// The error of the table engine.
+        source: TableError,
     },
     /// A snapshot has valid checksums, but its records do not form a valid lock table.
     #[error("{path} cannot be used")]
@@ -76,9 +84,11 @@ impl StateOpenError {
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::LogVanished { .. } => Some(format!(
-                "this node may have lost its Raft votes: {REPLACE_OR_RESTORE}"
+                "this node may have lost its Raft votes; {IF_EVERY_LOG_IS_LOST}. Otherwise {REPLACE_OR_RESTORE}"
             )),
-            Self::StateVanished { .. } => Some(REPLACE_OR_RESTORE.to_owned()),
+            Self::StateVanished { .. } | Self::LastCopyDamaged { .. } => Some(format!(
+                "{IF_EVERY_STATE_IS_LOST}. Otherwise {REPLACE_OR_RESTORE}"
+            )),
             Self::Snapshot { .. } => {
                 Some("if a newer version wrote the snapshot, start that version".to_owned())
             }

@@ -12,11 +12,13 @@ use super::options::StateMachineOptions;
 use super::record::Digest;
 use super::shared_table::{SharedTable, TableState};
 use super::snapshot::{SnapshotOrigin, SnapshotStore, SnapshotsOnDisk};
+use super::table::is_full;
 use crate::types::{LogId, StoredMembership};
 
 impl StateMachine {
     /// Loads the lock table from the checkpoint or the snapshot, whichever is newer. openraft then
-    /// applies the rest of the log. A damaged checkpoint is discarded with a warning. Blocks.
+    /// applies the rest of the log. If the snapshot and the log can replace the checkpoint, it is
+    /// moved aside if it is damaged, and deleted if the disk is full. Blocks.
     ///
     /// # Errors
     /// On an I/O error, if the checkpoint is in use, if the snapshot is invalid, if this binary
@@ -39,16 +41,32 @@ impl StateMachine {
         check_built_snapshots(&found, &options)?;
         // 2. Load the checkpoint. It may only cover more than the log if an installed snapshot
         //    does.
+        let snapshot = found.newest.as_ref();
+        let snapshot_end = snapshot.and_then(|(_, file)| file.meta().last_applied());
+        let is_redundant = check_log_continues(snapshot_end, &options).is_ok();
         let CheckpointOnDisk {
-            store,
-            table,
+            mut store,
+            mut table,
             covered,
-        } = checkpoint::load(&options)?;
+        } = checkpoint::load(&options, is_redundant)?;
         check_checkpoint(covered, &found, &options)?;
-        // 3. Choose the newer of the two. The log must continue it without a gap.
+        // 3. Choose the newer of the two, or the snapshot if the checkpoint must make room. The log
+        //    must continue it without a gap.
+        let end = options.log.last.max(snapshot_end);
+        let is_covered = is_redundant && covered.is_none_or(|covered| !is_beyond(covered, end));
+        let makes_room = is_covered && is_full(&*options.disk, &options.table_dir);
+        if makes_room {
+            table = None;
+        }
         let (restored, is_checkpoint) = choose(table, &found)?;
-        check_log_continues(restored.as_ref(), &options)?;
-        // 4. Only now change the directory: a failed start must leave it untouched.
+        let restored_end = restored
+            .as_ref()
+            .and_then(|restored| restored.meta.last_applied());
+        check_log_continues(restored_end, &options)?;
+        // 4. Only now delete anything: a failed start must leave every copy of the state.
+        if makes_room {
+            store = checkpoint::discard(&options, store)?;
+        }
         let installed = installed(&found).max();
         snapshots.adopt(found).map_err(io)?;
 
@@ -137,11 +155,11 @@ fn check_checkpoint(
     Ok(())
 }
 
+/// Fails if the log begins later than a state that ends with the entry `state`.
 fn check_log_continues(
-    restored: Option<&RestoredTable>,
+    state: Option<LogId>,
     options: &StateMachineOptions,
 ) -> Result<(), StateOpenError> {
-    let state = restored.and_then(|restored| restored.meta.last_applied());
     match options.log.purged {
         Some(purged) if state.is_none_or(|state| state.index < purged.index) => {
             Err(StateOpenError::StateVanished {

@@ -31,7 +31,7 @@ pub struct StateMachineOptions {
     pub tables: Arc<dyn TableEngine>,
     /// The directory of the checkpoint.
     pub table_dir: PathBuf,
-    /// The directory of the snapshots. It must exist.
+    /// The directory of the snapshots. Created if missing.
     pub snapshot_dir: PathBuf,
     /// The range of the log on disk.
     pub log: LogExtent,

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::codec::Unsupported;
+use crate::disk::{self, Disk};
 
 mod chunked;
 mod sled;
@@ -19,7 +20,10 @@ pub enum TableError {
     /// The checkpoint is intact, but this binary cannot read it.
     #[error("the lock table's checkpoint was {0}")]
     Unsupported(Unsupported),
-    /// The checkpoint cannot be read or written.
+    /// The disk is full or read-only, or no file descriptor is free. That is no sign of damage.
+    #[error("the lock table's checkpoint: {0}")]
+    Unavailable(io::Error),
+    /// The checkpoint cannot be read or written for another reason.
     #[error("the lock table's checkpoint: {0}")]
     Failed(Box<dyn std::error::Error + Send + Sync>),
 }
@@ -29,6 +33,24 @@ impl TableError {
     pub fn new(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
         Self::Failed(error.into())
     }
+}
+
+impl From<io::Error> for TableError {
+    fn from(error: io::Error) -> Self {
+        if disk::is_shortage(&error) || error.kind() == io::ErrorKind::ReadOnlyFilesystem {
+            return Self::Unavailable(error);
+        }
+        Self::new(error)
+    }
+}
+
+/// The free space that checkpoints leave to the log: two segments.
+const RESERVED_BYTES: u64 = 32 << 20;
+
+/// Returns `true` if the disk of `dir` is known to have no room for a checkpoint. Blocks.
+pub(super) fn is_full(disk: &dyn Disk, dir: &Path) -> bool {
+    disk.free_bytes(dir)
+        .is_some_and(|free| free < RESERVED_BYTES)
 }
 
 /// Changes that are applied atomically.
@@ -59,6 +81,9 @@ pub trait TableEngine: Send + Sync + 'static {
     /// Renames a damaged checkpoint directory, to keep it for inspection. Returns the new path, or
     /// `None` if the directory did not exist. Fails on an I/O error.
     fn set_aside(&self, dir: &Path) -> io::Result<Option<PathBuf>>;
+
+    /// Deletes the closed checkpoint in `dir`, and those that were set aside. Fails on an I/O error.
+    fn delete(&self, dir: &Path) -> io::Result<()>;
 }
 
 /// The key-value store of a checkpoint. All methods block, and fail on a storage engine error.

@@ -51,6 +51,10 @@ impl TableEngine for MemoryTables {
     fn set_aside(&self, dir: &Path) -> io::Result<Option<PathBuf>> {
         Ok(self.lock().remove(dir).map(|_| dir.into()))
     }
+
+    fn delete(&self, dir: &Path) -> io::Result<()> {
+        self.set_aside(dir).map(drop)
+    }
 }
 
 impl MemoryTable {

@@ -6,14 +6,14 @@ use evermind_admission::limits::QUEUED_LISTINGS;
 use evermind_admission::{FairShare, RoundRobin};
 use evermind_lock::command::{MemberReport, NodeId};
 use evermind_lock::table::LockTable;
-use evermind_storage::data_dir::{DataDir, DataDirError, DirLock, Enrolment};
+use evermind_storage::data_dir::{DataDir, DirLock, Enrolment};
 use evermind_storage::disk::DryRunDisk;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::history_file::HistoryFile;
 use evermind_storage::log::LogStore;
 use evermind_storage::preflight;
 use evermind_storage::state_machine::{
-    CheckpointTask, Checkpointer, SledTables, StateMachine, StateMachineHandle,
+    CheckpointTask, Checkpointer, StateMachine, StateMachineHandle,
 };
 use parking_lot::Mutex;
 
@@ -54,8 +54,6 @@ impl Node {
     ) -> Result<Node, StartError> {
         let lock = DirLock::take(&config.data_dir)?;
         preflight::check(&DryRunDisk, &config.data_dir)?;
-        let path = DataDir::table_dir(&config.data_dir);
-        SledTables::discard_if_full(&path).map_err(|source| DataDirError::Io { path, source })?;
         let environment = Environment {
             connector,
             ..Environment::default()

@@ -8,7 +8,7 @@ use evermind_lock::outcome::Event;
 use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DataDir, DirLock, Mark, SET_ASIDE_DIR};
 use evermind_storage::entry::LogIdRecord;
-use evermind_storage::log::{LogStore, has_segments};
+use evermind_storage::log::{CheckedLog, LogStore, has_segments};
 use evermind_storage::state_machine::{
     Applied, Checkpointer, LogExtent, Observer, Progress, StateMachine, StateMachineOptions,
 };
@@ -106,12 +106,7 @@ impl Storage {
         if !dir.is_fresh() && !has_segments(&*environment.disk, &dir.log()) {
             return Err(StartError::LogMissing { path: dir.log() });
         }
-        let log = LogStore::open(
-            &dir.log(),
-            Arc::clone(&environment.disk),
-            Arc::clone(&environment.executor),
-            environment.log,
-        )?;
+        let log = CheckedLog::read(&dir.log(), Arc::clone(&environment.disk), environment.log)?;
         let recovered = log.recovered();
         let observer = Arc::new(LateObserver::default());
         let (state_machine, checkpointer) = StateMachine::open(StateMachineOptions {
@@ -132,6 +127,8 @@ impl Storage {
         if cluster_version > CLUSTER_VERSION_MAX {
             return Err(StartError::TooOld(cluster_version));
         }
+        // Not earlier: on a full disk, the log needs the space of a checkpoint that was just deleted.
+        let log = log.start(Arc::clone(&environment.executor))?;
         dir.mark_initialized(&*environment.disk)?;
         let peer_disks = PeerDisks::open(
             Arc::clone(&environment.disk),

@@ -8,6 +8,7 @@ use evermind_lock::table::LockTable;
 
 use super::{CheckpointMeta, META_KEY, UNFINISHED_KEY};
 use crate::codec;
+use crate::data_dir::{IF_EVERY_STATE_IS_LOST, REPLACE_OR_RESTORE};
 use crate::disk::{Disk, parent_dir};
 use crate::state_machine::error::StateOpenError;
 use crate::state_machine::hash_key::hash_key;
@@ -33,10 +34,12 @@ pub(in crate::state_machine) struct CheckpointOnDisk {
     pub(in crate::state_machine) covered: Option<LogId>,
 }
 
-/// Opens and reads the checkpoint. A damaged checkpoint is moved aside and replaced by an empty
-/// one. This is safe, because the lock table can be rebuilt from the snapshot and the log.
+/// Opens and reads the checkpoint. If `is_redundant`, the lock table can be rebuilt from the snapshot
+/// and the log, and a damaged checkpoint is moved aside and replaced by an empty one. Otherwise
+/// it may be the last copy of the state, and stays where it is.
 pub(in crate::state_machine) fn load(
     options: &StateMachineOptions,
+    is_redundant: bool,
 ) -> Result<CheckpointOnDisk, StateOpenError> {
     let dir = &options.table_dir;
     let io = |source| StateOpenError::Io {
@@ -44,39 +47,52 @@ pub(in crate::state_machine) fn load(
         source,
     };
     // 1. The engine may panic on a damaged directory. The marker lets the next start detect that.
+    //    A kill leaves the marker too, so the last copy gets another try.
     let marker = OpeningMarker::new(&*options.disk, dir);
     if marker.exists().map_err(io)? {
-        set_aside(options, &"the process crashed while opening the checkpoint").map_err(io)?;
+        if is_redundant {
+            set_aside(options, &"the process crashed while opening the checkpoint").map_err(io)?;
+        } else {
+            tracing::warn!(
+                "the process ended while opening the checkpoint, and there is no snapshot; hint: if that repeats, the checkpoint is damaged: {IF_EVERY_STATE_IS_LOST}. Otherwise {REPLACE_OR_RESTORE}"
+            );
+        }
         marker.remove().map_err(io)?;
     }
     marker.create().map_err(io)?;
     // 2. Read all records and check their digest.
-    let checkpoint = match read(&*options.tables, dir) {
-        Ok(checkpoint) => checkpoint,
-        Err(source @ TableError::InUse) => {
-            // The directory is intact, so the next start must not move it aside.
-            marker.remove().map_err(io)?;
-            return Err(StateOpenError::Table {
-                path: dir.clone(),
-                source,
-            });
-        }
-        Err(TableError::Unsupported(reason)) => {
-            marker.remove().map_err(io)?;
-            let path = dir.clone();
-            return Err(StateOpenError::Unsupported { path, reason });
-        }
-        // 3. Start again with an empty checkpoint.
-        Err(error) => {
-            set_aside(options, &error).map_err(io)?;
-            read(&*options.tables, dir).map_err(|source| StateOpenError::Table {
-                path: dir.clone(),
-                source,
-            })?
-        }
-    };
+    let mut checkpoint = read(&*options.tables, dir);
+    // 3. Start again with an empty checkpoint.
+    if is_redundant && let Err(error @ TableError::Failed(_)) = &checkpoint {
+        set_aside(options, error).map_err(io)?;
+        checkpoint = read(&*options.tables, dir);
+    }
     marker.remove().map_err(io)?;
-    Ok(checkpoint)
+    let path = dir.clone();
+    checkpoint.map_err(|error| match error {
+        TableError::Unsupported(reason) => StateOpenError::Unsupported { path, reason },
+        TableError::Unavailable(source) => io(source),
+        source @ TableError::Failed(_) if !is_redundant => {
+            StateOpenError::LastCopyDamaged { path, source }
+        }
+        source => StateOpenError::Table { path, source },
+    })
+}
+
+/// Deletes the checkpoint in `store` to make room, and returns an empty one.
+pub(in crate::state_machine) fn discard(
+    options: &StateMachineOptions,
+    store: Box<dyn TableStore>,
+) -> Result<Box<dyn TableStore>, StateOpenError> {
+    let dir = &options.table_dir;
+    drop(store);
+    let deleted = options.tables.delete(dir);
+    deleted.map_err(|source| StateOpenError::Io {
+        path: dir.clone(),
+        source,
+    })?;
+    tracing::warn!(path = %dir.display(), "the disk is full: deleted the checkpoint, which is rebuilt from the snapshot and the log");
+    Ok(load(options, true)?.store)
 }
 
 fn set_aside(options: &StateMachineOptions, reason: &dyn std::fmt::Display) -> io::Result<()> {

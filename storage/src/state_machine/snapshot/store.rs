@@ -13,7 +13,7 @@ use super::file::{SnapshotFile, TempFile};
 use super::format::{FileOutput, SNAPSHOT, SnapshotError, SnapshotWriter};
 use super::receiver::SnapshotReceiver;
 use crate::blocking::BlockingExecutor;
-use crate::disk::Disk;
+use crate::disk::{Disk, parent_dir};
 use crate::entry::LogIdRecord;
 use crate::state_machine::error::StateOpenError;
 use crate::state_machine::meta::StateMeta;
@@ -131,7 +131,11 @@ impl SnapshotStore {
         };
         let mut names = Vec::new();
         let mut obsolete = Vec::new();
-        for name in self.disk.list(&self.dir).map_err(io)? {
+        let files = match self.disk.list(&self.dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            listed => listed.map_err(io)?,
+        };
+        for name in files {
             if has_extension(&name, "tmp") {
                 obsolete.push(self.dir.join(&name));
             } else if let Some(name) = SnapshotName::parse(&name) {
@@ -167,6 +171,7 @@ impl SnapshotStore {
     /// Makes the newest snapshot from [`SnapshotStore::find`] current, and deletes older snapshots
     /// and temporary files. Keeps one damaged snapshot for inspection. Blocks.
     pub(in crate::state_machine) fn adopt(&self, found: SnapshotsOnDisk) -> io::Result<()> {
+        self.ensure_dir()?;
         for (_, path, error) in &found.damaged {
             let aside = self.dir.join("damaged");
             tracing::warn!(
@@ -183,6 +188,16 @@ impl SnapshotStore {
         self.disk.sync_dir(&self.dir)?;
         *self.current.lock() = found.newest.map(|(_, file)| file);
         Ok(())
+    }
+
+    /// Creates the directory if it is missing. It is empty until the first snapshot, so a job that
+    /// cleans up may delete it. Blocks.
+    pub(crate) fn ensure_dir(&self) -> io::Result<()> {
+        if self.disk.exists(&self.dir)? {
+            return Ok(());
+        }
+        self.disk.create_dir_all(&self.dir)?;
+        self.disk.sync_dir(parent_dir(&self.dir))
     }
 
     /// Returns the newest snapshot of this node.

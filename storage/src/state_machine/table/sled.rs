@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::chunked::Chunked;
-use super::{Scan, TableEngine, TableError, TableStore, WriteBatch};
+use super::{Scan, TableEngine, TableError, TableStore, WriteBatch, is_full};
 use crate::disk::{Disk as _, RealDisk, parent_dir};
 
 /// Size of sled's page cache. Only the checkpointer reads from sled; requests read from memory.
@@ -15,14 +15,6 @@ const CACHE_BYTES: u64 = 2 << 20;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of damaged directories to keep.
 const ASIDE_MAX: usize = 2;
-/// The free space that is left to the log: two segments.
-const RESERVED_BYTES: u64 = 32 << 20;
-
-fn is_full(dir: &Path) -> bool {
-    RealDisk
-        .free_bytes(dir)
-        .is_some_and(|free| free < RESERVED_BYTES)
-}
 
 /// The checkpoint storage engine based on sled 0.34. sled does not sync the disk on a flush, and
 /// may panic on a damaged directory. Both are acceptable, because a checkpoint can be rebuilt.
@@ -45,30 +37,6 @@ impl SledTable {
     }
 }
 
-impl SledTables {
-    /// Deletes the checkpoint in `dir`, and its damaged predecessors, if less than 32 MiB of the
-    /// disk are free. The caller must have locked the data directory. Blocks. Fails on an I/O error.
-    pub fn discard_if_full(dir: &Path) -> io::Result<()> {
-        let parent = parent_dir(dir);
-        if !is_full(parent) {
-            return Ok(());
-        }
-        for entry in std::fs::read_dir(parent)? {
-            let path = entry?.path();
-            let is_aside = path
-                .extension()
-                .is_some_and(|end| end.as_encoded_bytes().starts_with(b"broken-"));
-            if path.file_name() == dir.file_name()
-                || (is_aside && path.file_stem() == dir.file_name())
-            {
-                std::fs::remove_dir_all(&path)?;
-                tracing::warn!(path = %path.display(), "the disk is full: deleted a checkpoint, which is rebuilt from the snapshot and the log");
-            }
-        }
-        Ok(())
-    }
-}
-
 /// Leaves the database open if its file cannot be synced. Closing it would make sled panic, which
 /// would abort the process before the node could report the disk error.
 impl Drop for SledTable {
@@ -83,7 +51,10 @@ impl Drop for SledTable {
 
 impl From<sled::Error> for TableError {
     fn from(error: sled::Error) -> Self {
-        Self::new(error)
+        match error {
+            sled::Error::Io(error) => error.into(),
+            error => Self::new(error),
+        }
     }
 }
 
@@ -106,29 +77,45 @@ impl TableEngine for SledTables {
         if !std::fs::exists(dir)? {
             return Ok(None);
         }
-        let parent = dir.parent().unwrap_or(Path::new("."));
-        let prefix = format!(
-            "{}.broken-",
-            dir.file_name().unwrap_or_default().to_string_lossy()
-        );
-        let mut aside: Vec<u64> = Vec::new();
-        for entry in std::fs::read_dir(parent)? {
-            let name = entry?.file_name();
-            let number = name.to_str().and_then(|name| name.strip_prefix(&prefix));
-            aside.extend(number.and_then(|number| number.parse::<u64>().ok()));
-        }
         // Delete the oldest ones first, so that there are never more than the limit.
-        aside.sort_unstable();
+        let aside = aside_numbers(dir)?;
         let next = aside.last().map_or(1, |last| last + 1);
         let excess = (aside.len() + 1).saturating_sub(ASIDE_MAX);
         for old in &aside[..excess] {
-            std::fs::remove_dir_all(parent.join(format!("{prefix}{old}")))?;
+            std::fs::remove_dir_all(aside_path(dir, *old))?;
         }
-        let to = parent.join(format!("{prefix}{next}"));
+        let to = aside_path(dir, next);
         std::fs::rename(dir, &to)?;
-        std::fs::File::open(parent)?.sync_all()?;
+        RealDisk.sync_dir(parent_dir(dir))?;
         Ok(Some(to))
     }
+
+    fn delete(&self, dir: &Path) -> io::Result<()> {
+        // sled's threads may keep the file open for a moment, and with it the space.
+        wait_until_closed(dir).map_err(io::Error::other)?;
+        for number in aside_numbers(dir)? {
+            std::fs::remove_dir_all(aside_path(dir, number))?;
+        }
+        std::fs::remove_dir_all(dir)?;
+        RealDisk.sync_dir(parent_dir(dir))
+    }
+}
+
+fn aside_path(dir: &Path, number: u64) -> PathBuf {
+    dir.with_added_extension(format!("broken-{number}"))
+}
+
+/// Returns the numbers of the checkpoints that were set aside from `dir`, oldest first.
+fn aside_numbers(dir: &Path) -> io::Result<Vec<u64>> {
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    let prefix = format!("{name}.broken-");
+    let names = RealDisk.list(parent_dir(dir))?;
+    let numbers = names
+        .iter()
+        .filter_map(|name| name.strip_prefix(&prefix)?.parse().ok());
+    let mut numbers: Vec<u64> = numbers.collect();
+    numbers.sort_unstable();
+    Ok(numbers)
 }
 
 /// Waits up to [`CLOSE_TIMEOUT`] for sled's file lock, which sled's threads may hold briefly after
@@ -141,7 +128,7 @@ fn wait_until_closed(dir: &Path) -> Result<(), TableError> {
     {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(TableError::new(error)),
+        Err(error) => return Err(error.into()),
     };
     let deadline = Instant::now() + CLOSE_TIMEOUT;
     loop {
@@ -193,7 +180,7 @@ impl TableStore for SledTable {
     }
 
     fn is_disk_full(&self) -> bool {
-        is_full(&self.dir)
+        is_full(&RealDisk, &self.dir)
     }
 
     fn flush(&mut self) -> Result<(), TableError> {

@@ -118,7 +118,7 @@ fn a_damaged_node_file_is_refused_and_stays_unchanged() {
 }
 
 #[test]
-fn an_incomplete_directory_is_refused() {
+fn a_directory_with_data_but_no_node_file_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let opened = open(dir.path()).unwrap();
     std::fs::write(opened.log().join("segment"), b"x").unwrap();
@@ -126,12 +126,6 @@ fn an_incomplete_directory_is_refused() {
     let refused = open(dir.path()).unwrap_err();
     assert!(matches!(refused, DataDirError::Orphaned { .. }));
     assert!(!dir.path().join("node").exists());
-
-    let dir = tempfile::tempdir().unwrap();
-    let opened = open(dir.path()).unwrap();
-    std::fs::remove_dir(opened.log()).unwrap();
-    let refused = open(dir.path()).unwrap_err();
-    assert!(matches!(refused, DataDirError::Incomplete { .. }));
 }
 
 #[test]

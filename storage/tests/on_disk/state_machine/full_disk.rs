@@ -29,6 +29,10 @@ impl TableEngine for Limited<MemoryTables> {
     fn set_aside(&self, dir: &Path) -> io::Result<Option<PathBuf>> {
         self.inner.set_aside(dir)
     }
+
+    fn delete(&self, dir: &Path) -> io::Result<()> {
+        self.inner.delete(dir)
+    }
 }
 
 impl Limited<Box<dyn TableStore>> {

@@ -48,8 +48,8 @@ async fn a_file_that_the_next_start_needs_is_missed() {
         (replace, SEGMENT, SEGMENT),
         (truncate, SEGMENT, SEGMENT),
         (delete, "node", "node"),
-        (delete_all, "snapshot", "snapshot"),
-        (delete_all, "", "wal"),
+        (delete_all, "wal", SEGMENT),
+        (delete_all, "", SEGMENT),
     ] {
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("data");
