@@ -12,7 +12,9 @@ use evermind_lock::names::{Key, TenantId};
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
 use evermind_lock::view::{LocksPage, PageSize};
-use evermind_raft::api::{AcceptedAt, ClusterStatus, Consistency, MemberState, NodeError};
+use evermind_raft::api::{
+    AcceptedAt, BackupStream, ClusterStatus, Consistency, MemberState, NodeError,
+};
 use evermind_raft::node::{
     Acquisition, EventPosition, LockEventLog, Node, NodeMetrics, ScriptCache,
 };
@@ -119,6 +121,9 @@ pub trait Backend: Clone + Send + Sync + 'static {
 
     /// Streams a backup of the lock table. Fails if no leader confirms the read within 5 s.
     fn backup(&self) -> impl Future<Output = Result<BoxStream<'static, Bytes>, NodeError>> + Send;
+
+    /// Streams a backup of this node's own lock table, if the node has lost its files.
+    fn rescued_backup(&self) -> Option<BoxStream<'static, Bytes>>;
 }
 
 /// An acquire in progress. Dropping it before [`PendingAcquire::delivered`] cancels it: the request
@@ -293,13 +298,20 @@ impl Backend for Node {
     }
 
     async fn backup(&self) -> Result<BoxStream<'static, Bytes>, NodeError> {
-        let backup = Node::backup(self).await?;
-        let bytes = stream::unfold(backup, async |mut backup| {
-            let bytes = backup.next().await?;
-            Some((bytes, backup))
-        });
-        Ok(bytes.boxed())
+        Node::backup(self).await.map(chunks)
     }
+
+    fn rescued_backup(&self) -> Option<BoxStream<'static, Bytes>> {
+        Node::rescued_backup(self).map(chunks)
+    }
+}
+
+fn chunks(backup: BackupStream) -> BoxStream<'static, Bytes> {
+    let bytes = stream::unfold(backup, async |mut backup| {
+        let bytes = backup.next().await?;
+        Some((bytes, backup))
+    });
+    bytes.boxed()
 }
 
 impl PendingAcquire for Acquisition {

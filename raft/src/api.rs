@@ -6,6 +6,7 @@ use evermind_lock::command::NodeId;
 pub use evermind_lock::member::Role as WantedRole;
 use evermind_lock::names::NodeName;
 pub use evermind_storage::codec::encode_unversioned;
+pub use evermind_storage::state_machine::BackupStream;
 
 /// The time by which the cluster's date may be ahead of the clocks before it is set back, in ms.
 pub const DATE_TOLERANCE_MS: u64 = 60_000;

@@ -36,6 +36,7 @@ pub(crate) fn ignore_signals() -> Result<(), Failure> {
 pub(crate) struct StopSignals {
     term: Signal,
     int: Signal,
+    received: u32,
 }
 
 impl StopSignals {
@@ -43,6 +44,7 @@ impl StopSignals {
         Ok(Self {
             term: listen(SignalKind::terminate())?,
             int: listen(SignalKind::interrupt())?,
+            received: 0,
         })
     }
 
@@ -51,6 +53,12 @@ impl StopSignals {
             _ = self.term.recv() => {}
             _ = self.int.recv() => {}
         }
+        self.received += 1;
+    }
+
+    /// Returns how often [`Self::next`] has completed.
+    pub(crate) fn received(&self) -> u32 {
+        self.received
     }
 }
 

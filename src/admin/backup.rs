@@ -8,27 +8,23 @@ mod long_locks;
 mod recover;
 mod report;
 mod restore;
+mod save;
 mod summary;
 mod terms;
 
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Read};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use evermind_client::Client;
 use evermind_storage::state_machine::{BackupFile, SNAPSHOT_BYTES_MAX, SnapshotError};
 
 use self::summary::Summary;
 use crate::cli::admin_connection::AdminConnection;
-use crate::cli::client_error::to_failure;
 use crate::cli::output;
 use evermind_process::exit::Failure;
-use evermind_process::runtime::single_threaded;
-use evermind_process::say;
-use evermind_server::backup::{Bucket, Store, receive, scan, store_from_stdin};
-use tokio::runtime::Runtime;
+use evermind_server::backup::{Bucket, scan, store_from_stdin};
 
 pub(crate) use freezes::Freezes;
 pub(crate) use hold_off::{Args as EndHoldOffArgs, run as end_hold_off};
@@ -55,6 +51,9 @@ enum Command {
     /// The backup is written to a temporary file, verified, and then renamed to FILE. An existing
     /// FILE is replaced only if it is a regular file. If FILE is - or a URL, the backup is verified
     /// in memory and then written to stdout or uploaded.
+    ///
+    /// If no node gives a backup, the command saves the newest state of the nodes that have lost
+    /// their files. That state may be stale, so the command warns, and replaces no FILE.
     Save {
         /// Output file, `s3://BUCKET/KEY`, or - for stdout
         file: PathBuf,
@@ -109,15 +108,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             file,
             connection,
             json,
-        } => {
-            let client = connection.client()?;
-            let runtime = single_threaded()?;
-            let chunks = download(&client, &runtime);
-            if file.as_os_str() == "-" {
-                return save_to_stdout(chunks, *json);
-            }
-            Summary::of_header(file, &Store::of(file)?.save(file, chunks)?)?.print(*json)
-        }
+        } => save::run(&connection.client()?, file, *json),
         Command::Restore(args) => restore::run(args),
         Command::List { dir, json } => list::run(dir, *json),
         Command::Scan { cluster, dir } => {
@@ -133,43 +124,6 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             Ok(ExitCode::SUCCESS)
         }
     }
-}
-
-/// Returns the chunks of a new backup. The download starts when the first chunk is read.
-fn download(
-    client: &Client,
-    runtime: &Runtime,
-) -> impl Iterator<Item = Result<impl AsRef<[u8]>, Failure>> {
-    let mut started = None;
-    std::iter::from_fn(move || {
-        let chunk = runtime.block_on(async {
-            match &mut started {
-                None => started.insert(client.backup().await?).next().await,
-                Some(backup) => backup.next().await,
-            }
-        });
-        chunk.map_err(to_failure).transpose()
-    })
-}
-
-fn save_to_stdout(
-    chunks: impl Iterator<Item = Result<impl AsRef<[u8]>, Failure>>,
-    json: bool,
-) -> Result<ExitCode, Failure> {
-    if json || io::stdout().is_terminal() {
-        return Err(Failure::usage(
-            "cannot write a backup to a terminal, or to stdout with --json",
-        )
-        .hint("redirect stdout: `evermind backup save - > FILE`; with `docker exec`, omit -t"));
-    }
-    let backup = receive(chunks)?;
-    let unreadable = |error: io::Error| damaged(Path::new("-"), &error);
-    for chunk in backup.chunks(1 << 20).map_err(unreadable)? {
-        output::unescaped(&chunk.map_err(unreadable)?)?;
-    }
-    let bytes = backup.bytes().map_err(unreadable)?;
-    say!("wrote a verified backup of {bytes} bytes to stdout");
-    Ok(ExitCode::SUCCESS)
 }
 
 /// Opens the backup in a file, at `s3://BUCKET/KEY`, or on stdin for `-`. An object or a pipe is

@@ -7,6 +7,7 @@ mod real;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 pub use dry_run::DryRunDisk;
 pub(crate) use dry_run::MemoryFile;
@@ -67,6 +68,10 @@ pub trait DiskFile: Send + Sync + 'static {
     /// `true`, which is correct if no other process can change the disk.
     fn is_at(&self, _path: &Path) -> io::Result<bool> {
         Ok(true)
+    }
+    /// Returns the time of the last write by any process, or `None` if it is unknown.
+    fn modified(&self) -> Option<SystemTime> {
+        None
     }
 }
 

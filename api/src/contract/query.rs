@@ -16,10 +16,10 @@ pub(crate) const PAGE_MAX: usize = 1000;
 
 const CURSOR: &str = "the cursor of the previous page";
 
-/// The query of `GET /v1/locks/{key}`.
+/// The query of `GET /v1/locks/{key}` and `GET /admin/backup`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct LockQuery {
+pub(crate) struct ConsistencyQuery {
     #[serde(default = "linearizable", deserialize_with = "consistency")]
     pub(crate) consistency: Consistency,
 }

@@ -15,8 +15,8 @@ use super::document;
 use crate::contract::decode;
 use crate::contract::lock_statistics::{ArrivalsQuery, OptimizeQuery, StatisticsQuery};
 use crate::contract::query::{
-    AuditQuery, BlockersQuery, DeadlocksQuery, FreezesQuery, LicencesQuery, LockQuery, LocksQuery,
-    SessionsQuery, WaitersQuery,
+    AuditQuery, BlockersQuery, ConsistencyQuery, DeadlocksQuery, FreezesQuery, LicencesQuery,
+    LocksQuery, SessionsQuery, WaitersQuery,
 };
 use crate::routes::history::contract::HistoryQuery;
 
@@ -109,7 +109,7 @@ fn queries_have_the_parameters_that_are_read() {
     let document = value();
     for (path, read) in [
         ("/v1/locks", parameters::<LocksQuery>()),
-        ("/v1/locks/{key}", parameters::<LockQuery>()),
+        ("/v1/locks/{key}", parameters::<ConsistencyQuery>()),
         ("/v1/waiters", parameters::<WaitersQuery>()),
         ("/admin/locks/{identity}", parameters::<LocksQuery>()),
         ("/v1/freezes", parameters::<FreezesQuery>()),

@@ -309,6 +309,13 @@ impl Record {
         response.await.map_err(|_| NodeError::Unknown)?
     }
 
+    /// Records a completed action of a node that can no longer write to the replicated log. Does
+    /// not wait for the audit file, whose disk may have failed too.
+    pub(crate) fn log_locally<B: Backend>(mut self, state: Arc<AppState<B>>) {
+        self.outcome = "done";
+        tokio::spawn(self.end(state, None));
+    }
+
     /// Writes the audit event before a change is made. If this fails, the change must not be made.
     async fn begin<B: Backend>(&self, state: &AppState<B>) -> Result<AuditId, Problem> {
         let nothing_done = |why: &str| {

@@ -25,7 +25,7 @@ use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::freezes::{also_frozen, freeze_info};
 use crate::contract::lock_replies::{lock_info, locks_page};
 use crate::contract::problem::Problem;
-use crate::contract::query::{LockQuery, LocksQuery};
+use crate::contract::query::{ConsistencyQuery, LocksQuery};
 use crate::contract::refusals::reserved;
 use crate::request::auth::{check_key, prefix_of};
 use crate::request::extract::{LockPath, Query, Reader};
@@ -54,7 +54,7 @@ pub(crate) async fn lock<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
     LockPath(key): LockPath,
-    Query(LockQuery { consistency }): Query<LockQuery>,
+    Query(ConsistencyQuery { consistency }): Query<ConsistencyQuery>,
 ) -> Result<Response<Body>, Problem> {
     one(&state, &admitted.caller, &key, consistency).await
 }

@@ -252,6 +252,21 @@ async fn a_backup_is_sent_as_it_is() {
 }
 
 #[tokio::test]
+async fn a_stale_backup_needs_the_admin_token_and_a_node_that_has_lost_its_files() {
+    let server = Server::start(Answer::Grant).await;
+    let path = "/admin/backup?consistency=stale";
+    let reply = server.admin("GET", path, None).await;
+    assert_eq!(reply.error(), (409, "cluster_conflict"));
+    server.fake.answer(Answer::Error(NodeError::Stopping));
+    let reply = server.admin("GET", path, None).await;
+    assert_eq!(
+        (reply.status, &*reply.body),
+        (200, "5\r\nstale\r\n0\r\n\r\n")
+    );
+    assert_eq!(server.get(path).await.status, 401);
+}
+
+#[tokio::test]
 async fn an_upgrade_needs_a_response_from_every_member_unless_it_is_forced() {
     let server = Server::start(Answer::Apply).await;
     let path = "/admin/cluster/version";

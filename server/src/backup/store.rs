@@ -57,6 +57,16 @@ impl Store {
         BackupFile::open(path).map_err(|error| incomplete(&error))
     }
 
+    /// Returns `true` if `path` names a file or an object. Fails if a bucket cannot be listed.
+    pub fn exists(&self, path: &Path) -> Result<bool, Failure> {
+        let Some(bucket) = &self.0 else {
+            return Ok(fs::symlink_metadata(path).is_ok());
+        };
+        object_key(path)?;
+        let objects = bucket.list(path.parent().unwrap_or(path))?;
+        Ok(objects.iter().any(|(name, ..)| path.ends_with(name)))
+    }
+
     /// Lists the files directly in `dir`, in unspecified order. Fails if `dir` cannot be read.
     pub fn list(&self, dir: &Path) -> Result<Vec<Entry>, Failure> {
         let Some(bucket) = &self.0 else {

@@ -1,4 +1,4 @@
-//! Stops a node whose files were deleted, moved or replaced, and saves its state first.
+//! Stops a node whose files were deleted, moved, replaced or damaged, and saves its state first.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,7 +20,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The cause for which a running node must stop.
 pub(super) enum Fault {
-    /// The path was deleted, moved or replaced.
+    /// The path was deleted, moved, replaced or damaged.
     LostFile(PathBuf),
     Other(StopReason),
 }
@@ -30,7 +30,7 @@ pub(super) async fn fault(node: &Node) -> Fault {
     let watch = async {
         loop {
             sleep(CHECK_INTERVAL).await;
-            if let Some(path) = node.lost_file().await {
+            if let Some(path) = node.files().check().await {
                 return path;
             }
         }
@@ -46,18 +46,23 @@ pub(super) async fn fault(node: &Node) -> Fault {
 
 /// Returns a path that the node has lost since the last regular check.
 pub(super) async fn check_before_exit(node: &Node) -> Option<PathBuf> {
-    timeout(CHECK_TIMEOUT, node.lost_file()).await.ok()?
+    timeout(CHECK_TIMEOUT, node.files().check_before_exit())
+        .await
+        .ok()?
 }
 
-/// Stops the node, saves its state, and returns the error to report. If the state cannot be saved,
-/// tries again until a signal arrives, because an exit would discard what may be the last copy.
+/// Stops the node, saves its state, and returns the error to report.
+///
+/// If the state cannot be saved, an exit would discard what may be the last copy. The node then
+/// keeps trying, and sends the state to `evermind backup save`. A script that has just deleted the
+/// files may also restart the node, so only the second signal to stop ends this.
 pub(super) async fn stop(
     node: &Node,
     lost: &Path,
     data_dir: &Path,
     signals: &mut StopSignals,
 ) -> Failure {
-    let fault = format!("{} was deleted, moved or replaced", lost.display());
+    let fault = format!("{} was deleted, moved, replaced or damaged", lost.display());
     let backup = rescue::path(data_dir);
     let backup = backup.display();
     // The node stops first, so that it acknowledges nothing that the backup lacks.
@@ -65,13 +70,15 @@ pub(super) async fn stop(
     while let Err(error) = node.rescue().await {
         tracing::error!(
             %error,
-            "{fault}, and the node cannot save its state in {backup}; hint: make that directory \
-             writable, and stop this process only if the other nodes have a leader"
+            "{fault}, and the node cannot save its state in {backup}; hint: unless the other nodes \
+             have a leader, the memory of this process may be the last copy: run `evermind backup \
+             save FILE` before you stop it, which takes two signals"
         );
-        if timeout(RETRY_INTERVAL, signals.next()).await.is_ok() {
+        let _ = timeout(RETRY_INTERVAL, signals.next()).await;
+        if signals.received() >= 2 {
             let message = format!("the node has stopped without saving its state: {fault}");
             let hint = "if the other nodes have a leader, start this node with an empty \
-                --data-dir; otherwise restore a backup";
+                --data-dir; otherwise keep the directory, and restore a backup";
             return Failure::new(message).hint(hint).code(NODE_UNFIT);
         }
     }

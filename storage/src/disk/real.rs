@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 
@@ -151,6 +151,10 @@ impl DiskFile for RealFile {
         SYNC_TIMES.observe(elapsed);
         RECENT_SYNC_TIMES.lock().record(elapsed);
         synced
+    }
+
+    fn modified(&self) -> Option<SystemTime> {
+        self.0.metadata().ok()?.modified().ok()
     }
 
     fn is_at(&self, path: &Path) -> io::Result<bool> {

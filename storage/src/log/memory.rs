@@ -257,11 +257,7 @@ impl Memory {
         // disk.
         let cached = self.cache.first_index().unwrap_or(end);
         if start < cached {
-            for frame in self.frames.find(start, end.min(cached), bytes_max) {
-                let at = usize::try_from(frame.segment - self.segments[0].number);
-                let segment = self.segments[at.expect("the number of segments fits usize")].clone();
-                found.on_disk.push((segment, frame));
-            }
+            found.on_disk = self.frames_of(start, end.min(cached), bytes_max);
         }
         // Take the cached entries now. While the frames are read, new entries evict them, so a
         // reader that asked again would go to the disk again, for as long as the log grows.
@@ -272,6 +268,22 @@ impl Memory {
             found.decoded = self.cache.read(start.max(cached), end, bytes_max);
         }
         found
+    }
+
+    /// Locates a prefix of `[start, end)` on disk: see [`FrameIndex::find`].
+    pub(super) fn frames_of(
+        &self,
+        start: u64,
+        end: u64,
+        bytes_max: usize,
+    ) -> Vec<(Segment, FrameRef)> {
+        let with_segment = |frame: FrameRef| {
+            let at = usize::try_from(frame.segment - self.segments[0].number);
+            let segment = &self.segments[at.expect("the number of segments fits usize")];
+            (segment.clone(), frame)
+        };
+        let frames = self.frames.find(start, end, bytes_max);
+        frames.into_iter().map(with_segment).collect()
     }
 
     /// Removes and returns the segments that no longer hold entries, oldest first. Always keeps the

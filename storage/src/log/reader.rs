@@ -170,7 +170,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (start, end)
 }
 
-fn read_frames(frames: &[(Segment, FrameRef)]) -> Result<Vec<Entry>, LogFailure> {
+pub(super) fn read_frames(frames: &[(Segment, FrameRef)]) -> Result<Vec<Entry>, LogFailure> {
     let mut entries = Vec::new();
     for (segment, frame) in frames {
         let before = entries.len() as u64;

@@ -136,8 +136,12 @@ impl SharedLog {
         self.signal.notify();
     }
 
+    /// Starts to allocate the next segment, unless that has begun already.
     pub(super) fn make_spare(self: &Arc<Self>) {
-        self.lock().spare = Spare::Making;
+        match &mut self.lock().spare {
+            spare @ Spare::None => *spare = Spare::Making,
+            Spare::Making | Spare::Ready(_) => return,
+        }
         let shared = Arc::clone(self);
         let job = move || {
             let made = segment::make_blank(

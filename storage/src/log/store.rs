@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::error::{LogFailure, LogOpenError};
 use super::memory::{Completion, Memory, Spare};
-use super::reader::LogReader;
+use super::reader::{LogReader, read_frames};
 use super::record;
 use super::recovery::{self, SoundLog};
 use super::{LogOptions, directory};
@@ -249,9 +249,35 @@ impl LogStore {
         lost.map(|segment| segment.path)
     }
 
-    /// Returns `true` if the log no longer begins with the cluster's first entry.
-    pub(crate) fn is_purged(&self) -> bool {
-        self.shared().lock().state.purged.is_some()
+    /// Reads the entries after `state` back from the disk, and returns the path of a segment that no
+    /// longer has them. Also returns a segment whose damage has stopped the log. Blocks.
+    pub(crate) fn damaged_segment(&self, state: Option<LogId>) -> Option<PathBuf> {
+        let memory = self.shared().lock();
+        let failure = memory.failure.clone();
+        let frames = memory.frames_of(state.map_or(0, |id| id.index + 1), u64::MAX, usize::MAX);
+        drop(memory);
+        // One frame at a time, because the decoded entries are not needed.
+        let reads = frames
+            .chunks(1)
+            .filter_map(|frame| read_frames(frame).err());
+        let mut failures = failure.into_iter().chain(reads);
+        let damage = failures.find(|failure| failure.0.error.kind() == io::ErrorKind::InvalidData);
+        damage.map(|failure| failure.0.path)
+    }
+
+    /// Returns the newest purged entry.
+    pub(crate) fn purged(&self) -> Option<LogId> {
+        self.shared().lock().state.purged.map(LogId::from)
+    }
+
+    /// Allocates the next segment, if an earlier attempt has failed. Returns `true` if it exists.
+    pub(crate) async fn reserve_next_segment(&self) -> bool {
+        let shared = self.shared();
+        shared.make_spare();
+        shared
+            .until(|memory| !matches!(memory.spare, Spare::Making))
+            .await;
+        matches!(shared.lock().spare, Spare::Ready(_))
     }
 
     /// Returns an id for the oldest write that is not yet on disk, or `None` if there is none. The

@@ -169,15 +169,12 @@ impl LogWriter {
         let mut memory = shared.lock();
         memory.segments.push_back(segment.clone());
         memory.segment_changes += 1;
-        let needs_spare = matches!(memory.spare, Spare::None);
         drop(memory);
         self.segment = segment;
         self.offset = frame::SECTOR_BYTES as u64;
         self.position += frame::SECTOR_BYTES as u64;
         self.sequence += 1;
-        if needs_spare {
-            shared.make_spare();
-        }
+        shared.make_spare();
         Ok(())
     }
 

@@ -48,6 +48,15 @@ impl StateMachine {
         Arc::clone(&self.snapshots)
     }
 
+    pub(crate) fn snapshot_builder(&self) -> SnapshotBuilder {
+        SnapshotBuilder::new(
+            Arc::clone(&self.table),
+            Arc::clone(&self.snapshots),
+            Arc::clone(&self.executor),
+            Arc::clone(&self.observer),
+        )
+    }
+
     /// Applies a batch of entries. Notifies the observer first and then the proposers.
     fn apply_batch(
         &mut self,
@@ -150,12 +159,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder::new(
-            Arc::clone(&self.table),
-            Arc::clone(&self.snapshots),
-            Arc::clone(&self.executor),
-            Arc::clone(&self.observer),
-        )
+        self.snapshot_builder().as_of_now()
     }
 
     async fn install_snapshot(

@@ -90,7 +90,13 @@ impl StateMachine {
         let table = Arc::new(SharedTable::new(state, options.synced, installed));
         let stored = digest.filter(|_| is_checkpoint);
         let observer = Arc::clone(&options.observer);
-        let checkpointer = Checkpointer::new(Arc::clone(&table), observer, store, stored);
+        let checkpointer = Checkpointer::new(
+            Arc::clone(&table),
+            Arc::clone(&snapshots),
+            observer,
+            store,
+            stored,
+        );
         let machine = StateMachine {
             table,
             snapshots,

@@ -63,6 +63,8 @@ pub(super) struct SharedTable {
     /// The last entry covered by a snapshot received from a leader. All entries up to it are
     /// durable, even if they were never in this node's log.
     installed: Mutex<Option<LogId>>,
+    /// The last entry that the checkpoint covers; `None` while a start could not use the checkpoint.
+    pub(super) checkpointed: Mutex<Option<LogId>>,
 }
 
 impl SharedTable {
@@ -75,6 +77,7 @@ impl SharedTable {
             state: RwLock::new(state),
             synced,
             installed: Mutex::new(installed),
+            checkpointed: Mutex::new(None),
         }
     }
 
@@ -175,6 +178,11 @@ impl StateMachineHandle {
     /// Returns how far the table has applied the log.
     pub fn progress(&self) -> Progress {
         self.0.progress()
+    }
+
+    /// Returns the last entry that the checkpoint covers; `None` if a start could not use it.
+    pub(crate) fn checkpointed(&self) -> Option<LogId> {
+        *self.0.checkpointed.lock()
     }
 
     /// Returns the index of the last applied entry that did more than carry the time.

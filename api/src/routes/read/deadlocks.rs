@@ -20,7 +20,7 @@ use crate::contract::freezes::freeze_info;
 use crate::contract::ids::session_name;
 use crate::contract::lock_replies::mode_fields;
 use crate::contract::problem::Problem;
-use crate::contract::query::{BlockersQuery, DeadlocksQuery, LockQuery};
+use crate::contract::query::{BlockersQuery, ConsistencyQuery, DeadlocksQuery};
 use crate::request::auth::{check_key, prefix_of};
 use crate::request::extract::{Operator, Principal, Query, Reader, TargetLock};
 #[cfg(test)]
@@ -114,7 +114,7 @@ pub(crate) async fn blockers_of_any<B: Backend>(
 pub(crate) async fn list<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
-    Query(LockQuery { consistency }): Query<LockQuery>,
+    Query(ConsistencyQuery { consistency }): Query<ConsistencyQuery>,
 ) -> Result<Response<Body>, Problem> {
     let caller = &admitted.caller;
     let tenant = &caller.tenant;

@@ -424,4 +424,9 @@ impl Backend for Fake {
         self.check_available()?;
         Ok(stream::iter([Bytes::from_static(b"the"), Bytes::from_static(b" backup")]).boxed())
     }
+
+    fn rescued_backup(&self) -> Option<BoxStream<'static, Bytes>> {
+        let has_stopped = self.check_available() == Err(NodeError::Stopping);
+        has_stopped.then(|| stream::iter([Bytes::from_static(b"stale")]).boxed())
+    }
 }

@@ -1,11 +1,11 @@
 //! Backups of the whole lock table.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use evermind_storage::blocking::offload;
-use evermind_storage::rescue;
+use evermind_storage::rescue::{self, FileWatch};
 use evermind_storage::state_machine::{BackupOrigin, BackupStream};
 
 use super::Node;
@@ -22,21 +22,24 @@ impl Node {
         Ok(self.local_backup())
     }
 
-    /// Returns a file or directory that the next start needs, and that was deleted, moved or
-    /// replaced. The caller must then [stop](Self::shutdown) and [rescue](Self::rescue) the node.
-    pub async fn lost_file(&self) -> Option<PathBuf> {
-        let resources = &self.inner.resources;
-        let disk = Arc::clone(&resources.disk);
-        let dir = resources.dir.path().to_owned();
-        let log = resources.log.clone();
-        let find = move || rescue::find_lost(&*disk, &dir, &log);
-        offload(&*self.inner.executor, "find-lost", find).await
+    /// Starts streaming this node's own lock table, which may be stale. Returns `None` unless the
+    /// node has lost files, so that [`Node::rescue`] was called.
+    pub fn rescued_backup(&self) -> Option<BackupStream> {
+        let is_rescued = self.inner.resources.is_rescued.load(Ordering::Acquire);
+        is_rescued.then(|| self.local_backup())
+    }
+
+    /// Returns the checks of this node's files. If they find a loss, the caller must
+    /// [stop](Self::shutdown) and [rescue](Self::rescue) the node.
+    pub fn files(&self) -> &FileWatch {
+        &self.inner.resources.files
     }
 
     /// Saves this node's lock table as a backup at [`rescue::path`]. Needs no leader, and works
     /// after [`Node::shutdown`]. Fails on an I/O error.
     pub async fn rescue(&self) -> io::Result<()> {
         let resources = &self.inner.resources;
+        resources.is_rescued.store(true, Ordering::Release);
         let disk = Arc::clone(&resources.disk);
         let dir = resources.dir.path().to_owned();
         let backup = self.local_backup();

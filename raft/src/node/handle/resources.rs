@@ -1,12 +1,14 @@
 //! The server, tasks and storage that a node closes at shutdown.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use evermind_storage::blocking::{BlockingExecutor, offload};
 use evermind_storage::data_dir::{DataDir, Mark};
 use evermind_storage::disk::Disk;
 use evermind_storage::log::LogStore;
+use evermind_storage::rescue::FileWatch;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -43,6 +45,9 @@ pub(crate) struct Resources {
     pub(crate) server: Mutex<Option<PeerServer>>,
     pub(crate) background: BackgroundTasks,
     pub(crate) checkpoints: SharedCheckpoints,
+    pub(crate) files: FileWatch,
+    /// True once the node has lost files, and has tried to save its state.
+    pub(crate) is_rescued: AtomicBool,
     pub(crate) log: LogStore,
     pub(crate) disk: Arc<dyn Disk>,
     /// Keeps the data directory locked until everything else is closed.

@@ -121,7 +121,11 @@ pub(super) fn spawn_storage_tasks(node: &Inner, snapshots: Arc<SnapshotStore>, k
         kept,
     ));
     let directory = Arc::clone(&state.directory);
-    background.spawn(snapshot_repair::run(directory, raft(), snapshots));
+    background.spawn(snapshot_repair::run(
+        directory,
+        node.resources.files.clone(),
+        snapshots,
+    ));
     let table = state.replica.table.clone();
     let task = Arc::clone(&node.resources.checkpoints);
     background.spawn(checkpoints::run(applied(), table, task));

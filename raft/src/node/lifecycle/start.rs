@@ -12,9 +12,8 @@ use evermind_storage::entry::LogIdRecord;
 use evermind_storage::history_file::HistoryFile;
 use evermind_storage::log::LogStore;
 use evermind_storage::preflight;
-use evermind_storage::state_machine::{
-    CheckpointTask, Checkpointer, StateMachine, StateMachineHandle,
-};
+use evermind_storage::rescue::FileWatch;
+use evermind_storage::state_machine::{CheckpointTask, StateMachine, StateMachineHandle};
 use parking_lot::Mutex;
 
 use super::background;
@@ -31,9 +30,7 @@ use crate::node::membership::members;
 use crate::node::membership::seeds::Seeds;
 use crate::node::peer_handler::Handler;
 use crate::node::reads::read_barrier::ReadBarrier;
-use crate::node::shared::StopReason;
 use crate::node::state::{NodeState, log_point};
-use crate::node::tasks::checkpoints::SharedCheckpoints;
 use crate::node::timing::Timing;
 use crate::node::writes::keep_alives::KeepAlives;
 use crate::node::writes::write_limits::WriteLimits;
@@ -104,6 +101,13 @@ impl Node {
         let endpoint = Arc::new(in_environment(endpoint, &config, &environment, timing));
         let peers = PeerClient::new(Arc::clone(&endpoint));
         let snapshots = storage.state_machine.snapshots();
+        let files = FileWatch::new(
+            Arc::clone(&environment.disk),
+            Arc::clone(&environment.executor),
+            dir.path(),
+            storage.log.clone(),
+            &storage.state_machine,
+        );
         let stores = (storage.log.clone(), storage.state_machine);
         let raft = build_raft(id, timing, config.log_kept, &peers, stores).await?;
         let handler = Arc::new(Handler {
@@ -138,7 +142,7 @@ impl Node {
             raft.clone(),
             peers.clone(),
         );
-        let checkpoints = start_checkpoints(&state, storage.checkpointer, &environment);
+        let checkpoints = CheckpointTask::start(storage.checkpointer, &*environment.executor);
         let inner = Arc::new(Inner {
             keep_alives: KeepAlives::start(Arc::clone(&state.writer)),
             write_limits: WriteLimits::new(Arc::clone(&state.leadership.health.is_distant)),
@@ -154,7 +158,9 @@ impl Node {
             resources: Resources {
                 server: Mutex::new(server),
                 background: BackgroundTasks::default(),
-                checkpoints,
+                checkpoints: Arc::new(Mutex::new(Some(checkpoints))),
+                files,
+                is_rescued: false.into(),
                 log: storage.log,
                 disk: environment.disk,
                 dir,
@@ -257,15 +263,4 @@ fn bootstrap(config: &NodeConfig, dir: &DataDir, cluster_version: u8) -> Bootstr
             info: info(config),
         },
     }
-}
-
-fn start_checkpoints(
-    state: &NodeState,
-    checkpointer: Checkpointer,
-    environment: &Environment,
-) -> SharedCheckpoints {
-    let shutdown = Arc::clone(&state.shutdown);
-    let failed = move |error| shutdown.request(StopReason::Checkpoint(Arc::new(error)));
-    let checkpoints = CheckpointTask::start(checkpointer, &*environment.executor, failed);
-    Arc::new(Mutex::new(Some(checkpoints)))
 }

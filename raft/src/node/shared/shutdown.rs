@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use evermind_lock::command::NodeId;
 use evermind_storage::data_dir::{DataDirError, JOIN_THE_NEWER_CLUSTER, REPLACE_OR_RESTORE};
 use evermind_storage::log::LogFailure;
-use evermind_storage::state_machine::TableError;
 use evermind_storage::types::TypeConfig;
 use openraft::errors::Fatal;
 use tokio::sync::watch;
@@ -17,9 +16,6 @@ pub enum StopReason {
     /// The log cannot be written. Entries that were not acknowledged may or may not be on disk.
     #[error("{0}")]
     Log(LogFailure),
-    /// The checkpoint of the lock table cannot be written. No data is lost: the log is intact.
-    #[error("the checkpoint of the lock table cannot be written: {0}")]
-    Checkpoint(Arc<TableError>),
     /// The `peers` file, which records each peer's data directory id and start count, cannot be
     /// written.
     #[error("the data directory cannot be written: {}", with_cause(.0))]
@@ -89,7 +85,7 @@ impl StopReason {
     /// Returns advice for the operator on how to fix the error, if there is any.
     pub fn hint(&self) -> Option<String> {
         match self {
-            Self::Log(_) | Self::Checkpoint(_) | Self::DataDir(_) => Some(
+            Self::Log(_) | Self::DataDir(_) => Some(
                 "no acknowledged data is lost; check the disk, then start the node again"
                     .to_owned(),
             ),

@@ -7,6 +7,7 @@ use http::Method;
 use http_body_util::BodyExt as _;
 
 use super::Client;
+use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::transport::{CallSpec, Download, TransportError};
 use crate::verdict::{Verdict, classify};
@@ -24,29 +25,45 @@ impl Client {
     ///
     /// [`Error::Refused`] if the admin token is rejected. If all endpoints fail, the last error.
     pub async fn backup(&self) -> Result<Backup, Error> {
-        let timeout = self.nodes.response_timeout;
-        let spec = CallSpec::get("/admin/backup");
         let mut last = Error::NoEndpoint;
         for endpoint in self.endpoints() {
-            let host = self.nodes.transport.host(endpoint);
-            let begun = self.nodes.transport.download(&host, 0, &spec, timeout);
-            let reply = match begun.await {
-                Ok(Ok(download)) => return Ok(Backup { download, timeout }),
-                Ok(Err(reply)) => Ok(reply),
-                Err(error) => Err(error),
-            };
-            last = match classify(reply, endpoint) {
-                Verdict::Answered(reply) => match super::refused(&reply) {
+            last = match self.download(endpoint, "/admin/backup").await {
+                Ok(backup) => return Ok(backup),
+                Err(Verdict::Answered(reply)) => match super::refused(&reply) {
                     error if error.is_foreign() => error,
                     error => return Err(error),
                 },
-                Verdict::Forgotten(problem) => Error::Refused(problem),
-                Verdict::Fatal(error) if error.is_foreign() => error,
-                Verdict::Fatal(error) => return Err(error),
-                Verdict::Failed(failure) => failure.error,
+                Err(Verdict::Forgotten(problem)) => Error::Refused(problem),
+                Err(Verdict::Fatal(error)) if error.is_foreign() => error,
+                Err(Verdict::Fatal(error)) => return Err(error),
+                Err(Verdict::Failed(failure)) => failure.error,
             };
         }
         Err(last)
+    }
+
+    /// Starts downloading the state in the memory of a node that has lost its files. That state may
+    /// lack acknowledged changes. Returns `None` if `endpoint` leads to no such node.
+    pub async fn stale_backup(&self, endpoint: &Endpoint) -> Option<Backup> {
+        self.download(endpoint, "/admin/backup?consistency=stale")
+            .await
+            .ok()
+    }
+
+    async fn download(&self, endpoint: &Endpoint, path: &'static str) -> Result<Backup, Verdict> {
+        let timeout = self.nodes.response_timeout;
+        let spec = CallSpec::get(path);
+        let host = self.nodes.transport.host(endpoint);
+        match self
+            .nodes
+            .transport
+            .download(&host, 0, &spec, timeout)
+            .await
+        {
+            Ok(Ok(download)) => Ok(Backup { download, timeout }),
+            Ok(Err(reply)) => Err(classify(Ok(reply), endpoint)),
+            Err(error) => Err(classify(Err(error), endpoint)),
+        }
     }
 
     /// Ends the hold-off after a restore, so that the cluster grants locks again. Unsafe while

@@ -11,6 +11,7 @@ use crate::state_machine::meta::StateMeta;
 use crate::state_machine::observer::Observer;
 use crate::state_machine::record::{Digest, RawRecord, encode_key, encode_record};
 use crate::state_machine::shared_table::{Changed, SharedTable, StateView};
+use crate::state_machine::snapshot::SnapshotStore;
 use crate::state_machine::table::{TableError, TableStore, WriteBatch};
 use crate::types::LogId;
 
@@ -23,10 +24,13 @@ const BATCH_CHANGES_MAX: usize = 1024;
 pub enum CheckpointStep {
     /// Nothing was applied since the last checkpoint.
     Unchanged,
-    /// The checkpoint is postponed, because the log has not yet synced all applied entries.
+    /// The checkpoint is postponed, because the log has not yet synced all applied entries, or
+    /// because the snapshot is lost.
     Waiting,
     /// The checkpoint is postponed, because the disk is almost full.
     DiskFull,
+    /// An earlier step has failed, so there are no further checkpoints.
+    Disabled,
     /// A checkpoint was written.
     Written {
         /// The number of records put or deleted.
@@ -58,6 +62,7 @@ enum Contents {
 /// checkpoint covers only synced log entries, so it is never ahead of the log after a power cut.
 pub struct Checkpointer {
     shared: Arc<SharedTable>,
+    snapshots: Arc<SnapshotStore>,
     observer: Arc<dyn Observer>,
     store: Box<dyn TableStore>,
     digest: Digest,
@@ -68,7 +73,7 @@ pub struct Checkpointer {
     /// True if the stored checkpoint is marked as unfinished with [`UNFINISHED_KEY`].
     unfinished: bool,
     waiting: Option<Pending>,
-    /// True if a write has met a full disk. sled repeats that error for as long as it is open.
+    /// True if a step has failed. sled repeats an I/O error for as long as it is open.
     is_poisoned: bool,
 }
 
@@ -77,13 +82,16 @@ impl Checkpointer {
     /// `store`, or `None` if those records do not match the lock table and must all be rewritten.
     pub(in crate::state_machine) fn new(
         shared: Arc<SharedTable>,
+        snapshots: Arc<SnapshotStore>,
         observer: Arc<dyn Observer>,
         store: Box<dyn TableStore>,
         stored: Option<Digest>,
     ) -> Self {
         let (generation, written) = shared.position();
+        *shared.checkpointed.lock() = stored.and(written);
         Self {
             shared,
+            snapshots,
             observer,
             store,
             digest: stored.unwrap_or_default(),
@@ -97,23 +105,28 @@ impl Checkpointer {
     }
 
     /// Writes a checkpoint if the lock table has changed. Blocks, but locks the table only briefly.
-    /// Fails on a storage engine error; the next call then rewrites the whole checkpoint.
+    /// Fails on a storage engine error, after which no further checkpoint is written.
     pub fn step(&mut self) -> Result<CheckpointStep, TableError> {
-        if self.is_poisoned || self.store.is_disk_full() {
-            // The changes would pile up in memory, so the next checkpoint writes all records.
-            self.rewrite = true;
-            self.waiting = None;
-            drop(self.shared.changed());
-            return Ok(CheckpointStep::DiskFull);
-        }
-        match self.write() {
-            Err(error) if self.store.is_disk_full() => {
-                tracing::warn!(%error, "the disk became full during a checkpoint: there are no further checkpoints until the next start, which uses the snapshot and the log");
+        let postponed = if self.is_poisoned {
+            CheckpointStep::Disabled
+        } else if self.store.is_disk_full() {
+            CheckpointStep::DiskFull
+        } else if self.snapshots.lost().is_some() {
+            // The checkpoint is now the only copy, and a kill during a write could destroy it.
+            CheckpointStep::Waiting
+        } else {
+            return self.write().inspect_err(|error| {
                 self.is_poisoned = true;
-                Ok(CheckpointStep::DiskFull)
-            }
-            written => written,
-        }
+                if !matches!(error, TableError::Unavailable(_)) {
+                    *self.shared.checkpointed.lock() = None;
+                }
+            });
+        };
+        // The changes would pile up in memory, so the next checkpoint writes all records.
+        self.rewrite = true;
+        self.waiting = None;
+        drop(self.shared.changed());
+        Ok(postponed)
     }
 
     fn write(&mut self) -> Result<CheckpointStep, TableError> {
@@ -133,15 +146,14 @@ impl Checkpointer {
             return Ok(CheckpointStep::Waiting);
         }
         self.observer.persist();
-        // 3. Write the records, then the header. Meanwhile the store matches no digest: an error
-        //    leaves `rewrite` set.
-        self.rewrite = true;
+        // 3. Write the records, then the header.
         let (records, whole) = match pending.contents {
             Contents::Changes(changes) => (self.write_changes(changes, &pending.meta)?, false),
             Contents::Whole(records) => (self.write_whole(*records, &pending.meta)?, true),
         };
         self.rewrite = false;
         self.written = pending.meta.last_applied();
+        *self.shared.checkpointed.lock() = self.written;
         self.generation = pending.generation;
         Ok(CheckpointStep::Written { records, whole })
     }
@@ -230,6 +242,7 @@ impl Checkpointer {
             None => self.store.get(UNFINISHED_KEY)?,
         };
         self.unfinished = true;
+        *self.shared.checkpointed.lock() = None;
         self.store.set(UNFINISHED_KEY.into(), covered.clone())?;
         self.store.set(META_KEY.into(), None)?;
         self.store.flush()?;

@@ -8,7 +8,6 @@ use tokio::sync::oneshot;
 
 use super::checkpointer::{CheckpointStep, Checkpointer};
 use crate::blocking::{BlockingExecutor, Signal};
-use crate::state_machine::table::TableError;
 
 const RUN: u8 = 0;
 /// Shutdown mode: write a final checkpoint, then stop.
@@ -32,12 +31,8 @@ struct Control {
 }
 
 impl CheckpointTask {
-    /// Starts the checkpointer in the background. Calls `failed` for each checkpoint that fails.
-    pub fn start(
-        checkpointer: Checkpointer,
-        executor: &dyn BlockingExecutor,
-        mut failed: impl FnMut(TableError) + Send + 'static,
-    ) -> Self {
+    /// Starts the checkpointer in the background.
+    pub fn start(checkpointer: Checkpointer, executor: &dyn BlockingExecutor) -> Self {
         let control = Arc::<Control>::default();
         let (end, ended) = oneshot::channel();
         let mut working = Some((checkpointer, end));
@@ -57,7 +52,10 @@ impl CheckpointTask {
                         log_disk_full(previous, step);
                         previous = step;
                     }
-                    Err(error) => failed(error),
+                    // The snapshot and the log have the whole state, so the node continues.
+                    Err(error) => {
+                        tracing::error!(%error, "a checkpoint has failed: there are no further checkpoints until the next start, which uses the snapshot and the log; hint: check the disk")
+                    }
                 }
             }
             if mode == RUN {
@@ -110,7 +108,7 @@ fn is_current(previous: CheckpointStep, step: CheckpointStep) -> bool {
         CheckpointStep::Unchanged => true,
         // After a wait, it has written the changes that the earlier step took.
         CheckpointStep::Written { .. } => previous != CheckpointStep::Waiting,
-        CheckpointStep::Waiting | CheckpointStep::DiskFull => false,
+        CheckpointStep::Waiting | CheckpointStep::DiskFull | CheckpointStep::Disabled => false,
     }
 }
 

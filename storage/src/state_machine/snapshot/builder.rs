@@ -20,12 +20,13 @@ type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 /// The pause after a build that may succeed later, because no event reports free space.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Builds a snapshot of the table as of the creation of this builder.
+/// Builds snapshots of the lock table.
 pub struct SnapshotBuilder {
     table: Arc<SharedTable>,
     snapshots: Arc<SnapshotStore>,
     executor: Arc<dyn BlockingExecutor>,
     observer: Arc<dyn Observer>,
+    /// The state that the first build writes, if that is not the state at the time of the build.
     state: Option<StateView>,
 }
 
@@ -36,14 +37,24 @@ impl SnapshotBuilder {
         executor: Arc<dyn BlockingExecutor>,
         observer: Arc<dyn Observer>,
     ) -> Self {
-        let state = Some(table.view());
         Self {
             table,
             snapshots,
             executor,
             observer,
-            state,
+            state: None,
         }
+    }
+
+    /// Makes the first build write the table as it is now, as openraft expects.
+    pub(in crate::state_machine) fn as_of_now(mut self) -> Self {
+        self.state = Some(self.table.view());
+        self
+    }
+
+    /// Tries once to build a snapshot of the table as it is now.
+    pub(crate) async fn try_build(&self) -> io::Result<()> {
+        self.build(self.table.view()).await.map(drop)
     }
 
     /// Pauses, and then waits until the disk has `bytes` free, if its free space is known.
@@ -58,9 +69,8 @@ impl SnapshotBuilder {
         }
     }
 
-    async fn build(&mut self) -> Result<Snapshot, io::Error> {
-        // 1. Take a view of the state. The first call uses the one taken at creation.
-        let state = self.state.take().unwrap_or_else(|| self.table.view());
+    async fn build(&self, state: StateView) -> Result<Snapshot, io::Error> {
+        // 1. Keep a snapshot that is intact, and at least as new.
         if let Some(current) = self.snapshots.current()
             && current.supersedes(&state.meta)
         {
@@ -98,7 +108,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let mut needed_bytes = self.snapshots.current().map_or(0, |last| last.len());
         loop {
-            match self.build().await {
+            let state = self.state.take().unwrap_or_else(|| self.table.view());
+            match self.build(state).await {
                 // Any error stops consensus, although the log may still have room.
                 Err(error) if disk::is_shortage(&error) => {
                     tracing::warn!(%error, "the snapshot is postponed; hint: {RELIEVE_SHORTAGE}");
@@ -108,6 +119,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                     }
                     self.await_space(needed_bytes).await;
                 }
+                // A job that cleans up has deleted the directory, or the temporary file.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => self.await_space(0).await,
                 built => return built,
             }
         }

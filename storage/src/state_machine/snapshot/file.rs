@@ -5,10 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use evermind_lock::record::{Record, RecordKey};
 use evermind_lock::table::LockTable;
+use parking_lot::Mutex;
 
 use super::format::{SnapshotError, SnapshotReader};
 use crate::blocking::BlockingExecutor;
@@ -29,8 +31,16 @@ pub struct SnapshotFile {
     /// A guard that deletes the temporary file on drop. `None` once the snapshot is committed.
     pub(super) temp: Option<Arc<TempFile>>,
     executor: Arc<dyn BlockingExecutor>,
-    /// True once [`SnapshotFile::verify`] has failed. Shared by all clones of this value.
-    is_damaged: Arc<AtomicBool>,
+    /// Shared by all clones of this value.
+    condition: Arc<Condition>,
+}
+
+#[derive(Default)]
+struct Condition {
+    /// True once the file has lost its name, or has failed a verification.
+    is_lost: AtomicBool,
+    /// The modification time that the file had before its last verification.
+    verified: Mutex<Option<SystemTime>>,
 }
 
 /// A temporary file. It is deleted when this is dropped, unless [`TempFile::keep`] was called.
@@ -86,7 +96,7 @@ impl SnapshotFile {
             meta,
             executor: Arc::clone(&temp.executor),
             temp: Some(Arc::new(temp)),
-            is_damaged: Arc::default(),
+            condition: Arc::default(),
         }
     }
 
@@ -117,7 +127,7 @@ impl SnapshotFile {
             meta,
             temp: None,
             executor: Arc::clone(executor),
-            is_damaged: Arc::default(),
+            condition: Arc::default(),
         })
     }
 
@@ -164,17 +174,41 @@ impl SnapshotFile {
     /// If the file is damaged or unreadable. After such an error, the next snapshot build replaces
     /// the file, even if no new entries have been applied.
     pub async fn verify(&self) -> Result<(), SnapshotError> {
-        let file = Arc::clone(&self.file);
-        let checked = offload(&*self.executor, "snapshot-build", move || check(&*file)).await;
-        self.is_damaged
-            .fetch_or(checked.is_err(), Ordering::Relaxed);
-        checked.map(drop)
+        let snapshot = self.clone();
+        offload(&*self.executor, "snapshot-build", move || snapshot.check()).await
     }
 
-    /// Returns `true` if this snapshot is newer than `other`, or equally new and not damaged.
+    fn check(&self) -> Result<(), SnapshotError> {
+        check(&*self.file).map(drop).inspect_err(|error| {
+            self.mark_lost(&format!("the snapshot is damaged: {error}"));
+        })
+    }
+
+    /// Verifies the file if it was written to since the last call. Blocks.
+    pub(super) fn verify_if_modified(&self) {
+        let mut verified = self.condition.verified.lock();
+        let modified = self.file.modified();
+        if std::mem::replace(&mut *verified, modified) != modified {
+            // The result is in `is_lost`.
+            let _ = self.check();
+        }
+    }
+
+    /// Makes the next snapshot build replace this file, even if no new entries have been applied.
+    pub(super) fn mark_lost(&self, reason: &str) {
+        if !self.condition.is_lost.swap(true, Ordering::Relaxed) {
+            tracing::error!(path = %self.path.display(), "{reason}; building another");
+        }
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        self.condition.is_lost.load(Ordering::Relaxed)
+    }
+
+    /// Returns `true` if this snapshot is newer than `other`, or equally new and not lost.
     pub(super) fn supersedes(&self, other: &StateMeta) -> bool {
         let (own, other) = (self.meta.last_applied, other.last_applied);
-        own > other || (own == other && !self.is_damaged.load(Ordering::Relaxed))
+        own > other || (own == other && !self.is_lost())
     }
 
     pub(in crate::state_machine) fn load(&self) -> io::Result<LockTable> {

@@ -86,7 +86,12 @@ impl SnapshotReceiver {
     /// Fails on an I/O error, or if the file is damaged or unsupported by this binary.
     pub async fn finish(self) -> Result<SnapshotFile, SnapshotError> {
         let file = Arc::clone(&self.temp.file);
+        let path = self.temp.path.clone();
         let meta = offload(&*self.executor, "snapshot-receive", move || {
+            // The leader repeats a failed transfer, whereas a failed installation stops the node.
+            if !file.is_at(&path)? {
+                return Err(io::Error::from(io::ErrorKind::NotFound).into());
+            }
             file.sync_data()?;
             check(&*file)
         })

@@ -205,6 +205,20 @@ impl SnapshotStore {
         self.current.lock().clone()
     }
 
+    /// Returns the newest snapshot if the next start could not use it, because another process has
+    /// deleted, moved, replaced or changed its file. Blocks.
+    pub(crate) fn lost(&self) -> Option<SnapshotFile> {
+        // A commit deletes the previous snapshot.
+        let commit = self.commit.lock();
+        let current = self.current()?;
+        if matches!(current.file.is_at(&current.path), Ok(false)) {
+            current.mark_lost("the snapshot was deleted, moved or replaced");
+        }
+        drop(commit);
+        current.verify_if_modified();
+        current.is_lost().then_some(current)
+    }
+
     /// Starts receiving a snapshot from a peer. Fails if the temporary file cannot be created.
     pub async fn receive(&self) -> io::Result<SnapshotReceiver> {
         let path = self.temp_path("receiving");
@@ -267,7 +281,7 @@ impl SnapshotStore {
                 .unwrap_or(LogIdRecord { term: 0, index: 0 }),
             origin,
         };
-        // The replacement of a damaged snapshot keeps its name, and so its origin: if that was
+        // The replacement of a lost snapshot keeps its name, and so its origin: if that was
         // installed, the log still lacks the entries.
         let (damaged, before) = match before {
             Some(before) if before.meta.last_applied == file.meta.last_applied => {
