@@ -65,6 +65,10 @@ impl Proxies {
             let host = host.filter(|_| entry.parse::<IpAddr>().is_err());
             let host = host.unwrap_or(entry).trim_matches(['[', ']']);
             let matcher = Matcher::builder().all("http://proxy");
+            #[allow(
+                deprecated,
+                reason = "its successor would raise the version of hyper-util that users need"
+            )]
             let matcher = matcher.no(host.trim_start_matches("*.")).build();
             host == "*" || matcher.intercept(&uri).is_none()
         })

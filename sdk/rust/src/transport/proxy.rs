@@ -26,6 +26,10 @@ impl Proxy {
         if credentials.contains(['/', '?', '#']) {
             return None;
         }
+        #[allow(
+            deprecated,
+            reason = "its successor would raise the version of hyper-util that users need"
+        )]
         let matcher = Matcher::builder().all(url).build();
         let proxy = matcher.intercept(&http::Uri::from_static("http://node"))?;
         (proxy.uri().scheme_str() == Some("http")).then_some(Self(proxy))
