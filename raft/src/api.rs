@@ -94,6 +94,11 @@ pub struct MemberStatus {
     pub state: Option<MemberState>,
     /// Time since the member last responded to the leader. `None` unless this node is the leader.
     pub silence: Option<Duration>,
+    /// The time for which the member must still stay healthy to count as stable. `None` if it is not
+    /// healthy, or unless this node is the leader.
+    pub stable_in: Option<Duration>,
+    /// True if this node is the leader, and has seen the member fail twice within [`FLAP_WINDOW`].
+    pub is_flapping: bool,
 }
 
 /// The status of the cluster, as seen by one node.
@@ -139,6 +144,9 @@ pub const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// A member that lacks an entry of this age, or whose writes wait this long, counts as failed. An
 /// entry can wait for two syncs, so disks that need up to 2 s for one stay below this.
 pub const LAG_MAX: Duration = Duration::from_secs(5);
+/// A member flaps if it has failed twice within this time, which is the longest pause between two
+/// restarts of a container in Kubernetes.
+pub const FLAP_WINDOW: Duration = Duration::from_mins(5);
 
 impl MemberStatus {
     fn is_healthy(&self) -> bool {

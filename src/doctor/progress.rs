@@ -61,7 +61,8 @@ pub(super) fn writes(results: &[View], views: &[View]) -> Option<Finding> {
     }
 }
 
-/// Returns a finding for each disk, CPU or link that is too slow, and for each disk that is full.
+/// Returns a finding for each disk, CPU or link that is too slow, for each disk that is full, and
+/// for each node that flaps.
 pub(super) fn causes(views: &[View]) -> Vec<Finding> {
     let mut findings: Vec<_> = views::stalled(views)
         .into_iter()
@@ -83,6 +84,9 @@ pub(super) fn causes(views: &[View]) -> Vec<Finding> {
         findings.extend(members.filter_map(|member| link(member, cluster, views)));
     }
     findings.extend(views::known(views).filter_map(full_disk));
+    let hint = "read the log of that node for the cause of its restarts or pauses, and stop no other node meanwhile";
+    findings
+        .extend(views::flapping(views).map(|message| Finding::warning("stability", message, hint)));
     findings
 }
 
@@ -221,6 +225,10 @@ mod tests {
         assert_eq!(
             messages(|leader, _| leader.members[1].state = MemberState::Lagging),
             ["node 2 runs, but the leader's entries do not reach it in time"]
+        );
+        assert_eq!(
+            messages(|leader, _| leader.members[1].flapping = true),
+            ["node 2 is flapping: it has failed at least twice in the last 5 minutes"]
         );
     }
 

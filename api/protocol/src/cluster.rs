@@ -296,6 +296,14 @@ pub struct MemberInfo {
     /// node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub silence_ms: Option<u64>,
+    /// The time in ms until the member has been healthy for 10 s without a break, or 0 once it has.
+    /// Null if the member is not healthy, or unless the responding node is the leader.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub stable_in_ms: Option<u64>,
+    /// True if the responding node is the leader, and has seen the member fail twice in 5 minutes.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub flapping: bool,
     /// Set with `probe=true`: true if the member answered a probe of the responding node.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = bool))]

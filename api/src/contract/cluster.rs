@@ -192,6 +192,8 @@ pub(crate) fn cluster_info(
         lag: member.lag,
         reachable: None,
         silence_ms: member.silence.map(millis),
+        stable_in_ms: member.stable_in.map(millis),
+        flapping: member.is_flapping,
         lag_ms: member.lag_time.map(millis),
         round_trip_ms: metrics.round_trips.get(&member.id).copied().map(millis),
         state: member.state.map_or(MemberState::Unknown, member_state),

@@ -12,6 +12,7 @@ mod preferences;
 mod replica;
 mod script_cache;
 mod shutdown;
+mod stability;
 mod sync;
 
 pub(super) use self::counters::Counters;
@@ -25,3 +26,4 @@ pub(super) use self::replica::{Replica, applied_index};
 pub use self::script_cache::ScriptCache;
 pub use self::shutdown::StopReason;
 pub(super) use self::shutdown::{Shutdown, with_cause};
+pub(super) use self::stability::Sample;

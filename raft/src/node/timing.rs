@@ -11,7 +11,8 @@ use crate::peer::PeerConfig;
 pub struct Timing {
     /// The lease of a leader. It must exceed the round trip to a majority.
     pub election_timeout: Duration,
-    /// Time for which a new node must be healthy before it is promoted to voter.
+    /// Time for which a node must be healthy without a break before it is promoted to voter, and
+    /// before another node may stop.
     pub promotion: Duration,
     /// Time after which an unresponsive member may be replaced by a new node at the same address.
     pub replacement_delay: Duration,

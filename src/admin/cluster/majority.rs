@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use evermind_client::{ClusterInfo, MemberInfo, Moment, WantedRole};
+use evermind_raft::node::Timing;
 
 use super::reach::follows;
 use super::views::{self, View};
@@ -14,6 +15,8 @@ pub(super) struct Liveness<'a> {
     pub(super) cluster: &'a ClusterInfo,
     views: &'a [View],
     up: Nodes,
+    /// The members that are healthy, but not for long enough to be in `up`.
+    unstable: Nodes,
 }
 
 impl<'a> Liveness<'a> {
@@ -31,7 +34,19 @@ impl<'a> Liveness<'a> {
             cluster,
             views,
             up: up.collect(),
+            unstable: Nodes::new(),
         })
+    }
+
+    /// Counts only the members that have been healthy for some time without a break.
+    pub(super) fn only_stable(mut self) -> Self {
+        let members = self.cluster.members.iter();
+        for member in members.filter(|member| member.stable_in_ms != Some(0)) {
+            if self.up.remove(&member.id) {
+                self.unstable.insert(member.id);
+            }
+        }
+        self
     }
 
     /// Returns the ids of the voters that `select` accepts.
@@ -68,17 +83,23 @@ impl<'a> Liveness<'a> {
         let down = voters
             .difference(&self.up)
             .filter(|id| !stopped.contains(id));
-        let down: Vec<_> = down
-            .map(|id| self.cluster.label_of(*id) + &views::cause(self.views, *id))
-            .collect();
-        let cause = if down.is_empty() {
-            String::new()
-        } else {
-            format!("; down or lagging: {}", down.join(", "))
-        };
+        let (unstable, down): (Vec<_>, Vec<_>) = down.partition(|id| self.unstable.contains(id));
+        let stable_s = Timing::DEFAULT.promotion.as_secs();
+        let cause = self.list("down or lagging", &down)
+            + &self.list(&format!("healthy for less than {stable_s}s"), &unstable);
         Err(format!(
             "{left} of {all} voters would be up, but a majority is {majority}{cause}"
         ))
+    }
+
+    /// Returns a suffix for a message that names `nodes`, if there are any.
+    fn list(&self, title: &str, nodes: &[&u64]) -> String {
+        if nodes.is_empty() {
+            return String::new();
+        }
+        let label = |id: &&u64| self.cluster.label_of(**id) + &views::cause(self.views, **id);
+        let labels: Vec<_> = nodes.iter().map(label).collect();
+        format!("; {title}: {}", labels.join(", "))
     }
 
     /// Fails with the reason unless the cluster has its majority without any one member.
@@ -184,6 +205,25 @@ mod tests {
         assert_eq!(
             stoppable("vvVvv", &[&[1, 2, 3], &[1, 2, 3, 4, 5]]),
             [3, 4, 5]
+        );
+    }
+
+    #[test]
+    fn a_voter_that_has_just_returned_is_up_but_not_stable() {
+        let began = Moment::now();
+        let mut views = [view("vvv", &[], began)];
+        let members = &mut views[0].1.as_mut().unwrap().value.members;
+        for (member, ms) in members.iter_mut().zip([0, 7_000, 0]) {
+            member.stable_in_ms = Some(ms);
+        }
+        let liveness = Liveness::of(&views, began).unwrap();
+        assert_eq!(liveness.check_without_any(), Ok(()));
+        let stable = liveness.only_stable();
+        assert_eq!(stable.check_without(&[2].into()), Ok(()));
+        let why = stable.check_without(&[3].into()).unwrap_err();
+        assert!(
+            why.ends_with("; healthy for less than 10s: node 2"),
+            "{why}"
         );
     }
 

@@ -1,12 +1,13 @@
 //! `evermind cluster ok-to-stop`.
 
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use evermind_client::ClusterInfo;
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::runtime::single_threaded;
 use evermind_raft::api::SILENCE_MAX;
+use evermind_raft::node::Timing;
 use serde_json::json;
 
 use super::majority::{Liveness, Nodes};
@@ -19,13 +20,14 @@ use crate::cli::status_connection::StatusConnection;
 /// Check that the cluster keeps its majority if a node stops
 ///
 /// Exits with code 0 if it does, and otherwise with 69 and the reason. A node counts only if it
-/// votes, has caught up, and responds to the leader while this command runs. A voter that is being
-/// removed does not count. The command reserves nothing: stop one node at a time.
+/// votes, responds to the leader while this command runs, and has been healthy for 10s without a
+/// break. After a restart or an election, the command waits for that by itself. A voter that is
+/// being removed does not count. The command reserves nothing: stop one node at a time.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// Name or id of the node to stop [default: any one node]
     node: Option<String>,
-    /// Time to wait for a positive answer; the check itself may take 3s
+    /// Time to wait for a positive answer; the check itself may take 16s
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
     #[arg(help = "Time to wait for a positive answer", long_help)]
     wait: Duration,
@@ -38,8 +40,7 @@ pub(super) struct Args {
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (client, is_operator) = args.connection.client_of_all()?;
-    let check = |views: &[View], began| {
-        let liveness = Liveness::of(views, began)?;
+    let check = |liveness: Liveness<'_>| {
         let Some(node) = &args.node else {
             return liveness.check_without_any().map(Ok);
         };
@@ -49,8 +50,20 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
             Err(failure) => Ok(Err(failure)),
         }
     };
-    // Every running member responds to the leader within `SILENCE_MAX`.
-    let polled = poll((&client, is_operator), args.wait.max(SILENCE_MAX), check);
+    let are_up = |views: &[View], began| check(Liveness::of(views, began)?);
+    let are_stable = |views: &[View], began| check(Liveness::of(views, began)?.only_stable());
+    let polled = async {
+        let began = Instant::now();
+        // Every running member responds to the leader within `SILENCE_MAX`.
+        match poll((&client, is_operator), args.wait.max(SILENCE_MAX), are_up).await? {
+            Ok(Ok(())) => {}
+            refused => return Ok(refused),
+        }
+        // Enough nodes are up now. They get the time to prove themselves, however short `--wait` is.
+        let left = args.wait.saturating_sub(began.elapsed());
+        let timeout = left.max(Timing::DEFAULT.promotion + SILENCE_MAX);
+        poll((&client, is_operator), timeout, are_stable).await
+    };
     let why = match single_threaded()?.block_on(polled)? {
         Ok(found) => found.map(|()| None)?,
         Err(why) => Some(why),

@@ -46,6 +46,7 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     }
     for message in views::stalled(views)
         .into_iter()
+        .chain(views::flapping(views))
         .chain(reach::warning(views))
     {
         say!("warning: {message}");

@@ -106,6 +106,7 @@ fn state(member: &MemberInfo, views: &[View], quorum: Option<&Quorum>) -> &'stat
         (Some(MemberState::NoLeader), _) => "no leader",
         (Some(MemberState::Lagging), _) => "lagging",
         (Some(MemberState::Starting), _) => "starting",
+        (None, _) if member.flapping && !is_missing => "flapping",
         (None, Some(own)) if views::followed(views, own).is_some() => UP,
         (None, None) if is_reported_up(views, member) => UP,
         (None, None) if !is_missing && views::of_leader(views).is_none() => "unknown",

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use evermind_client::{ClusterInfo, Endpoint, Error, MemberInfo, MemberState, NodeRole, Response};
 use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_raft::api::FLAP_WINDOW;
 
 pub(crate) use self::query::query_all;
 
@@ -108,6 +109,20 @@ pub(crate) fn stalled(views: &[View]) -> Vec<String> {
     let nodes = known(views).filter(|info| info.disk_stalled);
     let messages: BTreeSet<_> = nodes.map(message).collect();
     messages.into_iter().collect()
+}
+
+/// Returns a message for each member that the leader has seen fail again and again.
+pub(crate) fn flapping(views: &[View]) -> impl Iterator<Item = String> {
+    let members = of_leader(views)
+        .into_iter()
+        .flat_map(|leader| &leader.value.members);
+    let minutes = FLAP_WINDOW.as_secs() / 60;
+    members.filter(|member| member.flapping).map(move |member| {
+        format!(
+            "{} is flapping: it has failed at least twice in the last {minutes} minutes",
+            member.label()
+        )
+    })
 }
 
 pub(crate) fn mixed(views: &[View]) -> Option<Failure> {

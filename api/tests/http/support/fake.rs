@@ -363,6 +363,8 @@ impl Backend for Fake {
                 lag_time: None,
                 state: Some(MemberState::Healthy),
                 silence: None,
+                stable_in: None,
+                is_flapping: false,
             }],
             applied_index: 9,
             global_prefix: "Evermind".into(),

@@ -105,8 +105,10 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 3
           lifecycle:
-            # Keeps serving until the Service has stopped sending new connections.
-            preStop: { sleep: { seconds: 3 } }
+            # The pod keeps serving while the Service stops sending it new connections, and the pod
+            # before it proves itself. With podManagementPolicy Parallel, Kubernetes would ignore
+            # minReadySeconds (kubernetes/kubernetes#119234), and an eviction always does.
+            preStop: { sleep: { seconds: 10 } }
           volumeMounts:
             - { name: data, mountPath: /var/lib/evermind }
             - { name: config, mountPath: /etc/evermind, readOnly: true }

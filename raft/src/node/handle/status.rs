@@ -8,6 +8,7 @@ use evermind_lock::command::NodeId;
 use evermind_lock::table::LockTable;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use tokio::time::Instant;
 
 use super::Node;
 use crate::api::{ClusterStatus, MemberState, MemberStatus, Role, WantedRole};
@@ -117,6 +118,8 @@ impl Node {
                 };
                 let info = info.cloned().unwrap_or_default();
                 let followed = followed.get(&id);
+                let stability = state.leadership.health.stability.lock();
+                let healthy_for = stability.healthy_for(term, id);
                 MemberStatus {
                     id,
                     name: table.member_name(id).cloned(),
@@ -134,6 +137,9 @@ impl Node {
                         .map(members::Followed::state)
                         .or((id == self.id()).then_some(own_state)),
                     silence: followed.and_then(|followed| followed.silence),
+                    stable_in: healthy_for
+                        .map(|time| self.inner.timing.promotion.saturating_sub(time)),
+                    is_flapping: stability.is_flapping(term, id, Instant::now()),
                 }
             });
             let global_prefix = table.global_prefix().unwrap_or_default();

@@ -192,13 +192,12 @@ impl Leader<'_> {
     async fn run(&self, probation: &mut Probation) {
         let mut members = self.replica.members.subscribe();
         let mut preferences = self.directory.preferences.subscribe();
-        let mut progress = Progress::default();
         let mut stalled_since = None;
         let mut hand_over_at = self.since + self.wait;
         loop {
             members.mark_unchanged();
             preferences.mark_unchanged();
-            let view = self.look(&mut progress);
+            let view = self.look();
             self.raise_cluster_version(&view, probation).await;
             if view.is_settled() {
                 stalled_since = None;
@@ -210,7 +209,6 @@ impl Leader<'_> {
                     && self.preferred(&view.voters).is_none()
                 {
                     // An idle cluster sleeps.
-                    progress = Progress::default();
                     tokio::select! {
                         changed = members.changed() => if changed.is_err() {
                             return;
@@ -298,8 +296,7 @@ impl Leader<'_> {
         leading.max(heard.elapsed().saturating_sub(timing.peers().keepalive))
     }
 
-    fn look(&self, progress: &mut Progress) -> View {
-        let now = Instant::now();
+    fn look(&self) -> View {
         let me = self.replica.id;
         let (followed, membership) = {
             let metrics = self.raft.metrics();
@@ -308,7 +305,12 @@ impl Leader<'_> {
             (followed(&metrics, self.leadership), membership)
         };
         let timing = self.terms.timing;
-        progress.observe(now, &followed, |node| self.unheard_for(node));
+        let progress = Progress::of(&followed, |node| self.unheard_for(node));
+        let mut ready = progress.live();
+        ready.retain(|node| {
+            let stability = self.leadership.health.stability.lock();
+            stability.healthy_for(self.term, *node) >= Some(timing.promotion)
+        });
         let membership = membership.membership();
         let (members, busy, cluster_version) = self.replica.read(|table| {
             let members: BTreeMap<_, _> = table.members().map(|m| (m.node, m.clone())).collect();
@@ -335,7 +337,7 @@ impl Leader<'_> {
             voters: membership.voter_ids().collect(),
             nodes: membership.nodes().map(|(node, _)| *node).collect(),
             live: with_me(progress.live()),
-            ready: with_me(progress.kept_up_for(timing.promotion, now)),
+            ready: with_me(ready),
             lost: progress.silent_for(timing.replacement_delay),
             dead,
             busy,

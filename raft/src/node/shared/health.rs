@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::entry_ages::EntryAges;
+use super::stability::Stability;
 use crate::api::MemberState;
 use crate::peer::HealthReport;
 
@@ -30,6 +31,7 @@ pub(crate) struct Health {
     /// The times by which recent timers were late.
     pub(crate) scheduling_delays: Mutex<Recent<31>>,
     pub(crate) entry_ages: Mutex<EntryAges>,
+    pub(crate) stability: Mutex<Stability>,
     pub(super) reports_sent: Mutex<u64>,
     reports: Mutex<BTreeMap<NodeId, (HealthReport, Instant)>>,
 }

@@ -1,4 +1,5 @@
-//! Exchanges health reports between the members, and measures the scheduling delay.
+//! Exchanges health reports between the members, samples their health on the leader, and measures
+//! the scheduling delay.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,11 +7,14 @@ use std::time::Duration;
 use evermind_lock::command::NodeId;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, sleep_until};
 
+use crate::api::MemberState;
 use crate::node::consensus::Raft;
-use crate::node::shared::{LeaderHint, Leadership, Replica};
+use crate::node::membership::members;
+use crate::node::shared::{LeaderHint, Leadership, Replica, Sample};
 use crate::peer::{HealthReport, PeerClient, PeerEndpoint};
 
 /// No multiple of the 100 ms period of a CPU quota, or the timer would never meet the throttling.
@@ -51,6 +55,7 @@ impl HealthReporter {
             let mut others = self.peers.endpoint().addresses.nodes();
             others.retain(|node| *node != self.replica.id);
             health.retain(|node| others.contains(&node));
+            self.sample_members();
             let hint = self.leadership.leader();
             let has_lost_leader = self.leadership.condition().lost_leader.is_some();
             // A report that has become untrue must be replaced too.
@@ -68,6 +73,37 @@ impl HealthReporter {
             }
             exchanges.extend(others.into_iter().map(|node| self.exchange(node)));
         }
+    }
+
+    fn sample_members(&self) {
+        let health = &self.leadership.health;
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        if metrics.state != ServerState::Leader {
+            return;
+        }
+        let term = metrics.current_term;
+        let followed = members::followed(&metrics, &self.leadership);
+        drop(metrics);
+        let followers = followed.iter().map(|(node, followed)| {
+            let report = health.recent_report(*node, Duration::MAX);
+            let sample = Sample {
+                is_healthy: followed.state() == MemberState::Healthy,
+                incarnation: report.map(|report| report.sequence.0),
+                silence: followed.silence.unwrap_or_default(),
+            };
+            (*node, sample)
+        });
+        let own = Sample {
+            is_healthy: self.leadership.own_state() == MemberState::Healthy,
+            incarnation: None,
+            silence: Duration::ZERO,
+        };
+        let samples = followers.chain([(self.replica.id, own)]).collect();
+        health
+            .stability
+            .lock()
+            .observe(term, &samples, Instant::now());
     }
 
     async fn exchange(&self, node: NodeId) {

@@ -4,34 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
-use tokio::time::Instant;
 
 use super::Followed;
 use crate::api::MemberState;
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    keeping_up_since: BTreeMap<NodeId, Instant>,
     live: BTreeSet<NodeId>,
     silences: BTreeMap<NodeId, Duration>,
 }
 
 impl Progress {
-    /// Records which followers are healthy.
+    /// Determines which followers are healthy.
     /// `unheard_for` gives the silence of a node that has not responded in this term.
-    pub(super) fn observe(
-        &mut self,
-        now: Instant,
+    pub(super) fn of(
         followed: &BTreeMap<NodeId, Followed>,
         unheard_for: impl Fn(NodeId) -> Duration,
-    ) {
-        self.keeping_up_since
-            .retain(|node, _| followed.contains_key(node));
-        self.live.clear();
-        self.silences.clear();
+    ) -> Self {
+        let mut progress = Self::default();
         for (node, followed) in followed {
             let silence = followed.silence.unwrap_or_else(|| unheard_for(*node));
-            self.silences.insert(*node, silence);
+            progress.silences.insert(*node, silence);
             // A voter that has stepped down may be a bad leader, but counts for a majority while it
             // stores the log.
             let as_follower = Followed {
@@ -39,20 +32,10 @@ impl Progress {
                 ..*followed
             };
             if as_follower.state() == MemberState::Healthy {
-                self.live.insert(*node);
-            }
-            if followed.state() == MemberState::Healthy {
-                self.keeping_up_since.entry(*node).or_insert(now);
-            } else {
-                self.keeping_up_since.remove(node);
+                progress.live.insert(*node);
             }
         }
-    }
-
-    pub(super) fn kept_up_for(&self, time: Duration, now: Instant) -> BTreeSet<NodeId> {
-        let since = self.keeping_up_since.iter();
-        let ready = since.filter(|(_, since)| now - **since >= time);
-        ready.map(|(node, _)| *node).collect()
+        progress
     }
 
     pub(super) fn live(&self) -> BTreeSet<NodeId> {
@@ -74,54 +57,43 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn a_node_is_ready_after_it_has_been_healthy_without_a_break() {
-        let begin = Instant::now();
-        let mut progress = Progress::default();
-        let mut at = |ms: u32, lag_time, silence| {
-            let now = begin + ms * MS;
+    fn a_follower_is_healthy_until_it_lags_or_is_silent_for_too_long() {
+        let is_healthy = |lag_time, silence| {
             let followed = Followed {
                 lag_time,
                 has_term: true,
                 silence: Some(silence),
                 ..Followed::default()
             };
-            progress.observe(now, &[(2, followed)].into(), |_| MS);
-            progress.kept_up_for(10_000 * MS, now).contains(&2)
+            followed.state() == MemberState::Healthy
         };
-        assert!(!at(0, Duration::ZERO, Duration::ZERO));
-        // A single sample with too much lag restarts the period.
-        assert!(!at(9_500, LAG_MAX, Duration::ZERO));
-        assert!(!at(10_000, Duration::ZERO, Duration::ZERO));
-        assert!(!at(12_000, Duration::ZERO, SILENCE_MAX));
-        assert!(!at(13_000, Duration::ZERO, Duration::ZERO));
+        assert!(!is_healthy(LAG_MAX, Duration::ZERO));
+        assert!(!is_healthy(Duration::ZERO, SILENCE_MAX));
         // With round trips of 450 ms, the last acknowledged heartbeat can be twice as old.
-        assert!(at(23_000, 900 * MS, 900 * MS));
+        assert!(is_healthy(900 * MS, 900 * MS));
     }
 
     #[test]
     fn a_voter_that_has_just_stepped_down_counts_for_a_majority() {
-        let mut progress = Progress::default();
         let followed = Followed {
             has_term: true,
             is_suspect: true,
             silence: Some(MS),
             ..Followed::default()
         };
-        let now = Instant::now();
-        progress.observe(now, &[(2, followed)].into(), |_| MS);
+        let progress = Progress::of(&[(2, followed)].into(), |_| MS);
         assert_eq!(progress.live(), [2].into());
-        assert!(progress.kept_up_for(Duration::ZERO, now).is_empty());
+        assert_eq!(followed.state(), MemberState::Lagging);
     }
 
     #[test]
     fn a_new_leader_does_not_count_on_a_node_that_it_has_not_heard() {
-        let mut progress = Progress::default();
         let followed = Followed {
             has_term: true,
             silence: None,
             ..Followed::default()
         };
-        progress.observe(Instant::now(), &[(2, followed)].into(), |_| MS);
+        let progress = Progress::of(&[(2, followed)].into(), |_| MS);
         assert!(progress.live().is_empty());
     }
 }
