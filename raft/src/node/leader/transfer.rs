@@ -1,5 +1,6 @@
 //! Leadership transfer (Raft thesis, section 3.10).
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
@@ -8,6 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::time::Instant;
 
+use crate::api::MemberState;
 use crate::node::consensus::Raft;
 use crate::node::shared::{Leadership, PeerDirectory, Preferences};
 
@@ -31,6 +33,7 @@ pub(crate) async fn transfer(
     let lease = Duration::from_millis(raft.config().election_timeout_max);
     let mut fit = successors(
         &metrics.borrow_watched(),
+        leadership,
         &directory.preferences.borrow(),
         lease,
     );
@@ -103,10 +106,10 @@ pub(super) fn silence(now: &RaftMetrics<TypeConfig>, node: NodeId) -> Duration {
     sent.map_or(Duration::MAX, |sent| sent.elapsed())
 }
 
-/// Returns the candidates for a leadership transfer: the other voters, longest log first, with
-/// leader priority 0 and then silent nodes last. Empty unless this node is the leader.
+/// Returns the other voters, with the best successor first. Empty unless this node is the leader.
 fn successors(
     now: &RaftMetrics<TypeConfig>,
+    leadership: &Leadership,
     preferences: &Preferences,
     lease: Duration,
 ) -> Vec<NodeId> {
@@ -116,13 +119,88 @@ fn successors(
     let voters: Vec<_> = now.membership_config.membership().voter_ids().collect();
     let others = now.replication.iter().flatten();
     let others = others.filter(|(id, _)| **id != now.id && voters.contains(id));
-    let mut others: Vec<_> = others
-        .map(|(id, matching)| {
-            let matching = matching.as_ref().map(|log_id| log_id.index);
-            let responds = silence(now, *id) < lease;
-            (responds, preferences.of(*id) > 0, matching, *id)
-        })
-        .collect();
-    others.sort_by(|a, b| b.cmp(a));
-    others.into_iter().map(|(.., id)| id).collect()
+    let health = &leadership.health;
+    let candidates = others.map(|(id, matching)| {
+        let matching = matching.as_ref().map(|log_id| log_id.index);
+        let lag = health
+            .entry_ages
+            .lock()
+            .lag(matching.unwrap_or(0), Instant::now());
+        Successor {
+            id: *id,
+            responds: silence(now, *id) < lease
+                && health.reported(*id) != Some(MemberState::DiskStalled),
+            keeps_up: lag < lease,
+            wants_to_lead: preferences.of(*id) > 0,
+            matching,
+        }
+    });
+    ranked(candidates.collect())
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Successor {
+    id: NodeId,
+    /// True if the voter answers heartbeats, and its disk is not stalled.
+    responds: bool,
+    /// True if the voter can have the whole log before the transfer times out.
+    keeps_up: bool,
+    /// False if the voter has the leader priority 0.
+    wants_to_lead: bool,
+    /// The index of the last entry that the voter has stored.
+    matching: Option<u64>,
+}
+
+/// Sorts by the length of the log. A voter with the priority 0 comes after the others that keep up,
+/// but before one that lags, because a transfer to that one would fail, and interrupt the writes.
+fn ranked(mut voters: Vec<Successor>) -> Vec<NodeId> {
+    voters.sort_by_key(|voter| {
+        let is_preferred = voter.wants_to_lead && voter.keeps_up;
+        Reverse((
+            voter.responds,
+            is_preferred,
+            voter.matching,
+            voter.wants_to_lead,
+            voter.id,
+        ))
+    });
+    voters.into_iter().map(|voter| voter.id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_with_priority_0_succeeds_only_if_the_other_cannot() {
+        let other = Successor {
+            id: 2,
+            responds: true,
+            keeps_up: true,
+            wants_to_lead: true,
+            matching: Some(90),
+        };
+        let reluctant = Successor {
+            id: 3,
+            wants_to_lead: false,
+            matching: Some(100),
+            ..other
+        };
+        let best = |other| ranked(vec![reluctant, other])[0];
+        assert_eq!(best(other), 2);
+        assert_eq!(
+            best(Successor {
+                keeps_up: false,
+                ..other
+            }),
+            3
+        );
+        assert_eq!(
+            best(Successor {
+                responds: false,
+                ..other
+            }),
+            3
+        );
+    }
 }
