@@ -50,7 +50,7 @@ pub enum MemberState {
     Healthy,
     /// The member has not responded to the leader for [`SILENCE_MAX`].
     Unreachable,
-    /// A write to the member's disk has been pending for 3 s.
+    /// A write or a read on the member's disk has been pending for 3 s.
     DiskStalled,
     /// The member has no leader, or its leader commits nothing.
     NoLeader,
@@ -135,7 +135,7 @@ pub struct ClusterStatus {
     pub hold_off: Duration,
     /// The cluster's date as of the last applied entry, in ms since 1970.
     pub date_ms: u64,
-    /// True if a write to this node's data directory has been pending for 3 s or longer.
+    /// True if a write or a read in this node's data directory has been pending for 3 s or longer.
     pub disk_stalled: bool,
 }
 

@@ -91,7 +91,7 @@ pub(super) fn causes(views: &[View]) -> Vec<Finding> {
 }
 
 fn stalled_disk(message: String) -> Finding {
-    let hint = "check the disk that holds the node's data directory, and whether its file system is full or frozen; the node recovers automatically when the stalled write completes";
+    let hint = "check the disk that holds the node's data directory, and whether its file system is full or frozen; the node recovers automatically when the stalled write or read completes";
     Finding::error("disk", message, hint)
 }
 

@@ -44,6 +44,11 @@ pub trait Disk: Send + Sync + 'static {
     fn free_bytes(&self, _path: &Path) -> Option<u64> {
         None
     }
+    /// Returns an id of the oldest read in progress, so an id that stays the same means a read that
+    /// hangs. The default returns `None`.
+    fn pending_read(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// An open file.

@@ -1,10 +1,12 @@
 //! The operating system's file system.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
@@ -16,6 +18,10 @@ use crate::recent::Recent;
 /// Latencies of fdatasync calls. Global, because a process runs only one node.
 static SYNC_TIMES: Histogram = Histogram::new();
 static RECENT_SYNC_TIMES: Mutex<Recent<5>> = Mutex::new(Recent::new());
+
+/// The ids of the reads in progress, and the next id.
+static PENDING_READS: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
+static NEXT_READ: AtomicU64 = AtomicU64::new(0);
 
 /// The time of the last write that exceeded a quota.
 static QUOTA_EXCEEDED_AT: Mutex<Option<Instant>> = Mutex::new(None);
@@ -123,6 +129,10 @@ impl Disk for RealDisk {
         // Some file systems report no sizes.
         (disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
     }
+
+    fn pending_read(&self) -> Option<u64> {
+        PENDING_READS.lock().first().copied()
+    }
 }
 
 struct RealFile(File);
@@ -137,7 +147,11 @@ impl DiskFile for RealFile {
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.0.read_at(buf, offset)
+        let id = NEXT_READ.fetch_add(1, Ordering::Relaxed);
+        PENDING_READS.lock().insert(id);
+        let read = self.0.read_at(buf, offset);
+        PENDING_READS.lock().remove(&id);
+        read
     }
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {

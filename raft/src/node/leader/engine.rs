@@ -28,6 +28,7 @@ pub(super) use self::observation::{Following, Leading, Observation, Peer, Role, 
 use self::stalls::Stalls;
 use self::step_down::StepDown;
 pub(super) use self::step_down::StepDownReason;
+use crate::api::MemberState;
 use crate::node::shared::{Condition, LAG_MAX, LeaderHint};
 use crate::node::timing::Timing;
 use crate::peer::LinkState;
@@ -81,7 +82,7 @@ impl Engine {
     pub(super) fn step(&mut self, now: &Observation, elapsed: Duration) -> Decision {
         let running = elapsed.min(self.interval + self.timing.tick_interval());
         self.interval = self.next_interval(now);
-        let is_disk_stalled = self.stalls.observe_disk(now.pending_syncs, running);
+        let is_disk_stalled = self.observe_disk(now, running);
         let reason = self.step_down.step(now, is_disk_stalled, running);
         let standing = self.step_down.standing();
         let is_fit = !is_disk_stalled && !now.is_stopping;
@@ -107,6 +108,20 @@ impl Engine {
             action: reason.map(Action::StepDown).or(campaign),
             interval: self.interval,
         }
+    }
+
+    /// Returns `true` if the disk is stalled.
+    ///
+    /// A leader whose reads hang still commits, but cannot bring a follower up to date, so another
+    /// should lead. If that one has the same fault, it stays: a cluster that commits is better than none.
+    fn observe_disk(&mut self, now: &Observation, running: Duration) -> bool {
+        let do_writes_hang = self.stalls.observe_disk(now.pending_syncs, running);
+        let do_reads_hang = self.stalls.observe_read(now.pending_read, running);
+        let is_stalled = |peer: &Peer| {
+            peer.report
+                .is_some_and(|report| report.state == MemberState::DiskStalled)
+        };
+        do_writes_hang || (do_reads_hang && !now.peers.values().any(is_stalled))
     }
 
     /// Lets an idle node sleep for longer while no limit is near.

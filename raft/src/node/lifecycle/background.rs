@@ -66,6 +66,7 @@ pub(super) fn spawn_consensus_tasks(
         raft: raft(),
         peers: peers(),
         log: node.resources.log.clone(),
+        disk: Arc::clone(&node.resources.disk),
         pending_peers_write: Box::new(move || peer_disks.pending_write()),
         timing,
     };

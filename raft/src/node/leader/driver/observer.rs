@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
+use evermind_storage::disk::Disk;
 use evermind_storage::log::{LogStore, VoteWrite};
 use evermind_storage::types::{LogId, TypeConfig};
 use openraft::async_runtime::{Instant as _, WatchReceiver as _};
@@ -30,6 +31,7 @@ pub(crate) struct Observer {
     pub(crate) raft: Raft,
     pub(crate) peers: PeerClient,
     pub(crate) log: LogStore,
+    pub(crate) disk: Arc<dyn Disk>,
     /// Returns the id of the write in progress to the file of the peers.
     pub(crate) pending_peers_write: Box<dyn Fn() -> Option<u64> + Send + Sync>,
     pub(crate) timing: Timing,
@@ -68,6 +70,7 @@ impl Observer {
             applied_term: applied.map_or(0, |id| position(id).0),
             vote_write,
             pending_syncs: [self.log.pending_write(), (self.pending_peers_write)()],
+            pending_read: self.disk.pending_read(),
             writes: self.writes(metrics),
             is_stopping: self.leadership.is_stopping.load(Ordering::Relaxed),
             jitter,

@@ -107,7 +107,7 @@ impl Warnings {
 fn log_stalls(before: Condition, now: Condition) {
     match (before.is_disk_stalled, now.is_disk_stalled) {
         (false, true) => tracing::error!(
-            "the disk is stalled: a write to the data directory has not completed for 3 s, so this node \
+            "the disk is stalled: a write or a read in the data directory has not completed for 3 s, so this node \
              rejects requests and cannot be the leader; hint: check the volume, and whether its file system is full or frozen"
         ),
         (true, false) => tracing::info!("the disk is no longer stalled"),

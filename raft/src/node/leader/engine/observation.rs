@@ -27,6 +27,8 @@ pub(crate) struct Observation {
     pub(crate) vote_write: VoteWrite,
     /// The ids of the writes in progress: to the log, and to the file of the peers.
     pub(crate) pending_syncs: [Option<u64>; 2],
+    /// The id of the oldest read from the disk that is in progress.
+    pub(crate) pending_read: Option<u64>,
     pub(crate) writes: Writes,
     pub(crate) is_stopping: bool,
     /// A random number, which changes after each action.

@@ -1,4 +1,4 @@
-//! Detects a disk that completes no write, and writes that do not commit.
+//! Detects a disk that completes no write or no read, and writes that do not commit.
 
 use std::time::Duration;
 
@@ -6,13 +6,14 @@ use super::Writes;
 use crate::api::LAG_MAX;
 use crate::node::shared::LeaderHint;
 
-/// A disk is stalled if one sync stays pending for this long.
+/// A disk is stalled if one sync or read stays pending for this long.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct Stalls {
-    log: PendingWrite,
-    peers_file: PendingWrite,
+    log: PendingCall,
+    peers_file: PendingCall,
+    read: PendingCall,
     operations: CommitLatency,
     entries: CommitLatency,
 }
@@ -35,6 +36,11 @@ impl Stalls {
         let peers_file = self.peers_file.observe(peers, running);
         // Replacing a file takes two syncs: one of the file, and one of its directory.
         log >= SYNC_TIMEOUT || peers_file >= 2 * SYNC_TIMEOUT
+    }
+
+    /// Returns `true` if a read from the disk hangs.
+    pub(super) fn observe_read(&mut self, id: Option<u64>, running: Duration) -> bool {
+        self.read.observe(id, running) >= SYNC_TIMEOUT
     }
 
     pub(super) fn observe_writes(
@@ -68,13 +74,13 @@ impl Stalls {
 }
 
 #[derive(Default)]
-struct PendingWrite {
+struct PendingCall {
     id: Option<u64>,
     waited: Duration,
 }
 
-impl PendingWrite {
-    /// Returns the running time for which the same write has been pending.
+impl PendingCall {
+    /// Returns the running time for which the same call has been pending.
     fn observe(&mut self, id: Option<u64>, running: Duration) -> Duration {
         let is_same = id.is_some() && id == self.id;
         self.waited = if is_same {

@@ -57,6 +57,7 @@ impl Node {
                 applied_term: TERM,
                 vote_write: VoteWrite::None,
                 pending_syncs: [None; 2],
+                pending_read: None,
                 writes: Writes::default(),
                 is_stopping: false,
                 jitter: 0,
@@ -142,6 +143,11 @@ fn a_leader_steps_down() {
         ("the same on the only voter", |now, _| {
             now.pending_syncs[0] = Some(7);
             now.peers.clear();
+        }, None),
+        ("a read that hangs", |now, _| now.pending_read = Some(7), after(DiskStalled, 3_000)),
+        ("the same after another voter's disk has stalled", |now, _| {
+            now.pending_read = Some(7);
+            now.peers.get_mut(&2).unwrap().report.as_mut().unwrap().state = MemberState::DiskStalled;
         }, None),
         ("a partition", |now, t| leading(now).quorum_silence = t, after(NoQuorum, 3_000)),
         ("a partition with a pending entry", |now, t| {
