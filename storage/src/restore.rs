@@ -21,7 +21,7 @@ use openraft::storage::{RaftLogReader, RaftLogStorage, RaftStateMachine};
 
 use crate::blocking::{BlockingExecutor, ThreadExecutor};
 use crate::data_dir::{ClusterId, DataDir, DataDirError};
-use crate::disk::{Disk, DryRunDisk, RealDisk};
+use crate::disk::{Disk, DryRunDisk, RealDisk, is_shortage};
 use crate::entry::{LogIdRecord, MembershipRecord, StoredMembershipRecord};
 use crate::log::{LogOpenError, LogOptions, LogStore, has_segments};
 use crate::preflight;
@@ -29,7 +29,7 @@ use crate::state_machine::{
     LogExtent, NoopObserver, SledTables, StateMachine, StateMachineOptions, StateMeta,
     StateOpenError, write_restored,
 };
-use crate::types::Vote;
+use crate::types::{Entry, Vote};
 
 pub use without_log::read_without_log;
 
@@ -146,22 +146,21 @@ pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError>
     let disk: Arc<dyn Disk> = Arc::new(DryRunDisk);
     let no_data = || RestoreError::NoData { path: path.into() };
     preflight::check(&*disk, path)?;
-    // Not `DataDir::open`: that creates what is missing.
-    let cluster = DataDir::cluster_of(&*disk, path)?.ok_or_else(no_data)?;
-    let dir = DataDir::open(&*disk, path, 0, 0, None)?;
-    if !dir.is_fresh() && !has_segments(&*disk, &dir.log()) {
-        return Err(RestoreError::LogMissing { path: dir.log() });
+    let cluster = DataDir::cluster_to_recover(&*disk, path)?.ok_or_else(no_data)?;
+    let log_dir = DataDir::log_dir(path);
+    if !has_segments(&*disk, &log_dir) {
+        return Err(RestoreError::LogMissing { path: log_dir });
     }
     let executor = Arc::new(ThreadExecutor);
     let options = LogOptions::default();
-    let mut log = LogStore::open(&dir.log(), Arc::clone(&disk), executor.clone(), options)?;
+    let mut log = LogStore::open(&log_dir, Arc::clone(&disk), executor.clone(), options)?;
     let recovered = log.recovered();
     let (mut machine, _checkpoint) = StateMachine::open(StateMachineOptions {
         disk,
         executor,
         tables: Arc::new(SledTables),
-        table_dir: copy_checkpoint(&dir.table(), scratch),
-        snapshot_dir: dir.snapshot(),
+        table_dir: copy_checkpoint(&DataDir::table_dir(path), scratch)?,
+        snapshot_dir: DataDir::snapshot_dir(path),
         log: LogExtent {
             last: recovered.last,
             purged: recovered.purged,
@@ -171,7 +170,7 @@ pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError>
         apply_budget: ApplyBudget::default(),
     })?;
     let io = |source| RestoreError::Io {
-        path: dir.log(),
+        path: log_dir.clone(),
         source,
     };
     let mut reader = log.get_log_reader().await;
@@ -185,8 +184,7 @@ pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError>
         // Bounded by bytes, so the log is read in steps.
         let entries = reader.limited_get_log_entries(next, end);
         let entries = entries.await.map_err(io)?;
-        let entries = entries.into_iter().map(|entry| Ok((entry, None)));
-        machine.apply(stream::iter(entries)).await.map_err(io)?;
+        apply(&mut machine, entries).await.map_err(io)?;
     }
     log.shutdown().await;
     let handle = machine.handle();
@@ -198,9 +196,15 @@ pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError>
     })
 }
 
-/// Copies the checkpoint into `scratch` and returns the copy's path. If copying fails, or the node
-/// had crashed while opening the checkpoint, nothing is left at that path.
-fn copy_checkpoint(table: &Path, scratch: &Path) -> PathBuf {
+async fn apply(machine: &mut StateMachine, entries: Vec<Entry>) -> io::Result<()> {
+    let entries = entries.into_iter().map(|entry| Ok((entry, None)));
+    machine.apply(stream::iter(entries)).await
+}
+
+/// Copies the checkpoint into `scratch` and returns the copy's path. If the checkpoint is missing or
+/// unreadable, or the node had crashed while opening it, nothing is left at that path. Fails if
+/// `scratch` has no room, because an older state would silently take the checkpoint's place.
+fn copy_checkpoint(table: &Path, scratch: &Path) -> Result<PathBuf, RestoreError> {
     fn copy(from: &Path, to: &Path) -> io::Result<()> {
         fs::create_dir(to)?;
         for entry in fs::read_dir(from)? {
@@ -217,10 +221,15 @@ fn copy_checkpoint(table: &Path, scratch: &Path) -> PathBuf {
         Ok(())
     }
     let to = scratch.join("table");
-    if !table.with_extension("opening").exists() && copy(table, &to).is_err() {
+    if !table.with_extension("opening").exists()
+        && let Err(source) = copy(table, &to)
+    {
         let _ = fs::remove_dir_all(&to);
+        if is_shortage(&source) {
+            return Err(RestoreError::Io { path: to, source });
+        }
     }
-    to
+    Ok(to)
 }
 
 /// Returns the new cluster's records, with `event` added to the audit log.

@@ -24,8 +24,10 @@ const ASIDE: &str = "aside-";
 
 /// Replaces the files in `dir` with new files, which `write` creates in an empty directory. Returns
 /// the directory that holds the old files. If it fails partway, the old files are moved back.
+/// The new files are given to `owner`, if there is one.
 pub(super) fn replace(
     dir: &Path,
+    owner: Option<FileOwner>,
     write: impl FnOnce(&Path) -> Result<(), Failure>,
 ) -> Result<PathBuf, Failure> {
     let work = dir.join(IN_PLACE_DIR);
@@ -35,7 +37,7 @@ pub(super) fn replace(
         .create(&work)
         .map_err(io)?;
     let replaced = write(&work.join(NEW)).and_then(|()| {
-        if let Some(owner) = FileOwner::to_keep(&dir.join(NODE_FILE)) {
+        if let Some(owner) = owner {
             owner.give(&work).map_err(io)?;
         }
         let moves = moves(dir).map_err(io)?;
@@ -77,7 +79,7 @@ pub(super) fn settle(dir: &Path) -> Result<Option<PathBuf>, Failure> {
             }
         }
         remove_tree(&work.join(NEW))?;
-        if !fs::exists(work.join(NODE_FILE))? {
+        if data(&work)?.is_empty() {
             return fs::remove_dir(&work).map(|()| None);
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -176,7 +178,7 @@ mod tests {
     fn a_failure_leaves_nothing() {
         let dir = tempfile::tempdir().unwrap();
         fill(dir.path(), "old");
-        let replaced = replace(dir.path(), |new| {
+        let replaced = replace(dir.path(), None, |new| {
             fill(new, "new");
             Err(Failure::new("the disk is full"))
         });

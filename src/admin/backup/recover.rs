@@ -32,10 +32,10 @@ pub(crate) struct Args {
     #[arg(long, value_names = ["DIR", "DIR"], num_args = 2, conflicts_with_all = ["data_dir", "accept_data_loss"])]
     #[arg(help = "Show which directory has the more recent log", long_help)]
     compare: Option<Vec<PathBuf>>,
-    /// Ignore a missing or damaged log, and use the newest checkpoint or snapshot. As with a
-    /// backup, later changes are lost
+    /// Tolerate a missing or damaged log: use the newest checkpoint or snapshot, and the intact
+    /// entries that follow it. As with a backup, later changes are lost
     #[arg(long)]
-    #[arg(help = "Use the checkpoint, and ignore the log", long_help)]
+    #[arg(help = "Tolerate a missing or damaged log", long_help)]
     without_log: bool,
     #[command(flatten)]
     terms: Terms,
@@ -43,7 +43,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let log = if args.without_log {
-        Log::Ignored
+        Log::Salvaged
     } else {
         Log::Replayed
     };

@@ -135,7 +135,8 @@ fn not_given(dir: &Path, error: &std::io::Error) -> Failure {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Log {
     Replayed,
-    Ignored,
+    /// Only the entries that are intact, and that continue the state, are applied.
+    Salvaged,
 }
 
 /// Reads the data directory of a stopped node without modifying it.
@@ -153,7 +154,9 @@ fn read(dir: &Path, log: Log, temp: &Path) -> Result<OldState, Failure> {
     })?;
     let old = match log {
         Log::Replayed => single_threaded()?.block_on(restore::read(dir, scratch.path())),
-        Log::Ignored => restore::read_without_log(dir, scratch.path()),
+        Log::Salvaged => {
+            single_threaded()?.block_on(restore::read_without_log(dir, scratch.path()))
+        }
     };
     old.map_err(|error| failed(&error))
 }
@@ -180,15 +183,19 @@ pub(super) fn in_place(
     let work = dir.join(IN_PLACE_DIR);
     if !work.exists() {
         let cluster =
-            DataDir::cluster_of(&DryRunDisk, dir).map_err(|error| failed(&error.into()))?;
+            DataDir::cluster_to_recover(&DryRunDisk, dir).map_err(|error| failed(&error.into()))?;
         cluster.ok_or_else(|| failed(&RestoreError::NoData { path: dir.into() }))?;
     }
-    let _lock = lock(dir, FileOwner::to_keep(&dir.join("snapshot")))?;
+    // The directory itself may be a mount point of root, and any one of these may be lost.
+    let owner = ["node", "member", "snapshot"]
+        .into_iter()
+        .find_map(|name| FileOwner::to_keep(&dir.join(name)));
+    let _lock = lock(dir, owner)?;
     aside::settle(dir)?;
     let old = terms.successor(read(dir, log, dir)?)?;
     let (new, mut report) = plan(&old)?;
     let event = report.event(action);
-    report.kept = Some(aside::replace(dir, |empty| {
+    report.kept = Some(aside::replace(dir, owner, |empty| {
         let written = single_threaded()?.block_on(restore::write(empty, old, new, event));
         written.map(drop).map_err(|error| failed(&error))
     })?);

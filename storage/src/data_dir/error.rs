@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use evermind_lock::names::NodeName;
 
+use super::node_file::NodeFile;
 use crate::codec::Unsupported;
 use crate::disk;
 
@@ -135,19 +136,17 @@ impl DataDirError {
                 "a node keeps its name: start it without --name, or choose another --data-dir"
             }
             Self::Superseded { .. } => JOIN_THE_NEWER_CLUSTER,
-            Self::Damaged { .. } => {
+            Self::Damaged { path, .. } if !path.ends_with(NodeFile::NAME) => {
+                "delete only this file, and start the node again: it creates the file, and loses no lock"
+            }
+            Self::Damaged { .. } | Self::Orphaned { .. } => {
                 return Some(format!(
-                    "the file is never recreated, because the node would forget its votes: \
-                     {REPLACE_OR_RESTORE}"
+                    "the node file is never recreated, because the node may have lost its votes too. If \
+                     every node has lost it, keep the data directory, and see `evermind cluster recover`. \
+                     Otherwise {REPLACE_OR_RESTORE}"
                 ));
             }
             Self::Unsupported { reason, .. } => reason.hint(),
-            Self::Orphaned { .. } => {
-                return Some(format!(
-                    "part of this node's data is missing, possibly including its Raft votes: \
-                     {REPLACE_OR_RESTORE}"
-                ));
-            }
             Self::UnfinishedRestore { .. } => {
                 "delete everything in the directory, and run the same restore again"
             }

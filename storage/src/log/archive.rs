@@ -1,18 +1,19 @@
 //! Reads segments without opening the log: nothing is locked, written or truncated.
 //!
 //! The checkers use this to read the complete log of a cluster: copies of purged segments together
-//! with the current ones, even while the log is in use.
+//! with the current ones, even while the log is in use. A recovery uses it for the
+//! remains of a damaged log.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::error::{DiskError, LogOpenError};
-use super::frame::{self, HeaderSector, SECTOR_BYTES};
+use super::frame::{self, Header, HeaderSector, SECTOR_BYTES};
 use super::record::{self, Record};
-use super::{LogOptions, segment};
+use super::{LogOptions, has_segments, segment};
 use crate::disk::{self, Disk};
 use crate::entry::LogIdRecord;
-use crate::types::Entry;
+use crate::types::{Entry, LogId};
 
 /// An event in the log, in write order.
 #[derive(Debug, Clone, PartialEq)]
@@ -96,6 +97,69 @@ pub fn read(
         }
     }
     Ok(range)
+}
+
+/// Returns the entries that still follow `state` in the log in `dir`, which may be damaged or missing.
+/// Reads around the damage, and ends before the first entry that is lost. Fails on an I/O error, or
+/// if this binary does not support an entry.
+pub(crate) fn salvage(
+    disk: &dyn Disk,
+    dir: &Path,
+    state: Option<LogId>,
+) -> Result<Vec<Entry>, LogOpenError> {
+    let mut entries: Vec<Entry> = Vec::new();
+    if !has_segments(disk, dir) {
+        return Ok(entries);
+    }
+    let mut next_sequence = 0;
+    let mut has_gap = false;
+    for path in segments(disk, dir)? {
+        let bytes = contents(disk, &path)?;
+        for (offset, header, payload) in intact_frames(&bytes) {
+            has_gap |=
+                std::mem::replace(&mut next_sequence, header.sequence + 1) != header.sequence;
+            for record in record::records(&payload) {
+                match record
+                    .map_err(|e| LogOpenError::unreadable(&path, offset, &e))?
+                    .0
+                {
+                    Record::Entry(entry) => {
+                        let id = entry.log_id;
+                        let salvaged = entries.last().map(|last| last.log_id);
+                        let last = salvaged.or(state);
+                        // A lost frame may have replaced the entries so far. It has not if one leader
+                        // wrote both sides of the gap (Raft paper, section 5.3).
+                        let is_same_leader =
+                            salvaged.is_none_or(|last| last.leader_id == id.leader_id);
+                        let follows =
+                            id.index == last.map_or(0, |last| last.index + 1) && Some(id) > last;
+                        if follows && (!has_gap || is_same_leader) {
+                            has_gap = false;
+                            entries.push(entry);
+                        }
+                    }
+                    Record::Truncate(after) => {
+                        entries
+                            .retain(|entry| Some(entry.log_id.index) <= after.map(|id| id.index));
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+    Ok(entries)
+}
+
+/// Finds the frames of a segment by their checksums. No other sector starts like a frame.
+fn intact_frames(bytes: &[u8]) -> impl Iterator<Item = (usize, Header, Vec<u8>)> {
+    (0..bytes.len()).step_by(SECTOR_BYTES).filter_map(|offset| {
+        let rest = &bytes[offset..];
+        let HeaderSector::Intact(header) = frame::read_header(rest.get(..SECTOR_BYTES)?) else {
+            return None;
+        };
+        let payload = header.read_payload(rest.get(..header.frame_bytes())?)?;
+        Some((offset, header, payload))
+    })
 }
 
 fn number(name: &str) -> Option<u64> {

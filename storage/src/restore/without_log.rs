@@ -6,11 +6,12 @@ use std::sync::Arc;
 use evermind_lock::table::{ApplyBudget, LockTable};
 use tokio::sync::watch;
 
-use super::{OldState, RestoreError, copy_checkpoint};
+use super::{OldState, RestoreError, apply, copy_checkpoint};
 use crate::blocking::ThreadExecutor;
 use crate::data_dir::{ClusterId, DataDir};
 use crate::disk::DryRunDisk;
 use crate::entry::LogIdRecord;
+use crate::log::archive;
 use crate::state_machine::{
     BackupFile, LogExtent, NoopObserver, SledTables, StateMachine, StateMachineOptions,
 };
@@ -22,21 +23,22 @@ const ENDLESS: LogIdRecord = LogIdRecord {
     index: u64::MAX,
 };
 
-/// Works like [`read`](super::read), but ignores the log. Returns the newest intact one of the
-/// checkpoint, the snapshot and the [rescued backup](rescue). Like a backup, that state may lack
-/// acknowledged changes. Blocks.
+/// Works like [`read`](super::read), but tolerates a missing or damaged log. Applies the entries
+/// that still follow the newer of the checkpoint and the snapshot, and returns that state or the
+/// [rescued backup](rescue), whichever is newer. Like a backup, the result may lack acknowledged
+/// changes. Blocks.
 ///
 /// # Errors
 /// If `path` has no cluster data or no intact state, or on an I/O error.
-pub fn read_without_log(path: &Path, scratch: &Path) -> Result<OldState, RestoreError> {
-    let cluster = DataDir::cluster_of(&DryRunDisk, path)?;
+pub async fn read_without_log(path: &Path, scratch: &Path) -> Result<OldState, RestoreError> {
+    let cluster = DataDir::cluster_to_recover(&DryRunDisk, path)?;
     let cluster = cluster.ok_or_else(|| RestoreError::NoData { path: path.into() })?;
     preflight::check(&DryRunDisk, path)?;
-    let (machine, _checkpoint) = StateMachine::open(StateMachineOptions {
+    let (mut machine, _checkpoint) = StateMachine::open(StateMachineOptions {
         disk: Arc::new(DryRunDisk),
         executor: Arc::new(ThreadExecutor),
         tables: Arc::new(SledTables),
-        table_dir: copy_checkpoint(&DataDir::table_dir(path), scratch),
+        table_dir: copy_checkpoint(&DataDir::table_dir(path), scratch)?,
         snapshot_dir: DataDir::snapshot_dir(path),
         log: LogExtent {
             last: Some(ENDLESS.into()),
@@ -47,6 +49,10 @@ pub fn read_without_log(path: &Path, scratch: &Path) -> Result<OldState, Restore
         apply_budget: ApplyBudget::default(),
     })?;
     let handle = machine.handle();
+    let log = DataDir::log_dir(path);
+    let entries = archive::salvage(&DryRunDisk, &log, handle.progress().last_applied)?;
+    let applied = apply(&mut machine, entries).await;
+    applied.map_err(|source| RestoreError::Io { path: log, source })?;
     let stored = handle.progress().last_applied.map(|last| OldState {
         cluster,
         last: last.into(),
