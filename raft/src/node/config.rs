@@ -1,5 +1,6 @@
 //! The configuration of a node, and its startup errors.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -181,6 +182,18 @@ impl StartError {
                 | Self::Restore(_)
                 | Self::Consensus(_)
         )
+    }
+
+    /// Returns the error of the file system, if a failed operation on a file is the cause.
+    pub fn io_error(&self) -> Option<&io::Error> {
+        match self {
+            Self::DataDir(
+                DataDirError::Io { source, .. } | DataDirError::Unwritable { source, .. },
+            )
+            | Self::StateMachine(StateOpenError::Io { source, .. }) => Some(source),
+            Self::Log(LogOpenError::Io(failed)) => Some(&failed.error),
+            _ => None,
+        }
     }
 
     /// Returns advice for the operator on how to fix the error, if there is any.

@@ -11,7 +11,7 @@ use evermind_lock::names::NodeName;
 use evermind_process::exit::{Failure, NODE_UNFIT};
 use evermind_raft::node::{LogKept, Node, NodeConfig, SeedClient, StartError, Waiting};
 use evermind_raft::peer::{Connect, Plain, Wrap};
-use evermind_storage::data_dir::DataDirError;
+use evermind_storage::disk::{RELIEVE_SHORTAGE, is_shortage};
 
 use super::interfaces;
 use super::own_address::Search;
@@ -139,11 +139,12 @@ fn url_host(url: &str) -> Option<NodeName> {
     Some(authority.parse::<PeerAddress>().ok()?.host)
 }
 
-/// Returns advice if `error` means that this process may not use `data_dir`.
-fn permission_hint(error: &StartError, data_dir: &Path) -> Option<String> {
-    let StartError::DataDir(DataDirError::Io { source, .. }) = error else {
-        return None;
-    };
+/// Returns advice if `error` means that this process cannot write to `data_dir`, whose data is intact.
+fn unwritable_hint(error: &StartError, data_dir: &Path) -> Option<String> {
+    let source = error.io_error()?;
+    if is_shortage(source) {
+        return Some(format!("{RELIEVE_SHORTAGE}. Then start the node again"));
+    }
     if source.kind() == ErrorKind::ReadOnlyFilesystem {
         return Some(crate::unwritable::hint(source).to_owned());
     }
@@ -161,7 +162,7 @@ fn permission_hint(error: &StartError, data_dir: &Path) -> Option<String> {
 }
 
 fn not_started(error: &StartError, data_dir: &Path) -> Failure {
-    let hint = permission_hint(error, data_dir).or_else(|| error.hint());
+    let hint = unwritable_hint(error, data_dir).or_else(|| error.hint());
     let hint = hint.unwrap_or_else(|| {
         "fix the error above and start the node again; other nodes are not affected".to_owned()
     });
@@ -174,6 +175,8 @@ fn not_started(error: &StartError, data_dir: &Path) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use evermind_storage::data_dir::DataDirError;
+
     use super::*;
 
     #[test]
