@@ -161,7 +161,7 @@ impl DataDir {
         path: &Path,
     ) -> Result<Option<ClusterId>, DataDirError> {
         match Self::cluster_of(disk, path) {
-            Ok(None) if Self::missing_node_file(disk, path).is_some() => {
+            Ok(None) if Self::lost_node_file(disk, path).is_some() => {
                 LocalMember::cluster(disk, path)
             }
             Err(damaged @ DataDirError::Damaged { .. }) => {
@@ -178,10 +178,11 @@ impl DataDir {
         Ok(member.map(|member| member.name))
     }
 
-    /// Returns the `node` file of the data directory at `path`, if that file is missing. Blocks.
-    pub(crate) fn missing_node_file(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
-        let file = path.join(NodeFile::NAME);
-        matches!(disk.exists(&file), Ok(false)).then_some(file)
+    /// Returns the `node` file of the data directory at `path`, if it is missing or damaged. Blocks.
+    pub(crate) fn lost_node_file(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
+        let read = NodeFile::read(disk, path);
+        matches!(read, Ok(None) | Err(DataDirError::Damaged { .. }))
+            .then(|| path.join(NodeFile::NAME))
     }
 
     /// Durably makes an empty directory part of a cluster. `enrolment` is

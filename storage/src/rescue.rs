@@ -117,7 +117,7 @@ impl FileWatch {
 impl Files {
     fn lost_log(&self) -> Option<PathBuf> {
         let segment = self.log.lost_segment();
-        segment.or_else(|| DataDir::missing_node_file(&*self.disk, &self.dir))
+        segment.or_else(|| DataDir::lost_node_file(&*self.disk, &self.dir))
     }
 
     /// Returns the path of a lost snapshot, if no other file has the state from before the log.
