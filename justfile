@@ -339,9 +339,14 @@ s3-nightly:
 scenarios: _release
     {{ keep_going }}
     cargo test --locked --test scenarios -- --nocapture --test-threads=1 \
-        --skip=upgrade:: --skip=members:: --skip=procedures::a_rolling_upgrade
+        --skip=upgrade:: --skip=members:: --skip=file_accidents:: --skip=procedures::a_rolling_upgrade
     cargo xtask upgrade --procedure
     {{ with_release }} cargo test --locked --test scenarios members::grow -- --nocapture
+
+# Every file of a node, lost or damaged, on every kind of faulty disk (root)
+[group("nightly")]
+accidents: _release
+    {{ with_release }} cargo test --locked --test scenarios file_accidents:: -- --nocapture
 
 # A hostile tenant and a flood of tokens, at full size, with the packaged server
 [group("nightly"), script]

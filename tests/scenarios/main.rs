@@ -2,7 +2,7 @@
 //!
 //! Most scenarios wait for real timeouts, so they run nightly, one at a time:
 //! `just scenarios`. The quick ones are in `tests/e2e/cluster`.
-//! The modules `members` and `upgrade` name their own commands.
+//! The modules `file_accidents`, `members` and `upgrade` name their own commands.
 
 #![allow(
     clippy::unwrap_used,
@@ -10,6 +10,8 @@
 )]
 
 mod accidents;
+#[cfg(target_os = "linux")]
+mod file_accidents;
 mod load;
 mod members;
 mod operator;

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
-use crate::harness::{TestCluster, until};
+use crate::harness::{TestCluster, data_files, until};
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -32,6 +32,8 @@ fn the_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
         }
         found
     });
+    // No other quick test has a node with peers and a snapshot.
+    data_files::assert_all_known(&cluster.node(leader).data_dir);
     let file = fs::File::options().write(true).open(snapshot).unwrap();
     let middle = file.metadata().unwrap().len() / 2;
     file.write_all_at(&[0xff; 8], middle).unwrap();

@@ -10,7 +10,7 @@ use super::issuer::{Health, Issuer};
 use super::team::{Team, assert_problem, now_s, try_lock};
 use crate::harness::cluster::NODES;
 use crate::harness::jwt::{Key, with};
-use crate::harness::{TestCluster, until};
+use crate::harness::{TestCluster, data_files, until};
 
 #[test]
 fn slow_rules_survive_a_restart_and_a_restore() {
@@ -56,6 +56,7 @@ fn saved_keys_bridge_a_restart_unless_they_are_old_damaged_or_from_another_ca() 
         let mut paths = entries.flatten().map(|entry| entry.path());
         paths.find(|path| path.extension().is_some_and(|it| it == "json"))
     });
+    data_files::assert_all_known(&cluster.node(1).data_dir);
     let saved = fs::read_to_string(&file).unwrap();
     team.issuer.set_health(Health::Disconnects);
     let restart_with = |text: &str| {

@@ -85,6 +85,19 @@ impl Client {
         self.post("/lock/release", &json!({"key": key, "uuid": uuid}))
     }
 
+    /// Makes the log grow by about 50 kB with one request, whose locks expire at once. Returns
+    /// `false` unless the request succeeds.
+    pub fn grow_log(&self) -> bool {
+        let acquire = |_| {
+            let key = uuid::Uuid::now_v7().to_string();
+            let metadata = json!({ "filler": "x".repeat(950) });
+            json!({ "op": "acquire", "body": { "key": key, "lease": 500, "metadata": metadata } })
+        };
+        let batch = self.request("/v1/batch", &(0..50).map(acquire).collect());
+        self.try_send(&batch)
+            .is_ok_and(|answer| answer.status == 200)
+    }
+
     /// The number of waiters for a held lock, or `None` if the lock is free.
     #[track_caller]
     pub fn waiting(&self, key: &str) -> Option<u64> {

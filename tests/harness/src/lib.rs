@@ -11,6 +11,7 @@ pub mod caller;
 pub mod client;
 pub mod cluster;
 pub mod command;
+pub mod data_files;
 pub mod dev;
 #[cfg(target_os = "linux")]
 pub mod gone;
@@ -21,6 +22,8 @@ pub mod jwt;
 pub mod licence;
 pub mod load;
 pub mod lock_command;
+#[cfg(target_os = "linux")]
+pub mod machine_faults;
 pub mod ports;
 pub mod process;
 pub mod redis;
