@@ -8,6 +8,7 @@ pub(crate) mod certificates;
 mod crash;
 mod damaged_snapshot;
 mod failover;
+mod flapping;
 mod followers;
 mod init;
 mod isolated_nodes;
@@ -23,6 +24,8 @@ mod regions;
 mod rolling_restart;
 mod seeds;
 mod settings;
+#[cfg(target_os = "linux")]
+mod shortages;
 mod single_node;
 mod startup_errors;
 mod succession;

@@ -8,5 +8,5 @@ mod model;
 #[cfg(evermind_mutants)]
 mod mutants;
 mod store;
-mod support;
+pub(crate) mod support;
 mod versions;

@@ -21,7 +21,10 @@ fn after(accident: impl FnOnce(&TestCluster, &Path)) -> (TestCluster, u64) {
     let status = cluster.node(1).exit(SOON).expect("the node stops");
     let log = cluster.node(1).log_text();
     assert_eq!(status.code(), Some(NODE_UNFIT), "{log}");
-    assert!(log.contains("was deleted, moved or replaced"), "{log}");
+    assert!(
+        log.contains("was deleted, moved, replaced or damaged"),
+        "{log}"
+    );
     assert!(!log.contains("no acknowledged data is lost"), "{log}");
     (cluster, token)
 }
@@ -50,6 +53,54 @@ fn a_node_whose_directory_is_gone_exits_only_after_it_has_saved_a_backup() {
     restore.arg("--data-dir").arg(&data_dir);
     let ended = run(restore, SOON);
     assert!(ended.status.success(), "{ended:?}");
+    assert_held(&cluster, &data_dir, token);
+}
+
+#[test]
+fn the_newest_state_leaves_nodes_that_cannot_save_it() {
+    let cluster = TestCluster::start();
+    let lose_files = |id| {
+        let dir = &cluster.node(id).data_dir;
+        fs::create_dir(dir.join("rescued.backup")).unwrap();
+        fs::remove_file(dir.join("node")).unwrap();
+        // The restart of a script ends nothing.
+        cluster.node(id).signal(Signal::SIGTERM);
+        assert!(cluster.log_says(id, "evermind backup save", SOON));
+    };
+    let file = cluster.dir().join("backup");
+    let save = format!("backup save {} --json", file.display());
+    lose_files(1);
+    let token = cluster
+        .client(cluster.leader_among(&[2, 3]))
+        .take("k", "u", 600_000)
+        .token();
+    assert_eq!(cluster.succeeds(&save).json()["stale"], false);
+    for id in [2, 3] {
+        cluster.client(id).settle();
+    }
+    lose_files(3);
+    cluster.kill(2);
+
+    let regular = fs::read(&file).unwrap();
+    cluster.operate(&save).failed(1, "exists, and may be newer");
+    assert_eq!(fs::read(&file).unwrap(), regular);
+    fs::remove_file(&file).unwrap();
+    let saved = cluster.succeeds(&save);
+    assert_eq!(saved.json()["stale"], true);
+    assert!(saved.stderr.contains("may be stale"), "{saved:?}");
+    for id in [1, 3] {
+        cluster.node(id).signal(Signal::SIGTERM);
+        assert_eq!(
+            cluster.node(id).exit(SOON).unwrap().code(),
+            Some(NODE_UNFIT)
+        );
+    }
+    let data_dir = cluster.dir().join("restored");
+    cluster.succeeds(&format!(
+        "backup restore --from {} --data-dir {}",
+        file.display(),
+        data_dir.display()
+    ));
     assert_held(&cluster, &data_dir, token);
 }
 

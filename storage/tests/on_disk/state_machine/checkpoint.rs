@@ -115,9 +115,7 @@ async fn a_stop_writes_a_final_checkpoint_and_closes_the_table() {
     let place = Place::real();
     let mut log = Log::new(3);
     let mut node = place.start(0, 0).unwrap();
-    let checkpoints = CheckpointTask::start(node.checkpointer, &ThreadExecutor, |error| {
-        panic!("{error}")
-    });
+    let checkpoints = CheckpointTask::start(node.checkpointer, &ThreadExecutor);
     let entries = log.take(300);
     node.synced.send_replace(at(300));
     let ready = entries.into_iter().map(|entry| Ok((entry, None)));

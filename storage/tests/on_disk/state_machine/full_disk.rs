@@ -114,13 +114,12 @@ async fn a_disk_that_fills_during_a_checkpoint_loses_nothing() {
         let mut node = place.start(0, 0).unwrap();
         node.apply(entries.clone()).await;
         writes_left.store(writes, Ordering::Relaxed);
-        let step = node.checkpointer.step().unwrap();
-        assert_eq!(step, CheckpointStep::DiskFull, "after {writes} writes");
+        assert!(node.checkpointer.step().is_err(), "after {writes} writes");
 
-        // sled would repeat its error, which would then stop the node.
+        // sled would repeat its error.
         writes_left.store(u64::MAX, Ordering::Relaxed);
         let step = node.checkpointer.step().unwrap();
-        assert_eq!(step, CheckpointStep::DiskFull, "after {writes} writes");
+        assert_eq!(step, CheckpointStep::Disabled, "after {writes} writes");
 
         drop(node);
         let mut node = place.start(200, 0).unwrap();

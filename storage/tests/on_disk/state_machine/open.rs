@@ -1,8 +1,10 @@
 //! Restoring the state machine from all kinds of directories.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use evermind_storage::disk::{Disk, DiskFile, RealDisk};
 use evermind_storage::state_machine::{
     CheckpointStep, SledTables, StateOpenError, TableEngine, TableStore,
 };
@@ -90,6 +92,83 @@ async fn a_table_full_of_garbage_is_rebuilt() {
     }
     check_rebuilt_from_the_snapshot(&place).await;
     assert!(place.path.join("table.broken-1").exists());
+}
+
+#[tokio::test]
+async fn a_checkpoint_that_is_the_last_copy_stays_in_place() {
+    let place = lived_in().await;
+    std::fs::remove_dir_all(place.snapshot()).unwrap();
+    // A kill during the previous start has left the marker.
+    std::fs::write(place.path.join("table.opening"), b"").unwrap();
+    assert_eq!(place.start(600, 250).unwrap().applied().await, 500);
+    assert!(place.snapshot().is_dir());
+
+    let mut table = kept_table(&place);
+    let (key, _) = table.scan().last().unwrap().unwrap();
+    table.set(key, None).unwrap();
+    table.flush().unwrap();
+    drop(table);
+    let refused = place.start(600, 250).map(drop);
+    assert!(
+        matches!(refused, Err(StateOpenError::LastCopyDamaged { .. })),
+        "{refused:?}"
+    );
+    assert!(!place.path.join("table.broken-1").exists());
+}
+
+/// The real disk, but without free space.
+struct FullDisk;
+
+impl Disk for FullDisk {
+    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.create_dir_all(dir)
+    }
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.create(path)
+    }
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.open(path)
+    }
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        RealDisk.exists(path)
+    }
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        RealDisk.list(dir)
+    }
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        RealDisk.rename(from, to)
+    }
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        RealDisk.remove(path)
+    }
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.sync_dir(dir)
+    }
+    fn free_bytes(&self, _: &Path) -> Option<u64> {
+        Some(0)
+    }
+}
+
+#[tokio::test]
+async fn a_full_disk_costs_the_checkpoint_only_if_the_snapshot_and_the_log_cover_it() {
+    // The end of the log, whether the snapshot is lost, and the state that the start loads.
+    for (last, loses_snapshot, loaded) in [
+        (600, false, Some(300)),
+        (600, true, Some(500)),
+        (400, false, None),
+    ] {
+        let mut place = lived_in().await;
+        if loses_snapshot {
+            std::fs::write(place.the_snapshot(), "").unwrap();
+        }
+        place.disk = Arc::new(FullDisk);
+        let started = place.start(last, 250).ok();
+        let applied = started.and_then(|node| node.machine.handle().progress().last_applied);
+        assert_eq!(applied.map(|id| id.index), loaded);
+        place.disk = Arc::new(RealDisk);
+        let kept = if loaded == Some(300) { 300 } else { 500 };
+        assert_eq!(place.start(600, 250).unwrap().applied().await, kept);
+    }
 }
 
 fn fill_with_garbage(dir: &Path) {
