@@ -81,7 +81,7 @@ string_enum! {
         Healthy = "healthy",
         /// The member has not responded to the leader for 3 s, or did not answer a probe.
         Unreachable = "unreachable",
-        /// A write to the member's disk has been pending for 3 s.
+        /// A write or a read on the member's disk has been pending for 3 s.
         DiskStalled = "disk_stalled",
         /// The member has no leader, or its leader commits nothing.
         NoLeader = "no_leader",

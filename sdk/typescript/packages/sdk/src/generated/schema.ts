@@ -1105,6 +1105,9 @@ export interface paths {
          *     request, including the hashes of all keys. `evermind backup verify` uses the file's digest to
          *     check that it is complete. A node sends one backup at a time, throttled so that it does not
          *     delay other requests.
+         *
+         *     Only a node that has lost its files, and cannot save its state, accepts `consistency=stale`. It
+         *     sends the state in its memory, which may lack acknowledged changes.
          */
         get: operations["downloadBackup"];
         put?: never;
@@ -3133,7 +3136,7 @@ export interface components {
              *
              *     - `healthy`: The member is ready, responds to the leader, and has every entry that is older than 5 s.
              *     - `unreachable`: The member has not responded to the leader for 3 s, or did not answer a probe.
-             *     - `disk_stalled`: A write to the member's disk has been pending for 3 s.
+             *     - `disk_stalled`: A write or a read on the member's disk has been pending for 3 s.
              *     - `no_leader`: The member has no leader, or its leader commits nothing.
              *     - `lagging`: The member is behind the leader's log.
              *     - `starting`: The member has not caught up since its start.
@@ -3148,6 +3151,14 @@ export interface components {
              *     node is the leader.
              */
             silenceMs: number | null;
+            /**
+             * Format: int64
+             * @description The time in ms until the member has been healthy for 10 s without a break, or 0 once it has.
+             *     Null if the member is not healthy, or unless the responding node is the leader.
+             */
+            stableInMs: number | null;
+            /** @description True if the responding node is the leader, and has seen the member fail twice in 5 minutes. */
+            flapping: boolean;
             /** @description Set with `probe=true`: true if the member answered a probe of the responding node. */
             reachable?: boolean;
         };
@@ -8092,7 +8103,10 @@ export interface operations {
     };
     downloadBackup: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
@@ -8118,8 +8132,10 @@ export interface operations {
                     "application/octet-stream": components["schemas"]["File"];
                 };
             };
+            400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["NotFound"];
+            409: components["responses"]["ClusterConflict"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
