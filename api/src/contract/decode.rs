@@ -79,10 +79,13 @@ pub(crate) fn entries<'a>(
     let entries = entries.and_then(|entries| json.end().map(|()| entries));
     entries.map_err(|error| {
         // For a value of another type, the error quotes the whole value, which may be a secret.
-        invalid(if error.is_data() {
-            "the body must be one JSON object, not another JSON value".into()
-        } else {
+        invalid(if !error.is_data() {
             format!("the body must be one JSON object: {error}")
+        } else if text.trim_ascii_start().starts_with('{') {
+            // The only values in an object that `serde_json` refuses to leave unparsed.
+            "the body has a field whose name is reserved: $serde_json::private::RawValue".into()
+        } else {
+            "the body must be one JSON object, not another JSON value".into()
         })
     })
 }

@@ -288,8 +288,10 @@ async fn metadata_is_bounded_before_it_is_parsed() {
     let marker = "$serde_json::private::RawValue";
     let escaped = marker.replace('$', r"\u0024");
     let rows = [
-        (reparsed(marker, 55), "at most 1024 bytes"),
-        (reparsed(marker, 5), "32 levels"),
+        (reparsed(marker, 55), "reserved"),
+        // `serde_json` itself refuses the marker before the bounds are checked, but no other name.
+        (reparsed("other", 55), "at most 1024 bytes"),
+        (reparsed("other", 5), "32 levels"),
         (nested(32), "32 levels"),
         (format!(r#"{{"{marker}":"1"}}"#), "reserved"),
         (format!(r#"[{{"b":1,"{escaped}":"1"}}]"#), "reserved"),
