@@ -151,7 +151,7 @@ async fn the_cluster() {
             "members": [{
                 "id": 1, "name": "", "http": "http://127.0.0.1:1", "peer": "127.0.0.1:2", "voter": true, "wanted": "voter",
                 "region": "eu", "version": "0.1.0", "maxClusterVersion": 1, "lag": null, "silenceMs": null,
-                "lagMs": null, "roundTripMs": null, "state": "healthy",
+                "lagMs": null, "roundTripMs": null, "state": "healthy", "stableInMs": null, "flapping": false,
             }],
             "pendingNames": [], "voterSets": [[1]],
             "ancestors": ["000000ab"], "appliedIndex": 9, "globalPrefix": "Evermind", "clusterVersion": 1, "joint": false,

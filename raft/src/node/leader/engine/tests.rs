@@ -147,7 +147,7 @@ fn a_leader_steps_down() {
         ("a read that hangs", |now, _| now.pending_read = Some(7), after(DiskStalled, 3_000)),
         ("the same after another voter's disk has stalled", |now, _| {
             now.pending_read = Some(7);
-            now.peers.get_mut(&2).unwrap().report.as_mut().unwrap().state = MemberState::DiskStalled;
+            peer(now, 2).report = Some(report(MemberState::DiskStalled, None));
         }, None),
         ("a partition", |now, t| leading(now).quorum_silence = t, after(NoQuorum, 3_000)),
         ("a partition with a pending entry", |now, t| {
