@@ -86,7 +86,7 @@ impl Client {
     }
 
     /// Makes the log grow by about 50 kB with one request, whose locks expire at once. Returns
-    /// `false` unless the request succeeds.
+    /// `false` unless the first lock is granted.
     pub fn grow_log(&self) -> bool {
         let acquire = |_| {
             let key = uuid::Uuid::now_v7().to_string();
@@ -94,8 +94,8 @@ impl Client {
             json!({ "op": "acquire", "body": { "key": key, "lease": 500, "metadata": metadata } })
         };
         let batch = self.request("/v1/batch", &(0..50).map(acquire).collect());
-        self.try_send(&batch)
-            .is_ok_and(|answer| answer.status == 200)
+        let is_granted = |answer: Answer| answer.status == 200 && answer.json()[0]["status"] == 200;
+        self.try_send(&batch).is_ok_and(is_granted)
     }
 
     /// The number of waiters for a held lock, or `None` if the lock is free.
