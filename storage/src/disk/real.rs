@@ -76,8 +76,13 @@ impl Disk for RealDisk {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let file = OpenOptions::new().read(true).write(true).open(path)?;
-        Ok(Arc::new(RealFile(file)))
+        match OpenOptions::new().read(true).write(true).open(path) {
+            // A node must still notice what it has lost. Every write fails there anyway.
+            Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
+                Self::open_for_reading(path)
+            }
+            opened => Ok(Arc::new(RealFile(opened?))),
+        }
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
