@@ -121,7 +121,7 @@ fn abort_on_panic() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         print(panic);
-        tracing::error!(%panic, "broken invariant, aborting");
+        tracing::error!(%panic, "broken invariant, aborting; hint: start the node again, which also replaces a damaged checkpoint, and report this error if it repeats");
         std::process::abort();
     }));
 }

@@ -20,6 +20,7 @@ const NOTICED_WITHIN: Duration = Duration::from_millis(2_500);
 const LATE_LOCK: &str = "granted-just-before-the-accident";
 /// A start opens fewer files than this, so the cells run out of descriptors at each of its steps.
 const OPENS_MAX: u64 = 41;
+const SEGMENT_BYTES: u64 = 16 << 20;
 const CANNOT_SAVE: &str = "cannot save its state";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -185,9 +186,8 @@ impl Incident {
         let dir = self.machine.node.data_dir.clone();
         self.machine.start();
         let has_files = || {
-            ["addresses", "history", "wal/spare.tmp"]
-                .iter()
-                .all(|name| dir.join(name).exists())
+            let spare = dir.join("wal/spare.tmp").metadata();
+            spare.is_ok_and(|spare| spare.len() == SEGMENT_BYTES) && dir.join("addresses").exists()
         };
         let started = until_or(TIMEOUT, || {
             (self.machine.is_ready() && has_files()).then_some(())
@@ -287,8 +287,8 @@ impl Incident {
             self.machine
                 .set_disk(self.cell.disk, self.cell.number % OPENS_MAX);
         }
-        // No cell needs more remedies than these, one for the disk and one for the file.
-        for _ in 0..3 {
+        // No cell needs more than one remedy for the disk, and two for the file.
+        for _ in 0..4 {
             self.machine.start();
             let machine = &self.machine;
             let is_ready = until_or(TIMEOUT, || {
@@ -342,6 +342,11 @@ impl Incident {
         if is_about_disk && self.machine.disk != Disk::Normal {
             self.steps.push("repair the disk");
             self.machine.set_disk(Disk::Normal, 0);
+            return Ok(());
+        }
+        // sled panics on some damage, and the next start then discards the checkpoint.
+        if says(&["replaces a damaged checkpoint"]) {
+            self.steps.push("start again");
             return Ok(());
         }
         if self.cell.loses_data() && says(&["delete only this file"]) {
