@@ -154,21 +154,9 @@ impl DataDir {
         Ok(node_file.and_then(|file| file.enrolment.settled()))
     }
 
-    /// Works like [`DataDir::cluster_of`], but asks the `member` file if the `node` file is missing
-    /// or damaged. That is enough for a recovery, which needs no votes.
-    pub fn cluster_to_recover(
-        disk: &dyn Disk,
-        path: &Path,
-    ) -> Result<Option<ClusterId>, DataDirError> {
-        match Self::cluster_of(disk, path) {
-            Ok(None) if Self::lost_node_file(disk, path).is_some() => {
-                LocalMember::cluster(disk, path)
-            }
-            Err(damaged @ DataDirError::Damaged { .. }) => {
-                LocalMember::cluster(disk, path)?.map(Some).ok_or(damaged)
-            }
-            found => found,
-        }
+    /// Reads the cluster id in the `member` file, if that is intact. Blocks.
+    pub(crate) fn cluster_of_member(disk: &dyn Disk, path: &Path) -> Option<ClusterId> {
+        LocalMember::cluster(disk, path)
     }
 
     /// Reads the name stored in a data directory without changing anything; `None` if the directory

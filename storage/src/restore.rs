@@ -78,6 +78,12 @@ pub enum RestoreError {
         /// The directory.
         path: PathBuf,
     },
+    /// The directory has data, but has lost both files with the id of its cluster.
+    #[error("{path} has lost the id of its cluster, with the files `node` and `member`")]
+    UnknownCluster {
+        /// The directory.
+        path: PathBuf,
+    },
     /// The node has run before, but its log has no segments.
     #[error("the log is missing: {path} has no segment files")]
     LogMissing {
@@ -134,19 +140,45 @@ pub struct NewCluster {
     pub restoration: Restoration,
 }
 
+/// Returns the cluster whose data is in the directory `path`. A recovery needs no votes, so it can do
+/// without the `node` file: the `member` file has the id too, or else the operator has `named` it.
+///
+/// # Errors
+/// If `path` has no cluster data or no id, or on an I/O error.
+pub fn cluster_of(path: &Path, named: Option<ClusterId>) -> Result<ClusterId, RestoreError> {
+    let no_data = || RestoreError::NoData { path: path.into() };
+    match DataDir::cluster_of(&DryRunDisk, path) {
+        Ok(Some(cluster)) => return Ok(cluster),
+        Ok(None) | Err(DataDirError::Damaged { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let has_data =
+        has_segments(&DryRunDisk, &DataDir::log_dir(path)) || DataDir::table_dir(path).exists();
+    if !has_data || DataDir::lost_node_file(&DryRunDisk, path).is_none() {
+        return Err(no_data());
+    }
+    let cluster = DataDir::cluster_of_member(&DryRunDisk, path).or(named);
+    cluster.ok_or_else(|| RestoreError::UnknownCluster { path: path.into() })
+}
+
 /// Reads the state of a stopped node by applying its whole log, including entries that may not have
 /// been committed. The caller must hold the [`DirLock`](crate::data_dir::DirLock).
 ///
 /// Does not modify the data directory at `path`. Because sled writes to a checkpoint when opening
-/// it, the checkpoint is first copied to the empty directory `scratch`.
+/// it, the checkpoint is first copied to the empty directory `scratch`. For `named`, see
+/// [`cluster_of`].
 ///
 /// # Errors
 /// If `path` has no cluster data, or on any error that would prevent a node from opening it.
-pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError> {
+pub async fn read(
+    path: &Path,
+    scratch: &Path,
+    named: Option<ClusterId>,
+) -> Result<OldState, RestoreError> {
     let disk: Arc<dyn Disk> = Arc::new(DryRunDisk);
     let no_data = || RestoreError::NoData { path: path.into() };
     preflight::check(&*disk, path)?;
-    let cluster = DataDir::cluster_to_recover(&*disk, path)?.ok_or_else(no_data)?;
+    let cluster = cluster_of(path, named)?;
     let log_dir = DataDir::log_dir(path);
     if !has_segments(&*disk, &log_dir) {
         return Err(RestoreError::LogMissing { path: log_dir });

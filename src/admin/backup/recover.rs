@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use evermind_lock::lineage::short_id;
 use evermind_process::exit::Failure;
 use evermind_storage::restore::OldState;
 
@@ -48,7 +49,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Log::Replayed
     };
     if let Some([one, other]) = args.compare.as_deref() {
-        return compare(one, other, log);
+        return compare(one, other, log, &args.terms);
     }
     let Some(dir) = &args.data_dir else {
         return Err(Failure::usage("--data-dir is required"));
@@ -62,12 +63,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     in_place(dir, log, &args.terms, "recover-cluster")
 }
 
-fn compare(one: &Path, other: &Path, log: Log) -> Result<ExitCode, Failure> {
+fn compare(one: &Path, other: &Path, log: Log, terms: &Terms) -> Result<ExitCode, Failure> {
     let mut states = Vec::new();
     for dir in [one, other] {
-        let state = read_only(dir, log)?;
+        let state = read_only(dir, log, terms)?;
         output::line(&format!("{}: {}", dir.display(), describe(&state)))?;
-        states.push((state.cluster, state.last));
+        states.push((short_id(state.cluster), state.last));
     }
     if states[0].0 != states[1].0 {
         return Err(

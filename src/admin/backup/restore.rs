@@ -7,8 +7,7 @@ use evermind_lock::lineage::Lineage;
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::{FileOwner, foreign_link};
 use evermind_process::runtime::single_threaded;
-use evermind_storage::data_dir::{DataDir, DirLock, IN_PLACE_DIR, NO_DATA};
-use evermind_storage::disk::DryRunDisk;
+use evermind_storage::data_dir::{DirLock, IN_PLACE_DIR, NO_DATA};
 use evermind_storage::log::LogOpenError;
 use evermind_storage::restore::{self, OldState, RestoreError};
 use evermind_storage::state_machine::StateOpenError;
@@ -140,22 +139,23 @@ pub(super) enum Log {
 }
 
 /// Reads the data directory of a stopped node without modifying it.
-pub(super) fn read_only(dir: &Path, log: Log) -> Result<OldState, Failure> {
+pub(super) fn read_only(dir: &Path, log: Log, terms: &Terms) -> Result<OldState, Failure> {
     let _lock = DirLock::take_for_reading(dir).map_err(|error| failed(&error.into()))?;
-    read(dir, log, &std::env::temp_dir())
+    read(dir, log, terms, &std::env::temp_dir())
 }
 
 /// Reads a data directory, using a scratch directory under `temp`.
-fn read(dir: &Path, log: Log, temp: &Path) -> Result<OldState, Failure> {
+fn read(dir: &Path, log: Log, terms: &Terms, temp: &Path) -> Result<OldState, Failure> {
     let scratch = tempfile::tempdir_in(temp).map_err(|error| {
         Failure::new(format!("cannot create a temporary directory: {error}")).hint(
             "free some space; for --preview and --compare, set TMPDIR to a writable directory",
         )
     })?;
+    let named = terms.named_cluster();
     let old = match log {
-        Log::Replayed => single_threaded()?.block_on(restore::read(dir, scratch.path())),
+        Log::Replayed => single_threaded()?.block_on(restore::read(dir, scratch.path(), named)),
         Log::Salvaged => {
-            single_threaded()?.block_on(restore::read_without_log(dir, scratch.path()))
+            single_threaded()?.block_on(restore::read_without_log(dir, scratch.path(), named))
         }
     };
     old.map_err(|error| failed(&error))
@@ -175,24 +175,22 @@ pub(super) fn in_place(
         Ok::<_, Failure>((new, Report::new(old, &new, made_ms, dir)))
     };
     if terms.preview {
-        return plan(&terms.successor(read_only(dir, log)?)?)?
+        return plan(&terms.successor(read_only(dir, log, terms)?)?)?
             .1
             .print(terms);
     }
     // Check first, because locking would create a missing directory.
     let work = dir.join(IN_PLACE_DIR);
     if !work.exists() {
-        let cluster =
-            DataDir::cluster_to_recover(&DryRunDisk, dir).map_err(|error| failed(&error.into()))?;
-        cluster.ok_or_else(|| failed(&RestoreError::NoData { path: dir.into() }))?;
+        restore::cluster_of(dir, terms.named_cluster()).map_err(|error| failed(&error))?;
     }
     // The directory itself may be a mount point of root, and any one of these may be lost.
-    let owner = ["node", "member", "snapshot"]
+    let owner = ["node", "wal", "table", "snapshot"]
         .into_iter()
         .find_map(|name| FileOwner::to_keep(&dir.join(name)));
     let _lock = lock(dir, owner)?;
     aside::settle(dir)?;
-    let old = terms.successor(read(dir, log, dir)?)?;
+    let old = terms.successor(read(dir, log, terms, dir)?)?;
     let (new, mut report) = plan(&old)?;
     let event = report.event(action);
     report.kept = Some(aside::replace(dir, owner, |empty| {
@@ -221,6 +219,9 @@ pub(super) fn failed(error: &RestoreError) -> Failure {
         RestoreError::DataDir(error) => error.hint(),
         RestoreError::State(error) => error.hint(),
         RestoreError::Log(error) => error.hint(),
+        RestoreError::UnknownCluster { .. } => Some(
+            "name the old cluster with --supersede ID; `evermind context` shows its id".to_owned(),
+        ),
         RestoreError::NoData { .. } => {
             Some("--data-dir must be the directory that `evermind serve` used".to_owned())
         }

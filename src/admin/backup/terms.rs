@@ -12,6 +12,7 @@ use evermind_process::exit::Failure;
 use evermind_process::runtime::no_randomness;
 use evermind_process::runtime::single_threaded;
 use evermind_server::check_succession;
+use evermind_storage::data_dir::ClusterId;
 use evermind_storage::restore::{NewCluster, OldState, default_hold_off_ms, default_token_floor};
 
 use super::summary::date;
@@ -61,6 +62,12 @@ pub(super) struct Terms {
 }
 
 impl Terms {
+    /// Returns the first cluster of --supersede. Only the first four bytes of an id name an ancestor.
+    pub(super) fn named_cluster(&self) -> Option<ClusterId> {
+        let id = self.supersede.first()?.id;
+        Some((u128::from(id) << 96).to_be_bytes())
+    }
+
     /// Makes `old` the state of a successor. Fails if a seed shows that another cluster may be running.
     pub(super) fn successor(&self, old: OldState) -> Result<OldState, Failure> {
         if self.supersede.len() > GIVEN_ANCESTORS_MAX

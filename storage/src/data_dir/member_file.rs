@@ -74,10 +74,10 @@ impl LocalMember {
         Ok(member.filter(|member| member.cluster == cluster))
     }
 
-    /// Returns the cluster that the file is about, or `None` if the file is missing.
-    pub(super) fn cluster(disk: &dyn Disk, dir: &Path) -> Result<Option<ClusterId>, DataDirError> {
-        let member: Option<Self> = FILE.read(disk, dir)?;
-        Ok(member.map(|member| member.cluster))
+    /// Returns the cluster that the file is about, if the file is intact.
+    pub(super) fn cluster(disk: &dyn Disk, dir: &Path) -> Option<ClusterId> {
+        let member: Self = FILE.read(disk, dir).ok()??;
+        Some(member.cluster)
     }
 
     pub(super) fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use evermind_lock::lineage::short_id;
 use evermind_lock::table::{ApplyBudget, LockTable};
 use tokio::sync::watch;
 
-use super::{OldState, RestoreError, apply, copy_checkpoint};
+use super::{OldState, RestoreError, apply, cluster_of, copy_checkpoint};
 use crate::blocking::ThreadExecutor;
 use crate::data_dir::{ClusterId, DataDir};
 use crate::disk::DryRunDisk;
@@ -30,9 +31,12 @@ const ENDLESS: LogIdRecord = LogIdRecord {
 ///
 /// # Errors
 /// If `path` has no cluster data or no intact state, or on an I/O error.
-pub async fn read_without_log(path: &Path, scratch: &Path) -> Result<OldState, RestoreError> {
-    let cluster = DataDir::cluster_to_recover(&DryRunDisk, path)?;
-    let cluster = cluster.ok_or_else(|| RestoreError::NoData { path: path.into() })?;
+pub async fn read_without_log(
+    path: &Path,
+    scratch: &Path,
+    named: Option<ClusterId>,
+) -> Result<OldState, RestoreError> {
+    let cluster = cluster_of(path, named)?;
     preflight::check(&DryRunDisk, path)?;
     let (mut machine, _checkpoint) = StateMachine::open(StateMachineOptions {
         disk: Arc::new(DryRunDisk),
@@ -67,7 +71,7 @@ pub async fn read_without_log(path: &Path, scratch: &Path) -> Result<OldState, R
 /// over from an earlier use of the directory.
 fn rescued(path: &Path, cluster: ClusterId) -> Option<OldState> {
     let backup = BackupFile::open(&rescue::path(path)).ok();
-    let backup = backup.filter(|backup| backup.header().cluster == cluster)?;
+    let backup = backup.filter(|backup| short_id(backup.header().cluster) == short_id(cluster))?;
     Some(OldState {
         cluster,
         last: backup.header().state.last_applied?,

@@ -139,3 +139,26 @@ fn a_deleted_log_stops_the_node_and_its_checkpoint_is_recovered_on_request() {
     assert!(report["holdOff"].as_u64() >= Some(600_000), "{report}");
     assert_held(&cluster, data_dir, token);
 }
+
+#[test]
+fn a_directory_without_its_small_files_is_recovered_under_the_id_that_the_operator_names() {
+    let cluster = TestCluster::start_alone();
+    let token = cluster.client(1).take("k", "u", 600_000).token();
+    let id = cluster.status(1).unwrap()["clusterId"].take();
+    cluster.kill(1);
+    // As `rm DIR/*` does.
+    let data_dir = &cluster.node(1).data_dir;
+    for entry in fs::read_dir(data_dir).unwrap() {
+        let _ = fs::remove_file(entry.unwrap().path());
+    }
+    let recover = format!(
+        "cluster recover --accept-data-loss --data-dir {}",
+        data_dir.display()
+    );
+    cluster.operate(&recover).failed(1, "--supersede ID");
+    cluster.succeeds(&format!("{recover} --supersede {}", id.as_str().unwrap()));
+    let restored = node(&cluster, 4, data_dir, 0);
+    let client = start(&cluster, &restored);
+    assert_eq!(client.get("/v1/locks/k").token(), token);
+    assert_eq!(client.get("/v1/cluster").json()["ancestors"][0], id);
+}

@@ -138,7 +138,7 @@ async fn a_restored_directory_is_that_of_a_member() {
     drop(opened);
 
     let scratch = tempfile::tempdir().unwrap();
-    let read = restore::read(&path, scratch.path()).await.unwrap();
+    let read = restore::read(&path, scratch.path(), None).await.unwrap();
     assert_eq!(read.last.index, 300);
     assert_eq!(read.table.next_fencing_token(), 1_000_000);
     assert_eq!(read.table.restored_node(), node + 1);
@@ -162,7 +162,7 @@ async fn the_loss_of_the_restored_snapshot_is_noticed_before_the_first_start() {
     for snapshot in path.join("snapshot").read_dir().unwrap() {
         std::fs::remove_file(snapshot.unwrap().path()).unwrap();
     }
-    let read = restore::read(&path, dir.path()).await;
+    let read = restore::read(&path, dir.path(), None).await;
     assert!(
         matches!(
             read,
@@ -229,7 +229,7 @@ async fn an_interrupted_restore_into_a_waiting_node_leaves_it_empty() {
 #[tokio::test]
 async fn a_directory_without_a_cluster_has_nothing_to_recover() {
     let dir = tempfile::tempdir().unwrap();
-    let refused = restore::read(dir.path(), dir.path()).await;
+    let refused = restore::read(dir.path(), dir.path(), None).await;
     assert!(matches!(refused, Err(RestoreError::NoData { .. })));
     let left = std::fs::read_dir(dir.path()).unwrap().count();
     assert_eq!(left, 0, "the directory was changed");

@@ -213,7 +213,7 @@ async fn damage_in_the_log_costs_only_the_entries_that_nothing_else_has() {
         assert_eq!(lost, (last < 200).then_some(segment), "entry {damaged}");
         DELETE(&running.place.path.join("node"));
         let scratch = tempfile::tempdir().unwrap();
-        let old = restore::read_without_log(&running.place.path, scratch.path())
+        let old = restore::read_without_log(&running.place.path, scratch.path(), None)
             .await
             .unwrap();
         assert_eq!(
@@ -257,7 +257,7 @@ async fn without_a_log_the_newest_state_is_read_only_on_request() {
     dir.mark_initialized(&RealDisk).unwrap();
     let read = async || {
         let scratch = tempfile::tempdir().unwrap();
-        let old = restore::read_without_log(path, scratch.path()).await;
+        let old = restore::read_without_log(path, scratch.path(), None).await;
         old.map(|old| old.last.index)
     };
     assert!(matches!(
@@ -285,7 +285,7 @@ async fn without_a_log_the_newest_state_is_read_only_on_request() {
     assert_eq!(read().await.unwrap(), 300, "the rescued backup");
 
     let scratch = tempfile::tempdir().unwrap();
-    let refused = restore::read(path, scratch.path()).await;
+    let refused = restore::read(path, scratch.path(), None).await;
     assert!(matches!(refused, Err(RestoreError::LogMissing { .. })));
     fs::remove_dir(dir.log()).unwrap();
     assert_eq!(
