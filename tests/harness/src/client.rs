@@ -88,10 +88,15 @@ impl Client {
     /// Makes the log grow by about 50 kB with one request, whose locks expire at once. Returns
     /// `false` unless the first lock is granted.
     pub fn grow_log(&self) -> bool {
+        self.take_many(500)
+    }
+
+    /// Works like [`Self::grow_log`], with locks that have this lease.
+    pub fn take_many(&self, lease_ms: u64) -> bool {
         let acquire = |_| {
             let key = uuid::Uuid::now_v7().to_string();
             let metadata = json!({ "filler": "x".repeat(950) });
-            json!({ "op": "acquire", "body": { "key": key, "lease": 500, "metadata": metadata } })
+            json!({ "op": "acquire", "body": { "key": key, "lease": lease_ms, "metadata": metadata } })
         };
         let batch = self.request("/v1/batch", &(0..50).map(acquire).collect());
         let is_granted = |answer: Answer| answer.status == 200 && answer.json()[0]["status"] == 200;

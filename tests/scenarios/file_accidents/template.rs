@@ -28,6 +28,8 @@ impl Template {
         let node = cluster.node(1);
         let client = cluster.client(1);
         let lock = ("purged", client.take("purged", "holder", LEASE_MS).token());
+        // sled reacts to damage in other ways once its file has several segments, of 512 KiB each.
+        assert!((0..30).all(|_| client.take_many(LEASE_MS)));
         let second = node.data_dir.join("wal/0000000000000002.wal");
         until(
             "the log has a second segment",
