@@ -53,7 +53,8 @@ enum Command {
     /// in memory and then written to stdout or uploaded.
     ///
     /// If no node gives a backup, the command saves the newest state of the nodes that have lost
-    /// their files. That state may be stale, so the command warns, and replaces no FILE.
+    /// their files. That state may be stale, so the command warns, and replaces no FILE. If FILE
+    /// is -, it writes that state, but exits with code 69.
     Save {
         /// Output file, `s3://BUCKET/KEY`, or - for stdout
         file: PathBuf,

@@ -4,8 +4,8 @@ use std::io::{self, IsTerminal as _};
 use std::path::Path;
 use std::process::ExitCode;
 
-use evermind_client::{Backup, Client, Code, Endpoint};
-use evermind_process::exit::Failure;
+use evermind_client::{Backup, Client, Code, Endpoint, Error};
+use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 use evermind_server::backup::{Store, receive};
@@ -32,14 +32,18 @@ pub(super) fn run(client: &Client, file: &Path, json: bool) -> Result<ExitCode, 
     let (saved, is_stale) = match runtime.block_on(client.backup()) {
         Ok(backup) if is_stdout => return write_to_stdout(&receive(download(backup, &runtime))?),
         Ok(backup) => (store.save(file, download(backup, &runtime))?, false),
-        // A node that is busy with another backup has a leader.
-        Err(error) if !error.is_temporary() || error.code() == Some(&Code::RateLimited) => {
+        Err(error) if !error.is_temporary() || is_busy(&error) => {
             return Err(to_failure(error));
         }
         Err(error) => {
             let stale = newest_stale(client, &runtime)?.ok_or_else(|| to_failure(error))?;
             if is_stdout {
-                return write_to_stdout(&stale);
+                // After a success, a script would replace its previous backup with the output.
+                write_to_stdout(&stale)?;
+                let failure = Failure::new("the backup on stdout is complete, but may be stale");
+                return Err(failure
+                    .hint("keep it, and replace no other backup with it")
+                    .code(UNAVAILABLE));
             }
             if store.exists(file)? {
                 let message = format!("{} exists, and may be newer", file.display());
@@ -58,12 +62,16 @@ pub(super) fn run(client: &Client, file: &Path, json: bool) -> Result<ExitCode, 
 fn newest_stale(client: &Client, runtime: &Runtime) -> Result<Option<BackupFile>, Failure> {
     let index = |backup: &BackupFile| backup.header().state.last_applied.map_or(0, |id| id.index);
     let mut newest: Option<(&Endpoint, BackupFile)> = None;
+    let mut senders = 0;
     for endpoint in client.endpoints() {
-        let Some(backup) = runtime.block_on(client.stale_backup(endpoint)) else {
-            continue;
+        let begun = match runtime.block_on(client.stale_backup(endpoint)) {
+            Err(error) if error.code() == Some(&Code::ClusterConflict) => continue,
+            // That node may have the highest index.
+            Err(error) if is_busy(&error) => return Err(to_failure(error)),
+            begun => begun.map_err(to_failure),
         };
         // The state of one node is better than none.
-        let backup = match receive(download(backup, runtime)) {
+        let backup = match begun.and_then(|backup| receive(download(backup, runtime))) {
             Ok(backup) => backup,
             Err(failure) => {
                 say!("warning: {endpoint}: {}", failure.message);
@@ -74,6 +82,7 @@ fn newest_stale(client: &Client, runtime: &Runtime) -> Result<Option<BackupFile>
             "evermind: {endpoint} has lost its files, and has the log up to index {}",
             index(&backup)
         );
+        senders += 1;
         match &newest {
             Some((other, known)) if known.header().cluster != backup.header().cluster => {
                 let message = format!("{other} and {endpoint} belong to different clusters");
@@ -86,10 +95,19 @@ fn newest_stale(client: &Client, runtime: &Runtime) -> Result<Option<BackupFile>
     Ok(newest.map(|(endpoint, backup)| {
         say!(
             "warning: no node gives a regular backup, so this is the state in the memory of {endpoint}, \
-             which may be stale: a node that is not listed above may have later changes"
+             which may be stale"
         );
+        let members = backup.header().members;
+        if senders < members {
+            say!("hint: only {senders} of {members} nodes have sent their state. The others may have later changes: pass the address of each node in --url, and look for their files");
+        }
         backup
     }))
+}
+
+/// Returns `true` if a node is sending another backup.
+fn is_busy(error: &Error) -> bool {
+    error.code() == Some(&Code::RateLimited)
 }
 
 fn download(

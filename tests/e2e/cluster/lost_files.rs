@@ -85,6 +85,10 @@ fn the_newest_state_leaves_nodes_that_cannot_save_it() {
     cluster.operate(&save).failed(1, "exists, and may be newer");
     assert_eq!(fs::read(&file).unwrap(), regular);
     fs::remove_file(&file).unwrap();
+    // A script would move the output over its previous backup.
+    cluster
+        .operate("backup save -")
+        .failed(69, "only 2 of 3 nodes");
     let saved = cluster.succeeds(&save);
     assert_eq!(saved.json()["stale"], true);
     assert!(saved.stderr.contains("may be stale"), "{saved:?}");

@@ -29,25 +29,27 @@ impl Client {
         for endpoint in self.endpoints() {
             last = match self.download(endpoint, "/admin/backup").await {
                 Ok(backup) => return Ok(backup),
-                Err(Verdict::Answered(reply)) => match super::refused(&reply) {
+                Err(verdict @ (Verdict::Forgotten(_) | Verdict::Failed(_))) => error_of(verdict),
+                Err(verdict) => match error_of(verdict) {
                     error if error.is_foreign() => error,
                     error => return Err(error),
                 },
-                Err(Verdict::Forgotten(problem)) => Error::Refused(problem),
-                Err(Verdict::Fatal(error)) if error.is_foreign() => error,
-                Err(Verdict::Fatal(error)) => return Err(error),
-                Err(Verdict::Failed(failure)) => failure.error,
             };
         }
         Err(last)
     }
 
     /// Starts downloading the state in the memory of a node that has lost its files. That state may
-    /// lack acknowledged changes. Returns `None` if `endpoint` leads to no such node.
-    pub async fn stale_backup(&self, endpoint: &Endpoint) -> Option<Backup> {
-        self.download(endpoint, "/admin/backup?consistency=stale")
-            .await
-            .ok()
+    /// lack acknowledged changes.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] with `cluster_conflict` if the node at `endpoint` has not lost its files.
+    pub async fn stale_backup(&self, endpoint: &Endpoint) -> Result<Backup, Error> {
+        let begun = self
+            .download(endpoint, "/admin/backup?consistency=stale")
+            .await;
+        begun.map_err(error_of)
     }
 
     async fn download(&self, endpoint: &Endpoint, path: &'static str) -> Result<Backup, Verdict> {
@@ -75,6 +77,15 @@ impl Client {
     pub async fn end_hold_off(&self) -> Result<(), Error> {
         let spec = CallSpec::new(Method::DELETE, "/admin/cluster/hold-off");
         self.execute(spec).await
+    }
+}
+
+fn error_of(verdict: Verdict) -> Error {
+    match verdict {
+        Verdict::Answered(reply) => super::refused(&reply),
+        Verdict::Forgotten(problem) => Error::Refused(problem),
+        Verdict::Fatal(error) => error,
+        Verdict::Failed(failure) => failure.error,
     }
 }
 
