@@ -97,7 +97,7 @@ pub struct MemberStatus {
     /// The time for which the member must still stay healthy to count as stable. `None` if it is not
     /// healthy, or unless this node is the leader.
     pub stable_in: Option<Duration>,
-    /// True if this node is the leader, and has seen the member fail twice within [`FLAP_WINDOW`].
+    /// True if this node has seen the member fail twice within [`FLAP_WINDOW`].
     pub is_flapping: bool,
 }
 

@@ -228,7 +228,7 @@ mod tests {
         );
         assert_eq!(
             messages(|leader, _| leader.members[1].flapping = true),
-            ["node 2 is flapping: it has failed at least twice in the last 5 minutes"]
+            ["node 2 is flapping: it has failed or restarted at least twice in the last 5 minutes"]
         );
     }
 

@@ -300,7 +300,8 @@ pub struct MemberInfo {
     /// Null if the member is not healthy, or unless the responding node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub stable_in_ms: Option<u64>,
-    /// True if the responding node is the leader, and has seen the member fail twice in 5 minutes.
+    /// True if the responding node has seen the member fail or restart twice in 5 minutes. Only the
+    /// leader sees all members.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub flapping: bool,

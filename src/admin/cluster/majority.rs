@@ -87,8 +87,9 @@ impl<'a> Liveness<'a> {
         let stable_s = Timing::DEFAULT.promotion.as_secs();
         let cause = self.list("down or lagging", &down)
             + &self.list(&format!("healthy for less than {stable_s}s"), &unstable);
+        let state = if unstable.is_empty() { "up" } else { "stable" };
         Err(format!(
-            "{left} of {all} voters would be up, but a majority is {majority}{cause}"
+            "{left} of {all} voters would be {state}, but a majority is {majority}{cause}"
         ))
     }
 

@@ -119,7 +119,7 @@ pub(crate) fn flapping(views: &[View]) -> impl Iterator<Item = String> {
     let minutes = FLAP_WINDOW.as_secs() / 60;
     members.filter(|member| member.flapping).map(move |member| {
         format!(
-            "{} is flapping: it has failed at least twice in the last {minutes} minutes",
+            "{} is flapping: it has failed or restarted at least twice in the last {minutes} minutes",
             member.label()
         )
     })

@@ -139,7 +139,7 @@ impl Node {
                     silence: followed.and_then(|followed| followed.silence),
                     stable_in: healthy_for
                         .map(|time| self.inner.timing.promotion.saturating_sub(time)),
-                    is_flapping: stability.is_flapping(term, id, Instant::now()),
+                    is_flapping: stability.is_flapping(id, Instant::now()),
                 }
             });
             let global_prefix = table.global_prefix().unwrap_or_default();

@@ -51,7 +51,10 @@ impl Health {
         let mut reports = self.reports.lock();
         let is_newest = |(known, _): &(HealthReport, _)| known.sequence < report.sequence;
         if reports.get(&node).is_none_or(is_newest) {
-            reports.insert(node, (report, Instant::now()));
+            let before = reports.insert(node, (report, Instant::now()));
+            if before.is_some_and(|(before, _)| before.sequence.0 != report.sequence.0) {
+                self.stability.lock().note_restart(node, Instant::now());
+            }
         }
     }
 
@@ -73,5 +76,6 @@ impl Health {
 
     pub(crate) fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
         self.reports.lock().retain(|node, _| is_member(*node));
+        self.stability.lock().retain(is_member);
     }
 }

@@ -54,7 +54,7 @@ impl HealthReporter {
             }
             let mut others = self.peers.endpoint().addresses.nodes();
             others.retain(|node| *node != self.replica.id);
-            health.retain(|node| others.contains(&node));
+            health.retain(|node| node == self.replica.id || others.contains(&node));
             self.sample_members();
             let hint = self.leadership.leader();
             let has_lost_leader = self.leadership.condition().lost_leader.is_some();
@@ -84,19 +84,19 @@ impl HealthReporter {
         }
         let term = metrics.current_term;
         let followed = members::followed(&metrics, &self.leadership);
+        let voters: Vec<_> = metrics.membership_config.membership().voter_ids().collect();
         drop(metrics);
         let followers = followed.iter().map(|(node, followed)| {
-            let report = health.recent_report(*node, Duration::MAX);
             let sample = Sample {
                 is_healthy: followed.state() == MemberState::Healthy,
-                incarnation: report.map(|report| report.sequence.0),
+                is_voter: voters.contains(node),
                 silence: followed.silence.unwrap_or_default(),
             };
             (*node, sample)
         });
         let own = Sample {
             is_healthy: self.leadership.own_state() == MemberState::Healthy,
-            incarnation: None,
+            is_voter: true,
             silence: Duration::ZERO,
         };
         let samples = followers.chain([(self.replica.id, own)]).collect();
