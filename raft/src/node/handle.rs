@@ -27,7 +27,7 @@ use self::resources::Resources;
 use super::consensus::Raft;
 use super::membership::peer_disks::PeerDisks;
 use super::reads::read_barrier::ReadBarrier;
-use super::shared::StopReason;
+use super::shared::{LeaderHint, StopReason};
 use super::state::NodeState;
 use super::timing::Timing;
 use super::writes::acquisition::Acquisition;
@@ -248,6 +248,8 @@ impl Node {
             tracing::warn!(%error, "consensus did not shut down cleanly");
         }
         inner.resources.close().await;
+        // A node that has lost its files still reports its status, and no task updates that any more.
+        inner.state.leadership.leader.send_replace(LeaderHint::None);
         inner.state.history.close().await;
     }
 

@@ -66,6 +66,7 @@ fn the_newest_state_leaves_nodes_that_cannot_save_it() {
         // The restart of a script ends nothing.
         cluster.node(id).signal(Signal::SIGTERM);
         assert!(cluster.log_says(id, "evermind backup save", SOON));
+        assert!(cluster.status(id).unwrap()["leader"].is_null());
     };
     let file = cluster.dir().join("backup");
     let save = format!("backup save {} --json", file.display());
