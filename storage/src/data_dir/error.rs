@@ -137,7 +137,8 @@ impl DataDirError {
             }
             Self::Superseded { .. } => JOIN_THE_NEWER_CLUSTER,
             Self::Damaged { path, .. } if !path.ends_with(NodeFile::NAME) => {
-                "delete only this file, and start the node again: it creates the file, and loses no lock"
+                "delete only this file, and start the node again, which creates it. Do that only if no \
+                 node's data directory was restored or cloned, because this file helps to detect that"
             }
             Self::Damaged { .. } | Self::Orphaned { .. } => {
                 return Some(format!(
