@@ -7,6 +7,7 @@ use evermind_lock::command::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval_at};
 
+use crate::log_throttle::LogThrottle;
 use crate::peer::auth::origin::check_vote;
 use crate::peer::codec::frame_writer::FrameWriter;
 use crate::peer::codec::messages::{
@@ -55,7 +56,11 @@ pub(super) async fn run(
     let reply = match receive(from, handler, pieces, &replies, idle).await {
         Ok(reply) => reply,
         Err(error) => {
-            tracing::warn!(node = from, %error, "failed to receive a snapshot");
+            // While the disk is full, the leader tries ten times a second.
+            static FAILED: LogThrottle = LogThrottle::new();
+            if let Some(times) = FAILED.due(()) {
+                tracing::warn!(node = from, %error, times, "failed to receive a snapshot");
+            }
             SnapshotReply::Failed(reason(&error.0))
         }
     };
