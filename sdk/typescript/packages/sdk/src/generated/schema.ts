@@ -3157,7 +3157,10 @@ export interface components {
              *     Null if the member is not healthy, or unless the responding node is the leader.
              */
             stableInMs: number | null;
-            /** @description True if the responding node is the leader, and has seen the member fail twice in 5 minutes. */
+            /**
+             * @description True if the responding node has seen the member fail or restart twice in 5 minutes. Only the
+             *     leader sees all members.
+             */
             flapping: boolean;
             /** @description Set with `probe=true`: true if the member answered a probe of the responding node. */
             reachable?: boolean;
