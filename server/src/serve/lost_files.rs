@@ -72,7 +72,7 @@ pub(super) async fn stop(
             %error,
             "{fault}, and the node cannot save its state in {backup}; hint: unless the other nodes \
              have a leader, the memory of this process may be the last copy: run `evermind backup \
-             save FILE` before you stop it, which takes two signals"
+             save FILE` before you stop it; a second signal stops it regardless"
         );
         let _ = timeout(RETRY_INTERVAL, signals.next()).await;
         if signals.received() >= 2 {
