@@ -135,7 +135,8 @@ pub struct ClusterStatus {
     pub hold_off: Duration,
     /// The cluster's date as of the last applied entry, in ms since 1970.
     pub date_ms: u64,
-    /// True if a write or a read in this node's data directory has been pending for 3 s or longer.
+    /// True if a write or a read in this node's data directory has been pending for 3 s or longer,
+    /// or if the node lacks the space to help a peer.
     pub disk_stalled: bool,
 }
 

@@ -164,8 +164,8 @@ pub struct ClusterInfo {
     /// with log entries, so it lags in an idle cluster.
     #[serde(default)]
     pub date_ms: u64,
-    /// True if a write to the node's data directory has been pending for 3 s or longer. Such a node
-    /// is not ready and does not act as leader.
+    /// True if a write or a read in the node's data directory has been pending for 3 s or longer,
+    /// or if the node lacks the space to help a peer. Such a node does not count as healthy.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub disk_stalled: bool,

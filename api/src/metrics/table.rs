@@ -62,7 +62,7 @@ metrics! {
     REFUSED_SCRIPTS = "evermind_redis_refused_scripts" Counter [] "Lua scripts that the Redis listener refused because they do not compile, use an unavailable global or command, or exceed a limit",
     FAILING_RULES = "evermind_trust_rules_failing" Gauge [] "Trust rules whose signing keys this node could not fetch at its last attempt; keys that it already has stay in use",
     DISK_SYNC = "evermind_disk_sync_seconds" Histogram [] "Latency of disk syncs; every lock operation waits for one",
-    DISK_STALLED = "evermind_disk_stalled" Gauge [] "1 if a write or a read in the data directory has been pending for 3 s or longer; the node is then not ready and gives up leadership",
+    DISK_STALLED = "evermind_disk_stalled" Gauge [] "1 if a write or a read in the data directory has been pending for 3 s or longer, or if the node lacks the space to help a peer",
     DISK_FREE = "evermind_disk_free_bytes" Gauge [] "Free space on the file system of the data directory",
     CERTIFICATE_EXPIRY = "evermind_tls_certificate_expiry_timestamp_seconds" Gauge [] "Earliest expiry in the TLS certificate chain of this node, including its CA, as Unix time",
     BACKUP_LAST = "evermind_backup_last_success_timestamp_seconds" Gauge [] "Unix time of the newest scheduled backup that this node has saved or found; before the first backup, the creation time of the backup directory, or the node's start for a bucket",

@@ -67,11 +67,17 @@ impl PeerHistories {
         Ok(FILE.read(disk, dir)?.unwrap_or_default())
     }
 
+    /// Reserves space for [`Self::write_urgently`], as much as the disk has. A start frees the
+    /// earlier reserve, and on a full disk another program would soon take that space. Blocks.
+    pub fn reserve_space(disk: &dyn Disk, dir: &Path) {
+        let _ = reserve::fill(disk, dir, 0);
+    }
+
     /// Durably saves the histories in the data directory `dir`. Blocks. Fails on an I/O error.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
         FILE.write(disk, dir, self)?;
         // The histories are saved even if the reserve is not.
-        let _ = reserve::fill(disk, dir);
+        let _ = reserve::fill(disk, dir, reserve::FREE_BYTES_MIN);
         Ok(())
     }
 

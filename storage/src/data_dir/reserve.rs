@@ -9,17 +9,17 @@ use crate::disk::{Disk, write_all_at};
 /// The space that one write of a small file gets, including the blocks of its directory.
 const STEP_BYTES: usize = 16 << 10;
 const RESERVE_BYTES: usize = 32 * STEP_BYTES;
-/// The reserve grows only while this much space is free.
-const FREE_BYTES_MIN: u64 = 4 << 20;
+/// While a node runs, its reserve grows only if this much space is free.
+pub(super) const FREE_BYTES_MIN: u64 = 4 << 20;
 
 /// As a temporary file of the log, it is deleted at each start, which also needs space.
 fn path(data_dir: &Path) -> PathBuf {
     DataDir::log_dir(data_dir).join("reserve.tmp")
 }
 
-/// Brings the reserve to its full size, if the disk is known to have room.
-pub(super) fn fill(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
-    if disk.free_bytes(data_dir) < Some(FREE_BYTES_MIN) {
+/// Brings the reserve to its full size, if the disk is known to have `free_bytes_min` free.
+pub(super) fn fill(disk: &dyn Disk, data_dir: &Path, free_bytes_min: u64) -> io::Result<()> {
+    if disk.free_bytes(data_dir) < Some(free_bytes_min) {
         return Ok(());
     }
     let path = path(data_dir);

@@ -23,6 +23,12 @@ fn start(arguments: &[&str]) -> (TestCluster, [MachineFaults; 3]) {
     (cluster, machines)
 }
 
+fn is_stalled(cluster: &TestCluster, id: u64) -> bool {
+    cluster
+        .status(id)
+        .is_some_and(|status| status["diskStalled"] == true)
+}
+
 fn set_all(machines: &[MachineFaults], fault: MachineFault) {
     for machine in machines {
         machine.set(fault);
@@ -60,11 +66,7 @@ fn slow_writes_wait_while_no_node_can_add_a_segment_to_its_log() {
         until("the log is used up", SOON, || {
             (!client.grow_log()).then_some(())
         });
-        let stalled = |id| {
-            cluster
-                .status(id)
-                .is_some_and(|status| status["diskStalled"] == true)
-        };
+        let stalled = |id| is_stalled(&cluster, id);
         until("the leader has stepped down", SOON, || {
             NODES.into_iter().any(stalled).then_some(())
         });
@@ -96,4 +98,44 @@ fn slow_a_leader_whose_reads_hang_steps_down_and_is_named() {
         !findings.contains(&format!("(node {late}) runs")),
         "{findings}"
     );
+}
+
+#[test]
+fn slow_followers_whose_reads_hang_still_elect_a_leader() {
+    let (cluster, machines) = start(&["--log-bytes-kept", "20000"]);
+    let mut held = HeldLock::acquire(&cluster, 1);
+    let leader = cluster.leader();
+    let followers = cluster.followers();
+    set_all(&machines, MachineFault::HungReads);
+    // A node reads each new snapshot back.
+    assert!(cluster.client(leader).grow_log());
+    for id in &followers {
+        until("the read hangs", SOON, || {
+            is_stalled(&cluster, *id).then_some(())
+        });
+    }
+    cluster.kill(leader);
+    cluster.leader_among(&followers);
+    held.assert_held(&cluster, &followers);
+}
+
+#[test]
+fn slow_a_node_that_cannot_record_a_restart_is_no_part_of_a_safe_majority() {
+    let (cluster, machines) = start(&[]);
+    let leader = cluster.name(cluster.leader());
+    let [short, restarted] = cluster.followers()[..] else {
+        unreachable!()
+    };
+    let machine = &machines[usize::try_from(short).unwrap() - 1];
+    machine.set(MachineFault::FewDescriptors(0));
+    // It reaches the leader, but not the other follower.
+    cluster.kill(restarted);
+    cluster.restart(restarted);
+    let ok_to_stop = format!("cluster ok-to-stop {leader}");
+    cluster
+        .operate(&ok_to_stop)
+        .failed(69, &format!("(node {short}) (disk stalled)"));
+    HeldLock::acquire(&cluster, short).assert_held(&cluster, &NODES);
+    machine.set(MachineFault::None);
+    cluster.succeeds(&format!("{ok_to_stop} --wait 1m"));
 }

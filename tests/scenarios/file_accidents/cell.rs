@@ -194,7 +194,7 @@ impl Incident {
         });
         started.ok_or("the node does not start before the accident")?;
         assert!(self.take("early"));
-        add_files_of_a_cluster(&dir);
+        add_issuer_keys(&dir);
         if cell.moment == Moment::Stopped {
             self.machine.node.signal(Signal::SIGTERM);
             assert!(self.machine.node.exit(TIMEOUT).unwrap().success());
@@ -410,9 +410,8 @@ impl Incident {
     }
 }
 
-/// Adds the files that a node writes only if it has peers, or a trust rule.
-fn add_files_of_a_cluster(dir: &Path) {
-    fs::write(dir.join("wal/reserve.tmp"), vec![0xff; 512 << 10]).unwrap();
+/// Adds a file that a node writes only if it has a trust rule.
+fn add_issuer_keys(dir: &Path) {
     fs::create_dir_all(dir.join("issuers")).unwrap();
     let now_s = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let keys = json!({ "fetched_s": now_s, "keys": [] });

@@ -183,7 +183,7 @@ impl Node {
             election_timeout: self.inner.timing.election_timeout,
             hold_off: Duration::from_millis(hold_off_ms),
             date_ms: self.read_local(LockTable::wall_ms),
-            disk_stalled,
+            disk_stalled: disk_stalled || state.leadership.condition().is_disk_impaired,
         }
     }
 }

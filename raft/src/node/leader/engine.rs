@@ -82,8 +82,19 @@ impl Engine {
     pub(super) fn step(&mut self, now: &Observation, elapsed: Duration) -> Decision {
         let running = elapsed.min(self.interval + self.timing.tick_interval());
         self.interval = self.next_interval(now);
-        let is_disk_stalled = self.observe_disk(now, running);
-        let reason = self.step_down.step(now, is_disk_stalled, running);
+        let is_disk_stalled = self.stalls.observe_disk(now.pending_syncs, running);
+        // Such a leader still commits, but cannot bring a follower up to date. It makes way only for
+        // a healthy voter, because all nodes may have the same fault.
+        let cannot_send_log =
+            self.stalls.observe_read(now.pending_read, running) || now.is_snapshot_damaged;
+        let is_healthy = |peer: &Peer| {
+            peer.report
+                .is_some_and(|report| report.state == MemberState::Healthy)
+        };
+        let makes_way = cannot_send_log && now.peers.values().any(is_healthy);
+        let reason = self
+            .step_down
+            .step(now, is_disk_stalled || makes_way, running);
         let standing = self.step_down.standing();
         let is_fit = !is_disk_stalled && !now.is_stopping;
         let campaign = self.campaigns.step(now, is_fit, standing, running);
@@ -95,6 +106,7 @@ impl Engine {
         let is_witness = is_fit && now.vote_write != VoteWrite::Pending;
         let condition = Condition {
             is_disk_stalled,
+            is_disk_impaired: cannot_send_log || now.has_unrecorded_peer,
             are_writes_stalled: writes.are_stalled,
             overdue_write: writes.overdue,
             declines_leadership: standing.is_last_resort,
@@ -108,20 +120,6 @@ impl Engine {
             action: reason.map(Action::StepDown).or(campaign),
             interval: self.interval,
         }
-    }
-
-    /// Returns `true` if the disk is stalled.
-    ///
-    /// A leader whose reads hang still commits, but cannot bring a follower up to date, so another
-    /// should lead. If that one has the same fault, it stays: a cluster that commits is better than none.
-    fn observe_disk(&mut self, now: &Observation, running: Duration) -> bool {
-        let do_writes_hang = self.stalls.observe_disk(now.pending_syncs, running);
-        let do_reads_hang = self.stalls.observe_read(now.pending_read, running);
-        let is_stalled = |peer: &Peer| {
-            peer.report
-                .is_some_and(|report| report.state == MemberState::DiskStalled)
-        };
-        do_writes_hang || (do_reads_hang && !now.peers.values().any(is_stalled))
     }
 
     /// Lets an idle node sleep for longer while no limit is near.

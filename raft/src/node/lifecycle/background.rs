@@ -57,7 +57,6 @@ pub(super) fn spawn_consensus_tasks(
     let rewind = rewind::run(replica(), leadership(), directory(), raft(), peers());
     background.spawn(rewind);
     background.spawn(backoff::run(raft(), peers()));
-    let peer_disks = Arc::clone(&node.peer_disks);
     let observer = Observer {
         replica: replica(),
         leadership: leadership(),
@@ -67,7 +66,7 @@ pub(super) fn spawn_consensus_tasks(
         peers: peers(),
         log: node.resources.log.clone(),
         disk: Arc::clone(&node.resources.disk),
-        pending_peers_write: Box::new(move || peer_disks.pending_write()),
+        peer_disks: Arc::clone(&node.peer_disks),
         timing,
     };
     background.spawn(driver::run(observer, Arc::clone(&node.state.shutdown)));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use evermind_lock::command::NodeId;
 use evermind_storage::blocking::{BlockingExecutor, offload};
@@ -28,6 +28,8 @@ pub(crate) struct PeerDisks {
     /// Serialises writes of the `peers` file, which share one temporary file. The lock is held
     /// until a write finishes, even if its caller is cancelled.
     writing: Arc<tokio::sync::Mutex<()>>,
+    /// True if the last write has failed, and was to record a peer's start.
+    has_unrecorded_start: Arc<AtomicBool>,
     /// Notified after each peer handshake, and when a peer reports a newer durable log entry.
     pub(crate) news: Notify,
 }
@@ -48,6 +50,7 @@ impl PeerDisks {
         dir: PathBuf,
     ) -> Result<Self, DataDirError> {
         let histories = PeerHistories::read(&*disk, &dir)?;
+        PeerHistories::reserve_space(&*disk, &dir);
         Ok(Self {
             disk,
             executor,
@@ -59,6 +62,7 @@ impl PeerDisks {
             }),
             saved: Arc::default(),
             writing: Arc::default(),
+            has_unrecorded_start: Arc::default(),
             news: Notify::new(),
         })
     }
@@ -132,6 +136,11 @@ impl PeerDisks {
         is_writing.then(|| self.saved.load(Ordering::Acquire))
     }
 
+    /// Returns `true` while a peer is refused because its start could not be saved.
+    pub(crate) fn has_unrecorded_start(&self) -> bool {
+        self.has_unrecorded_start.load(Ordering::Relaxed)
+    }
+
     async fn save_up_to(&self, change: u64) -> Result<(), DataDirError> {
         let is_saved = || self.saved.load(Ordering::Acquire) >= change;
         if is_saved() {
@@ -149,13 +158,16 @@ impl PeerDisks {
         };
         let (disk, dir) = (Arc::clone(&self.disk), self.dir.clone());
         let saved = Arc::clone(&self.saved);
+        let has_unrecorded_start = Arc::clone(&self.has_unrecorded_start);
         offload(&*self.executor, "save-peers", move || {
             // A peer cannot connect until its start is on disk.
-            if has_new_start {
-                histories.write_urgently(&*disk, &dir)?;
+            let written = if has_new_start {
+                histories.write_urgently(&*disk, &dir)
             } else {
-                histories.write(&*disk, &dir)?;
-            }
+                histories.write(&*disk, &dir)
+            };
+            has_unrecorded_start.store(has_new_start && written.is_err(), Ordering::Relaxed);
+            written?;
             saved.store(changes, Ordering::Release);
             drop(writing);
             Ok(())

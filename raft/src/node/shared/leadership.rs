@@ -17,6 +17,10 @@ use crate::peer::{HealthReport, LostLeader};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Condition {
     pub(crate) is_disk_stalled: bool,
+    /// True if the node serves, but its disk keeps it from helping a peer: it cannot send its log
+    /// or its snapshot, or cannot record the peer's restart. The others cannot rely on it, so it
+    /// reports a stalled disk to them.
+    pub(crate) is_disk_impaired: bool,
     /// True while there is a leader, but this node's pending writes do not commit.
     pub(crate) are_writes_stalled: bool,
     /// The sequence number of an operation that has waited for 5 s, with or without a leader; or 0.
@@ -86,7 +90,11 @@ impl Leadership {
         let condition = self.condition();
         HealthReport {
             sequence: (replica.incarnation, *sent),
-            state: self.own_state(),
+            state: if condition.is_disk_impaired {
+                MemberState::DiskStalled
+            } else {
+                self.own_state()
+            },
             declines_leadership: condition.declines_leadership,
             lost_leader: condition.lost_leader,
             commit_round_trip: None,

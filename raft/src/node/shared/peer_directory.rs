@@ -1,6 +1,7 @@
 //! Addresses, last handshakes and leader priorities of the peers.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 
 use evermind_lock::command::{MemberReport, NodeId};
 use evermind_lock::limits::MEMBERS_MAX;
@@ -23,6 +24,8 @@ pub(crate) struct PeerDirectory {
     pub(crate) log_throttle: PeerLogThrottle,
     /// Notified when this node's snapshot could not be read, or a peer rejected it.
     pub(crate) snapshot_failed: Notify,
+    /// True while a peer needs the snapshot, which is damaged, and no other can be built.
+    pub(crate) is_snapshot_damaged: AtomicBool,
     /// Has a receiver for each leadership transfer to a peer that is in progress.
     pub(crate) transfers: watch::Sender<()>,
 }
@@ -36,6 +39,7 @@ impl PeerDirectory {
             preferences: watch::Sender::default(),
             log_throttle: PeerLogThrottle::default(),
             snapshot_failed: Notify::new(),
+            is_snapshot_damaged: AtomicBool::new(false),
             transfers: watch::Sender::default(),
         }
     }

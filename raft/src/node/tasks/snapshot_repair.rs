@@ -3,6 +3,7 @@
 //! The receiver of a snapshot verifies it, but openraft would send the same file again for ever.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use evermind_storage::rescue::FileWatch;
@@ -27,10 +28,19 @@ pub(crate) async fn run(
             continue;
         };
         let began = Instant::now();
-        if snapshot.verify().await.is_err() {
-            files.repair_snapshot().await;
+        let verified = snapshot.verify().await;
+        let took = began.elapsed();
+        if verified.is_err() {
+            // On a full disk, another node must lead until there is room for a snapshot.
+            while !files.repair_snapshot().await {
+                directory.is_snapshot_damaged.store(true, Ordering::Relaxed);
+                sleep(PAUSE_MIN).await;
+            }
+            directory
+                .is_snapshot_damaged
+                .store(false, Ordering::Relaxed);
         }
         // Verifying a large file takes at most 10 % of the time.
-        sleep(PAUSE_MIN.max(9 * began.elapsed())).await;
+        sleep(PAUSE_MIN.max(9 * took)).await;
     }
 }

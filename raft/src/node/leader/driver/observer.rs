@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::node::consensus::Raft;
 use crate::node::leader::engine::{Following, Leading, Observation, Peer, Role, Writes};
 use crate::node::leader::transfer::silence;
+use crate::node::membership::peer_disks::PeerDisks;
 use crate::node::shared::{Leadership, PeerDirectory, Replica};
 use crate::node::timing::Timing;
 use crate::node::writes::writer::Writer;
@@ -32,8 +33,7 @@ pub(crate) struct Observer {
     pub(crate) peers: PeerClient,
     pub(crate) log: LogStore,
     pub(crate) disk: Arc<dyn Disk>,
-    /// Returns the id of the write in progress to the file of the peers.
-    pub(crate) pending_peers_write: Box<dyn Fn() -> Option<u64> + Send + Sync>,
+    pub(crate) peer_disks: Arc<PeerDisks>,
     pub(crate) timing: Timing,
 }
 
@@ -69,8 +69,10 @@ impl Observer {
             last_entry: last.map(position).unwrap_or_default(),
             applied_term: applied.map_or(0, |id| position(id).0),
             vote_write,
-            pending_syncs: [self.log.pending_write(), (self.pending_peers_write)()],
+            pending_syncs: [self.log.pending_write(), self.peer_disks.pending_write()],
             pending_read: self.disk.pending_read(),
+            is_snapshot_damaged: self.directory.is_snapshot_damaged.load(Ordering::Relaxed),
+            has_unrecorded_peer: self.peer_disks.has_unrecorded_start(),
             writes: self.writes(metrics),
             is_stopping: self.leadership.is_stopping.load(Ordering::Relaxed),
             jitter,

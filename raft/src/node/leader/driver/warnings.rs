@@ -107,10 +107,18 @@ impl Warnings {
 fn log_stalls(before: Condition, now: Condition) {
     match (before.is_disk_stalled, now.is_disk_stalled) {
         (false, true) => tracing::error!(
-            "the disk is stalled: a write or a read in the data directory has not completed for 3 s, so this node \
+            "the disk is stalled: a write to the data directory has not completed for 3 s, so this node \
              rejects requests and cannot be the leader; hint: check the volume, and whether its file system is full or frozen"
         ),
         (true, false) => tracing::info!("the disk is no longer stalled"),
+        _ => {}
+    }
+    match (before.is_disk_impaired, now.is_disk_impaired) {
+        (false, true) => tracing::error!(
+            "this node serves, but cannot help a peer to catch up or to connect, so its disk counts as \
+             stalled; hint: check whether the volume is full, or hangs on reads"
+        ),
+        (true, false) => tracing::info!("this node can help its peers again"),
         _ => {}
     }
     match (before.are_writes_stalled, now.are_writes_stalled) {

@@ -29,6 +29,10 @@ pub(crate) struct Observation {
     pub(crate) pending_syncs: [Option<u64>; 2],
     /// The id of the oldest read from the disk that is in progress.
     pub(crate) pending_read: Option<u64>,
+    /// True if a follower has rejected the snapshot, and no other can be built.
+    pub(crate) is_snapshot_damaged: bool,
+    /// True if a peer cannot connect, because its restart could not be written to the disk.
+    pub(crate) has_unrecorded_peer: bool,
     pub(crate) writes: Writes,
     pub(crate) is_stopping: bool,
     /// A random number, which changes after each action.

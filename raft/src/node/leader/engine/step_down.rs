@@ -3,6 +3,7 @@
 //! | reason | after | condition |
 //! | --- | --- | --- |
 //! | its disk is stalled | 3 s | there is another voter |
+//! | a read hangs, or its snapshot is damaged and cannot be replaced | 3 s, or at once | another voter is healthy |
 //! | no quorum acknowledges its heartbeats | 3 election timeouts | none |
 //! | its pending entries get no closer to a commit | 3 election timeouts, and up to 12 after short terms | the other voters form a quorum |
 //! | its link is overloaded: its lease has expired, and an entry has not committed | 2 election timeouts, and up to 8 | the same |

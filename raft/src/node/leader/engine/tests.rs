@@ -58,6 +58,8 @@ impl Node {
                 vote_write: VoteWrite::None,
                 pending_syncs: [None; 2],
                 pending_read: None,
+                is_snapshot_damaged: false,
+                has_unrecorded_peer: false,
                 writes: Writes::default(),
                 is_stopping: false,
                 jitter: 0,
@@ -144,10 +146,19 @@ fn a_leader_steps_down() {
             now.pending_syncs[0] = Some(7);
             now.peers.clear();
         }, None),
-        ("a read that hangs", |now, _| now.pending_read = Some(7), after(DiskStalled, 3_000)),
-        ("the same after another voter's disk has stalled", |now, _| {
+        ("a read that hangs", |now, _| {
             now.pending_read = Some(7);
+            peer(now, 2).report = Some(report(MemberState::Healthy, None));
+        }, after(DiskStalled, 3_000)),
+        ("a damaged snapshot", |now, _| {
+            now.is_snapshot_damaged = true;
+            peer(now, 2).report = Some(report(MemberState::Healthy, None));
+        }, after(DiskStalled, 0)),
+        ("both, without a healthy successor", |now, _| {
+            now.pending_read = Some(7);
+            now.is_snapshot_damaged = true;
             peer(now, 2).report = Some(report(MemberState::DiskStalled, None));
+            peer(now, 3).report = Some(report(MemberState::Lagging, None));
         }, None),
         ("a partition", |now, t| leading(now).quorum_silence = t, after(NoQuorum, 3_000)),
         ("a partition with a pending entry", |now, t| {

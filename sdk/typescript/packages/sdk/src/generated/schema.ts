@@ -1965,8 +1965,8 @@ export interface components {
              */
             dateMs?: number;
             /**
-             * @description True if a write to the node's data directory has been pending for 3 s or longer. Such a node
-             *     is not ready and does not act as leader.
+             * @description True if a write or a read in the node's data directory has been pending for 3 s or longer,
+             *     or if the node lacks the space to help a peer. Such a node does not count as healthy.
              */
             diskStalled: boolean;
             /**
