@@ -106,7 +106,9 @@ fn slow_followers_whose_reads_hang_still_elect_a_leader() {
     let mut held = HeldLock::acquire(&cluster, 1);
     let leader = cluster.leader();
     let followers = cluster.followers();
-    set_all(&machines, MachineFault::HungReads);
+    for id in &followers {
+        machines[usize::try_from(*id).unwrap() - 1].set(MachineFault::HungReads);
+    }
     // A node reads each new snapshot back.
     assert!(cluster.client(leader).grow_log());
     for id in &followers {
@@ -114,9 +116,14 @@ fn slow_followers_whose_reads_hang_still_elect_a_leader() {
             is_stalled(&cluster, *id).then_some(())
         });
     }
+    let term = |id| cluster.status(id).unwrap()["term"].as_u64().unwrap();
+    let term_before = term(leader);
     cluster.kill(leader);
     cluster.leader_among(&followers);
     held.assert_held(&cluster, &followers);
+    // Neither makes way for the other.
+    let elections = term(followers[0]) - term_before;
+    assert!(elections < 10, "{elections} elections");
 }
 
 #[test]

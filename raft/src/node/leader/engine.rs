@@ -84,12 +84,13 @@ impl Engine {
         self.interval = self.next_interval(now);
         let is_disk_stalled = self.stalls.observe_disk(now.pending_syncs, running);
         // Such a leader still commits, but cannot bring a follower up to date. It makes way only for
-        // a healthy voter, because all nodes may have the same fault.
+        // a healthy voter, because all nodes may have the same fault. A report outlasts its sender,
+        // so that voter must also have answered this leader.
         let cannot_send_log =
             self.stalls.observe_read(now.pending_read, running) || now.is_snapshot_damaged;
         let is_healthy = |peer: &Peer| {
-            peer.report
-                .is_some_and(|report| report.state == MemberState::Healthy)
+            let state = peer.report.map(|report| report.state);
+            state == Some(MemberState::Healthy) && peer.silence < self.timing.election_timeout
         };
         let makes_way = cannot_send_log && now.peers.values().any(is_healthy);
         let reason = self

@@ -160,6 +160,11 @@ fn a_leader_steps_down() {
             peer(now, 2).report = Some(report(MemberState::DiskStalled, None));
             peer(now, 3).report = Some(report(MemberState::Lagging, None));
         }, None),
+        ("a damaged snapshot, and the last report of a dead voter", |now, _| {
+            now.is_snapshot_damaged = true;
+            peer(now, 2).report = Some(report(MemberState::Healthy, None));
+            peer(now, 2).silence = Duration::MAX;
+        }, None),
         ("a partition", |now, t| leading(now).quorum_silence = t, after(NoQuorum, 3_000)),
         ("a partition with a pending entry", |now, t| {
             *leading(now) = Leading { quorum_silence: t, pending_for: t, progress: Some((10, 20)) };
