@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::SharedHistory;
-use evermind_lock::command::{Acquire, Action, NodeId, Release};
+use evermind_lock::command::{Acquire, Action, LicenceId, NodeId, Release};
 use evermind_lock::details::DetailedDecision;
 use evermind_lock::names::{Key, TenantId};
 use evermind_lock::outcome::Decision;
@@ -26,8 +26,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// An acquire in progress.
     type Pending: PendingAcquire;
 
-    /// Proposes an acquire to Raft. `tenant` is the lock namespace of the caller's API key.
-    fn acquire(&self, tenant: &TenantId, acquire: Acquire) -> Self::Pending;
+    /// Proposes an acquire to Raft. `licence` and `tenant` are those of the caller's API key.
+    fn acquire(&self, licence: LicenceId, tenant: &TenantId, acquire: Acquire) -> Self::Pending;
 
     /// Proposes any action other than an acquire to Raft, and waits for the state machine's result.
     /// Fails if there is no leader, the node is overloaded or stopping, the cluster version is too
@@ -35,11 +35,11 @@ pub trait Backend: Clone + Send + Sync + 'static {
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
     /// Works like [`Backend::decide`], for an extend, a release or a session command that a client
-    /// of `tenant` sent. If that tenant already has many operations in progress, `action` is
+    /// of `licence` sent. If that licence already has many operations in progress, `action` is
     /// queued before it is proposed.
     fn decide_for(
         &self,
-        _tenant: &TenantId,
+        _licence: LicenceId,
         action: Action,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
         self.decide(action)
@@ -49,7 +49,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// before its commit: see [`Node::release`].
     fn release(
         &self,
-        tenant: &TenantId,
+        licence: LicenceId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send;
@@ -65,10 +65,12 @@ pub trait Backend: Clone + Send + Sync + 'static {
 
     /// Lists a tenant's locks whose keys start with `prefix` and sort after `after`. Also
     /// returns the position in the event log at which the page was read. Fails like
-    /// [`Backend::read`], or if 16 listings of this tenant are already queued.
+    /// [`Backend::read`], or if 16 listings of `payer` are already queued. It is `None` for an
+    /// operator.
     fn list(
         &self,
         consistency: Consistency,
+        payer: Option<LicenceId>,
         tenant: &TenantId,
         prefix: &str,
         after: Option<&Key>,
@@ -107,7 +109,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Keeps a loaded script, and sends it to the other nodes: see [`Node::share_script`].
     fn share_script(
         &self,
-        tenant: &TenantId,
+        licence: LicenceId,
         sha1: [u8; 20],
         source: Arc<[u8]>,
     ) -> impl Future<Output = ()> + Send;
@@ -115,7 +117,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Returns a script that this node or another node has: see [`Node::find_script`].
     fn find_script(
         &self,
-        tenant: &TenantId,
+        licence: LicenceId,
         sha1: [u8; 20],
     ) -> impl Future<Output = Option<Arc<[u8]>>> + Send;
 
@@ -187,8 +189,8 @@ pub struct NodeStatus {
 impl Backend for Node {
     type Pending = Acquisition;
 
-    fn acquire(&self, tenant: &TenantId, acquire: Acquire) -> Acquisition {
-        Node::acquire(self, tenant, acquire)
+    fn acquire(&self, licence: LicenceId, tenant: &TenantId, acquire: Acquire) -> Acquisition {
+        Node::acquire(self, licence, tenant, acquire)
     }
 
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send {
@@ -197,19 +199,19 @@ impl Backend for Node {
 
     fn decide_for(
         &self,
-        tenant: &TenantId,
+        licence: LicenceId,
         action: Action,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
-        Node::decide_for(self, tenant, action)
+        Node::decide_for(self, licence, action)
     }
 
     fn release(
         &self,
-        tenant: &TenantId,
+        licence: LicenceId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
-        Node::release(self, tenant, release, on_accepted)
+        Node::release(self, licence, release, on_accepted)
     }
 
     #[inline]
@@ -228,13 +230,14 @@ impl Backend for Node {
     async fn list(
         &self,
         consistency: Consistency,
+        payer: Option<LicenceId>,
         tenant: &TenantId,
         prefix: &str,
         after: Option<&Key>,
         size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
         self.wait_for(consistency).await?;
-        self.lock_snapshot(tenant, prefix, after, size).await
+        self.lock_snapshot(payer, tenant, prefix, after, size).await
     }
 
     fn events(&self) -> Events {
@@ -289,12 +292,12 @@ impl Backend for Node {
         Node::scripts(self)
     }
 
-    async fn share_script(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>) {
-        Node::share_script(self, tenant, sha1, source).await;
+    async fn share_script(&self, licence: LicenceId, sha1: [u8; 20], source: Arc<[u8]>) {
+        Node::share_script(self, licence, sha1, source).await;
     }
 
-    async fn find_script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
-        Node::find_script(self, tenant, sha1).await
+    async fn find_script(&self, licence: LicenceId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
+        Node::find_script(self, licence, sha1).await
     }
 
     async fn backup(&self) -> Result<BoxStream<'static, Bytes>, NodeError> {

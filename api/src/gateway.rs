@@ -1,5 +1,5 @@
 //! The access of another protocol's listener to a node. It shares the connection limit, the
-//! authentication, the tenant limits and the metrics of the HTTP API.
+//! authentication, the limits of licences and the metrics of the HTTP API.
 
 mod client;
 mod pipeline;
@@ -8,7 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::command::NodeId;
+use evermind_lock::command::{LicenceId, NodeId};
 use evermind_lock::names::TenantId;
 use evermind_raft::api::ClusterStatus;
 use evermind_raft::node::ReleaseWatch;
@@ -71,31 +71,31 @@ impl<B: Backend> Gateway<B> {
     }
 
     /// Returns a watch, so far without locks, for the release of a tenant's locks.
-    pub fn watch_releases(&self, tenant: &TenantId) -> ReleaseWatch {
-        ReleaseWatch::new(&self.state.events.log, tenant)
+    pub fn watch_releases(&self, licence: LicenceId, tenant: &TenantId) -> ReleaseWatch {
+        ReleaseWatch::new(&self.state.events.log, licence, tenant)
     }
 
-    /// Returns the source of a tenant's Lua script, if this node has it.
-    pub fn script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
-        self.state.backend.scripts().get(tenant, sha1)
+    /// Returns the source of a licence's Lua script, if this node has it.
+    pub fn script(&self, licence: LicenceId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
+        self.state.backend.scripts().get(licence, sha1)
     }
 
     /// Keeps a script from `EVAL` on this node. Such scripts are evicted before loaded ones.
-    pub fn keep_script(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>) {
+    pub fn keep_script(&self, licence: LicenceId, sha1: [u8; 20], source: Arc<[u8]>) {
         let scripts = self.state.backend.scripts();
-        scripts.keep(tenant, sha1, source, false);
+        scripts.keep(licence, sha1, source, false);
     }
 
     /// Keeps a script from `SCRIPT LOAD`, and sends it to the other nodes. Takes at most 250 ms
     /// by default.
-    pub async fn share_script(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>) {
-        self.state.backend.share_script(tenant, sha1, source).await;
+    pub async fn share_script(&self, licence: LicenceId, sha1: [u8; 20], source: Arc<[u8]>) {
+        self.state.backend.share_script(licence, sha1, source).await;
     }
 
     /// Returns the source of a script that this node or another node has, and keeps it. Takes at
     /// most 250 ms by default.
-    pub async fn find_script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
-        self.state.backend.find_script(tenant, sha1).await
+    pub async fn find_script(&self, licence: LicenceId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
+        self.state.backend.find_script(licence, sha1).await
     }
 
     /// Counts a refused Lua script, for the metrics and for `evermind doctor`.

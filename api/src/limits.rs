@@ -41,7 +41,7 @@ pub struct Limits {
     /// [`Self::connections_max`] applies.
     pub lock_connections_max: usize,
     /// The number of worker threads that can run at the same time. The CPU time for large reads,
-    /// and for the scripts of each tenant, is proportional to it. The default is 1.
+    /// and for the scripts of each licence, is proportional to it. The default is 1.
     pub parallelism: NonZeroU32,
     /// The timeout for reading a request's headers. For the first request it starts when the
     /// connection opens, and for a later request when the first byte arrives.

@@ -83,7 +83,7 @@ impl Tokens {
                 let now_ms = backend.now_ms(Clock::Wall);
                 self.verifier(backend).verify(text, hash, now_ms)
             };
-            // Anyone can send a token, so all of them together get the CPU share of one tenant.
+            // Anyone can send a token, so all of them together get the CPU share of one licence.
             match turns.run_as_stranger(from, CHECK_COST, checking).await {
                 Ok(token) => return Ok(token),
                 Err(Rejection::Invalid(problem)) => return Err(problem),

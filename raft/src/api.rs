@@ -211,7 +211,7 @@ pub enum NodeError {
     #[error("the request was forwarded; its outcome is unknown")]
     Unknown,
     /// The node has [`evermind_lock::limits::OPEN_OPERATIONS_MAX`] pending operations already,
-    /// or the caller's tenant stayed at its own limit of pending operations while this request
+    /// or the caller's licence stayed at its own limit of pending operations while this request
     /// waited for 5 s. Nothing was proposed.
     #[error("{}", evermind_admission::limits::ACQUIRES.refusal.message())]
     TooManyOperations,

@@ -3,7 +3,7 @@
 //! The path of an operation:
 //!
 //! 1. [`Node`] submits it to the `writer`, which assigns an id. An operation of a
-//!    tenant first waits for room in its `write_limits`.
+//!    licence first waits for room in its `write_limits`.
 //! 2. The `proposer` sends it to the leader, locally or over the peer transport.
 //! 3. The leader's `cluster_clock` adds a timestamp, and consensus replicates the entry.
 //! 4. Every node applies the entry. The node that has the client's connection then responds.

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_api::Intent;
-use evermind_lock::command::KeyId;
+use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::conditional::{Compared, Effect, Expected, Step, Steps, Target, TargetState};
-use evermind_lock::names::{LockValue, TenantId};
+use evermind_lock::names::LockValue;
 
 use crate::commands::Command;
 use crate::error::Error;
@@ -41,8 +41,7 @@ pub(crate) enum Body<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Host<'a> {
     pub(crate) scripts: &'a ScriptPool,
-    pub(crate) tenant: &'a TenantId,
-    pub(crate) key: KeyId,
+    pub(crate) payer: (LicenceId, KeyId),
     /// The longest wait for one run.
     pub(crate) timeout: Duration,
 }
@@ -258,7 +257,7 @@ impl<'a> Call<'a> {
                 let args = owned(args);
                 let reply;
                 (tx, reply) = (host.scripts)
-                    .run(host.tenant, host.key, host.timeout, move |lua| {
+                    .run(host.payer, host.timeout, move |lua| {
                         lua.run(&script, &keys, &args, tx)
                     })
                     .await?;

@@ -3,9 +3,8 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use evermind_lock::command::KeyId;
+use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::conditional::{Compared, Steps, Target, TargetState};
-use evermind_lock::names::TenantId;
 use futures_util::FutureExt as _;
 
 use crate::call::{Body, Call, Host, Plan};
@@ -76,10 +75,9 @@ pub struct Answer {
     pub has_failed: bool,
 }
 
-/// The interpreters of one tenant.
+/// The interpreters of one licence.
 pub struct Runner {
     scripts: ScriptPool,
-    tenant: TenantId,
 }
 
 /// A call that was run on a copy of the locks.
@@ -92,15 +90,15 @@ pub struct Planned<'a> {
     pub answer: Answer,
 }
 
-impl Runner {
-    /// Returns a runner that has no interpreter yet.
-    pub fn new(tenant: TenantId) -> Self {
+impl Default for Runner {
+    fn default() -> Self {
         Self {
             scripts: ScriptPool::inline(),
-            tenant,
         }
     }
+}
 
+impl Runner {
     /// Runs a call on the states that `read` returns. Both clocks show `now_ms`.
     pub fn plan<'a>(
         &self,
@@ -141,9 +139,8 @@ impl Runner {
     fn host(&self) -> Host<'_> {
         Host {
             scripts: &self.scripts,
-            key: KeyId(1),
+            payer: (LicenceId(1), KeyId(1)),
             timeout: SCRIPT_TIMEOUT,
-            tenant: &self.tenant,
         }
     }
 }

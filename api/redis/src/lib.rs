@@ -2,7 +2,7 @@
 //!
 //! A command, a script or a transaction runs on the node's copy of the locks, and its result is
 //! committed by a compare-and-set: [`evermind_lock::conditional::Conditional`]. Whatever is not a
-//! lock is an error, and changes nothing. Authentication, the limits of connections and tenants,
+//! lock is an error, and changes nothing. Authentication, the limits of connections and licences,
 //! and the metrics belong to the [`evermind_api::Gateway`]. `docs/reference/redis.md` is the
 //! contract.
 //!

@@ -241,8 +241,7 @@ impl<B: Backend> Rounds<'_, B> {
     fn host(&self) -> Host<'_> {
         Host {
             scripts: self.scripts,
-            tenant: self.pipeline.tenant(),
-            key: self.pipeline.key_id(),
+            payer: self.pipeline.key(),
             timeout: self.script_timeout,
         }
     }

@@ -1,6 +1,6 @@
 //! Runs Lua scripts in a transaction. ADR 23 explains the limits.
 //!
-//! Tenants share no interpreter, and calls share no state. Scripts run on threads of their own.
+//! Licences share no interpreter, and calls share no state. Scripts run on threads of their own.
 
 mod budget;
 mod concat;

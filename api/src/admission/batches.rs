@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use evermind_admission::{FairShare, KeyedSemaphore, Permit, limits};
-use evermind_lock::names::TenantId;
+use evermind_lock::command::LicenceId;
 use evermind_protocol::BATCH_OPERATIONS_MAX;
 use tokio::task::yield_now;
 use tokio::time::timeout;
@@ -15,7 +15,7 @@ use crate::contract::problem::Problem;
 
 const _: () = assert!(limits::BATCH_STARTS.capacity == BATCH_OPERATIONS_MAX);
 
-/// Clients that together have the turns of one tenant.
+/// Clients that together have the turns of one licence.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Group {
     /// All clients that are not yet authenticated.
@@ -58,23 +58,23 @@ impl BatchLimits {
         }
     }
 
-    /// Waits until `tenant` may do the work of `count` operations, which counts as at most one full
+    /// Waits until `licence` may do the work of `count` operations, which counts as at most one full
     /// batch. Fails with 429 after 500 ms.
-    pub(crate) async fn start(&self, tenant: &TenantId, count: usize) -> Result<(), Problem> {
+    pub(crate) async fn start(&self, licence: LicenceId, count: usize) -> Result<(), Problem> {
         let limit = limits::BATCH_STARTS;
-        let starting = self.start_behind(&self.batches, tenant, count);
+        let starting = self.start_behind(&self.batches, licence, count);
         let started = timeout(limit.wait_max, starting).await;
         Ok(started.map_err(|_| limit.refusal)?)
     }
 
     /// Like [`Self::start`], but waits for as long as it takes.
-    pub(crate) async fn wait_to_start(&self, tenant: &TenantId, count: usize) {
-        self.start_behind(&self.pipelines, tenant, count).await;
+    pub(crate) async fn wait_to_start(&self, licence: LicenceId, count: usize) {
+        self.start_behind(&self.pipelines, licence, count).await;
     }
 
-    async fn start_behind(&self, backlog: &KeyedSemaphore, tenant: &TenantId, count: usize) {
-        let _turn = backlog.wait(tenant, count).await;
-        end_turn(self.starts.wait(tenant, count).await);
+    async fn start_behind(&self, backlog: &KeyedSemaphore, licence: LicenceId, count: usize) {
+        let _turn = backlog.wait(&licence, count).await;
+        end_turn(self.starts.wait(&licence, count).await);
     }
 
     /// Like [`Self::wait_to_start`], for a Redis client that cannot hold locks.
@@ -103,14 +103,18 @@ impl BatchLimits {
         output
     }
 
-    /// Reserves room for the results of `count` operations, or fails with 429 if the tenant has
+    /// Reserves room for the results of `count` operations, or fails with 429 if the licence has
     /// used up its share.
-    pub(crate) fn reserve(&self, tenant: &TenantId, count: usize) -> Result<BatchPermits, Problem> {
-        let mut response = self.responses.empty_permit(tenant);
+    pub(crate) fn reserve(
+        &self,
+        licence: LicenceId,
+        count: usize,
+    ) -> Result<BatchPermits, Problem> {
+        let mut response = self.responses.empty_permit(licence);
         response.grow(count)?;
         Ok(BatchPermits {
-            acquires: self.acquires.empty_permit(tenant),
-            releases: self.releases.empty_permit(tenant),
+            acquires: self.acquires.empty_permit(licence),
+            releases: self.releases.empty_permit(licence),
             response,
         })
     }
@@ -125,7 +129,7 @@ fn end_turn(permit: Permit) {
 }
 
 impl BatchPermits {
-    /// Adds one operation, or fails with 429 if the tenant has used up its share.
+    /// Adds one operation, or fails with 429 if the licence has used up its share.
     pub(crate) fn add(&mut self, purpose: Purpose) -> Result<(), Problem> {
         let permit = match purpose {
             Purpose::Keep => &mut self.releases,
@@ -134,7 +138,7 @@ impl BatchPermits {
         Ok(permit.grow(1)?)
     }
 
-    /// Reserves `blocks` more blocks of memory, or fails with 429 if the tenant has used up its share.
+    /// Reserves `blocks` more blocks of memory, or fails with 429 if the licence has used up its share.
     pub(crate) fn reserve(&mut self, blocks: usize) -> Result<(), Problem> {
         Ok(self.response.grow(blocks)?)
     }
@@ -161,24 +165,20 @@ mod tests {
 
     use super::*;
 
-    fn tenant(number: usize) -> TenantId {
-        TenantId::new(&number.to_string()).unwrap()
-    }
-
-    fn fill(batches: &BatchLimits, number: usize, purpose: Purpose) -> BatchPermits {
-        let mut permits = batches.reserve(&tenant(number), 1).unwrap();
+    fn fill(batches: &BatchLimits, number: u64, purpose: Purpose) -> BatchPermits {
+        let mut permits = batches.reserve(LicenceId(number), 1).unwrap();
         while permits.add(purpose).is_ok() {}
         permits
     }
 
-    /// Returns a tenant's acquires, releases and blocks of responses.
-    fn usage(batches: &BatchLimits, number: usize) -> [usize; 3] {
+    /// Returns a licence's acquires, releases and blocks of responses.
+    fn usage(batches: &BatchLimits, number: u64) -> [usize; 3] {
         [&batches.acquires, &batches.releases, &batches.responses]
-            .map(|pool| pool.usage(&tenant(number)).units)
+            .map(|pool| pool.usage(LicenceId(number)).units)
     }
 
     #[test]
-    fn greedy_tenants_leave_room_for_releases_and_for_a_newcomer() {
+    fn greedy_licences_leave_room_for_releases_and_for_a_newcomer() {
         let batches = BatchLimits::new();
         let acquires: Vec<_> = (0..100)
             .map(|n| fill(&batches, n, Purpose::Acquire))
@@ -205,15 +205,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tenant_starts_one_full_batch_before_the_other_tasks_have_a_turn() {
-        let busy = tenant(0);
-        let other = tenant(1);
+    async fn a_licence_starts_one_full_batch_before_the_other_tasks_have_a_turn() {
+        let busy = LicenceId(0);
+        let other = LicenceId(1);
         let batches = BatchLimits::new();
-        let is_immediate = |tenant, count| batches.start(tenant, count).now_or_never().is_some();
-        assert!(is_immediate(&busy, 200) && is_immediate(&busy, 56));
-        assert!(!is_immediate(&busy, 1));
-        assert!(is_immediate(&other, 256));
-        assert!(batches.start(&busy, 1_000).await.is_ok());
+        let is_immediate = |licence, count| batches.start(licence, count).now_or_never().is_some();
+        assert!(is_immediate(busy, 200) && is_immediate(busy, 56));
+        assert!(!is_immediate(busy, 1));
+        assert!(is_immediate(other, 256));
+        assert!(batches.start(busy, 1_000).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]
@@ -256,9 +256,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn pipelines_and_strangers_keep_their_positions_in_a_long_queue() {
         let batches = BatchLimits::new();
-        let busy = tenant(0);
+        let busy = LicenceId(0);
         let turn = batches.starts.try_acquire(&busy, 256).unwrap();
-        let pipeline = async |_| batches.wait_to_start(&busy, 256).await;
+        let pipeline = async |_| batches.wait_to_start(busy, 256).await;
         assert_eq!(order_after(turn, pipeline).await, [0, 1, 2]);
 
         for address_count in [1, 3] {
@@ -285,11 +285,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_batch_waits_behind_one_turn_of_pipelines() {
         let batches = BatchLimits::new();
-        let busy = tenant(0);
+        let busy = LicenceId(0);
         let turn = batches.starts.try_acquire(&busy, 256).unwrap();
         let start = async |number| match number {
-            2 => batches.start(&busy, 256).await.unwrap(),
-            _ => batches.wait_to_start(&busy, 256).await,
+            2 => batches.start(busy, 256).await.unwrap(),
+            _ => batches.wait_to_start(busy, 256).await,
         };
         assert_eq!(order_after(turn, start).await, [0, 2, 1]);
     }
@@ -297,12 +297,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn batches_and_pipelines_alternate() {
         let batches = BatchLimits::new();
-        let busy = tenant(0);
+        let busy = LicenceId(0);
         let started = RefCell::new(String::new());
         let start = async |kind: char| {
             match kind {
-                'b' => batches.start(&busy, 256).await.unwrap(),
-                _ => batches.wait_to_start(&busy, 256).await,
+                'b' => batches.start(busy, 256).await.unwrap(),
+                _ => batches.wait_to_start(busy, 256).await,
             }
             started.borrow_mut().push(kind);
         };
@@ -318,8 +318,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_batch_that_cannot_start_is_refused() {
         let batches = BatchLimits::new();
-        let _all = batches.starts.try_acquire(&tenant(0), 256).unwrap();
-        let refusal = batches.start(&tenant(0), 1).await.unwrap_err();
+        let _all = batches.starts.try_acquire(&LicenceId(0), 256).unwrap();
+        let refusal = batches.start(LicenceId(0), 1).await.unwrap_err();
         assert_eq!(refusal.code(), Code::RateLimited);
     }
 }

@@ -1,9 +1,9 @@
 //! Limits the time that a node spends on large reads: event streams, listings and statistics.
 //!
 //! Their responses are built on the threads that also serve lock operations and heartbeats. The
-//! work is split into short steps, scheduled round-robin between tenants. All steps
+//! work is split into short steps, scheduled round-robin between licences. All steps
 //! pause when their total time exceeds the budget. Steps differ in length by a factor of 1,000, so
-//! a tenant also pauses when it exceeds an equal share of the budget.
+//! a licence also pauses when it exceeds an equal share of the budget.
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use evermind_admission::RoundRobin;
 use evermind_admission::limits::LARGE_READS;
-use evermind_lock::names::TenantId;
+use evermind_lock::command::LicenceId;
 use parking_lot::Mutex;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
@@ -29,27 +29,27 @@ const REQUEST_COST: Duration = Duration::from_micros(250);
 /// The cap on the time charged for one step of a large read. A step that takes longer is assumed to
 /// have been interrupted, for example by a process pause.
 const STEP_COST_MAX: Duration = Duration::from_millis(50);
-/// The time for which a tenant can save up its share. A tenant with short steps needs this
+/// The time for which a licence can save up its share. A licence with short steps needs this
 /// to catch up after it has waited for the long steps of others.
 const SAVED_MAX: Duration = Duration::from_secs(1);
 
-/// Divides a node's time budget for large reads fairly between tenants.
+/// Divides a node's time budget for large reads fairly between licences.
 pub(crate) struct TimeBudget {
     queue: RoundRobin,
     parallelism: u32,
     /// The time at which the time budget will have recovered from the cost of all earlier large
     /// reads.
     paid_at: Mutex<Instant>,
-    /// The latest step of each tenant; `None` is the operator. Bounded by the number of licences.
-    latest: Mutex<HashMap<Option<TenantId>, Step>>,
-    /// Has one more reference for each tenant that wants to run a step.
+    /// The latest step of each licence; `None` is the operator. Bounded by the number of licences.
+    latest: Mutex<HashMap<Option<LicenceId>, Step>>,
+    /// Has one more reference for each licence that wants to run a step.
     contenders: Arc<()>,
 }
 
-/// The latest step of a tenant.
+/// The latest step of a licence.
 #[derive(Clone, Copy)]
 struct Step {
-    /// The time from which the share of the tenant pays for the step.
+    /// The time from which the share of the licence pays for the step.
     charged_from: Instant,
     /// The time in which the whole budget recovers from the step.
     recovery: Duration,
@@ -71,40 +71,40 @@ impl TimeBudget {
     }
 
     /// Runs one step of a large read once the time budget allows it. Cancel-safe.
-    pub(crate) async fn run<T>(&self, tenant: Option<&TenantId>, step: impl FnOnce() -> T) -> T {
-        self.charge(tenant, WRITE_COST, 1, step).await
+    pub(crate) async fn run<T>(&self, licence: Option<LicenceId>, step: impl FnOnce() -> T) -> T {
+        self.charge(licence, WRITE_COST, 1, step).await
     }
 
     /// Runs the first step of a large read. Works like [`Self::run`], but charges the time budget
     /// `REQUEST_COST` instead of `WRITE_COST`. Cancel-safe.
-    pub(crate) async fn begin<T>(&self, tenant: Option<&TenantId>, step: impl FnOnce() -> T) -> T {
-        self.charge(tenant, REQUEST_COST, 1, step).await
+    pub(crate) async fn begin<T>(&self, licence: Option<LicenceId>, step: impl FnOnce() -> T) -> T {
+        self.charge(licence, REQUEST_COST, 1, step).await
     }
 
     /// Works like [`Self::begin`], for a step that holds the lock of the table. No entry is applied
     /// meanwhile, so the step pays for the time of every worker. Cancel-safe.
     pub(crate) async fn begin_exclusive<T>(
         &self,
-        tenant: Option<&TenantId>,
+        licence: Option<LicenceId>,
         step: impl FnOnce() -> T,
     ) -> T {
-        self.charge(tenant, REQUEST_COST, self.parallelism, step)
+        self.charge(licence, REQUEST_COST, self.parallelism, step)
             .await
     }
 
     /// Works like [`Self::run`], and pays for every worker as [`Self::begin_exclusive`] does.
     pub(crate) async fn run_exclusive<T>(
         &self,
-        tenant: Option<&TenantId>,
+        licence: Option<LicenceId>,
         step: impl FnOnce() -> T,
     ) -> T {
-        self.charge(tenant, WRITE_COST, self.parallelism, step)
+        self.charge(licence, WRITE_COST, self.parallelism, step)
             .await
     }
 
     async fn charge<T>(
         &self,
-        tenant: Option<&TenantId>,
+        licence: Option<LicenceId>,
         fixed_cost: Duration,
         blocked_workers: u32,
         step: impl FnOnce() -> T,
@@ -113,17 +113,16 @@ impl TimeBudget {
         if self.parallelism > 1 {
             yield_now().await;
         }
-        let key = tenant.cloned();
         let pause = async {
             let contender = Arc::clone(&self.contenders);
-            let latest = self.latest.lock().get(&key).copied();
+            let latest = self.latest.lock().get(&licence).copied();
             let charged_from = match latest {
                 Some(step) => self.pay_for(step).await,
                 None => Instant::now(),
             };
             (contender, charged_from)
         };
-        let (_permit, (_contender, charged_from)) = self.queue.acquire_after(tenant, pause).await;
+        let (_permit, (_contender, charged_from)) = self.queue.acquire_after(licence, pause).await;
         let paid_at = *self.paid_at.lock();
         if paid_at > Instant::now() + AHEAD_MAX {
             sleep_until(paid_at - AHEAD_MAX).await;
@@ -139,7 +138,7 @@ impl TimeBudget {
             charged_from,
             recovery,
         };
-        self.latest.lock().insert(key, latest);
+        self.latest.lock().insert(licence, latest);
         result
     }
 
@@ -154,7 +153,7 @@ impl TimeBudget {
             if paid_at <= now + AHEAD_MAX {
                 return paid_at + (now - paid_at).saturating_sub(SAVED_MAX);
             }
-            // The share grows when other tenants finish.
+            // The share grows when other licences finish.
             let recount_at = now + step.recovery.max(AHEAD_MAX);
             sleep_until(recount_at.min(paid_at - AHEAD_MAX)).await;
         }
@@ -171,24 +170,24 @@ mod tests {
 
     const STEP: Duration = Duration::from_millis(2);
 
-    /// Runs one step for each name at once. Returns the time until all are done.
-    async fn elapsed(names: impl Iterator<Item = String>) -> Duration {
+    /// Runs one step for each licence at once. Returns the time until all are done.
+    async fn elapsed(ids: impl Iterator<Item = u64>) -> Duration {
         let budget = &TimeBudget::new(NonZeroU32::MIN);
         let began = Instant::now();
-        let step = |name: String| async move {
-            let tenant = TenantId::new(&name).unwrap();
-            budget.run(Some(&tenant), || std::thread::sleep(STEP)).await;
+        let step = |id| async move {
+            let licence = LicenceId(id);
+            budget.run(Some(licence), || std::thread::sleep(STEP)).await;
         };
-        join_all(names.map(step)).await;
+        join_all(ids.map(step)).await;
         began.elapsed()
     }
 
     #[tokio::test]
-    async fn a_tenant_and_all_tenants_have_a_bounded_share() {
+    async fn a_licence_and_all_licences_have_a_bounded_share() {
         // The last step is not paid for yet.
-        let one = elapsed((0..21).map(|_| "one".to_owned())).await;
+        let one = elapsed((0..21).map(|_| 1)).await;
         assert!(one + AHEAD_MAX >= 20 * STEP * 4, "{one:?}");
-        let many = elapsed((0..21).map(|number| format!("id-{number}"))).await;
+        let many = elapsed(0..21).await;
         assert!(many + AHEAD_MAX >= 20 * STEP * 4, "{many:?}");
     }
 
@@ -197,10 +196,10 @@ mod tests {
         for workers in [1, 2, 4, 32] {
             let budget = TimeBudget::new(NonZeroU32::new(workers).unwrap());
             let began = Instant::now();
-            let tenants = ["a", "b", "c", "d"].map(|name| TenantId::new(name).unwrap());
-            let steps = tenants.iter().cycle().take(100 * workers as usize);
+            let licences = [1, 2, 3, 4].map(LicenceId);
+            let steps = licences.into_iter().cycle().take(100 * workers as usize);
             let cost = Duration::from_millis(10);
-            join_all(steps.map(|tenant| budget.charge(Some(tenant), cost, 1, || ()))).await;
+            join_all(steps.map(|licence| budget.charge(Some(licence), cost, 1, || ()))).await;
             let elapsed_ms = began.elapsed().as_millis();
             assert!(
                 (3_900..=4_100).contains(&elapsed_ms),
@@ -236,31 +235,31 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_tenant_does_not_wait_for_the_backlog() {
-        let [busy, other] = ["busy", "other"].map(|name| TenantId::new(name).unwrap());
+    async fn another_licence_does_not_wait_for_the_backlog() {
+        let [busy, other] = [1, 2].map(LicenceId);
         let budget = TimeBudget::new(NonZeroU32::MIN);
         let done = Cell::new(0);
         let step = || {
             std::thread::sleep(STEP);
             done.set(done.get() + 1);
         };
-        let backlog = join_all((0..25).map(|_| budget.run(Some(&busy), step)));
+        let backlog = join_all((0..25).map(|_| budget.run(Some(busy), step)));
         let (_, done_before) =
-            tokio::join!(biased; backlog, budget.run(Some(&other), || done.get()));
+            tokio::join!(biased; backlog, budget.run(Some(other), || done.get()));
         assert!(done_before < 10, "{done_before}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn tenants_share_the_time_whatever_the_length_of_their_steps() {
+    async fn licences_share_the_time_whatever_the_length_of_their_steps() {
         let budget = TimeBudget::new(NonZeroU32::MIN);
         let end = Instant::now() + Duration::from_secs(8);
         let used_ms = async |step_ms: u64| {
-            let tenant = TenantId::new(&step_ms.to_string()).unwrap();
+            let licence = LicenceId(step_ms);
             let cost = Duration::from_millis(step_ms);
             let mut used_ms = 0;
             while Instant::now() < end {
                 budget
-                    .charge(Some(&tenant), cost, 1, || used_ms += step_ms)
+                    .charge(Some(licence), cost, 1, || used_ms += step_ms)
                     .await;
             }
             used_ms

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::command::{KeyHash, KeyId};
+use evermind_lock::command::{KeyHash, KeyId, LicenceId};
 use evermind_lock::conditional::TargetState;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::{Key, TenantId};
@@ -41,6 +41,7 @@ struct Login {
     api_key: Box<[u8]>,
     hash: KeyHash,
     key_id: KeyId,
+    licence: LicenceId,
     tenant: TenantId,
     /// The refusal of every lock command, if the key lacks the permission `acquire`.
     forbidden: Option<Refusal>,
@@ -83,9 +84,11 @@ impl<B: Backend> GatewayClient<B> {
         self.login.as_ref().map(|login| &login.tenant)
     }
 
-    /// Returns the id of the connection's API key; `None` without a valid key.
-    pub fn key_id(&self) -> Option<KeyId> {
-        self.login.as_ref().map(|login| login.key_id)
+    /// Returns the licence and the id of the connection's API key; `None` without a valid key.
+    pub fn key(&self) -> Option<(LicenceId, KeyId)> {
+        self.login
+            .as_ref()
+            .map(|login| (login.licence, login.key_id))
     }
 
     /// Returns `true` if the connection has logged in with an API key that is no longer valid. That
@@ -120,6 +123,7 @@ impl<B: Backend> GatewayClient<B> {
             api_key: api_key.into(),
             hash: hash(api_key),
             key_id: caller.id,
+            licence: caller.licence,
             forbidden: check_acquire(&caller).err(),
             tenant: caller.tenant,
             token,
@@ -153,7 +157,7 @@ impl<B: Backend> GatewayClient<B> {
     }
 
     /// Waits until the connection may do as much work as starting `cost` operations. Call it for
-    /// all commands, valid or not, so that one tenant's connections cannot delay other tenants.
+    /// all commands, valid or not, so that one licence's connections cannot delay the others.
     ///
     /// Fails if the connection's API key is no longer valid, or its token has expired. The connection
     /// must then be closed. A token also needs [`Self::recheck_token`].
@@ -222,7 +226,7 @@ impl<B: Backend> GatewayClient<B> {
         if login.forbidden.is_some() {
             self.state.batches.start_as_reader(cost).await;
         } else {
-            self.state.batches.wait_to_start(&login.tenant, cost).await;
+            self.state.batches.wait_to_start(login.licence, cost).await;
         }
     }
 

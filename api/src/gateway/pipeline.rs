@@ -4,9 +4,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::command::{Action, KeyId};
+use evermind_lock::command::{Action, KeyId, LicenceId};
 use evermind_lock::conditional::{Compared, Conditional, Steps, Target, TargetState};
-use evermind_lock::names::{Owner, TenantId};
+use evermind_lock::names::Owner;
 use evermind_lock::outcome::{Decision, Outcome};
 use evermind_protocol::Code;
 
@@ -41,7 +41,7 @@ pub struct Pipeline<B> {
     permits: BatchPermits,
 }
 
-/// The share of the tenant's limits that a finished pipeline keeps until this is dropped.
+/// The share of the licence's limits that a finished pipeline keeps until this is dropped.
 pub struct ReplyPermits {
     _permits: BatchPermits,
 }
@@ -57,7 +57,7 @@ impl<B: Backend> Pipeline<B> {
         check_acquire(caller)?;
         let permits = state
             .batches
-            .reserve(&caller.tenant, count)
+            .reserve(caller.licence, count)
             .inspect_err(|problem| state.refusal_log.note(caller.licence, problem))?;
         Ok(Self {
             state: Arc::clone(state),
@@ -67,14 +67,9 @@ impl<B: Backend> Pipeline<B> {
         })
     }
 
-    /// Returns the tenant of the connection's API key.
-    pub fn tenant(&self) -> &TenantId {
-        &self.admitted.caller.tenant
-    }
-
-    /// Returns the id of the connection's API key.
-    pub fn key_id(&self) -> KeyId {
-        self.admitted.caller.id
+    /// Returns the licence and the id of the connection's API key.
+    pub fn key(&self) -> (LicenceId, KeyId) {
+        (self.admitted.caller.licence, self.admitted.caller.id)
     }
 
     /// Returns the prefix of the connection's API key; empty if it has none.
@@ -105,7 +100,7 @@ impl<B: Backend> Pipeline<B> {
         self.state.backend.now_ms(clock)
     }
 
-    /// Counts a command for the rate limit and for the tenant's operations in progress, or fails
+    /// Counts a command for the rate limit and for the licence's operations in progress, or fails
     /// with 429. An acquire also needs room in its licence's share of the connections.
     pub fn admit(&mut self, intent: Intent) -> Result<(), Problem> {
         let caller = &self.admitted.caller;
@@ -132,9 +127,10 @@ impl<B: Backend> Pipeline<B> {
         reserved.inspect_err(|problem| self.state.refusal_log.note(licence, problem))
     }
 
-    /// Waits until the tenant may do as much work as starting `cost` further operations.
+    /// Waits until the licence may do as much work as starting `cost` further operations.
     pub async fn wait_for_turn(&self, cost: usize) {
-        self.state.batches.wait_to_start(self.tenant(), cost).await;
+        let licence = self.admitted.caller.licence;
+        self.state.batches.wait_to_start(licence, cost).await;
     }
 
     /// Decides one [`Conditional`]. Actions that are decided concurrently share log syncs. Without
@@ -154,7 +150,7 @@ impl<B: Backend> Pipeline<B> {
             steps,
             is_paid,
         });
-        let deciding = pin!(state.backend.decide_for(&caller.tenant, action));
+        let deciding = pin!(state.backend.decide_for(caller.licence, action));
         let decided = respond::decision(state.limits.answer_margin, deciding).await;
         decided
             .and_then(|Decision { log_index, outcome }| match outcome {

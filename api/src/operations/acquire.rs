@@ -85,7 +85,9 @@ pub(crate) async fn acquire<B: Backend>(
         acquire.claim.description.owner = default_owner;
     }
     let began = Instant::now();
-    let mut pending = state.backend.acquire(&caller.tenant, acquire);
+    let mut pending = state
+        .backend
+        .acquire(caller.licence, &caller.tenant, acquire);
     // A uuid that already has a ticket can be queued for an instant even without a window.
     if window_ms > 0 && !matches!(if_queued, IfQueued::Wait) {
         pending.report_queued();

@@ -31,7 +31,7 @@ pub(crate) async fn extend<B: Backend>(
     let caller = caller.key().map_err(soften)?;
     let resource = resource(&caller.tenant, request.keys.first());
     let action = Action::Extend(request.action(caller.id, idempotency));
-    let extending = pin!(state.backend.decide_for(&caller.tenant, action));
+    let extending = pin!(state.backend.decide_for(caller.licence, action));
     let decision = respond::decision(state.limits.answer_margin, extending).await;
     let Decision { log_index, outcome } = decision.map_err(soften)?;
     match outcome {
@@ -68,13 +68,13 @@ pub(crate) async fn release<B: Backend>(
     let caller = caller.key().map_err(soften)?;
     let release = request.action(caller.id, idempotency);
     let backend = &state.backend;
-    let tenant = &caller.tenant;
+    let licence = caller.licence;
     let releasing = match acceptance {
         Some(acceptance) => {
             let accept = |at| acceptance.accept_one(Accepted::Releases(at));
-            Either::Left(backend.release(tenant, release, accept))
+            Either::Left(backend.release(licence, release, accept))
         }
-        None => Either::Right(backend.decide_for(tenant, Action::Release(release))),
+        None => Either::Right(backend.decide_for(licence, Action::Release(release))),
     };
     let releasing = pin!(releasing);
     let decision = respond::decision(state.limits.answer_margin, releasing).await;

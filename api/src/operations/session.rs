@@ -45,7 +45,7 @@ pub(crate) async fn decide<B: Backend>(
         id,
         step,
     }));
-    let deciding = pin!(state.backend.decide_for(&caller.tenant, command));
+    let deciding = pin!(state.backend.decide_for(caller.licence, command));
     let Decision { log_index, outcome } =
         respond::decision(state.limits.answer_margin, deciding).await?;
     let (id, expires_in_ms) = match outcome {

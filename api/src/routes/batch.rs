@@ -87,7 +87,7 @@ pub(crate) async fn decide<B: Backend>(
     let operations = match &bytes {
         Ok(bytes) => {
             let cost = bytes.len() / SPLIT_BYTES_PER_OPERATION;
-            state.batches.start(&key.tenant, cost).await?;
+            state.batches.start(key.licence, cost).await?;
             request::split(bytes)
         }
         Err(problem) => Err(problem.clone()),
@@ -103,7 +103,7 @@ pub(crate) async fn decide<B: Backend>(
         let room = connection(&head).check_room();
         room.inspect_err(|problem| state.refusal_log.note(key.licence, problem))?;
     }
-    state.batches.start(&key.tenant, operations.len()).await?;
+    state.batches.start(key.licence, operations.len()).await?;
     mutant!(BatchResultsReversed: operations.reverse());
 
     // 3. Apply the rate limit to each operation, valid or not. If it refuses them all, one error
@@ -127,7 +127,7 @@ pub(crate) async fn decide<B: Backend>(
     // 4. Reserve memory for the response, while the batch can still fail as a whole.
     let permits = state
         .batches
-        .reserve(&key.tenant, operations.len())
+        .reserve(key.licence, operations.len())
         .inspect_err(|problem| state.refusal_log.note(key.licence, problem))?;
 
     // 5. Start the operations in order, and encode their results in order. Only a valid operation

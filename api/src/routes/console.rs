@@ -6,9 +6,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use data_encoding::HEXLOWER;
-use evermind_lock::command::Action;
-use evermind_lock::names::TenantId;
+use evermind_lock::command::{Action, LicenceId};
 use evermind_protocol::{Code, ConsoleTicket};
 use http::header::{AUTHORIZATION, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -197,10 +195,10 @@ async fn replicate_logout<B: Backend>(
     state: &AppState<B>,
     browser: Browser,
 ) -> Result<(), Problem> {
-    // Each group counts as a tenant, so that a flood of logouts delays only that group.
-    let tenant = TenantId::new(&HEXLOWER.encode(&browser.group.0)).expect("hex digits are valid");
+    // Each group counts as a licence, so that a flood of logouts delays only that group.
+    let licence = LicenceId(u64::from_le_bytes(browser.group.0));
     let action = Action::LogOut(browser.group, browser.login);
-    let decided = state.backend.decide_for(&tenant, action).await;
+    let decided = state.backend.decide_for(licence, action).await;
     if decided.is_err() {
         state.browsers.log_out_locally(browser);
     }

@@ -15,7 +15,6 @@ use evermind_admission::limits::SUBSCRIBERS;
 use evermind_lock::command::KeyHash;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockEvent;
-use evermind_lock::names::TenantId;
 use evermind_lock::view::PageSize;
 use evermind_protocol::{Code, EventType, EventsPage};
 use evermind_raft::api::Consistency;
@@ -64,9 +63,6 @@ struct Feed<B> {
     browser: Option<Browser>,
     query: EventsQuery,
     format: Format,
-    /// The tenant that is charged for the time spent on reading this stream's events. `None` if
-    /// the client is an operator.
-    tenant: Option<TenantId>,
     snapshot: Option<Snapshot>,
     subscription: Subscription,
     /// The newest event position that was sent to the client.
@@ -114,9 +110,9 @@ pub(crate) async fn watch<B: Backend>(
     browser: Option<Extension<Browser>>,
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
-    let tenant = Some(&admitted.caller.tenant);
+    let payer = Some(admitted.caller.licence);
     let parse = move || decode::query::<EventsQuery>(query.as_deref());
-    let query = state.time_budget.begin(tenant, parse).await?;
+    let query = state.time_budget.begin(payer, parse).await?;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
     let who = (Principal::Key(Box::new(admitted)), browser);
     answer(state, who, query, &headers).await
@@ -173,13 +169,17 @@ async fn answer<B: Backend>(
     let mut after = after.map(|after| after.position);
     let mut locks = None;
     if let (true, Some(tenant)) = (query.snapshot, &tenant) {
-        let permit = state.list_responses.take(tenant)?;
+        let permit = state.list_responses.take(who.payer())?;
         // An exact match sorts before all longer keys with this prefix.
         let size = PageSize::snapshot(if query.is_exact { 1 } else { usize::MAX });
-        let snapshot =
-            state
-                .backend
-                .list(Consistency::Linearizable, tenant, &query.prefix, None, size);
+        let snapshot = state.backend.list(
+            Consistency::Linearizable,
+            who.payer(),
+            tenant,
+            &query.prefix,
+            None,
+            size,
+        );
         let (mut page, position) = respond::read(state.limits.answer_margin, snapshot).await?;
         if page.next_after.is_some() && !query.is_exact {
             let detail = "the snapshot exceeds 4 MiB: use a longer `prefix`. Alternatively, get a cursor with `wait=0`, list the locks page by page, and then watch with `after=<cursor>`";
@@ -193,12 +193,12 @@ async fn answer<B: Backend>(
         (locks, after) = (Some(Snapshot::new(page.locks, permit)), Some(position));
     }
     let filter = EventFilter {
-        tenant: tenant.clone(),
+        tenant,
         prefix: query.prefix.clone(),
         is_exact: query.is_exact,
         has_optional: OPTIONAL_TYPES.iter().any(|kind| query.has(kind)),
     };
-    let subscription = Subscription::new(&state.events.log, filter, after);
+    let subscription = Subscription::new(&state.events.log, who.payer(), filter, after);
     let subscription = subscription.map_err(|lost| problem(lost, &cluster))?;
     let secret = bearer(headers, "key or token")?;
     let has_token = matches!(&who, Principal::Key(admitted) if admitted.token.is_some());
@@ -212,7 +212,6 @@ async fn answer<B: Backend>(
         token: has_token.then(|| secret.into()),
         browser: browser.map(|Extension(browser)| browser),
         query,
-        tenant,
         snapshot: locks,
         marked: None,
         led: Instant::now(),
@@ -292,7 +291,7 @@ impl<B: Backend> Feed<B> {
     /// give the client a newer cursor.
     async fn poll(&mut self, until: Instant) -> Result<Bytes, Problem> {
         let state = Arc::clone(&self.state);
-        let tenant = self.tenant.clone();
+        let payer = self.who.payer();
         loop {
             let is_last = tokio::select! {
                 biased;
@@ -305,7 +304,7 @@ impl<B: Backend> Feed<B> {
                 }
             };
             let step = || self.respond(is_last);
-            if let Some(response) = state.time_budget.run(tenant.as_ref(), step).await? {
+            if let Some(response) = state.time_budget.run(payer, step).await? {
                 return Ok(response);
             }
         }
@@ -346,10 +345,10 @@ impl<B: Backend> Feed<B> {
             return None;
         }
         let state = Arc::clone(&self.state);
-        let tenant = self.tenant.clone();
+        let payer = self.who.payer();
         if let Some(snapshot) = &mut self.snapshot {
             let step = || snapshot.next_part(self.format);
-            let text = state.time_budget.run(tenant.as_ref(), step).await;
+            let text = state.time_budget.run(payer, step).await;
             if !text.is_empty() {
                 return Some(text.into());
             }
@@ -373,7 +372,7 @@ impl<B: Backend> Feed<B> {
                 () = self.subscription.changed() => {}
             }
             let step = || self.next_part(is_progress_due);
-            let text = state.time_budget.run(tenant.as_ref(), step).await;
+            let text = state.time_budget.run(payer, step).await;
             if !text.is_empty() {
                 return Some(text.into());
             }

@@ -124,7 +124,7 @@ pub(crate) async fn list<B: Backend>(
         };
         check_terms(&admitted.caller, permission, text)?;
     }
-    let payer = who.key().map(|_| &tenant);
+    let payer = who.payer();
     let permit = state.list_responses.take(payer)?;
     let read = |table: &LockTable| {
         let checked = who.key().map_or(Ok(()), |key| table.check_key(key));

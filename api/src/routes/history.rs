@@ -7,8 +7,9 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_advice::history::{self, FreezePeriod, Moment};
-use evermind_lock::command::KeyId;
+use evermind_lock::command::LicenceId;
 use evermind_lock::key_terms::Permission;
+use evermind_lock::licence::FoundKey;
 use evermind_lock::names::TenantId;
 use evermind_lock::table::LockTable;
 use evermind_raft::api::Consistency;
@@ -47,7 +48,7 @@ pub(crate) async fn own<B: Backend>(
     if !evermind_lock::mutant!(HistoryIgnoresScope) {
         check_terms(caller, Permission::Read, query.key_or_prefix())?;
     }
-    answer(&state, Some(caller.id), &caller.tenant, query).await
+    answer(&state, Some(caller), &caller.tenant, query).await
 }
 
 /// Read the recent grants and waits of any tenant
@@ -72,15 +73,15 @@ pub(crate) async fn any<B: Backend>(
 /// Reads a page for the API key `caller`, or for an operator if it is `None`.
 async fn answer<B: Backend>(
     state: &AppState<B>,
-    caller: Option<KeyId>,
+    caller: Option<&FoundKey>,
     tenant: &TenantId,
     query: HistoryQuery,
 ) -> Result<Response<Body>, Problem> {
     let cluster = &state.events.cluster_id;
-    let payer = caller.map(|_| tenant);
+    let payer = caller.map(|caller| caller.licence);
     let permit = state.list_responses.take(payer)?;
     // After a linearizable read, this node has also applied the entries of any other node's cursor.
-    let check = |table: &LockTable| caller.map_or(Ok(()), |key| table.check_key(key));
+    let check = |table: &LockTable| caller.map_or(Ok(()), |key| table.check_key(key.id));
     respond::read_table(state, Consistency::Linearizable, check).await??;
     let now = || Moment {
         cluster_ms: state.backend.now_ms(Clock::Current),
@@ -108,7 +109,7 @@ async fn answer<B: Backend>(
 /// Reads the lock table before the history, so that a freeze that ends in between is not lost.
 async fn freezes<B: Backend>(
     state: &AppState<B>,
-    payer: Option<&TenantId>,
+    payer: Option<LicenceId>,
     query: &history::Query,
 ) -> Result<Vec<FreezePeriod>, Problem> {
     let read = |table: &LockTable| {

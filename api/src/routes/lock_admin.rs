@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::State;
 use bytes::Bytes;
-use evermind_lock::command::{Action, EvictWaiter, ForceRelease, KeyId, SetLimit};
+use evermind_lock::command::{Action, EvictWaiter, ForceRelease, KeyId, LicenceId, SetLimit};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::limits::PERMITS_MAX;
 use evermind_lock::names::{Owner, Resource};
@@ -36,6 +36,14 @@ impl Principal {
     pub(super) fn key(&self) -> Option<KeyId> {
         match self {
             Self::Key(admitted) => Some(admitted.caller.id),
+            Self::Operator(_) => None,
+        }
+    }
+
+    /// Returns the licence whose limits a request counts towards; `None` for an operator.
+    pub(super) fn payer(&self) -> Option<LicenceId> {
+        match self {
+            Self::Key(admitted) => Some(admitted.caller.licence),
             Self::Operator(_) => None,
         }
     }
@@ -142,7 +150,7 @@ pub(crate) async fn locks<B: Backend>(
     let size = PageSize::listing(limit);
     let read = state
         .backend
-        .list(consistency, &tenant, &prefix, after.as_ref(), size);
+        .list(consistency, None, &tenant, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     let encode = || json_bytes(&locks_page(&page, ""));
     let bytes = state.time_budget.run(None, encode).await;
@@ -167,7 +175,7 @@ pub(crate) async fn waiters<B: Backend>(
     if let Principal::Key(admitted) = &who {
         check_terms(&admitted.caller, Permission::Read, resource.key.as_str())?;
     }
-    let payer = who.key().map(|_| &resource.tenant);
+    let payer = who.payer();
     let permit = state.list_responses.take(payer)?;
     let WaitersQuery {
         after,

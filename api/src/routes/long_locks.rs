@@ -43,7 +43,7 @@ pub(super) async fn report<B: Backend>(
             .is_none_or(|found| found.licence == licence.id),
     };
     let mut locks = Vec::new();
-    let searching = search(state, &licence.tenant, &is_orphan, &mut locks);
+    let searching = search(state, licence.id, &licence.tenant, &is_orphan, &mut locks);
     let complete = poll_or_timeout(SEARCH_MAX, searching).await == Some(true);
     if complete && locks.is_empty() {
         return deleted;
@@ -64,6 +64,7 @@ pub(super) async fn report<B: Backend>(
 /// incomplete or too long.
 async fn search<B: Backend>(
     state: &AppState<B>,
+    licence: LicenceId,
     tenant: &TenantId,
     is_orphan: &(dyn Fn(KeyId) -> bool + Sync),
     found: &mut Vec<LockView>,
@@ -73,7 +74,7 @@ async fn search<B: Backend>(
     // This node has applied the change, so its table has every such grant.
     while let Ok((page, _)) = state
         .backend
-        .list(Stale, tenant, "", after.as_ref(), size)
+        .list(Stale, Some(licence), tenant, "", after.as_ref(), size)
         .await
     {
         found.extend(page.locks.into_iter().filter(|lock| {

@@ -84,10 +84,10 @@ async fn one<B: Backend>(
     let mut bytes = if view.grants.len() <= FEW_HOLDERS {
         encode()
     } else {
-        state.time_budget.run(Some(&caller.tenant), encode).await
+        state.time_budget.run(Some(caller.licence), encode).await
     };
     if bytes.len() > SMALL_BYTES_MAX {
-        bytes = state.list_responses.take(&caller.tenant)?.hold(bytes);
+        bytes = state.list_responses.take(caller.licence)?.hold(bytes);
     }
     Ok(ok(Body::from(bytes)))
 }
@@ -160,16 +160,21 @@ pub(crate) async fn locks<B: Backend>(
         } => (prefix, after, limit, consistency),
     };
     check_terms(caller, Permission::Read, &prefix)?;
-    let permit = state.list_responses.take(&caller.tenant)?;
+    let permit = state.list_responses.take(caller.licence)?;
     let size = PageSize::listing(limit);
-    let read = state
-        .backend
-        .list(consistency, &caller.tenant, &prefix, after.as_ref(), size);
+    let read = state.backend.list(
+        consistency,
+        Some(caller.licence),
+        &caller.tenant,
+        &prefix,
+        after.as_ref(),
+        size,
+    );
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     // Check the API key again after the listing, so that it never sees state after its deletion.
     check_key(&state, caller.id)?;
     let encode = || json_bytes(&locks_page(&page, prefix_of(caller)));
-    let bytes = state.time_budget.run(Some(&caller.tenant), encode).await;
+    let bytes = state.time_budget.run(Some(caller.licence), encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 

@@ -49,7 +49,7 @@ pub(crate) async fn list<B: Backend>(
         return Err(Problem::invalid(detail));
     }
     check_terms(caller, Permission::Read, ALL_LOCKS)?;
-    let permit = state.list_responses.take(&caller.tenant)?;
+    let permit = state.list_responses.take(caller.licence)?;
     let tenant = Some(&caller.tenant);
     let read = |table: &LockTable| {
         let checked = table.check_key(caller.id);
@@ -57,7 +57,7 @@ pub(crate) async fn list<B: Backend>(
     };
     let page = respond::read_table(&state, query.consistency, read).await??;
     let encode = || json_bytes(&session::page(&page, false));
-    let bytes = state.time_budget.run(tenant, encode).await;
+    let bytes = state.time_budget.run(Some(caller.licence), encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 

@@ -11,10 +11,10 @@ use crate::ledger::{FairShareKey, Ledger, Usage};
 use crate::limit::{FairShareLimit, Refusal};
 use crate::permit::{FairShareUnits, Permit, Source};
 
-/// A capacity that all tenants share. A request beyond its tenant's fair share is refused at once.
+/// A capacity that all licences share. A request beyond its licence's fair share is refused at once.
 ///
-/// A tenant must use fewer units than remain free. A few tenants together could still fill the
-/// pool, so a reserve goes only to tenants that use little or nothing.
+/// A licence must use fewer units than remain free. A few licences together could still fill the
+/// pool, so a reserve goes only to licences that use little or nothing.
 #[derive(Debug)]
 pub struct FairShare(Arc<Mutex<Ledger>>);
 
@@ -31,8 +31,8 @@ impl FairShare {
         Ok(permit)
     }
 
-    /// Takes one unit for work that may wait for the tenant's other work, as an acquire waits for a
-    /// release. The unit does not count towards the tenant's fair share in [`Self::take`].
+    /// Takes one unit for work that may wait for the licence's other work, as an acquire waits for a
+    /// release. The unit does not count towards the licence's fair share in [`Self::take`].
     pub fn take_long_lived(&self, key: impl Into<FairShareKey>) -> Result<Permit, Refusal> {
         let mut permit = self.permit(key.into(), true);
         permit.grow(1)?;
@@ -49,7 +49,7 @@ impl FairShare {
         self.0.lock().usage(&key.into())
     }
 
-    /// Returns the units that all tenants hold.
+    /// Returns the units that all licences hold.
     pub fn total(&self) -> Usage {
         self.0.lock().total()
     }

@@ -1,21 +1,21 @@
-//! The limiter that makes a tenant wait behind its own work.
+//! The limiter that makes a licence wait behind its own work.
 
-use evermind_lock::names::TenantId;
+use evermind_lock::command::LicenceId;
 use tokio::time::timeout;
 
 use crate::limit::{Refusal, SemaphoreLimit};
 use crate::permit::{Permit, Source};
 use crate::semaphores::{Semaphores, wait};
 
-/// One weighted FIFO semaphore for each tenant. A request for more units than a tenant has takes
-/// all of them. With another key `K`, such as an address, each value counts as a tenant.
-pub struct KeyedSemaphore<K = TenantId> {
+/// One weighted FIFO semaphore for each licence. A request for more units than a licence has takes
+/// all of them. With another key `K`, such as an address, each value counts as a licence.
+pub struct KeyedSemaphore<K = LicenceId> {
     limit: SemaphoreLimit,
     semaphores: Semaphores<K>,
 }
 
 impl<K: Ord + Clone> KeyedSemaphore<K> {
-    /// Creates a semaphore in which every tenant has all its units.
+    /// Creates a semaphore in which every licence has all its units.
     pub fn new(limit: SemaphoreLimit) -> Self {
         Self {
             limit,
@@ -23,24 +23,24 @@ impl<K: Ord + Clone> KeyedSemaphore<K> {
         }
     }
 
-    /// Takes `units` without waiting. Returns `None` if the tenant has too few free units, or if
+    /// Takes `units` without waiting. Returns `None` if the licence has too few free units, or if
     /// its earlier requests are still queued.
-    pub fn try_acquire(&self, tenant: &K, units: usize) -> Option<Permit> {
-        let semaphore = self.semaphores.get(tenant);
+    pub fn try_acquire(&self, licence: &K, units: usize) -> Option<Permit> {
+        let semaphore = self.semaphores.get(licence);
         let units = semaphore.try_acquire_many_owned(self.capped(units)).ok()?;
         Some(Permit(Source::Semaphore { _units: units }))
     }
 
     /// Waits for `units`, and fails after [`SemaphoreLimit::wait_max`]. Dropping the future leaves
     /// the queue.
-    pub async fn acquire(&self, tenant: &K, units: usize) -> Result<Permit, Refusal> {
-        let waited = timeout(self.limit.wait_max, self.wait(tenant, units)).await;
+    pub async fn acquire(&self, licence: &K, units: usize) -> Result<Permit, Refusal> {
+        let waited = timeout(self.limit.wait_max, self.wait(licence, units)).await;
         waited.map_err(|_| self.limit.refusal)
     }
 
     /// Waits for `units` without a time limit. Dropping the future leaves the queue.
-    pub async fn wait(&self, tenant: &K, units: usize) -> Permit {
-        let units = wait(self.semaphores.get(tenant), self.capped(units)).await;
+    pub async fn wait(&self, licence: &K, units: usize) -> Permit {
+        let units = wait(self.semaphores.get(licence), self.capped(units)).await;
         Permit(Source::Semaphore { _units: units })
     }
 
@@ -59,12 +59,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_queued_request_is_not_overtaken_until_it_is_cancelled() {
         let semaphore = KeyedSemaphore::new(ACQUIRES);
-        let tenant = TenantId::new("busy").unwrap();
-        let _held = semaphore.try_acquire(&tenant, 200).unwrap();
-        let mut queued = Box::pin(semaphore.acquire(&tenant, 64));
+        let licence = LicenceId(1);
+        let _held = semaphore.try_acquire(&licence, 200).unwrap();
+        let mut queued = Box::pin(semaphore.acquire(&licence, 64));
         assert!(queued.as_mut().now_or_never().is_none());
-        assert!(semaphore.try_acquire(&tenant, 1).is_none());
+        assert!(semaphore.try_acquire(&licence, 1).is_none());
         drop(queued);
-        assert!(semaphore.try_acquire(&tenant, 56).is_some());
+        assert!(semaphore.try_acquire(&licence, 56).is_some());
     }
 }

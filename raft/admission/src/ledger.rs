@@ -1,4 +1,4 @@
-//! The usage of one pool, and the rule by which tenants share it.
+//! The usage of one pool, and the rule by which licences share it.
 //!
 //! The replicated pools have a similar rule in `lock/src/state/tenant_usage.rs`. Their reserve is a
 //! fraction of the pool, which would be too little for the small pools of a node.
@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::command::LicenceId;
-use evermind_lock::names::TenantId;
 
 use crate::limit::{FairShareLimit, Refusal};
 
@@ -16,9 +15,7 @@ const READERS_DIVISOR: usize = 4;
 /// The owner of units of a [`FairShare`](crate::FairShare).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FairShareKey {
-    /// A tenant, with all its licences.
-    Tenant(TenantId),
-    /// A licence, which the pool treats as a separate tenant.
+    /// A licence, with all its API keys.
     Licence(LicenceId),
     /// The API keys of a licence that cannot hold locks, and must not displace those that can. They get
     /// at most a quarter of the shared units, and in a crowded pool a quarter of those that remain free.
@@ -27,15 +24,9 @@ pub enum FairShareKey {
     Operators,
 }
 
-impl From<&TenantId> for FairShareKey {
-    fn from(tenant: &TenantId) -> Self {
-        Self::Tenant(tenant.clone())
-    }
-}
-
-impl From<Option<&TenantId>> for FairShareKey {
-    fn from(tenant: Option<&TenantId>) -> Self {
-        tenant.map_or(Self::Operators, Self::from)
+impl From<Option<LicenceId>> for FairShareKey {
+    fn from(licence: Option<LicenceId>) -> Self {
+        licence.map_or(Self::Operators, Self::from)
     }
 }
 
@@ -57,7 +48,7 @@ pub struct Usage {
 #[derive(Debug)]
 pub(crate) struct Ledger {
     limit: FairShareLimit,
-    /// The usage of all tenants, without the operators.
+    /// The usage of all licences, without the operators.
     total: Usage,
     /// Has no empty entries, so the permits bound its size.
     by_key: BTreeMap<FairShareKey, Usage>,
@@ -96,7 +87,7 @@ impl Ledger {
                 FairShareKey::Readers(_) => capacity
                     .shared
                     .map(|shared| shared.div_ceil(READERS_DIVISOR)),
-                _ => capacity.tenant_max,
+                _ => capacity.licence_max,
             };
             usage.units + units <= key_max.unwrap_or(usize::MAX)
                 && self.is_fair(key, usage, units, is_long_lived)
@@ -123,7 +114,7 @@ impl Ledger {
         };
         !is_crowded
             || own * free_per_used + total < shared
-            || own < capacity.reserved_per_tenant && total < shared + capacity.reserved
+            || own < capacity.reserved_per_licence && total < shared + capacity.reserved
     }
 
     /// Records that a permit of `key` has changed from `old` to `new` units.

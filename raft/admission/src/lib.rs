@@ -1,10 +1,13 @@
-//! Admission control: divides the resources of one node between tenants.
+//! Admission control: divides the resources of one node between licences.
+//!
+//! Only an operator can create a licence, whereas a licence can create any number of API keys. And
+//! the services of one tenant can have separate licences, so that one cannot starve the others.
 //!
 //! | limiter | rule |
 //! | --- | --- |
-//! | [`FairShare`] | refuses a tenant beyond its fair share, and keeps a reserve for new tenants |
-//! | [`KeyedSemaphore`] | makes a tenant wait behind its own work |
-//! | [`RoundRobin`] | runs one job at a time; tenants take turns |
+//! | [`FairShare`] | refuses a licence beyond its fair share, and keeps a reserve for new licences |
+//! | [`KeyedSemaphore`] | makes a licence wait behind its own work |
+//! | [`RoundRobin`] | runs one job at a time; licences take turns |
 //!
 //! Each returns a [`Permit`], and [`limits`] declares every instance. The limits on the replicated
 //! state are rules of `evermind-lock`, because all nodes must decide them alike.

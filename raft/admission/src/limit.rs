@@ -25,8 +25,6 @@ impl Refusal {
 pub struct FairShareLimit {
     /// The unit that the pool counts, as the manual describes it.
     pub name: &'static str,
-    /// The owner of a share: "tenant" or "licence".
-    pub key: &'static str,
     /// The size of the pool and of a share.
     pub capacity: Capacity,
     /// The error for a request that does not fit.
@@ -36,29 +34,29 @@ pub struct FairShareLimit {
 /// The size of a [`FairShare`](crate::FairShare), in the pool's units.
 #[derive(Debug, Clone, Copy)]
 pub struct Capacity {
-    /// The units that all tenants share. `None` leaves only the limit `tenant_max`.
+    /// The units that all licences share. `None` leaves only the limit `licence_max`.
     pub shared: Option<usize>,
-    /// The total usage from which the fair share is enforced: a tenant may then use as many units as
+    /// The total usage from which the fair share is enforced: a licence may then use as many units as
     /// remain free.
     pub fair_from: usize,
     /// The number of long-lived units from which the fair share is enforced for further such units.
     pub long_lived_fair_from: usize,
-    /// Additional units for tenants that use less than `reserved_per_tenant`.
+    /// Additional units for licences that use less than `reserved_per_licence`.
     pub reserved: usize,
-    /// The usage up to which a tenant may take reserved units.
-    pub reserved_per_tenant: usize,
-    /// The maximum usage of one tenant, even in an otherwise empty pool.
-    pub tenant_max: Option<usize>,
+    /// The usage up to which a licence may take reserved units.
+    pub reserved_per_licence: usize,
+    /// The maximum usage of one licence, even in an otherwise empty pool.
+    pub licence_max: Option<usize>,
     /// Additional units that only operators can take.
     pub operators: usize,
 }
 
-/// The declaration of a [`KeyedSemaphore`](crate::KeyedSemaphore). Its key is the tenant.
+/// The declaration of a [`KeyedSemaphore`](crate::KeyedSemaphore). Its key is the licence.
 #[derive(Debug, Clone, Copy)]
 pub struct SemaphoreLimit {
     /// The unit that the semaphore counts, as the manual describes it.
     pub name: &'static str,
-    /// The units of each tenant.
+    /// The units of each licence.
     pub capacity: usize,
     /// The longest wait for free units.
     pub wait_max: Duration,
@@ -66,7 +64,7 @@ pub struct SemaphoreLimit {
     pub refusal: Refusal,
 }
 
-/// The declaration of a [`RoundRobin`](crate::RoundRobin). Its key is the tenant, and it refuses
+/// The declaration of a [`RoundRobin`](crate::RoundRobin). Its key is the licence, and it refuses
 /// nothing.
 #[derive(Debug, Clone, Copy)]
 pub struct RoundRobinLimit {

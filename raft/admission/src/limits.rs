@@ -1,4 +1,4 @@
-//! Every limit that a node applies to the work in progress of a tenant.
+//! Every limit that a node applies to the work in progress of a licence.
 //!
 //! A test generates the tables in `docs/reference/limits.md` from this file.
 
@@ -11,18 +11,18 @@ use evermind_lock::limits::{KEEP_ALIVES_PER_ENTRY_MAX, OPEN_OPERATIONS_MAX};
 
 use crate::limit::{Capacity, FairShareLimit, Refusal, RoundRobinLimit, SemaphoreLimit};
 
-/// The number of tenants that it takes to fill the reserve of a pool.
-const RESERVED_TENANTS: usize = 128;
+/// The number of licences that it takes to fill the reserve of a pool.
+const RESERVED_LICENCES: usize = 128;
 
-/// Returns the usual capacity: a tenant may use as many of the `shared` units as remain free.
-const fn fair(shared: usize, reserved_per_tenant: usize) -> Capacity {
+/// Returns the usual capacity: a licence may use as many of the `shared` units as remain free.
+const fn fair(shared: usize, reserved_per_licence: usize) -> Capacity {
     Capacity {
         shared: Some(shared),
         fair_from: 0,
         long_lived_fair_from: 0,
-        reserved: RESERVED_TENANTS * reserved_per_tenant,
-        reserved_per_tenant,
-        tenant_max: None,
+        reserved: RESERVED_LICENCES * reserved_per_licence,
+        reserved_per_licence,
+        licence_max: None,
         operators: 0,
     }
 }
@@ -44,7 +44,6 @@ pub const fn connections(max: usize) -> FairShareLimit {
     let units = max.saturating_mul(CONNECTION_UNITS);
     FairShareLimit {
         name: "HTTP and Redis connections of API keys with the `acquire` permission; each counts 2 in its first request, and then 3. Only acquires are refused",
-        key: "licence",
         capacity: Capacity {
             // A connection needs only its first unit to fit.
             fair_from: units.saturating_add(CONNECTION_UNITS - 1),
@@ -64,15 +63,11 @@ pub const fn connections(max: usize) -> FairShareLimit {
 /// them it applies from 72 %, and connections remain for releases. Of the
 /// last 5 %, 3 % are reserved for a licence's first acquire and first other request, and 2 % remain
 /// for operators and for clients that have not sent a key yet.
-///
-/// The key is the licence, as for the rate limit, because a refusal here blocks every route. An
-/// operator can give a tenant's services separate licences, so that one cannot lock out the others.
 pub const fn requests(connections: usize) -> FairShareLimit {
     let reserved = connections * 3 / 100;
     let unreserved = connections - reserved;
     FairShareLimit {
         name: "requests with an API key in progress, counted before the body is read; keys without the `acquire` permission have a share of their own, of at most a quarter",
-        key: "licence",
         capacity: Capacity {
             fair_from: unreserved - connections / 5,
             long_lived_fair_from: unreserved - connections / 4,
@@ -89,14 +84,13 @@ pub const fn requests(connections: usize) -> FairShareLimit {
 /// node's [`OPEN_OPERATIONS_MAX`] open operations with batches.
 pub const BATCHED_ACQUIRES: FairShareLimit = FairShareLimit {
     name: "valid acquires in batches, until the response is written; a queued acquire for 1 s longer",
-    key: "tenant",
-    capacity: fair(BATCHED_SHARED, BATCHED_RESERVED_PER_TENANT),
+    capacity: fair(BATCHED_SHARED, BATCHED_RESERVED_PER_LICENCE),
     refusal: Refusal::RateLimited(
-        "this tenant has too many batched operations in progress or unread on this node: send fewer at once, or use another node",
+        "this licence has too many batched operations in progress or unread on this node: send fewer at once, or use another node",
     ),
 };
 const BATCHED_SHARED: usize = 16_384;
-const BATCHED_RESERVED_PER_TENANT: usize = 48;
+const BATCHED_RESERVED_PER_LICENCE: usize = 48;
 
 /// The other operations in batches. They have their own pool, so acquires cannot displace them.
 pub const BATCHED_RELEASES: FairShareLimit = FairShareLimit {
@@ -117,7 +111,7 @@ pub const RESPONSE_BLOCK_BYTES: usize = 4 * 1024;
 /// often longer than their operations.
 pub const BATCH_RESPONSES: FairShareLimit = FairShareLimit {
     name: "4 KiB blocks of unwritten responses to batches; a running batch counts one for each operation",
-    capacity: fair(2 * BATCHED_SHARED, BATCHED_RESERVED_PER_TENANT),
+    capacity: fair(2 * BATCHED_SHARED, BATCHED_RESERVED_PER_LICENCE),
     ..BATCHED_ACQUIRES
 };
 
@@ -125,65 +119,61 @@ pub const BATCH_RESPONSES: FairShareLimit = FairShareLimit {
 /// snapshot of an event stream about 4 MiB.
 pub const LIST_RESPONSES: FairShareLimit = FairShareLimit {
     name: "list responses that are being built or sent, and unwritten reads of one lock above 16 KiB",
-    key: "tenant",
     capacity: Capacity {
-        tenant_max: Some(16),
+        licence_max: Some(16),
         operators: 16,
         ..fair(128, 1)
     },
     refusal: Refusal::RateLimited(
-        "limit reached: this node buffers at most 16 list responses per tenant, and fewer as it nears 128 in total; read your earlier responses before listing again",
+        "limit reached: this node buffers at most 16 list responses per licence, and fewer as it nears 128 in total; read your earlier responses before listing again",
     ),
 };
 
 /// The queue of [`LISTINGS`].
 pub const QUEUED_LISTINGS: FairShareLimit = FairShareLimit {
     name: "listings that wait to run",
-    key: "tenant",
     capacity: Capacity {
         shared: None,
-        tenant_max: Some(16),
+        licence_max: Some(16),
+        operators: 16,
         ..fair(0, 0)
     },
     refusal: Refusal::RateLimited(
-        "16 listings of this tenant are already queued on this node: send fewer concurrently",
+        "16 listings of this licence are already queued on this node: send fewer concurrently",
     ),
 };
 
 /// Subscriptions to lock events.
 pub const SUBSCRIBERS: FairShareLimit = FairShareLimit {
     name: "clients that watch locks; a long poll until its response is written",
-    key: "tenant",
     capacity: Capacity {
-        tenant_max: Some(256),
+        licence_max: Some(256),
         operators: 64,
         ..fair(1_024, 1)
     },
     refusal: Refusal::LimitReached(
-        "this node serves at most 256 subscribers per tenant, and fewer as it nears 1024 in total: use another node",
+        "this node serves at most 256 subscribers per licence, and fewer as it nears 1024 in total: use another node",
     ),
 };
 
 /// The locks that Redisson clients wait for. Each takes up to about 1.5 KiB.
 pub const WATCHED_LOCKS: FairShareLimit = FairShareLimit {
     name: "locks whose channels Redis connections subscribe to; a channel usually counts as 2",
-    key: "tenant",
     capacity: fair(65_536, 16),
     refusal: Refusal::LimitReached(
-        "this tenant subscribes to too many locks on this node: wait for fewer locks at once, or use another node",
+        "this licence subscribes to too many locks on this node: wait for fewer locks at once, or use another node",
     ),
 };
 
 /// The queue of the task that batches keep-alives.
 pub const QUEUED_KEEP_ALIVES: FairShareLimit = FairShareLimit {
     name: "keep-alives that wait for a log entry",
-    key: "tenant",
     capacity: fair(16 * KEEP_ALIVES_PER_ENTRY_MAX, 1),
     refusal: ACQUIRES.refusal,
 };
 
-/// Acquires on their way to the log. Without this limit, a tenant could queue thousands of entries
-/// ahead of another tenant's request. 256 requests are enough to fill the leader's batches.
+/// Acquires on their way to the log. Without this limit, a licence could queue thousands of entries
+/// ahead of another licence's request. 256 requests are enough to fill the leader's batches.
 pub const ACQUIRES: SemaphoreLimit = SemaphoreLimit {
     name: "keys of acquires on their way to the log; an acquire that waits for a lock does not count",
     capacity: 256,
@@ -204,17 +194,17 @@ pub const KEEP_ALIVES: SemaphoreLimit = SemaphoreLimit {
     ..ACQUIRES
 };
 
-/// Administrative actions that a tenant requests with an API key, such as a forced release.
+/// Administrative actions that a licence requests with an API key, such as a forced release.
 pub const FORCED_CHANGES: SemaphoreLimit = SemaphoreLimit {
     name: "forced changes on their way to the log; changing the limit of a semaphore counts as 16",
     capacity: 16,
     ..ACQUIRES
 };
 
-/// The work of a tenant's batches in one round of the scheduler: one full batch.
+/// The work of a licence's batches in one round of the scheduler: one full batch.
 ///
 /// The scheduler polls each ready connection once, and a batch costs up to 256 times as much as a
-/// single request. Without this limit, a tenant with 300 connections would delay every other
+/// single request. Without this limit, a licence with 300 connections would delay every other
 /// request by the time for 76,800 operations.
 pub const BATCH_STARTS: SemaphoreLimit = SemaphoreLimit {
     name: "batched operations that start before the other connections are served; a batch waits twice",
@@ -222,7 +212,7 @@ pub const BATCH_STARTS: SemaphoreLimit = SemaphoreLimit {
     // The project's clients give up on a batch after 2 s.
     wait_max: Duration::from_millis(500),
     refusal: Refusal::RateLimited(
-        "this tenant sends batches faster than this node can start them: send fewer at once, or use another node",
+        "this licence sends batches faster than this node can start them: send fewer at once, or use another node",
     ),
 };
 

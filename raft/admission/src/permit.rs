@@ -25,7 +25,7 @@ pub(crate) enum Source {
     },
     RoundRobin {
         _running: OwnedSemaphorePermit,
-        _first_of_tenant: OwnedSemaphorePermit,
+        _first_of_licence: OwnedSemaphorePermit,
     },
 }
 
@@ -43,7 +43,7 @@ struct HeldBytes<T> {
 }
 
 impl Permit {
-    /// Takes `units` more units from the permit's pool, or fails if they exceed the tenant's share.
+    /// Takes `units` more units from the permit's pool, or fails if they exceed the licence's share.
     /// Does nothing unless the permit is from a [`FairShare`](crate::FairShare).
     pub fn grow(&mut self, units: usize) -> Result<(), Refusal> {
         if let Source::FairShare(own) = &mut self.0 {
@@ -55,7 +55,7 @@ impl Permit {
         Ok(())
     }
 
-    /// Replaces an estimate with the real number of `units`, even beyond the tenant's share. Does
+    /// Replaces an estimate with the real number of `units`, even beyond the licence's share. Does
     /// nothing unless the permit is from a [`FairShare`](crate::FairShare).
     pub fn resize(&mut self, units: usize) {
         if let Source::FairShare(own) = &mut self.0 {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use evermind_admission::limits::LISTINGS;
 use evermind_admission::{FairShare, RoundRobin};
-use evermind_lock::command::{Acquire, Action, SessionStep};
+use evermind_lock::command::{Acquire, Action, LicenceId, SessionStep};
 use evermind_lock::names::{Resource, TenantId};
 use evermind_lock::outcome::{Decision, MemberRefusal, Outcome, Refusal};
 use evermind_lock::table::LockTable;
@@ -32,7 +32,7 @@ use super::state::NodeState;
 use super::timing::Timing;
 use super::writes::acquisition::Acquisition;
 use super::writes::keep_alives::KeepAlives;
-use super::writes::write_limits::{WriteLimits, forcing_tenant};
+use super::writes::write_limits::{WriteLimits, forcing_key};
 use crate::api::{Consistency, MemberState, NodeError};
 use crate::peer::PeerClient;
 
@@ -64,15 +64,16 @@ pub(super) struct Inner {
 }
 
 impl Node {
-    /// Submits a request to acquire a lock in the namespace of `tenant`. Dropping the returned
-    /// [`Acquisition`] cancels the request, unless [`Acquisition::delivered`] was called.
-    pub fn acquire(&self, tenant: &TenantId, acquire: Acquire) -> Acquisition {
+    /// Submits a request to acquire a lock in the namespace of `tenant`, within the limits of `licence`.
+    /// Dropping the returned [`Acquisition`] cancels the request, unless
+    /// [`Acquisition::delivered`] was called.
+    pub fn acquire(&self, licence: LicenceId, tenant: &TenantId, acquire: Acquire) -> Acquisition {
         let resource = Resource {
             tenant: tenant.clone(),
             key: acquire.claim.first_key().clone(),
         };
         let key_count = acquire.claim.options.keys.count();
-        let limit = self.inner.write_limits.for_acquire(tenant, key_count);
+        let limit = self.inner.write_limits.for_acquire(licence, key_count);
         Acquisition::start(&self.inner.state.writer, acquire, resource, limit)
     }
 
@@ -118,14 +119,16 @@ impl Node {
                 outcome: Outcome::Refused(refusal),
             });
         }
-        if let Some(tenant) = forcing_tenant(&action).cloned() {
-            return Box::pin(self.decide_for(&tenant, action)).await;
+        if let Some(key) = forcing_key(&action)
+            && let Some(caller) = self.read_local(|table| table.api_key_by_id(key))
+        {
+            return Box::pin(self.decide_for(caller.licence, action)).await;
         }
         state.writer.decide(action).await
     }
 
-    /// Replicates a tenant's action other than an acquire, and returns the state machine's result.
-    /// If `tenant` is at its limit of operations in progress on this node, the action is queued
+    /// Replicates a client's action other than an acquire, and returns the state machine's result.
+    /// If `licence` is at its limit of operations in progress on this node, the action is queued
     /// until there is capacity.
     ///
     /// # Errors
@@ -133,11 +136,11 @@ impl Node {
     /// stays queued for 5 s.
     pub async fn decide_for(
         &self,
-        tenant: &TenantId,
+        licence: LicenceId,
         action: Action,
     ) -> Result<Decision, NodeError> {
         let state = &self.inner.state;
-        let limit = self.inner.write_limits.for_action(tenant, &action);
+        let limit = self.inner.write_limits.for_action(licence, &action);
         let admitted = match limit.try_enter() {
             Some(admitted) => admitted,
             // Boxed, so that the usual path has a small future.
@@ -148,7 +151,7 @@ impl Node {
         {
             let keep_alives = &self.inner.keep_alives;
             return keep_alives
-                .keep(tenant, command.caller, command.id, admitted.permit)
+                .keep(licence, command.caller, command.id, admitted.permit)
                 .await;
         }
         state.writer.decide_admitted(action, admitted).await
@@ -177,16 +180,16 @@ impl Node {
     }
 
     /// Runs a list request on a background thread. List requests run one at a time, in round-robin
-    /// order of their tenants.
+    /// order of their licences. The `payer` of an operator is `None`.
     async fn run_listing<T: Send + 'static>(
         &self,
-        tenant: &TenantId,
+        payer: Option<LicenceId>,
         list: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, NodeError> {
-        let Ok(queued) = self.inner.queued_listings.take(tenant) else {
+        let Ok(queued) = self.inner.queued_listings.take(payer) else {
             return Err(NodeError::TooManyListings);
         };
-        let permit = self.inner.listings.acquire(Some(tenant)).await;
+        let permit = self.inner.listings.acquire(payer).await;
         drop(queued);
         let (done, page) = oneshot::channel();
         let executor = Arc::clone(&self.inner.executor);

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_advice::history::Coverage;
-use evermind_lock::command::{Command, NodeId};
-use evermind_lock::names::TenantId;
+use evermind_lock::command::{Command, LicenceId, NodeId};
 use evermind_storage::data_dir::LocalMember;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::log::VoteWrite;
@@ -343,13 +342,13 @@ impl PeerHandler for Handler {
         })
     }
 
-    fn keep_script(&self, tenant: &TenantId, sha1: [u8; 20], script: Script) {
+    fn keep_script(&self, licence: LicenceId, sha1: [u8; 20], script: Script) {
         let scripts = &self.state.scripts;
-        scripts.keep(tenant, sha1, script.source.into(), script.is_loaded);
+        scripts.keep(licence, sha1, script.source.into(), script.is_loaded);
     }
 
-    fn find_script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Script> {
-        self.state.scripts.export(tenant, sha1)
+    fn find_script(&self, licence: LicenceId, sha1: [u8; 20]) -> Option<Script> {
+        self.state.scripts.export(licence, sha1)
     }
 
     fn enrol(&self, from: &Contact, request: EnrolRequest) -> BoxFuture<'_, EnrolReply> {

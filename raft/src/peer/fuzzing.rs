@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
+use evermind_lock::command::LicenceId;
 use evermind_lock::member::NodeInfo;
-use evermind_lock::names::TenantId;
 use evermind_storage::codec;
 use evermind_storage::data_dir::DiskHistory;
 use openraft::raft::{StreamAppendResult, TransferLeaderResponse, VoteRequest};
@@ -160,10 +160,10 @@ fn call(call: Call) -> Call {
             let last = last.map(Into::into);
             openraft::raft::TransferLeaderRequest::new(from.into(), to, last).into()
         }
-        Call::KeepScript(tenant, script) => {
+        Call::KeepScript(licence, script) => {
             let is_short = script.source.len() <= SCRIPT_BYTES_MAX;
             assert_eq!(script.sha1().is_some(), is_short);
-            Call::KeepScript(tenant, script)
+            Call::KeepScript(licence, script)
         }
         other => other,
     }
@@ -396,7 +396,7 @@ pub fn forwarding(action: &[u8]) -> Vec<u8> {
 }
 
 fn sample_script_frames() -> [Vec<u8>; 3] {
-    let tenant = TenantId::new("t").expect("the sample tenant is valid");
+    let licence = LicenceId(1);
     let script = Script {
         source: b"return 1".to_vec(),
         is_loaded: true,
@@ -404,8 +404,8 @@ fn sample_script_frames() -> [Vec<u8>; 3] {
     let call = |call| Kind::Call.with(&CallFrame { id: 1, call });
     let reply = Reply::Script(Some(script.clone()));
     [
-        call(Call::FindScript(tenant.clone(), [7; 20])),
-        call(Call::KeepScript(tenant, script)),
+        call(Call::FindScript(licence, [7; 20])),
+        call(Call::KeepScript(licence, script)),
         Kind::Reply.with(&ReplyFrame { id: 1, reply }),
     ]
 }

@@ -4,8 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use evermind_advice::history::Coverage;
-use evermind_lock::command::{Command, NodeId};
-use evermind_lock::names::TenantId;
+use evermind_lock::command::{Command, LicenceId, NodeId};
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 use openraft::base::{BoxFuture, BoxStream};
@@ -134,11 +133,11 @@ pub trait PeerHandler: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(HandlerError("no history".into()))))
     }
 
-    /// Called when a peer shares a tenant's script, whose size and SHA-1 are verified.
-    fn keep_script(&self, _tenant: &TenantId, _sha1: [u8; 20], _script: Script) {}
+    /// Called when a peer shares a licence's script, whose size and SHA-1 are verified.
+    fn keep_script(&self, _licence: LicenceId, _sha1: [u8; 20], _script: Script) {}
 
-    /// Returns the tenant's script with this SHA-1, if this node has it.
-    fn find_script(&self, _tenant: &TenantId, _sha1: [u8; 20]) -> Option<Script> {
+    /// Returns the licence's script with this SHA-1, if this node has it.
+    fn find_script(&self, _licence: LicenceId, _sha1: [u8; 20]) -> Option<Script> {
         None
     }
 

@@ -22,9 +22,9 @@ pub const SNAPSHOT_CHUNKS_IN_FLIGHT_MAX: usize = 4;
 pub const HISTORY_CHUNK_BYTES_MAX: usize = 32 << 10;
 /// Maximum size of the source of a Redis client's Lua script, in bytes.
 pub const SCRIPT_BYTES_MAX: usize = 8 << 10;
-/// Maximum number of in-flight RPCs that tenants cause per control connection. Their scripts delay
+/// Maximum number of in-flight RPCs that licences cause per control connection. Their scripts delay
 /// a heartbeat no more than a chunk of the history does.
-pub(crate) const TENANT_CALLS_IN_FLIGHT_MAX: usize = HISTORY_CHUNK_BYTES_MAX / SCRIPT_BYTES_MAX;
+pub(crate) const LICENCE_CALLS_IN_FLIGHT_MAX: usize = HISTORY_CHUNK_BYTES_MAX / SCRIPT_BYTES_MAX;
 /// Maximum number of authenticated inbound connections.
 pub const CONNECTIONS_MAX: usize = 256;
 /// Maximum number of unauthenticated inbound connections. At the limit, the oldest is evicted.

@@ -2,16 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
-use evermind_lock::names::TenantId;
+use evermind_lock::command::LicenceId;
 use evermind_raft::peer::{CALLS_IN_FLIGHT_MAX, SCRIPT_BYTES_MAX, Script};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 
 use crate::support::{TestNode, pair, until};
-
-fn tenant(name: &str) -> TenantId {
-    TenantId::new(name).unwrap()
-}
 
 fn script(source: &[u8]) -> Script {
     Script {
@@ -35,30 +31,33 @@ async fn a_script_from_a_peer_is_checked_for_its_hash_and_its_size() {
     // `printf 'return 1' | sha1sum`
     assert_eq!(sha1[..4], [0xe0, 0xe1, 0xf9, 0xfa]);
     let (one, two) = connected(&known).await;
-    let (client, tenant) = (&one.client, &tenant("t"));
-    assert_eq!(client.find_script(tenant, sha1, || true).await, Some(known));
-    assert_eq!(client.find_script(tenant, [0; 20], || true).await, None);
-    assert_eq!(client.find_script(tenant, sha1, || false).await, None);
+    let (client, licence) = (&one.client, LicenceId(1));
+    assert_eq!(
+        client.find_script(licence, sha1, || true).await,
+        Some(known)
+    );
+    assert_eq!(client.find_script(licence, [0; 20], || true).await, None);
+    assert_eq!(client.find_script(licence, sha1, || false).await, None);
 
     let longest = vec![b' '; SCRIPT_BYTES_MAX];
-    client.share_script(tenant, &longest).await;
+    client.share_script(licence, &longest).await;
     let kept = || two.node.script.lock().unwrap().clone();
     until("kept", || kept() == Some(script(&longest))).await;
     let too_long = vec![b' '; SCRIPT_BYTES_MAX + 1];
-    client.share_script(tenant, &too_long).await;
+    client.share_script(licence, &too_long).await;
     client.read_index(2).await.unwrap();
     assert_eq!(kept(), Some(script(&longest)));
 }
 
 #[tokio::test]
-async fn a_flood_of_lookups_does_not_delay_another_tenant() {
+async fn a_flood_of_lookups_does_not_delay_another_licence() {
     let known = script(b"return 1");
     let (one, two) = connected(&known).await;
-    let (noisy, quiet) = (tenant("noisy"), tenant("quiet"));
-    let lookups = (0..200).map(|_| one.client.find_script(&noisy, [0; 20], || true));
+    let (noisy, quiet) = (LicenceId(1), LicenceId(2));
+    let lookups = (0..200).map(|_| one.client.find_script(noisy, [0; 20], || true));
     let other = async {
         let sha1 = known.sha1().unwrap();
-        let found = one.client.find_script(&quiet, sha1, || true).await;
+        let found = one.client.find_script(quiet, sha1, || true).await;
         (found, two.node.script_lookups.load(Ordering::Relaxed))
     };
     let (_, (found, lookups_before)) = tokio::join!(biased; join_all(lookups), other);
@@ -71,8 +70,8 @@ async fn abandoned_calls_do_not_fill_the_connection() {
     let (one, two) = connected(&script(b"return 1")).await;
     // The runtime has one thread, so no call is answered during this loop.
     for number in 0..2 * CALLS_IN_FLIGHT_MAX {
-        let tenant = tenant(&(number % 100).to_string());
-        let lookup = one.client.find_script(&tenant, [0; 20], || true);
+        let licence = LicenceId(number as u64 % 100);
+        let lookup = one.client.find_script(licence, [0; 20], || true);
         assert!(tokio::task::unconstrained(lookup).now_or_never().is_none());
     }
     one.client.read_index(2).await.unwrap();

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{Action, Command, LicenceId, NodeId, OpId, Operation};
 use evermind_lock::member::NodeInfo;
-use evermind_lock::names::TenantId;
 use evermind_raft::peer::{
     AddressBook, Admission, AppendReplies, AppendRequests, Contact, ForwardReply, HandlerError,
     Identity, NotLeader, PeerClient, PeerConfig, PeerEndpoint, PeerHandler, PeerNetwork,
@@ -207,11 +206,11 @@ impl PeerHandler for Shared {
         preferences.push((from, preference));
     }
 
-    fn keep_script(&self, _tenant: &TenantId, _sha1: [u8; 20], script: Script) {
+    fn keep_script(&self, _licence: LicenceId, _sha1: [u8; 20], script: Script) {
         *self.0.script.lock().unwrap() = Some(script);
     }
 
-    fn find_script(&self, _tenant: &TenantId, _sha1: [u8; 20]) -> Option<Script> {
+    fn find_script(&self, _licence: LicenceId, _sha1: [u8; 20]) -> Option<Script> {
         self.0.script_lookups.fetch_add(1, Ordering::Relaxed);
         self.0.script.lock().unwrap().clone()
     }

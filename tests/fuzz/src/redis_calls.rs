@@ -50,7 +50,7 @@ impl Node {
             table: Arc::default(),
             log_index: 0,
             now_ms: 1_000,
-            runner: Runner::new(tenant()),
+            runner: Runner::default(),
         };
         node.apply(Action::AddApiKey {
             hash: KeyHash([1; _]),

@@ -1,7 +1,7 @@
 //! The commands that load, find and call scripts.
 
 use evermind_api::{Backend, Socket};
-use evermind_lock::names::TenantId;
+use evermind_lock::command::{KeyId, LicenceId};
 
 use super::session::Session;
 use crate::call::Body;
@@ -40,9 +40,9 @@ impl<B: Backend, S: Socket> Session<B, S> {
                 let script = self.load(source).await?;
                 let reply = Reply::text(script.name());
                 let gateway = &self.listener.gateway;
-                let tenant = self.script_tenant()?;
+                let (licence, _) = self.payer()?;
                 gateway
-                    .share_script(tenant, script.sha1, script.source)
+                    .share_script(licence, script.sha1, script.source)
                     .await;
                 Ok(reply)
             }
@@ -58,39 +58,38 @@ impl<B: Backend, S: Socket> Session<B, S> {
         }
     }
 
-    /// Returns the tenant that pays for the connection's scripts. Fails if its API key cannot hold locks.
-    fn script_tenant(&self) -> Result<&TenantId, Error> {
+    /// Returns the API key that pays for the connection's scripts. Fails if it cannot hold locks.
+    fn payer(&self) -> Result<(LicenceId, KeyId), Error> {
         self.client
             .check_acquire()
             .map_err(|problem| Error::from(&problem))?;
-        self.client.tenant().ok_or(Error::NoAuth)
+        self.client.key().ok_or(Error::NoAuth)
     }
 
     async fn find(&mut self, sha1: &[u8]) -> Result<Option<Script>, Error> {
-        let tenant = self.script_tenant()?;
+        let (licence, _) = self.payer()?;
         let Some(sha1) = parse_sha1(sha1) else {
             return Ok(None);
         };
-        let source = self.listener.gateway.find_script(tenant, sha1).await;
+        let source = self.listener.gateway.find_script(licence, sha1).await;
         Ok(source.map(|source| Script { sha1, source }))
     }
 
     /// Keeps a script at this node, if it compiles.
     async fn load(&mut self, source: &[u8]) -> Result<Script, Error> {
-        let tenant = self.script_tenant()?;
+        let payer @ (licence, _) = self.payer()?;
         let gateway = &self.listener.gateway;
         let sha1 = sha1_of(source);
-        if let Some(source) = gateway.script(tenant, sha1) {
+        if let Some(source) = gateway.script(licence, sha1) {
             return Ok(Script { sha1, source });
         }
         let script = Script {
             sha1,
             source: source.into(),
         };
-        let key = self.client.key_id().ok_or(Error::NoAuth)?;
         let copy = script.clone();
         (self.listener.scripts)
-            .run(tenant, key, SCRIPT_TIMEOUT, move |lua| {
+            .run(payer, SCRIPT_TIMEOUT, move |lua| {
                 lua.compile(&copy).map(drop)
             })
             .await?
@@ -98,7 +97,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
                 self.listener
                     .report_if_refused(&self.client, &script, error);
             })?;
-        gateway.keep_script(tenant, sha1, script.source.clone());
+        gateway.keep_script(licence, sha1, script.source.clone());
         Ok(script)
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct Turn<'a> {
 }
 
 impl<'a> Turn<'a> {
-    /// A client without a key gets one command for each turn, because its login changes its tenant.
+    /// A client without a key gets one command for each turn, because its login changes its licence.
     pub(super) fn split(input: &'a [u8], has_key: bool) -> Self {
         let cost_max = if has_key { BATCH_OPERATIONS_MAX } else { 1 };
         let mut turn = Self::default();

@@ -5,8 +5,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use evermind_lock::command::KeyId;
-use evermind_lock::names::TenantId;
+use evermind_lock::command::{KeyId, LicenceId};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
@@ -20,12 +19,12 @@ const IDLE_INTERPRETERS_MAX: usize = 256;
 /// Maximum time for which a pipeline waits for its scripts. Its client may be gone by then.
 pub(crate) const SCRIPT_TIMEOUT: Duration = Duration::from_secs(3);
 
-type Job = Box<dyn FnOnce(&Shared, &TenantId) + Send>;
+type Job = Box<dyn FnOnce(&Shared, LicenceId) + Send>;
 
 /// The threads that run the Lua scripts of a Redis listener. Dropping the pool ends them.
 ///
 /// They serve neither Raft nor requests, because the limits of a script are checked only between its
-/// instructions. A tenant can use half of the threads, and a quarter of the node's CPU time.
+/// instructions. A licence can use half of the threads, and a quarter of the node's CPU time.
 pub struct ScriptPool {
     shared: Arc<Shared>,
     has_threads: bool,
@@ -37,7 +36,7 @@ struct Shared {
     scheduler: Mutex<Option<Scheduler<Job>>>,
     has_work: Condvar,
     /// The most recently used is last.
-    idle: Mutex<VecDeque<(TenantId, Interpreter)>>,
+    idle: Mutex<VecDeque<(LicenceId, Interpreter)>>,
 }
 
 impl ScriptPool {
@@ -71,30 +70,29 @@ impl ScriptPool {
         }
     }
 
-    /// Calls `work` with an interpreter of `tenant`, and charges the CPU time to that tenant. Fails
+    /// Calls `work` with an interpreter of `licence`, and charges the CPU time to that licence. Fails
     /// with `TRYAGAIN` after `timeout`.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
-        tenant: &TenantId,
-        key: KeyId,
+        (licence, key): (LicenceId, KeyId),
         timeout: Duration,
         work: impl FnOnce(&mut Interpreter) -> T + Send + 'static,
     ) -> Result<T, Error> {
         if !self.has_threads {
-            return Ok(self.shared.with_interpreter(tenant, work));
+            return Ok(self.shared.with_interpreter(licence, work));
         }
         let (sender, receiver) = oneshot::channel();
         self.shared.push(
-            tenant,
+            licence,
             key,
-            Box::new(move |shared, tenant| {
+            Box::new(move |shared, licence| {
                 if !sender.is_closed() {
-                    drop(sender.send(shared.with_interpreter(tenant, work)));
+                    drop(sender.send(shared.with_interpreter(licence, work)));
                 }
             }),
         );
         let result = tokio::time::timeout(timeout, receiver).await.map_err(|_| {
-            let reason = "the scripts of this tenant need more than their share of the CPU";
+            let reason = "the scripts of this licence need more than their share of the CPU";
             Error::Refused("TRYAGAIN", reason.into())
         })?;
         Ok(result.expect("the threads run every job until the pool is dropped"))
@@ -109,10 +107,10 @@ impl Drop for ScriptPool {
 }
 
 impl Shared {
-    fn push(&self, tenant: &TenantId, key: KeyId, job: Job) {
+    fn push(&self, licence: LicenceId, key: KeyId, job: Job) {
         let is_ready = self.scheduler.lock().as_mut().is_some_and(|scheduler| {
-            scheduler.push(tenant, key, job, Instant::now());
-            scheduler.has_ready_tenant()
+            scheduler.push(licence, key, job, Instant::now());
+            scheduler.has_ready_licence()
         });
         if is_ready {
             self.has_work.notify_one();
@@ -125,18 +123,18 @@ impl Shared {
             match scheduler.next(Instant::now()) {
                 Next::Wait(None) => self.has_work.wait(&mut guard),
                 Next::Wait(Some(until)) => drop(self.has_work.wait_until(&mut guard, until)),
-                Next::Run(tenant, job) => {
-                    // This may have been the only thread with a timer for the tenants that wait.
-                    if scheduler.has_ready_tenant() {
+                Next::Run(licence, job) => {
+                    // This may have been the only thread with a timer for the licences that wait.
+                    if scheduler.has_ready_licence() {
                         self.has_work.notify_one();
                     }
                     let cpu = MutexGuard::unlocked(&mut guard, || {
                         let began = thread_cpu();
-                        job(self, &tenant);
+                        job(self, licence);
                         thread_cpu().saturating_sub(began)
                     });
                     if let Some(scheduler) = &mut *guard {
-                        scheduler.finish(&tenant, cpu, Instant::now());
+                        scheduler.finish(licence, cpu, Instant::now());
                     }
                 }
             }
@@ -145,14 +143,14 @@ impl Shared {
 
     fn with_interpreter<T>(
         &self,
-        tenant: &TenantId,
+        licence: LicenceId,
         work: impl FnOnce(&mut Interpreter) -> T,
     ) -> T {
-        let mut interpreter = self.take_idle(tenant).unwrap_or_else(Interpreter::new);
+        let mut interpreter = self.take_idle(licence).unwrap_or_else(Interpreter::new);
         let result = work(&mut interpreter);
         if interpreter.is_reusable() {
             let mut idle = self.idle.lock();
-            idle.push_back((tenant.clone(), interpreter));
+            idle.push_back((licence, interpreter));
             if idle.len() > IDLE_INTERPRETERS_MAX {
                 idle.pop_front();
             }
@@ -160,9 +158,9 @@ impl Shared {
         result
     }
 
-    fn take_idle(&self, tenant: &TenantId) -> Option<Interpreter> {
+    fn take_idle(&self, licence: LicenceId) -> Option<Interpreter> {
         let mut idle = self.idle.lock();
-        let index = idle.iter().rposition(|(owner, _)| owner == tenant)?;
+        let index = idle.iter().rposition(|(owner, _)| *owner == licence)?;
         idle.remove(index).map(|(_, interpreter)| interpreter)
     }
 }

@@ -4,9 +4,8 @@ use std::num::NonZeroU32;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use evermind_lock::command::KeyId;
+use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::conditional::TargetState;
-use evermind_lock::names::TenantId;
 
 use super::interpreter::Interpreter;
 use super::*;
@@ -88,14 +87,14 @@ fn the_numbers_of_a_list_are_converted_within_the_budget() {
 }
 
 #[tokio::test]
-async fn a_stuck_script_blocks_only_its_own_tenant() {
+async fn a_stuck_script_blocks_only_its_own_licence() {
     let pool = ScriptPool::start(NonZeroU32::MIN);
-    let [stuck, other] = ["stuck", "other"].map(|name| TenantId::new(name).unwrap());
+    let [stuck, other] = [1, 2].map(|id| (LicenceId(id), KeyId(id)));
     let long = Duration::from_mins(1);
     let (resume, resumed) = mpsc::channel();
-    let (first, ()) = tokio::join!(biased; pool.run(&stuck, KeyId(1), long, move |_| resumed.recv_timeout(long)), async {
-        assert!(pool.run(&stuck, KeyId(1), Duration::from_millis(50), |_| ()).await.is_err());
-        assert!(pool.run(&other, KeyId(2), long, |_| ()).await.is_ok());
+    let (first, ()) = tokio::join!(biased; pool.run(stuck, long, move |_| resumed.recv_timeout(long)), async {
+        assert!(pool.run(stuck, Duration::from_millis(50), |_| ()).await.is_err());
+        assert!(pool.run(other, long, |_| ()).await.is_ok());
         resume.send(()).unwrap();
     });
     assert_eq!(first, Ok(Ok(())));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
+use evermind_lock::command::LicenceId;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::TenantId;
 use evermind_lock::table::{self, DEADLOCK_EDGES_MAX, LockTable, PartyKind};
@@ -54,7 +55,7 @@ pub(crate) async fn blockers<B: Backend>(
         check_terms(&admitted.caller, Permission::Read, resource.key.as_str())?;
         prefix = prefix_of(&admitted.caller);
     }
-    let payer = who.key().map(|_| &resource.tenant);
+    let payer = who.payer();
     let permit = state.list_responses.take(payer)?;
     catch_up(&state, query.consistency).await?;
     let read = |table: &LockTable| {
@@ -120,12 +121,13 @@ pub(crate) async fn list<B: Backend>(
     let tenant = &caller.tenant;
     let prefix = prefix_of(caller);
     check_terms(caller, Permission::Read, prefix)?;
-    let permit = state.list_responses.take(tenant)?;
+    let payer = Some(caller.licence);
+    let permit = state.list_responses.take(payer)?;
     catch_up(&state, consistency).await?;
-    let found = search(&state, Some(tenant), |t| t.deadlocks(tenant, prefix)).await;
+    let found = search(&state, payer, |t| t.deadlocks(tenant, prefix)).await;
     check_key(&state, caller.id)?;
     let encode = || json_bytes(&page(&[(None, found)], None));
-    let bytes = state.time_budget.run(Some(tenant), encode).await;
+    let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -184,7 +186,7 @@ async fn catch_up<B: Backend>(
 /// Reads this node's table as one step of the time budget of `payer`.
 async fn search<B: Backend, T>(
     state: &AppState<B>,
-    payer: Option<&TenantId>,
+    payer: Option<LicenceId>,
     read: impl FnOnce(&LockTable) -> T + Send,
 ) -> T {
     let step = || state.find_local(|table| Some(read(table)));

@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use evermind_advice::LockSummary;
 use evermind_advice::advice::Goal;
+use evermind_lock::command::LicenceId;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::{Resource, TenantId};
 use http::Response;
@@ -44,7 +45,7 @@ pub(crate) async fn keys<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let tenant = &admitted.caller.tenant;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
-    top_keys(&state, tenant, Some(tenant), query).await
+    top_keys(&state, tenant, Some(admitted.caller.licence), query).await
 }
 
 /// Read usage statistics of the busiest locks of any tenant
@@ -66,11 +67,11 @@ pub(crate) async fn keys_of_any<B: Backend>(
     top_keys(&state, &tenant, None, query).await
 }
 
-/// `payer` is the tenant whose limits the read counts towards, or `None` for the operator.
+/// `payer` is the licence whose limits the read counts towards, or `None` for the operator.
 async fn top_keys<B: Backend>(
     state: &AppState<B>,
     tenant: &TenantId,
-    payer: Option<&TenantId>,
+    payer: Option<LicenceId>,
     query: StatisticsQuery,
 ) -> Result<Response<Body>, Problem> {
     let permit = state.list_responses.take(payer)?;
@@ -100,7 +101,7 @@ pub(crate) async fn optimize<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let tenant = &admitted.caller.tenant;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
-    advice(&state, tenant, Some(tenant), query).await
+    advice(&state, tenant, Some(admitted.caller.licence), query).await
 }
 
 /// Get advice on the lock settings of any tenant
@@ -125,7 +126,7 @@ pub(crate) async fn optimize_any<B: Backend>(
 async fn advice<B: Backend>(
     state: &AppState<B>,
     tenant: &TenantId,
-    payer: Option<&TenantId>,
+    payer: Option<LicenceId>,
     OptimizeQuery { prefix, goal }: OptimizeQuery,
 ) -> Result<Response<Body>, Problem> {
     let permit = state.list_responses.take(payer)?;
@@ -149,7 +150,7 @@ async fn advice<B: Backend>(
 async fn summaries<B: Backend>(
     state: &AppState<B>,
     tenant: &TenantId,
-    payer: Option<&TenantId>,
+    payer: Option<LicenceId>,
     prefix: &str,
 ) -> (u64, Vec<LockSummary>) {
     let statistics = &state.events.statistics;
@@ -182,13 +183,14 @@ pub(crate) async fn arrivals<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     check_terms(&admitted.caller, Permission::Read, key.as_str())?;
     let tenant = admitted.caller.tenant.clone();
-    let permit = state.list_responses.take(&tenant)?;
+    let payer = Some(admitted.caller.licence);
+    let permit = state.list_responses.take(payer)?;
     let resource = Resource { tenant, key };
     let encode = || {
         json_bytes(&arrivals_reply(
             &state.events.statistics.arrivals(&resource),
         ))
     };
-    let bytes = state.time_budget.run(Some(&resource.tenant), encode).await;
+    let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }

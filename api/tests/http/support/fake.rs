@@ -253,7 +253,7 @@ impl Drop for FakeAcquire {
 impl Backend for Fake {
     type Pending = FakeAcquire;
 
-    fn acquire(&self, tenant: &TenantId, request: Acquire) -> FakeAcquire {
+    fn acquire(&self, _: LicenceId, tenant: &TenantId, request: Acquire) -> FakeAcquire {
         self.propose(&Action::Acquire(request.clone()));
         self.state.send_modify(|state| state.ends.begun += 1);
         FakeAcquire {
@@ -278,7 +278,7 @@ impl Backend for Fake {
 
     async fn release(
         &self,
-        _: &TenantId,
+        _: LicenceId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> Result<Decision, NodeError> {
@@ -316,6 +316,7 @@ impl Backend for Fake {
     async fn list(
         &self,
         consistency: Consistency,
+        _: Option<LicenceId>,
         tenant: &TenantId,
         prefix: &str,
         after: Option<&Key>,
@@ -414,12 +415,12 @@ impl Backend for Fake {
         &self.scripts
     }
 
-    async fn share_script(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>) {
-        self.scripts.keep(tenant, sha1, source, true);
+    async fn share_script(&self, licence: LicenceId, sha1: [u8; 20], source: Arc<[u8]>) {
+        self.scripts.keep(licence, sha1, source, true);
     }
 
-    async fn find_script(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
-        self.scripts.get(tenant, sha1)
+    async fn find_script(&self, licence: LicenceId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
+        self.scripts.get(licence, sha1)
     }
 
     async fn backup(&self) -> Result<BoxStream<'static, Bytes>, NodeError> {

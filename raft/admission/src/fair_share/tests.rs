@@ -1,17 +1,12 @@
 use std::iter::from_fn;
 
 use evermind_lock::command::LicenceId;
-use evermind_lock::names::TenantId;
 
 use super::*;
 use crate::limits::{LIST_RESPONSES, QUEUED_LISTINGS, requests};
 
-fn tenant(number: usize) -> TenantId {
-    TenantId::new(&number.to_string()).unwrap()
-}
-
-fn fill(pool: &FairShare, tenant: Option<&TenantId>) -> Vec<Permit> {
-    from_fn(|| pool.take(tenant).ok()).collect()
+fn fill(pool: &FairShare, licence: Option<LicenceId>) -> Vec<Permit> {
+    from_fn(|| pool.take(licence).ok()).collect()
 }
 
 #[test]
@@ -74,24 +69,24 @@ fn many_greedy_licences_leave_connections_to_a_newcomer_and_to_operators() {
 }
 
 #[test]
-fn a_tenant_has_its_share_until_its_responses_are_written() {
+fn a_licence_has_its_share_until_its_responses_are_written() {
     let pool = FairShare::new(LIST_RESPONSES);
-    let respond = |_| pool.take(&tenant(1)).unwrap().hold("{}");
+    let respond = |_| pool.take(LicenceId(1)).unwrap().hold("{}");
     let mut unwritten: Vec<_> = (0..16).map(respond).collect();
-    assert!(pool.take(&tenant(1)).is_err());
-    assert!(pool.take(&tenant(2)).is_ok());
+    assert!(pool.take(LicenceId(1)).is_err());
+    assert!(pool.take(LicenceId(2)).is_ok());
     unwritten.pop();
-    assert!(pool.take(&tenant(1)).is_ok());
+    assert!(pool.take(LicenceId(1)).is_ok());
     drop(unwritten);
     assert!(pool.0.lock().is_empty());
 }
 
 #[test]
-fn greedy_tenants_leave_responses_to_a_newcomer_and_to_operators() {
+fn greedy_licences_leave_responses_to_a_newcomer_and_to_operators() {
     let pool = FairShare::new(LIST_RESPONSES);
     let mut taken = Vec::new();
     for number in 0..200 {
-        let permits = fill(&pool, Some(&tenant(number)));
+        let permits = fill(&pool, Some(LicenceId(number)));
         assert!(!permits.is_empty() || number > 128, "{number}");
         taken.extend(permits);
     }
@@ -100,9 +95,9 @@ fn greedy_tenants_leave_responses_to_a_newcomer_and_to_operators() {
 }
 
 #[test]
-fn every_tenant_can_queue_16_listings() {
+fn every_licence_can_queue_16_listings() {
     let pool = FairShare::new(QUEUED_LISTINGS);
-    let queue = |number| fill(&pool, Some(&tenant(number)));
+    let queue = |number| fill(&pool, Some(LicenceId(number)));
     let queues: Vec<_> = (0..200).map(queue).collect();
     assert!(queues.iter().all(|queue| queue.len() == 16));
 }
@@ -110,13 +105,13 @@ fn every_tenant_can_queue_16_listings() {
 #[test]
 fn a_permit_that_changed_its_size_returns_all_its_units() {
     let pool = FairShare::new(LIST_RESPONSES);
-    let mut permit = pool.empty_permit(&tenant(1));
+    let mut permit = pool.empty_permit(LicenceId(1));
     assert!(permit.grow(17).is_err());
     assert!(pool.0.lock().is_empty());
     permit.grow(16).unwrap();
     let part = permit.split(3);
     permit.resize(20);
-    assert_eq!(pool.usage(&tenant(1)).units, 23);
+    assert_eq!(pool.usage(LicenceId(1)).units, 23);
     drop((permit, part));
     assert!(pool.0.lock().is_empty());
 }

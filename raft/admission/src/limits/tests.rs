@@ -28,7 +28,7 @@ fn response(refusal: Refusal) -> &'static str {
 
 fn pool_row(limit: FairShareLimit) -> String {
     let capacity = limit.capacity;
-    let share = match capacity.tenant_max {
+    let share = match capacity.licence_max {
         Some(max) => format!("at most {}", number(max)),
         None if capacity.fair_from == 0 => "its fair share".to_owned(),
         None if capacity.long_lived_fair_from == 0 => {
@@ -44,12 +44,11 @@ fn pool_row(limit: FairShareLimit) -> String {
         ),
     };
     format!(
-        "| {} | {} | {}: {share} | {} | {} | {} | {} |\n",
+        "| {} | {} | {share} | {} | {} | {} | {} |\n",
         limit.name,
         number(capacity.shared.unwrap_or(0)),
-        limit.key,
         number(capacity.reserved),
-        number(capacity.reserved_per_tenant),
+        number(capacity.reserved_per_licence),
         number(capacity.operators),
         response(limit.refusal),
     )
@@ -97,10 +96,10 @@ fn tables() -> String {
     );
     format!(
         "
-| pool | shared | limit for each | reserve | slot | for operators | beyond it |
+| pool | shared | for each licence | reserve | slot | for operators | beyond it |
 | --- | ---: | --- | ---: | ---: | ---: | --- |
 {}
-| semaphore | for each tenant | longest wait | after that |
+| semaphore | for each licence | longest wait | after that |
 | --- | ---: | ---: | --- |
 {}
 | round-robin queue | time of one thread |

@@ -5,8 +5,7 @@
 
 use std::sync::atomic::Ordering;
 
-use evermind_lock::command::{Action, Release, Stamp};
-use evermind_lock::names::TenantId;
+use evermind_lock::command::{Action, LicenceId, Release, Stamp};
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::Acceptable;
 use openraft::async_runtime::{Instant as _, WatchReceiver as _};
@@ -22,7 +21,7 @@ impl Node {
         self.leading_term().is_some() && !self.inner.keep_alives.is_busy()
     }
 
-    /// Replicates a release of `tenant`, and returns the state machine's result.
+    /// Replicates a release within the limits of `licence`, and returns the state machine's result.
     ///
     /// If this node is the leader and expects the release to succeed, it calls `on_accepted` at the
     /// first poll. From then on, dropping the future does not cancel the release. While this node
@@ -33,7 +32,7 @@ impl Node {
     /// if this node is no longer the leader at its end.
     pub async fn release(
         &self,
-        tenant: &TenantId,
+        licence: LicenceId,
         release: Release,
         on_accepted: impl FnOnce(AcceptedAt),
     ) -> Result<Decision, NodeError> {
@@ -43,7 +42,7 @@ impl Node {
         let action = Action::Release(release);
         let limits = &self.inner.write_limits;
         if let Some((acceptable, at)) = acceptable
-            && let Some(admitted) = limits.for_action(tenant, &action).try_enter()
+            && let Some(admitted) = limits.for_action(licence, &action).try_enter()
         {
             let submitted = state.writer.accept(action, acceptable, admitted)?;
             state
@@ -61,7 +60,7 @@ impl Node {
                 Err(NodeError::Unknown)
             };
         }
-        self.decide_for(tenant, action).await
+        self.decide_for(licence, action).await
     }
 
     fn acceptable(&self, release: &Release) -> Option<(Acceptable, AcceptedAt)> {

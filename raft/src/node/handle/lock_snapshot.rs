@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::{JobPrefix, SharedHistory};
+use evermind_lock::command::LicenceId;
 use evermind_lock::names::{Key, TenantId};
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_storage::data_dir::ClusterId;
@@ -56,9 +57,11 @@ impl Node {
     /// from this node's table. Also returns the event position from which to watch for changes.
     ///
     /// # Errors
-    /// [`NodeError::TooManyListings`] if 16 listings of this tenant are already waiting.
+    /// [`NodeError::TooManyListings`] if 16 listings of `payer` are already waiting. It is `None`
+    /// for an operator.
     pub async fn lock_snapshot(
         &self,
+        payer: Option<LicenceId>,
         tenant: &TenantId,
         prefix: &str,
         after: Option<&Key>,
@@ -73,6 +76,6 @@ impl Node {
             let page = view.locks(&owner, &prefix, after.as_ref(), size);
             (page, EventPosition::after_entry(applied_index(&progress)))
         };
-        self.run_listing(tenant, list).await
+        self.run_listing(payer, list).await
     }
 }

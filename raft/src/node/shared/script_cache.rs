@@ -4,31 +4,31 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::names::TenantId;
+use evermind_lock::command::LicenceId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::peer::{SCRIPT_BYTES_MAX, Script};
 
 /// A lock library has about 10 scripts.
-const SCRIPTS_PER_TENANT_MAX: usize = 128;
+const SCRIPTS_PER_LICENCE_MAX: usize = 128;
 /// 32 MiB, if all scripts have the largest size.
 const SCRIPTS_MAX: usize = 4_096;
 /// Some clients load a script before each call. A repetition still helps a peer that has restarted.
 const SHARE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
-/// The scripts of each tenant, by SHA-1. They are kept in memory, and are not part of the log.
+/// The scripts of each licence, by SHA-1. They are kept in memory, and are not part of the log.
 ///
-/// A tenant has at most 128 scripts. Beyond 4,096 in total, the tenant with the most loses one. A
-/// tenant loses its least recently used script from `EVAL`, unless more than 75 % of its scripts
+/// A licence has at most 128 scripts. Beyond 4,096 in total, the licence with the most loses one. A
+/// licence loses its least recently used script from `EVAL`, unless more than 75 % of its scripts
 /// are loaded ones. Neither kind can then displace the other.
 #[derive(Default)]
 pub struct ScriptCache(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// Has no tenant without scripts.
-    tenants: BTreeMap<TenantId, BTreeMap<[u8; 20], Entry>>,
+    /// Has no licence without scripts.
+    licences: BTreeMap<LicenceId, BTreeMap<[u8; 20], Entry>>,
     script_count: usize,
     use_count: u64,
 }
@@ -42,20 +42,20 @@ struct Entry {
 }
 
 impl ScriptCache {
-    /// Returns the source of a tenant's script, if this node has it.
-    pub fn get(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
+    /// Returns the source of a licence's script, if this node has it.
+    pub fn get(&self, licence: LicenceId, sha1: [u8; 20]) -> Option<Arc<[u8]>> {
         let mut state = self.0.lock();
-        Some(Arc::clone(&state.touch(tenant, sha1)?.source))
+        Some(Arc::clone(&state.touch(licence, sha1)?.source))
     }
 
     /// Keeps `source`, whose SHA-1 is `sha1`, unless it is longer than 8 KiB. `is_loaded` is true
     /// for a script from `SCRIPT LOAD`.
-    pub fn keep(&self, tenant: &TenantId, sha1: [u8; 20], source: Arc<[u8]>, is_loaded: bool) {
+    pub fn keep(&self, licence: LicenceId, sha1: [u8; 20], source: Arc<[u8]>, is_loaded: bool) {
         if source.len() > SCRIPT_BYTES_MAX {
             return;
         }
         let mut state = self.0.lock();
-        if let Some(entry) = state.touch(tenant, sha1) {
+        if let Some(entry) = state.touch(licence, sha1) {
             entry.is_loaded |= is_loaded;
             return;
         }
@@ -65,13 +65,13 @@ impl ScriptCache {
             last_use: state.use_count,
             shared_at: None,
         };
-        state.insert(tenant, sha1, entry);
+        state.insert(licence, sha1, entry);
     }
 
     /// Returns a script in the form in which it is sent to a peer.
-    pub(crate) fn export(&self, tenant: &TenantId, sha1: [u8; 20]) -> Option<Script> {
+    pub(crate) fn export(&self, licence: LicenceId, sha1: [u8; 20]) -> Option<Script> {
         let mut state = self.0.lock();
-        let entry = state.touch(tenant, sha1)?;
+        let entry = state.touch(licence, sha1)?;
         Some(Script {
             source: entry.source.to_vec(),
             is_loaded: entry.is_loaded,
@@ -80,9 +80,9 @@ impl ScriptCache {
 
     /// Returns `true` if the caller should send a script to the peers: this node has the script,
     /// and has not sent it recently.
-    pub(crate) fn begin_sharing(&self, tenant: &TenantId, sha1: [u8; 20]) -> bool {
+    pub(crate) fn begin_sharing(&self, licence: LicenceId, sha1: [u8; 20]) -> bool {
         let mut state = self.0.lock();
-        let Some(entry) = state.touch(tenant, sha1) else {
+        let Some(entry) = state.touch(licence, sha1) else {
             return false;
         };
         let age = entry.shared_at.map(|at| at.elapsed());
@@ -95,40 +95,40 @@ impl ScriptCache {
 }
 
 impl State {
-    fn touch(&mut self, tenant: &TenantId, sha1: [u8; 20]) -> Option<&mut Entry> {
+    fn touch(&mut self, licence: LicenceId, sha1: [u8; 20]) -> Option<&mut Entry> {
         self.use_count += 1;
-        let entry = self.tenants.get_mut(tenant)?.get_mut(&sha1)?;
+        let entry = self.licences.get_mut(&licence)?.get_mut(&sha1)?;
         entry.last_use = self.use_count;
         Some(entry)
     }
 
-    fn insert(&mut self, tenant: &TenantId, sha1: [u8; 20], entry: Entry) {
-        let scripts = self.tenants.entry(tenant.clone()).or_default();
+    fn insert(&mut self, licence: LicenceId, sha1: [u8; 20], entry: Entry) {
+        let scripts = self.licences.entry(licence).or_default();
         scripts.insert(sha1, entry);
         self.script_count += 1;
-        if scripts.len() > SCRIPTS_PER_TENANT_MAX {
-            self.evict(tenant);
+        if scripts.len() > SCRIPTS_PER_LICENCE_MAX {
+            self.evict(licence);
         } else if self.script_count > SCRIPTS_MAX {
-            // In a tie another tenant loses, or a newcomer could never keep its only script.
-            let tenants = self.tenants.iter();
-            let largest = tenants.max_by_key(|(name, scripts)| (scripts.len(), *name != tenant));
-            let largest = largest.expect("a script was just added").0.clone();
-            self.evict(&largest);
+            // In a tie another licence loses, or a newcomer could never keep its only script.
+            let licences = self.licences.iter();
+            let largest = licences.max_by_key(|(name, scripts)| (scripts.len(), **name != licence));
+            let largest = *largest.expect("a script was just added").0;
+            self.evict(largest);
         }
     }
 
-    fn evict(&mut self, tenant: &TenantId) {
-        let scripts = self.tenants.get_mut(tenant).expect("the tenant exists");
+    fn evict(&mut self, licence: LicenceId) {
+        let scripts = self.licences.get_mut(&licence).expect("the licence exists");
         let loaded_count = scripts.values().filter(|entry| entry.is_loaded).count();
         let evicts_loaded = 4 * loaded_count > 3 * scripts.len();
         let entries = scripts.iter();
         let candidates = entries.filter(|(_, entry)| entry.is_loaded == evicts_loaded);
         let oldest = candidates.min_by_key(|(_, entry)| entry.last_use);
-        let sha1 = *oldest.expect("each tenant has a script").0;
+        let sha1 = *oldest.expect("each licence has a script").0;
         scripts.remove(&sha1);
         self.script_count -= 1;
         if scripts.is_empty() {
-            self.tenants.remove(tenant);
+            self.licences.remove(&licence);
         }
     }
 }

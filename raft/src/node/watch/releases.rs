@@ -9,6 +9,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use evermind_admission::{Permit, Refusal};
+use evermind_lock::command::LicenceId;
 use evermind_lock::freeze::FreezeTarget;
 use evermind_lock::lock_event::{LockChange, LockEvent};
 use evermind_lock::names::{Key, TenantId};
@@ -132,8 +133,8 @@ pub struct ReleaseWatch {
 }
 
 impl ReleaseWatch {
-    /// Creates a watch without locks.
-    pub fn new(log: &Arc<LockEventLog>, tenant: &TenantId) -> Self {
+    /// Creates a watch without locks, within the limits of `licence`.
+    pub fn new(log: &Arc<LockEventLog>, licence: LicenceId, tenant: &TenantId) -> Self {
         let mut state = log.0.lock();
         state.release_watchers.last_number += 1;
         Self {
@@ -142,7 +143,7 @@ impl ReleaseWatch {
             number: state.release_watchers.last_number,
             inbox: Arc::default(),
             keys: BTreeMap::new(),
-            permit: state.watched_lock_shares.empty_permit(tenant),
+            permit: state.watched_lock_shares.empty_permit(licence),
         }
     }
 
@@ -151,7 +152,7 @@ impl ReleaseWatch {
         &self.tenant
     }
 
-    /// Watches all of `keys`, or none if the tenant has used up its share of this node. A lock
+    /// Watches all of `keys`, or none if the licence has used up its share of this node. A lock
     /// stays watched until it has been removed as often as it was added.
     pub fn add(&mut self, keys: &[Key]) -> Result<(), Refusal> {
         let is_new = |key: &&Key| !self.keys.contains_key(*key);

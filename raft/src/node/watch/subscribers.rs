@@ -67,7 +67,7 @@ impl ByPrefix {
     }
 
     /// Wakes the subscribers that watch any key of `target`. Freezes are rare, so this compares
-    /// every prefix of the tenant, of which there are at most 256.
+    /// every prefix of the tenant, of which there are at most as many as the node has subscribers.
     fn wake_overlapping(&self, target: &FreezeTarget, position: EventPosition) {
         let prefixes = self.0.values().flatten();
         let overlapping = prefixes.filter(|(prefix, _)| target.overlaps(prefix));

@@ -4,6 +4,7 @@ use std::iter::{from_fn, once};
 use std::sync::Arc;
 
 use evermind_admission::Permit;
+use evermind_lock::command::LicenceId;
 use evermind_lock::lock_event::{LockChange, LockEvent};
 use evermind_lock::names::TenantId;
 
@@ -65,7 +66,7 @@ pub enum EventsLost {
         /// The position after this node's newest event.
         newest: EventPosition,
     },
-    /// The node or the tenant has reached its limit of event subscribers.
+    /// The node or the licence has reached its limit of event subscribers.
     #[error("too many subscribers on this node")]
     TooMany,
 }
@@ -87,14 +88,15 @@ impl Subscription {
     ///
     /// # Errors
     /// [`EventsLost::Gone`] if those events were evicted; [`EventsLost::TooMany`] at the subscriber
-    /// limit (1,024 per node, 256 per tenant, 64 for filters without a tenant).
+    /// limit (1,024 per node, 256 per licence, 64 for operators, whose `payer` is `None`).
     pub fn new(
         log: &Arc<LockEventLog>,
+        payer: Option<LicenceId>,
         filter: EventFilter,
         after: Option<EventPosition>,
     ) -> Result<Self, EventsLost> {
         let mut state = log.0.lock();
-        let Ok(permit) = state.subscriber_shares.take(filter.tenant.as_ref()) else {
+        let Ok(permit) = state.subscriber_shares.take(payer) else {
             return Err(EventsLost::TooMany);
         };
         let position = after.unwrap_or(EventPosition::after_entry(state.upto));

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use evermind_lock::command::LicenceId;
 use evermind_lock::freeze::{FreezeTarget, FreezeView};
 use evermind_lock::lock_event::{AcquireParams, EventDetails, LockChange, LockEvent, LockUse};
 use evermind_lock::names::{FreezeId, Key, Owner, Reason, Resource, TenantId};
@@ -7,6 +8,8 @@ use futures_util::FutureExt as _;
 
 use super::ring::{LOCK_EVENTS_MAX, bytes};
 use super::{EventFilter, EventPosition, EventsLost, LockEventLog, Subscription};
+
+const LICENCE: Option<LicenceId> = Some(LicenceId(1));
 
 fn event(tenant: &str, key: &str, token: u64) -> LockEvent {
     LockEvent {
@@ -44,12 +47,12 @@ fn tokens(subscription: &mut Subscription) -> Vec<u64> {
 #[test]
 fn a_client_gets_what_it_watches_and_is_woken_by_nothing_else() {
     let log = Arc::new(LockEventLog::new(4));
-    let mut jobs = Subscription::new(&log, of("a", "job/"), None).unwrap();
+    let mut jobs = Subscription::new(&log, LICENCE, of("a", "job/"), None).unwrap();
     let everything = EventFilter {
         tenant: None,
         ..of("a", "")
     };
-    let mut operator = Subscription::new(&log, everything, None).unwrap();
+    let mut operator = Subscription::new(&log, None, everything, None).unwrap();
     assert_eq!(tokens(&mut jobs), [0; 0]);
     log.append(
         &mut vec![(5, event("a", "other", 1)), (6, event("b", "job/1", 2))],
@@ -106,11 +109,11 @@ fn a_freeze_reaches_the_watchers_of_any_key_that_it_covers() {
                 is_exact,
                 ..of("a", "job")
             };
-            let mut live = Subscription::new(&log, filter.clone(), None).unwrap();
+            let mut live = Subscription::new(&log, LICENCE, filter.clone(), None).unwrap();
             assert_eq!(tokens(&mut live), [0; 0]);
             log.append(&mut vec![(1, frozen(tenant, target.clone()))], 1);
             let start = Some(EventPosition::after_entry(0));
-            let resumed = Subscription::new(&log, filter, start).unwrap();
+            let resumed = Subscription::new(&log, LICENCE, filter, start).unwrap();
             for mut subscription in [live, resumed] {
                 let count = subscription.read(|_| true).unwrap().events.len();
                 assert_eq!(count, usize::from(is_reached), "{target:?} {is_exact}");
@@ -139,7 +142,7 @@ fn a_position_is_the_same_on_every_node_and_leaves_no_gap() {
         log_index: 2,
         count: 1,
     };
-    let mut resumed = Subscription::new(&log, of("a", ""), Some(after)).unwrap();
+    let mut resumed = Subscription::new(&log, LICENCE, of("a", ""), Some(after)).unwrap();
     assert_eq!(tokens(&mut resumed), [5, 6, 7]);
     // More than one batch.
     log.append(&mut entries(4, 400), 400);
@@ -153,14 +156,14 @@ fn a_position_is_the_same_on_every_node_and_leaves_no_gap() {
 #[test]
 fn a_client_learns_that_events_were_dropped() {
     let log = Arc::new(LockEventLog::new(0));
-    let mut slow = Subscription::new(&log, of("a", ""), None).unwrap();
+    let mut slow = Subscription::new(&log, LICENCE, of("a", ""), None).unwrap();
     for index in 1..=LOCK_EVENTS_MAX as u64 + 1 {
         log.append(&mut vec![(index, event("a", "k", index))], index);
     }
     assert!(matches!(slow.read(|_| true), Err(EventsLost::Gone { .. })));
 
     // A snapshot hides what happened before it.
-    let mut other = Subscription::new(&log, of("a", ""), None).unwrap();
+    let mut other = Subscription::new(&log, LICENCE, of("a", ""), None).unwrap();
     log.restart(1 << 20);
     assert!(matches!(other.read(|_| true), Err(EventsLost::Gone { .. })));
 }
@@ -168,7 +171,7 @@ fn a_client_learns_that_events_were_dropped() {
 #[test]
 fn a_quiet_client_misses_nothing_when_others_fill_the_log() {
     let log = Arc::new(LockEventLog::new(0));
-    let mut quiet = Subscription::new(&log, of("a", "mine"), None).unwrap();
+    let mut quiet = Subscription::new(&log, LICENCE, of("a", "mine"), None).unwrap();
     assert_eq!(tokens(&mut quiet), [0; 0]);
     for index in 1..=2 * LOCK_EVENTS_MAX as u64 {
         log.append(&mut vec![(index, event("a", "other", index))], index);
@@ -182,7 +185,7 @@ fn a_quiet_client_misses_nothing_when_others_fill_the_log() {
 fn a_client_may_come_from_a_node_that_is_ahead() {
     let log = Arc::new(LockEventLog::new(3));
     let ahead = Some(EventPosition::after_entry(5));
-    let mut client = Subscription::new(&log, of("a", ""), ahead).unwrap();
+    let mut client = Subscription::new(&log, LICENCE, of("a", ""), ahead).unwrap();
     for index in 4..8 {
         log.append(&mut vec![(index, event("a", "k", index))], index);
     }
@@ -190,23 +193,24 @@ fn a_client_may_come_from_a_node_that_is_ahead() {
 }
 
 #[test]
-fn a_hundred_greedy_tenants_leave_subscribers_to_a_newcomer_and_to_operators() {
+fn a_hundred_greedy_licences_leave_subscribers_to_a_newcomer_and_to_operators() {
     let log = Arc::new(LockEventLog::new(0));
     let mut kept = Vec::new();
-    while let Ok(subscription) = Subscription::new(&log, of("greedy", ""), None) {
+    while let Ok(subscription) = Subscription::new(&log, LICENCE, of("a", ""), None) {
         kept.push(subscription);
     }
     assert_eq!(kept.len(), 256);
     for number in 0..100 {
-        let subscribe = || Subscription::new(&log, of(&number.to_string(), ""), None).ok();
+        let subscribe =
+            || Subscription::new(&log, Some(LicenceId(number + 2)), of("a", ""), None).ok();
         kept.extend(std::iter::from_fn(subscribe));
     }
-    assert!(Subscription::new(&log, of("other", ""), None).is_ok());
+    assert!(Subscription::new(&log, Some(LicenceId(0)), of("a", ""), None).is_ok());
     let everything = EventFilter {
         tenant: None,
         ..of("any", "")
     };
-    assert!(Subscription::new(&log, everything, None).is_ok());
+    assert!(Subscription::new(&log, None, everything, None).is_ok());
 }
 
 #[test]
@@ -217,7 +221,7 @@ fn a_long_search_is_done_in_pieces() {
     }
     log.append(&mut vec![(20_001, event("a", "mine", 7))], 20_001);
     let begin = Some(EventPosition::after_entry(0));
-    let mut client = Subscription::new(&log, of("a", "mine"), begin).unwrap();
+    let mut client = Subscription::new(&log, LICENCE, of("a", "mine"), begin).unwrap();
     assert!(client.is_outrun(client.position()));
     let mut pieces = 0;
     while tokens(&mut client).is_empty() {
@@ -231,7 +235,7 @@ fn a_long_search_is_done_in_pieces() {
 #[test]
 fn a_refusal_is_no_event_and_has_no_position() {
     let log = Arc::new(LockEventLog::new(0));
-    let mut subscription = Subscription::new(&log, of("a", ""), None).unwrap();
+    let mut subscription = Subscription::new(&log, LICENCE, of("a", ""), None).unwrap();
     let refused = LockEvent {
         change: LockChange::Used(LockUse::RefusedAtOnce),
         ..event("a", "k", 1)
@@ -254,7 +258,8 @@ fn extensions_come_in_order_on_request_and_displace_nothing_else() {
         has_optional: true,
         ..of("a", "")
     };
-    let from_start = |filter| Subscription::new(&log, filter, Some(EventPosition::after_entry(0)));
+    let from_start =
+        |filter| Subscription::new(&log, LICENCE, filter, Some(EventPosition::after_entry(0)));
     let extended = |token| LockEvent {
         change: LockChange::Extended(token),
         ..event("a", "k", 0)

@@ -24,7 +24,7 @@ use crate::api::NodeError;
 /// the request from the lock's queue, or releases the lock if it was already granted.
 pub struct Acquisition {
     writer: Arc<Writer>,
-    /// The tenant's concurrency limit, which also applies to cancelling the acquire.
+    /// The licence's concurrency limit, which also applies to cancelling the acquire.
     limit: ConcurrencyLimit,
     stage: Stage,
     resource: Resource,
@@ -37,7 +37,7 @@ pub struct Acquisition {
 enum Stage {
     /// The request was refused before it was submitted.
     Refused(NodeError),
-    /// The tenant is at its limit of acquires in progress. The future waits for capacity.
+    /// The licence is at its limit of acquires in progress. The future waits for capacity.
     Admitting(BoxFuture<'static, Result<(Acquire, Admitted), NodeError>>),
     Open {
         operation: Submitted,
@@ -50,7 +50,7 @@ enum Stage {
 }
 
 impl Acquisition {
-    /// Submits an acquire as soon as the tenant's concurrency limit allows.
+    /// Submits an acquire as soon as the licence's concurrency limit allows.
     pub(crate) fn start(
         writer: &Arc<Writer>,
         acquire: Acquire,

@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use evermind_admission::{FairShare, Permit, limits};
-use evermind_lock::command::{Action, KeyId, SessionId};
+use evermind_lock::command::{Action, KeyId, LicenceId, SessionId};
 use evermind_lock::limits::KEEP_ALIVES_PER_ENTRY_MAX;
-use evermind_lock::names::TenantId;
 use evermind_lock::outcome::{Decision, Outcome};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
@@ -73,12 +72,12 @@ impl KeepAlives {
     /// `permit` until the batch has a result, even if the client disconnects.
     pub(crate) async fn keep(
         &self,
-        tenant: &TenantId,
+        licence: LicenceId,
         caller: KeyId,
         id: SessionId,
         permit: Permit,
     ) -> Answer {
-        let Ok(queued) = self.pool.take(tenant) else {
+        let Ok(queued) = self.pool.take(licence) else {
             return Err(NodeError::TooManyOperations);
         };
         let (sender, answer) = oneshot::channel();
@@ -123,7 +122,7 @@ mod tests {
     use crate::node::writes::write_limits::WriteLimits;
 
     #[test]
-    fn a_hundred_greedy_tenants_leave_keep_alives_to_a_newcomer() {
+    fn a_hundred_greedy_licences_leave_keep_alives_to_a_newcomer() {
         let (queue, requests) = mpsc::unbounded_channel();
         let keep_alives = KeepAlives {
             queue,
@@ -135,16 +134,16 @@ mod tests {
         let id = SessionId([1; 16]);
         let step = SessionStep::KeepAlive;
         let action = Action::Session(Box::new(SessionCommand { caller, id, step }));
-        let is_queued = |tenant: usize| {
-            let tenant = TenantId::new(&tenant.to_string()).unwrap();
-            let admitted = write_limits.for_action(&tenant, &action).try_enter();
+        let is_queued = |licence| {
+            let licence = LicenceId(licence);
+            let admitted = write_limits.for_action(licence, &action).try_enter();
             admitted.is_some_and(|admitted| {
-                let answer = keep_alives.keep(&tenant, caller, id, admitted.permit);
+                let answer = keep_alives.keep(licence, caller, id, admitted.permit);
                 answer.now_or_never().is_none()
             })
         };
-        for tenant in 0..100 {
-            while is_queued(tenant) {}
+        for licence in 0..100 {
+            while is_queued(licence) {}
         }
         assert!(requests.len() > limits::QUEUED_KEEP_ALIVES.capacity.shared.unwrap());
         assert!(is_queued(100));

@@ -233,7 +233,7 @@ impl Operations {
         }
     }
 
-    /// Keeps `permit`, the operation's share of its tenant's concurrency limit, until the state
+    /// Keeps `permit`, the operation's share of its licence's concurrency limit, until the state
     /// machine first returns a result for the operation. For an acquire, being queued counts as a
     /// result.
     pub(crate) fn hold(&mut self, sequence: u64, permit: Permit) {

@@ -1,4 +1,4 @@
-//! Limits the operations that each tenant has on their way to the log.
+//! Limits the operations that each licence has on their way to the log.
 //!
 //! An operation takes a permit before it is submitted, and returns it at its first decision: an
 //! acquire holds none while it waits for a lock. An operation that waits for a permit has no
@@ -13,11 +13,10 @@ use std::time::Duration;
 
 use evermind_admission::limits::{ACQUIRES, FORCED_CHANGES, KEEP_ALIVES, RELEASES};
 use evermind_admission::{KeyedSemaphore, Permit, Refusal, SemaphoreLimit};
-use evermind_lock::command::{Action, Conditional, SessionStep};
-use evermind_lock::names::TenantId;
+use evermind_lock::command::{Action, Conditional, KeyId, LicenceId, SessionStep};
 
 /// The factor by which the limits rise if commits cross regions. The same throughput then needs more
-/// operations in flight. In one rack they would only queue ahead of other tenants.
+/// operations in flight. In one rack they would only queue ahead of other licences.
 const DISTANT_SCALE: usize = 8;
 
 /// A class of operations, and the index of its semaphore in [`WriteLimits`].
@@ -29,7 +28,7 @@ enum Class {
     Forced,
 }
 
-/// The concurrency limits of all tenants on this node.
+/// The concurrency limits of all licences on this node.
 #[derive(Clone)]
 pub(crate) struct WriteLimits(Arc<Shared>);
 
@@ -43,7 +42,7 @@ struct Shared {
 #[derive(Clone)]
 pub(crate) struct ConcurrencyLimit {
     limits: WriteLimits,
-    tenant: TenantId,
+    licence: LicenceId,
     class: Class,
     units: usize,
 }
@@ -71,12 +70,12 @@ impl WriteLimits {
         }))
     }
 
-    pub(crate) fn for_acquire(&self, tenant: &TenantId, key_count: u32) -> ConcurrencyLimit {
-        self.limit(tenant, Class::Acquire, key_count as usize)
+    pub(crate) fn for_acquire(&self, licence: LicenceId, key_count: u32) -> ConcurrencyLimit {
+        self.limit(licence, Class::Acquire, key_count as usize)
     }
 
     /// Returns the limit for any action but an acquire.
-    pub(crate) fn for_action(&self, tenant: &TenantId, action: &Action) -> ConcurrencyLimit {
+    pub(crate) fn for_action(&self, licence: LicenceId, action: &Action) -> ConcurrencyLimit {
         let (class, units) = match action {
             Action::Extend(extend) => (Class::Release, extend.keys.count() as usize),
             Action::Release(release) => (Class::Release, release.keys.count() as usize),
@@ -98,10 +97,10 @@ impl WriteLimits {
             Action::SetLimit(_) => (Class::Forced, FORCED_CHANGES.capacity),
             _ => (Class::Forced, 1),
         };
-        self.limit(tenant, class, units)
+        self.limit(licence, class, units)
     }
 
-    fn limit(&self, tenant: &TenantId, class: Class, units: usize) -> ConcurrencyLimit {
+    fn limit(&self, licence: LicenceId, class: Class, units: usize) -> ConcurrencyLimit {
         let units = if self.0.is_distant.load(Ordering::Relaxed) {
             units
         } else {
@@ -109,25 +108,24 @@ impl WriteLimits {
         };
         ConcurrencyLimit {
             limits: self.clone(),
-            tenant: tenant.clone(),
+            licence,
             class,
             units,
         }
     }
 }
 
-/// If `action` is an administrative action, such as a forced release, that was requested with an
-/// API key, returns the tenant that it affects. Otherwise returns `None`.
-pub(crate) fn forcing_tenant(action: &Action) -> Option<&TenantId> {
+/// Returns the API key that has requested an administrative action, such as a forced release.
+pub(crate) fn forcing_key(action: &Action) -> Option<KeyId> {
     match action {
-        Action::ForceRelease(force) => force.caller.map(|_| &force.resource.tenant),
-        Action::EvictWaiter(evict) => evict.caller.map(|_| &evict.resource.tenant),
-        Action::SetLimit(set) => set.caller.map(|_| &set.resource.tenant),
-        Action::AddFreeze(add) => add.caller.map(|_| &add.key.tenant),
-        Action::ChangeFreeze(change) => change.caller.map(|_| &change.key.tenant),
-        Action::AdmitWaiter(admit) => admit.caller.map(|_| &admit.resource.tenant),
-        Action::RemoveFreeze(remove) => remove.caller.map(|_| &remove.key.tenant),
-        Action::CloseSession(close) => close.caller.map(|_| &close.tenant),
+        Action::ForceRelease(force) => force.caller,
+        Action::EvictWaiter(evict) => evict.caller,
+        Action::SetLimit(set) => set.caller,
+        Action::AddFreeze(add) => add.caller,
+        Action::ChangeFreeze(change) => change.caller,
+        Action::AdmitWaiter(admit) => admit.caller,
+        Action::RemoveFreeze(remove) => remove.caller,
+        Action::CloseSession(close) => close.caller,
         _ => None,
     }
 }
@@ -142,18 +140,18 @@ impl ConcurrencyLimit {
         Self { class, ..self }
     }
 
-    /// Admits the operation without waiting. Returns `None` if the tenant is at its limit, or if
+    /// Admits the operation without waiting. Returns `None` if the licence is at its limit, or if
     /// other operations are already queued for a permit.
     pub(crate) fn try_enter(&self) -> Option<Admitted> {
         Some(Admitted {
-            permit: self.semaphore().try_acquire(&self.tenant, self.units)?,
+            permit: self.semaphore().try_acquire(&self.licence, self.units)?,
             waited: Duration::ZERO,
         })
     }
 
     /// Waits up to 5 s for a permit. Dropping the future leaves the queue.
     pub(super) async fn permit(&self) -> Result<Permit, Refusal> {
-        self.semaphore().acquire(&self.tenant, self.units).await
+        self.semaphore().acquire(&self.licence, self.units).await
     }
 
     fn semaphore(&self) -> &KeyedSemaphore {

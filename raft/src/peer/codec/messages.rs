@@ -7,8 +7,7 @@
 
 use bytes::{Buf, Bytes};
 use evermind_advice::history::Coverage;
-use evermind_lock::command::{Command, NodeId};
-use evermind_lock::names::TenantId;
+use evermind_lock::command::{Command, LicenceId, NodeId};
 use evermind_storage::codec::{self, CodecError};
 use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
 use evermind_storage::types::{SnapshotMeta, TypeConfig, Vote};
@@ -120,10 +119,10 @@ pub(crate) enum Call {
     History(HistoryCall),
     /// Reports the sender's state, and requests the receiver's.
     Health(HealthReport),
-    /// Asks the receiver to keep a tenant's script.
-    KeepScript(TenantId, Script),
-    /// Requests the tenant's script with this SHA-1.
-    FindScript(TenantId, [u8; 20]),
+    /// Asks the receiver to keep a licence's script.
+    KeepScript(LicenceId, Script),
+    /// Requests the licence's script with this SHA-1.
+    FindScript(LicenceId, [u8; 20]),
 }
 
 /// A request for the receiver's history of locks, which must have reached `log_index`.

@@ -329,14 +329,14 @@ async fn handle_call(
         )),
         Call::History(call) => upload.handle(handler, call).await,
         Call::Health(report) => handler.exchange_health(from, report).map(Reply::Health),
-        Call::KeepScript(tenant, script) => {
+        Call::KeepScript(licence, script) => {
             let Some(sha1) = script.sha1() else {
                 return Reply::Failed("the script is larger than allowed".to_owned());
             };
-            handler.keep_script(&tenant, sha1, script);
+            handler.keep_script(licence, sha1, script);
             Ok(Reply::Noted)
         }
-        Call::FindScript(tenant, sha1) => Ok(Reply::Script(handler.find_script(&tenant, sha1))),
+        Call::FindScript(licence, sha1) => Ok(Reply::Script(handler.find_script(licence, sha1))),
         Call::Synced(entry) => {
             handler.synced(from, entry);
             Ok(Reply::Noted)

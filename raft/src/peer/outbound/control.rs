@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_admission::RoundRobin;
-use evermind_lock::names::TenantId;
+use evermind_lock::command::LicenceId;
 use tokio::time::timeout;
 
 use super::connection::{OutboundProtocol, RequestSender};
@@ -14,13 +14,13 @@ use crate::peer::codec::messages::{
     Call, CallFrame, Kind, MessageError, Reply, ReplyFrame, decode,
 };
 use crate::peer::endpoint::PeerEndpoint;
-use crate::peer::limits::{CALLS_IN_FLIGHT_MAX, TENANT_CALLS_IN_FLIGHT_MAX};
+use crate::peer::limits::{CALLS_IN_FLIGHT_MAX, LICENCE_CALLS_IN_FLIGHT_MAX};
 use crate::peer::purpose::Purpose;
 
 pub(in crate::peer) struct Control {
     requests: RequestSender,
     in_flight: InFlight<Reply>,
-    tenant_turns: RoundRobin,
+    licence_turns: RoundRobin,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -46,14 +46,14 @@ impl Control {
         }
     }
 
-    /// Waits for the turn of `tenant`, and then makes the RPC that `call` returns, if any. A tenant
+    /// Waits for the turn of `licence`, and then makes the RPC that `call` returns, if any. A licence
     /// has one RPC in flight, so clients cannot crowd out consensus or each other.
     pub(super) async fn call_in_turn(
         &self,
-        tenant: &TenantId,
+        licence: LicenceId,
         call: impl FnOnce() -> Option<Call>,
     ) -> Option<Reply> {
-        let turn = self.tenant_turns.acquire(Some(tenant)).await;
+        let turn = self.licence_turns.acquire(Some(licence)).await;
         let request = self.send(call()?).ok()?;
         // The turn must last until the reply or the close, even if the caller gives up.
         let replied = tokio::spawn(async move {
@@ -93,7 +93,7 @@ impl OutboundProtocol for Control {
         Self {
             requests,
             in_flight: InFlight::new(CALLS_IN_FLIGHT_MAX),
-            tenant_turns: RoundRobin::new(TENANT_CALLS_IN_FLIGHT_MAX),
+            licence_turns: RoundRobin::new(LICENCE_CALLS_IN_FLIGHT_MAX),
         }
     }
 

@@ -71,9 +71,9 @@ impl LockChannels {
         for &channel in channels {
             new.insert(channel.to_vec(), allowed_locks(client, database, channel)?);
         }
-        let tenant = client.tenant().ok_or(Error::NoAuth)?;
+        let ((licence, _), tenant) = client.key().zip(client.tenant()).ok_or(Error::NoAuth)?;
         let active = self.active.get_or_insert_with(|| Active {
-            watch: gateway.watch_releases(tenant),
+            watch: gateway.watch_releases(licence, tenant),
             check_at: Instant::now() + CHECK_INTERVAL,
         });
         let keys: Vec<_> = new.values().flatten().cloned().collect();

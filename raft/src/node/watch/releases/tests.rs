@@ -14,7 +14,8 @@ fn new_log() -> Arc<LockEventLog> {
 }
 
 fn watch(log: &Arc<LockEventLog>, tenant: &str, keys: &[&str]) -> ReleaseWatch {
-    let mut watch = ReleaseWatch::new(log, &TenantId::new(tenant).unwrap());
+    let licence = LicenceId((tenant == "own").into());
+    let mut watch = ReleaseWatch::new(log, licence, &TenantId::new(tenant).unwrap());
     let keys: Vec<_> = keys.iter().copied().map(key).collect();
     watch.add(&keys).unwrap();
     watch
@@ -49,7 +50,7 @@ fn due(watch: &ReleaseWatch) -> String {
 #[test]
 fn every_end_notifies_all_watchers_of_that_lock_once() {
     let log = new_log();
-    // More than a tenant's subscriptions.
+    // More than a licence's subscriptions.
     let watches: Vec<_> = (0..300).map(|_| watch(&log, "own", &["a", "b"])).collect();
     let stranger = watch(&log, "other", &["a"]);
     for (change, expected) in [
@@ -109,11 +110,11 @@ fn a_lock_is_watched_until_its_last_removal() {
     }
     let state = log.0.lock();
     assert!(state.release_watchers.tenants.is_empty());
-    assert_eq!(state.watched_lock_shares.usage(watch.tenant()).units, 0);
+    assert_eq!(state.watched_lock_shares.usage(LicenceId(1)).units, 0);
 }
 
 #[test]
-fn a_tenant_cannot_take_the_room_of_the_others() {
+fn a_licence_cannot_take_the_room_of_the_others() {
     let log = new_log();
     let mut greedy = watch(&log, "own", &[]);
     greedy.permit.grow(32_767).unwrap();

@@ -39,7 +39,7 @@ fn resource() -> Resource {
 }
 
 fn limit() -> ConcurrencyLimit {
-    WriteLimits::new(std::sync::Arc::default()).for_acquire(&resource().tenant, 1)
+    WriteLimits::new(std::sync::Arc::default()).for_acquire(evermind_lock::command::LicenceId(1), 1)
 }
 
 fn queued() -> Decision {
@@ -247,7 +247,7 @@ async fn the_release_of_an_undelivered_grant_waits_behind_its_tenants_releases()
         let permits: Vec<_> = std::iter::from_fn(|| cancelling.try_enter()).collect();
         drop(acquisition);
         tokio::time::sleep(Duration::from_secs(1)).await;
-        assert!(!writer.lock().has_open(), "the tenant is at its limit");
+        assert!(!writer.lock().has_open(), "the licence is at its limit");
         drop(permits);
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert!(writer.lock().has_open(), "it releases the grant");

@@ -2,7 +2,7 @@ use std::iter::from_fn;
 use std::task::{Context, Poll, Waker};
 
 use evermind_lock::command::{Acquire, Claim, KeyId, OpId, SessionCommand, SessionId};
-use evermind_lock::names::{Holder, Key, Resource};
+use evermind_lock::names::{Holder, Key, Resource, TenantId};
 use evermind_lock::outcome::{Decision, Outcome};
 use tokio::task::yield_now;
 use tokio::time::Instant;
@@ -16,15 +16,13 @@ use crate::node::writes::operations::FollowUps;
 use crate::node::writes::writer::{LEADER_WAIT_MAX, Writer};
 
 const LEADER: LeaderHint = LeaderHint::Remote { leader: 2, term: 5 };
-
-fn tenant(name: &str) -> TenantId {
-    TenantId::new(name).unwrap()
-}
+const NOISY: LicenceId = LicenceId(1);
+const QUIET: LicenceId = LicenceId(2);
 
 /// Starts a waiting acquire that weighs as much as 64 keys, so that 4 acquires reach the limit.
-fn start(writer: &Arc<Writer>, limits: &WriteLimits, name: &str) -> Acquisition {
+fn start(writer: &Arc<Writer>, limits: &WriteLimits, licence: LicenceId) -> Acquisition {
     let resource = Resource {
-        tenant: tenant(name),
+        tenant: TenantId::new("shared").unwrap(),
         key: Key::new("k").unwrap(),
     };
     let acquire = Acquire {
@@ -36,7 +34,7 @@ fn start(writer: &Arc<Writer>, limits: &WriteLimits, name: &str) -> Acquisition 
         fifo: false,
         idempotency: None,
     };
-    let limit = limits.for_acquire(&resource.tenant, 64);
+    let limit = limits.for_acquire(licence, 64);
     let mut acquisition = Acquisition::start(writer, acquire, resource, limit);
     poll(std::slice::from_mut(&mut acquisition));
     acquisition
@@ -78,12 +76,12 @@ fn decide(writer: &Writer, sequences: &[u64], outcome: &Outcome) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_tenant_overtakes_a_backlog_which_advances_as_acquires_are_queued() {
+async fn another_licence_overtakes_a_backlog_which_advances_as_acquires_are_queued() {
     let (writer, _queue) = testing::writer();
     let limits = WriteLimits::new(std::sync::Arc::default());
-    let mut flood: Vec<_> = (0..10).map(|_| start(&writer, &limits, "noisy")).collect();
+    let mut flood: Vec<_> = (0..10).map(|_| start(&writer, &limits, NOISY)).collect();
     assert_eq!(send(&writer), [1, 2, 3, 4]);
-    let _other = start(&writer, &limits, "quiet");
+    let _other = start(&writer, &limits, QUIET);
     assert_eq!(send(&writer), [5]);
     // A client that disconnects before it is admitted leaves nothing to clean up.
     flood.remove(4);
@@ -95,15 +93,14 @@ async fn another_tenant_overtakes_a_backlog_which_advances_as_acquires_are_queue
 #[test]
 fn releases_and_keep_alives_have_their_own_room() {
     let limits = WriteLimits::new(std::sync::Arc::default());
-    let noisy = tenant("noisy");
     let session = |step| {
         let caller = KeyId(1);
         let id = SessionId([0; 16]);
         let action = Action::Session(Box::new(SessionCommand { caller, id, step }));
-        limits.for_action(&noisy, &action)
+        limits.for_action(NOISY, &action)
     };
     let classes = [
-        limits.for_acquire(&noisy, 1),
+        limits.for_acquire(NOISY, 1),
         session(SessionStep::Close),
         session(SessionStep::KeepAlive),
     ];
@@ -116,11 +113,11 @@ async fn a_disconnect_frees_no_room_until_its_entry_is_applied_or_overdue() {
     let (writer, _queue) = testing::writer();
     let limits = WriteLimits::new(std::sync::Arc::default());
     let room = || {
-        let limit = limits.for_acquire(&tenant("noisy"), 64);
+        let limit = limits.for_acquire(NOISY, 64);
         let permits: Vec<_> = from_fn(|| limit.try_enter()).collect();
         permits.len()
     };
-    let flood: Vec<_> = (0..4).map(|_| start(&writer, &limits, "noisy")).collect();
+    let flood: Vec<_> = (0..4).map(|_| start(&writer, &limits, NOISY)).collect();
     send(&writer);
     drop(flood);
     assert_eq!(room(), 0);
@@ -137,7 +134,7 @@ async fn waiters_that_disconnect_together_leave_their_queues_in_turn() {
     let (writer, _queue) = testing::writer();
     let limits = WriteLimits::new(std::sync::Arc::default());
     let wait = |_| {
-        let acquisition = start(&writer, &limits, "noisy");
+        let acquisition = start(&writer, &limits, NOISY);
         decide(&writer, &send(&writer), &Outcome::Queued);
         acquisition
     };
@@ -161,7 +158,7 @@ async fn a_request_that_is_not_admitted_in_time_fails_without_effect() {
         let limits = WriteLimits::new(std::sync::Arc::default());
         writer.leader.send_replace(leader);
         let began = Instant::now();
-        let mut flood: Vec<_> = (0..5).map(|_| start(&writer, &limits, "noisy")).collect();
+        let mut flood: Vec<_> = (0..5).map(|_| start(&writer, &limits, NOISY)).collect();
         assert_eq!(flood[4].decision().await, Err(error));
         assert_eq!(began.elapsed(), LEADER_WAIT_MAX);
         assert_eq!(send(&writer).len(), 4);

@@ -42,7 +42,7 @@ impl Submitted {
 }
 
 impl Writer {
-    /// Waits until the tenant's concurrency limit admits the operation. Dropping the future removes
+    /// Waits until the licence's concurrency limit admits the operation. Dropping the future removes
     /// the operation from the queue of waiting operations.
     ///
     /// # Errors
@@ -58,7 +58,7 @@ impl Writer {
         Ok(Admitted { permit, waited })
     }
 
-    /// Submits an operation that no tenant's limit applies to, and returns its decision.
+    /// Submits an operation that no licence's limit applies to, and returns its decision.
     pub(crate) async fn decide(&self, action: Action) -> Result<Decision, NodeError> {
         self.decide_admitted(action, Admitted::default()).await
     }
@@ -175,7 +175,7 @@ impl Writer {
     }
 
     /// Submits the command that removes an acquire from its queue or releases its grant, as soon as
-    /// the tenant's concurrency limit allows. The limit is needed because thousands of acquires can
+    /// the licence's concurrency limit allows. The limit is needed because thousands of acquires can
     /// be cancelled at once.
     pub(crate) fn abandon(self: &Arc<Self>, attachment: Attachment, limit: &ConcurrencyLimit) {
         let abandon = Action::Abandon(attachment);
@@ -189,7 +189,7 @@ impl Writer {
         };
         let writer = Arc::clone(self);
         runtime.spawn(async move {
-            // The command is needed even if the tenant stays at its limit.
+            // The command is needed even if the licence stays at its limit.
             let admitted = writer.admit(limit).await.unwrap_or_default();
             writer.submit_admitted(abandon, admitted.permit);
         });
