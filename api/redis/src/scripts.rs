@@ -7,7 +7,6 @@ mod concat;
 mod convert;
 mod interpreter;
 mod pool;
-mod scheduler;
 #[cfg(test)]
 mod tests;
 

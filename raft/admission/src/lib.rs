@@ -8,10 +8,13 @@
 //! | [`FairShare`] | refuses a licence beyond its fair share, and keeps a reserve for new licences |
 //! | [`KeyedSemaphore`] | makes a licence wait behind its own work |
 //! | [`RoundRobin`] | runs one job at a time; licences take turns |
+//! | [`FairQueue`] | shares threads by CPU time, between licences and then between their API keys |
 //!
-//! Each returns a [`Permit`], and [`limits`] declares every instance. The limits on the replicated
+//! The first three return a [`Permit`], and [`limits`] declares their instances.
+//! The limits on the replicated
 //! state are rules of `evermind-lock`, because all nodes must decide them alike.
 
+mod fair_queue;
 mod fair_share;
 mod keyed_semaphore;
 mod ledger;
@@ -21,6 +24,7 @@ mod permit;
 mod round_robin;
 mod semaphores;
 
+pub use fair_queue::{FairQueue, JobId, Next};
 pub use fair_share::FairShare;
 pub use keyed_semaphore::KeyedSemaphore;
 pub use ledger::{FairShareKey, Usage};

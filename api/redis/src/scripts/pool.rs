@@ -5,13 +5,13 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use evermind_admission::{FairQueue, JobId, Next};
 use evermind_lock::command::{KeyId, LicenceId};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::budget::thread_cpu;
 use super::interpreter::Interpreter;
-use super::scheduler::{Next, Scheduler};
 use crate::error::Error;
 
 /// Maximum idle interpreters of a node. A new one takes about as long as ten scripts.
@@ -19,12 +19,12 @@ const IDLE_INTERPRETERS_MAX: usize = 256;
 /// Maximum time for which a pipeline waits for its scripts. Its client may be gone by then.
 pub(crate) const SCRIPT_TIMEOUT: Duration = Duration::from_secs(3);
 
-type Job = Box<dyn FnOnce(&Shared, LicenceId) + Send>;
+type Job = Box<dyn FnOnce(&Shared) + Send>;
 
 /// The threads that run the Lua scripts of a Redis listener. Dropping the pool ends them.
 ///
 /// They serve neither Raft nor requests, because the limits of a script are checked only between its
-/// instructions. A licence can use half of the threads, and a quarter of the node's CPU time.
+/// instructions. A [`FairQueue`] divides their time.
 pub struct ScriptPool {
     shared: Arc<Shared>,
     has_threads: bool,
@@ -32,12 +32,16 @@ pub struct ScriptPool {
 
 #[derive(Default)]
 struct Shared {
-    /// `None` unless the threads are to run.
-    scheduler: Mutex<Option<Scheduler<Job>>>,
+    /// `None` unless the threads are to run. It has only the jobs of calls in progress, which the
+    /// limits on connections and pipelines bound: see [`Queued`].
+    queue: Mutex<Option<FairQueue<Job>>>,
     has_work: Condvar,
     /// The most recently used is last.
     idle: Mutex<VecDeque<(LicenceId, Interpreter)>>,
 }
+
+/// A call's job. Dropping it takes the job out of the queue, and frees its arguments.
+struct Queued<'a>(&'a Shared, JobId);
 
 impl ScriptPool {
     /// Starts two threads for every four of the `parallelism` cores that the node uses, and at least two.
@@ -45,10 +49,10 @@ impl ScriptPool {
     /// # Panics
     /// If the operating system cannot start a thread.
     pub fn start(parallelism: NonZeroU32) -> Self {
-        let scheduler = Scheduler::new(parallelism);
-        let thread_count = scheduler.thread_count();
+        let queue = FairQueue::new(parallelism);
+        let thread_count = queue.thread_count();
         let shared = Arc::<Shared>::default();
-        *shared.scheduler.lock() = Some(scheduler);
+        *shared.queue.lock() = Some(queue);
         for _ in 0..thread_count {
             let shared = Arc::clone(&shared);
             std::thread::Builder::new()
@@ -70,11 +74,11 @@ impl ScriptPool {
         }
     }
 
-    /// Calls `work` with an interpreter of `licence`, and charges the CPU time to that licence. Fails
-    /// with `TRYAGAIN` after `timeout`.
+    /// Calls `work` with an interpreter of the payer's licence, and charges its CPU time to the payer.
+    /// Fails with `TRYAGAIN` after `timeout`. Unless `work` has begun, it is dropped with the future.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
-        (licence, key): (LicenceId, KeyId),
+        payer @ (licence, _): (LicenceId, KeyId),
         timeout: Duration,
         work: impl FnOnce(&mut Interpreter) -> T + Send + 'static,
     ) -> Result<T, Error> {
@@ -82,17 +86,11 @@ impl ScriptPool {
             return Ok(self.shared.with_interpreter(licence, work));
         }
         let (sender, receiver) = oneshot::channel();
-        self.shared.push(
-            licence,
-            key,
-            Box::new(move |shared, licence| {
-                if !sender.is_closed() {
-                    drop(sender.send(shared.with_interpreter(licence, work)));
-                }
-            }),
-        );
+        let job = move |shared: &Shared| drop(sender.send(shared.with_interpreter(licence, work)));
+        let _queued = self.shared.push(payer, Box::new(job));
         let result = tokio::time::timeout(timeout, receiver).await.map_err(|_| {
-            let reason = "the scripts of this licence need more than their share of the CPU";
+            let reason =
+                "the scripts of this API key or its licence need more than their share of the CPU";
             Error::Refused("TRYAGAIN", reason.into())
         })?;
         Ok(result.expect("the threads run every job until the pool is dropped"))
@@ -101,40 +99,52 @@ impl ScriptPool {
 
 impl Drop for ScriptPool {
     fn drop(&mut self) {
-        *self.shared.scheduler.lock() = None;
+        *self.shared.queue.lock() = None;
         self.shared.has_work.notify_all();
     }
 }
 
+impl Drop for Queued<'_> {
+    fn drop(&mut self) {
+        let job = self
+            .0
+            .queue
+            .lock()
+            .as_mut()
+            .map(|queue| queue.remove(self.1));
+        drop(job);
+    }
+}
+
 impl Shared {
-    fn push(&self, licence: LicenceId, key: KeyId, job: Job) {
-        let is_ready = self.scheduler.lock().as_mut().is_some_and(|scheduler| {
-            scheduler.push(licence, key, job, Instant::now());
-            scheduler.has_ready_licence()
-        });
-        if is_ready {
+    fn push(&self, payer: (LicenceId, KeyId), job: Job) -> Option<Queued<'_>> {
+        let mut guard = self.queue.lock();
+        let queue = guard.as_mut()?;
+        let id = queue.push(payer, job, Instant::now());
+        if queue.has_work() {
             self.has_work.notify_one();
         }
+        Some(Queued(self, id))
     }
 
     fn work(&self) {
-        let mut guard = self.scheduler.lock();
-        while let Some(scheduler) = &mut *guard {
-            match scheduler.next(Instant::now()) {
+        let mut guard = self.queue.lock();
+        while let Some(queue) = &mut *guard {
+            match queue.next(Instant::now()) {
                 Next::Wait(None) => self.has_work.wait(&mut guard),
                 Next::Wait(Some(until)) => drop(self.has_work.wait_until(&mut guard, until)),
-                Next::Run(licence, job) => {
+                Next::Run(id, job) => {
                     // This may have been the only thread with a timer for the licences that wait.
-                    if scheduler.has_ready_licence() {
+                    if queue.has_work() {
                         self.has_work.notify_one();
                     }
                     let cpu = MutexGuard::unlocked(&mut guard, || {
                         let began = thread_cpu();
-                        job(self, licence);
+                        job(self);
                         thread_cpu().saturating_sub(began)
                     });
-                    if let Some(scheduler) = &mut *guard {
-                        scheduler.finish(licence, cpu, Instant::now());
+                    if let Some(queue) = &mut *guard {
+                        queue.finish(id, cpu);
                     }
                 }
             }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::conditional::TargetState;
+use futures_util::FutureExt as _;
 
 use super::interpreter::Interpreter;
 use super::*;
@@ -91,10 +92,32 @@ async fn a_stuck_script_blocks_only_its_own_licence() {
     let pool = ScriptPool::start(NonZeroU32::MIN);
     let [stuck, other] = [1, 2].map(|id| (LicenceId(id), KeyId(id)));
     let long = Duration::from_mins(1);
-    let (resume, resumed) = mpsc::channel();
+    let (resume, resumed) = mpsc::sync_channel(1);
     let (first, ()) = tokio::join!(biased; pool.run(stuck, long, move |_| resumed.recv_timeout(long)), async {
         assert!(pool.run(stuck, Duration::from_millis(50), |_| ()).await.is_err());
         assert!(pool.run(other, long, |_| ()).await.is_ok());
+        resume.send(()).unwrap();
+    });
+    assert_eq!(first, Ok(Ok(())));
+}
+
+#[tokio::test]
+async fn a_call_that_ends_frees_its_queued_work() {
+    let pool = ScriptPool::start(NonZeroU32::MIN);
+    let payer = (LicenceId(1), KeyId(1));
+    let long = Duration::from_mins(1);
+    let (resume, resumed) = mpsc::sync_channel(1);
+    let stuck = pool.run(payer, long, move |_| resumed.recv_timeout(long));
+    let (first, ()) = tokio::join!(biased; stuck, async {
+        let arguments = Arc::new(());
+        let call = |timeout| {
+            let arguments = Arc::clone(&arguments);
+            pool.run(payer, timeout, move |_| drop(arguments))
+        };
+        assert!(call(Duration::from_millis(1)).await.is_err());
+        assert_eq!(Arc::strong_count(&arguments), 1, "after a timeout");
+        assert!(call(long).now_or_never().is_none());
+        assert_eq!(Arc::strong_count(&arguments), 1, "after its caller has left");
         resume.send(()).unwrap();
     });
     assert_eq!(first, Ok(Ok(())));
