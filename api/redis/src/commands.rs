@@ -11,7 +11,6 @@ use self::expiry::Time::{At, In};
 use self::expiry::Unit::{Milliseconds, Seconds};
 use crate::data::{self, Data};
 use crate::error::{Error, quoted};
-use crate::names::LOCK_CHANNEL;
 use crate::resp::{Reply, is};
 use crate::transaction::Transaction;
 
@@ -80,7 +79,8 @@ static COMMANDS: &[Command] = &[
     command("hgetall", (1, 1), Read, hash::get_all),
     command("hincrby", (3, 3), Extend, hash::increment),
     command("evermind.token", (2, 2), Read, token),
-    command("publish", (2, 2), Read, publish),
+    // Each node wakes Redisson's waiters itself, and nobody can subscribe to another library's channel.
+    command("publish", (2, 2), Read, |_, _| Ok(Reply::Integer(0))),
     command("time", (0, 0), Read, time),
 ];
 
@@ -170,16 +170,6 @@ fn token(tx: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
             "a new grant has no token yet; send EVERMIND.TOKEN after the script or the transaction",
         )),
     }
-}
-
-/// `PUBLISH channel message`. Each node wakes Redisson's waiters itself when their lock is free.
-fn publish(_: &mut Transaction, args: Args<'_>) -> Result<Reply, Error> {
-    if !args[0].starts_with(LOCK_CHANNEL) {
-        return Err(Error::NotALock(
-            "only the releases of Redisson's RLock are published; use a lock that polls, or an Evermind client",
-        ));
-    }
-    Ok(Reply::Integer(0))
 }
 
 /// `TIME`. A lock that keeps a deadline in its value would have two holders if the clocks of two nodes

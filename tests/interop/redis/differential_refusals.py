@@ -43,7 +43,7 @@ def other_conditions(_r, key, value):
 
 def other_commands(_r, key, value):
     on_key = [[name, key] for name in ("INCR", "KEYS", "PEXPIRETIME")]
-    with_value = [[name, key, value] for name in ("APPEND", "LPUSH", "SADD", "PUBLISH")]
+    with_value = [[name, key, value] for name in ("APPEND", "LPUSH", "SADD")]
     on_server = [["FLUSHDB"], ["FLUSHALL"], ["DBSIZE"], ["SCRIPT", "FLUSH"], ["CLIENT", "LIST"], ["COMMAND", "COUNT"]]
     return [*on_key, *with_value, *on_server]
 
@@ -90,7 +90,7 @@ def integer_errors(_r, key, _value):
 
 
 def other_commands_in_scripts(_r, key, _value):
-    commands = ["'incr', KEYS[1]", "'lpush', 'list', 1", "'publish', 'released', 1", "'set', 'unread', 1"]
+    commands = ["'incr', KEYS[1]", "'lpush', 'list', 1", "'set', 'unread', 1"]
     return after_a_write(key, *(f"redis.{call}({words})" for words in commands for call in ("call", "pcall")))
 
 

@@ -20,6 +20,10 @@ ON_ONE_KEY = {
         redis.call('pexpire', KEYS[1], left_ms + ARGV[2])
         return redis.call('pttl', KEYS[1])""",
     "release": "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1])",
+    "release and publish": """
+        if redis.call('get', KEYS[1]) ~= ARGV[1] then return -1 end
+        redis.call('del', KEYS[1])
+        return redis.call('publish', 'released:' .. KEYS[1], 1)""",
     "enter": """
         local lock, thread = KEYS[1], ARGV[1]:sub(1, 40)
         if redis.call('exists', lock) > redis.call('hexists', lock, thread) then return 0 end
