@@ -375,9 +375,20 @@ impl Record {
         let line = json!({
             "time": dates::format(state.wall_ms()),
             "by": self.by.name(), "address": self.sender.address, "requestId": self.request_id(),
-            "action": self.action, "details": joined(&self.details), "outcome": outcome,
+            "action": self.action, "details": self.logged_details(), "outcome": outcome,
         });
         line.to_string()
+    }
+
+    /// Returns the details for this node's log and audit file. A tenant could fill the disk with long
+    /// values, even in requests that are refused, so its details are as short as those of the event.
+    fn logged_details(&self) -> String {
+        match self.by {
+            Actor::AdminToken(_) => joined(&self.details),
+            Actor::Licence(_) | Actor::ApiKey(..) => {
+                text(&fitted(self.details.clone())).to_string()
+            }
+        }
     }
 
     fn request_id(&self) -> &str {
@@ -503,7 +514,7 @@ impl Drop for Record {
             outcome = self.outcome,
             created = self.created,
             by = self.by.name(),
-            details = joined(&self.details),
+            details = self.logged_details(),
             client = %self.sender.address,
             request_id = self.request_id(),
             "administrative change"

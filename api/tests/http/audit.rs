@@ -365,6 +365,37 @@ async fn every_change_is_an_event_of_the_cluster_and_lines_of_a_file() {
 }
 
 #[tokio::test]
+async fn a_refused_change_of_a_tenant_writes_short_lines() {
+    let (log, _guard) = Log::start();
+    let file = Arc::new(Lines::default());
+    let server = Server::audited_by(file.clone(), Answer::Apply).await;
+    // The quotes around a value escape these, and so does the format of each line.
+    let key = "%22".repeat(512);
+    let freezes: Vec<_> = (0..128).map(|id| format!("{id:064}")).collect();
+    let path = format!("/v1/waiters/1/admit?key={key}");
+    let body = json!({ "freezes": freezes }).to_string();
+    let api_key = server
+        .key_with(json!({"permissions": ["force", "freeze"]}))
+        .await;
+    let refused = server.call("POST", &path, &api_key, Some(&body)).await;
+    assert_eq!(refused.error(), (404, "waiter_not_found"));
+    let is_logged = || log.text().contains("admit-waiter");
+    within(async {
+        while !is_logged() {
+            tokio::task::yield_now().await
+        }
+    })
+    .await;
+    let lines = file
+        .lines()
+        .into_iter()
+        .chain(log.lines("action", "admit-waiter"));
+    let lines = lines.filter(|line| line["action"] == "admit-waiter");
+    let bytes: usize = lines.map(|line| line.to_string().len()).sum();
+    assert!(bytes <= 5 << 10, "{bytes} bytes");
+}
+
+#[tokio::test]
 async fn nothing_is_changed_while_the_file_cannot_be_written() {
     let file = Arc::new(Lines::default());
     file.0.lock().unwrap().take();
