@@ -28,6 +28,7 @@ use self::subscriptions::Notice;
 use self::turn::Turn;
 use crate::error::Error;
 use crate::resp::{self, Frame, Reply};
+use crate::scripts::SCRIPT_TIMEOUT;
 
 /// The most bytes that one read takes from the socket.
 const READ_BYTES_MAX: usize = 16 * 1024;
@@ -66,6 +67,7 @@ async fn converse<B: Backend, S: Socket>(
         receive(session, &mut input).await?;
         let turn = Turn::split(&input, session.client.tenant().is_some());
         admit(session, turn.cost).await?;
+        session.script_timeout = SCRIPT_TIMEOUT;
         execute(session, &turn.frames).await?;
         // A turn of failed logins or of empty lines has not checked the token.
         recheck_token(session).await?;

@@ -30,8 +30,8 @@ pub(crate) struct Rounds<'a, B> {
     pub(crate) scripts: &'a ScriptPool,
     /// The owner label of new grants.
     pub(crate) owner: Option<&'a Owner>,
-    /// The time for which the pipeline may still wait for its scripts.
-    pub(crate) script_timeout: Duration,
+    /// The time for which the connection's turn may still wait for its scripts.
+    pub(crate) script_timeout: &'a mut Duration,
 }
 
 impl<B: Backend> Rounds<'_, B> {
@@ -77,7 +77,7 @@ impl<B: Backend> Rounds<'_, B> {
                 Some(verified)
             });
         let verified = join_all(runs).await;
-        self.script_timeout = self.script_timeout.saturating_sub(began.elapsed());
+        *self.script_timeout = self.script_timeout.saturating_sub(began.elapsed());
 
         let mut unfit = None;
         let mut unfinished = BTreeSet::new();
@@ -115,7 +115,7 @@ impl<B: Backend> Rounds<'_, B> {
                 .iter_mut()
                 .map(|progress| self.plan(progress, &view, &claims));
             let plans = join_all(runs).await;
-            self.script_timeout = self.script_timeout.saturating_sub(began.elapsed());
+            *self.script_timeout = self.script_timeout.saturating_sub(began.elapsed());
 
             // The connection's turn has paid for one key of each call.
             let mut unpaid_keys = 0;
@@ -242,7 +242,7 @@ impl<B: Backend> Rounds<'_, B> {
         Host {
             scripts: self.scripts,
             payer: self.pipeline.key(),
-            timeout: self.script_timeout,
+            timeout: *self.script_timeout,
         }
     }
 }

@@ -1,13 +1,16 @@
 //! The commands that load, find and call scripts.
 
+use std::time::Duration;
+
 use evermind_api::{Backend, Socket};
 use evermind_lock::command::{KeyId, LicenceId};
+use tokio::time::{Instant, timeout};
 
 use super::session::Session;
 use crate::call::Body;
 use crate::error::{Error, quoted};
 use crate::resp::{Reply, integer};
-use crate::scripts::{SCRIPT_TIMEOUT, Script, parse_sha1, sha1_of};
+use crate::scripts::{SCRIPT_TIMEOUT, Script, TIMED_OUT, parse_sha1, sha1_of};
 
 impl<B: Backend, S: Socket> Session<B, S> {
     /// `EVAL source count key… arg…` and `EVALSHA sha1 count key… arg…`
@@ -41,9 +44,8 @@ impl<B: Backend, S: Socket> Session<B, S> {
                 let reply = Reply::text(script.name());
                 let gateway = &self.listener.gateway;
                 let (licence, _) = self.payer()?;
-                gateway
-                    .share_script(licence, script.sha1, script.source)
-                    .await;
+                let sharing = gateway.share_script(licence, script.sha1, script.source);
+                within(&mut self.script_timeout, sharing).await;
                 Ok(reply)
             }
             (b"exists", [_, ..]) => {
@@ -71,7 +73,8 @@ impl<B: Backend, S: Socket> Session<B, S> {
         let Some(sha1) = parse_sha1(sha1) else {
             return Ok(None);
         };
-        let source = self.listener.gateway.find_script(licence, sha1).await;
+        let finding = self.listener.gateway.find_script(licence, sha1);
+        let source = within(&mut self.script_timeout, finding).await.flatten();
         Ok(source.map(|source| Script { sha1, source }))
     }
 
@@ -88,16 +91,24 @@ impl<B: Backend, S: Socket> Session<B, S> {
             source: source.into(),
         };
         let copy = script.clone();
-        (self.listener.scripts)
-            .run(payer, SCRIPT_TIMEOUT, move |lua| {
-                lua.compile(&copy).map(drop)
-            })
-            .await?
-            .inspect_err(|error| {
-                self.listener
-                    .report_if_refused(&self.client, &script, error);
-            })?;
+        let scripts = &self.listener.scripts;
+        let compiling = scripts.run(payer, SCRIPT_TIMEOUT, move |lua| {
+            lua.compile(&copy).map(drop)
+        });
+        let compiled = within(&mut self.script_timeout, compiling).await;
+        compiled.unwrap_or(Err(TIMED_OUT))?.inspect_err(|error| {
+            self.listener
+                .report_if_refused(&self.client, &script, error);
+        })?;
         gateway.keep_script(licence, sha1, script.source.clone());
         Ok(script)
     }
+}
+
+/// Returns the output of `wait`, unless that takes longer than `left`. Deducts its time from `left`.
+async fn within<T>(left: &mut Duration, wait: impl Future<Output = T>) -> Option<T> {
+    let began = Instant::now();
+    let output = timeout(*left, wait).await;
+    *left = left.saturating_sub(began.elapsed());
+    output.ok()
 }

@@ -35,6 +35,8 @@ pub(super) struct Session<B, S> {
     pub(super) watched: Watched,
     /// The transaction, from `MULTI` until `EXEC` or `DISCARD`.
     pub(super) queue: Option<Queue>,
+    /// The time for which the current turn may still wait to find, compile and run its scripts.
+    pub(super) script_timeout: Duration,
 }
 
 impl<B: Backend, S: Socket> Session<B, S> {
@@ -49,6 +51,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
             subscriptions: Subscriptions::default(),
             watched: Watched::default(),
             queue: None,
+            script_timeout: SCRIPT_TIMEOUT,
         }
     }
 
@@ -65,7 +68,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
                     pipeline: &mut pipeline,
                     scripts: &self.listener.scripts,
                     owner: self.owner.as_ref(),
-                    script_timeout: SCRIPT_TIMEOUT,
+                    script_timeout: &mut self.script_timeout,
                 };
                 rounds.run(&mut calls).await;
                 Some(pipeline.finish())
