@@ -7,7 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
+use parking_lot::Mutex;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::read_index::read_log_id;
@@ -20,13 +22,20 @@ use crate::peer::PeerClient;
 /// The pause before a read is retried at the same leader. It is short, because a client waits.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
-type Done = oneshot::Sender<Result<(), NodeError>>;
+/// The result of one confirmation, to which its reads subscribe.
+type Round = watch::Sender<Result<(), NodeError>>;
+
+fn new_round() -> Round {
+    Round::new(Err(NodeError::Stopping))
+}
 
 /// Implements linearizable reads with batched `ReadIndex` requests. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct ReadBarrier {
-    /// The queue of pending reads. Unbounded, but each caller has at most one read queued.
-    reads: mpsc::UnboundedSender<Done>,
+    /// The confirmation that has not begun. There is no queue, so a caller leaves nothing behind.
+    next_round: Arc<Mutex<Round>>,
+    /// Has a message while that confirmation is wanted.
+    wanted: mpsc::Sender<()>,
 }
 
 impl ReadBarrier {
@@ -37,9 +46,24 @@ impl ReadBarrier {
         raft: Raft,
         peers: PeerClient,
     ) -> Self {
-        let (reads, queue) = mpsc::unbounded_channel();
-        tokio::spawn(run(replica, leadership, writer, raft, peers, queue));
-        Self { reads }
+        let (wanted, mut requests) = mpsc::channel(1);
+        let next_round = Arc::new(Mutex::new(new_round()));
+        let next = Arc::clone(&next_round);
+        tokio::spawn(async move {
+            while requests.recv().await.is_some() {
+                // Reads that arrive from here on wait for the next confirmation: this one may have
+                // read the commit index before the writes that they must see.
+                let round = std::mem::replace(&mut *next.lock(), new_round());
+                if round.is_closed() {
+                    continue;
+                }
+                let result = confirm(&replica, &leadership, &writer, &raft, &peers).await;
+                evermind_lock::mutant!(ReadJoinsRound: drop(next.lock().send_replace(result.clone())));
+                // The clients may have disconnected.
+                let _ = round.send(result);
+            }
+        });
+        Self { next_round, wanted }
     }
 
     /// Waits until the local state includes every operation that completed before the call.
@@ -48,33 +72,14 @@ impl ReadBarrier {
     /// [`NodeError::NoLeader`] after 5 s.
     pub(crate) async fn wait(&self) -> Result<(), NodeError> {
         evermind_lock::mutant!(StaleRead: return Ok(()));
-        let (done, result) = oneshot::channel();
-        self.reads.send(done).map_err(|_| NodeError::Stopping)?;
-        match timeout(LEADER_WAIT_MAX, result).await {
-            Ok(result) => result.map_err(|_| NodeError::Stopping)?,
+        let mut result = self.next_round.lock().subscribe();
+        if let Err(TrySendError::Closed(())) = self.wanted.try_send(()) {
+            return Err(NodeError::Stopping);
+        }
+        match timeout(LEADER_WAIT_MAX, result.changed()).await {
+            Ok(_) => result.borrow().clone(),
             // The read arrived during another confirmation, which used most of the timeout.
             Err(_) => Err(NodeError::no_leader()),
-        }
-    }
-}
-
-async fn run(
-    replica: Arc<Replica>,
-    leadership: Arc<Leadership>,
-    writer: Arc<Writer>,
-    raft: Raft,
-    peers: PeerClient,
-    mut queue: mpsc::UnboundedReceiver<Done>,
-) {
-    let mut batch = Vec::new();
-    while queue.recv_many(&mut batch, usize::MAX).await > 0 {
-        // Reads that arrive from here on wait for the next confirmation: this one may have read the
-        // commit index before the writes that they must see.
-        let result = confirm(&replica, &leadership, &writer, &raft, &peers).await;
-        evermind_lock::mutant!(ReadJoinsRound: while let Ok(late) = queue.try_recv() { batch.push(late); });
-        for done in batch.drain(..) {
-            // The client may have disconnected.
-            let _ = done.send(result.clone());
         }
     }
 }
