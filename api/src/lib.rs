@@ -13,6 +13,8 @@
 //!
 //! This crate uses neither sled nor openraft.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
 mod access;
 mod admission;
 mod backend;

@@ -2,6 +2,8 @@
 //!
 //! Absent by design: HTTP and JSON.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
 pub mod api;
 pub mod log_throttle;
 pub mod node;

@@ -13,7 +13,8 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// Maximum number of queued audit lines. While the queue is full, admin changes are rejected.
+/// Maximum number of queued audit lines. While the queue is full, admin changes are rejected. A
+/// line whose caller has left is still written.
 const WAITING_MAX: usize = 64;
 /// Bounds the wait for a line's sync, so that an admin request does not hang on a stalled disk.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -148,8 +148,10 @@ type Job = Box<dyn FnOnce() + Send>;
 const THREAD_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The queue of the thread that runs the jobs for which no thread could be started, one at a time.
-/// It is bounded like the threads that these jobs would have had: by the limits of their callers.
+/// It is bounded like the threads that these jobs would have had: by the limits of their callers,
+/// whose permits the jobs hold. As on a thread, a job runs even if its caller has left.
 static STANDBY: LazyLock<mpsc::Sender<Job>> = LazyLock::new(|| {
+    #[expect(clippy::disallowed_methods, reason = "see the comment above")]
     let (sender, jobs) = mpsc::channel::<Job>();
     let work = move || jobs.into_iter().for_each(|job| job());
     await_thread("standby", Box::new(work));

@@ -3,6 +3,8 @@
 //!
 //! Absent by design: HTTP and the network.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
 pub mod blocking;
 pub mod codec;
 pub mod data_dir;

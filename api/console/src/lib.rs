@@ -3,6 +3,8 @@
 //! All files are embedded in the binary, and the pages load nothing from other servers. This crate
 //! has no HTTP code: `evermind-api` serves the files.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
 use std::borrow::Cow;
 use std::sync::OnceLock;
 

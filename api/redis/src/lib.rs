@@ -10,6 +10,8 @@
 //! (keys and values), `transaction`, `commands`, `scripts` and `multi`, `renewal`, `call`,
 //! `rounds`, `sentinel`, `connection`, `serve`.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
 mod call;
 mod commands;
 mod connection;

@@ -24,6 +24,8 @@ enum Group {
     Readers,
 }
 
+/// Each connection waits in at most one of these queues, and leaves it with its future. A Redis client
+/// may close its side after its last command, so that command keeps its position and its connection.
 pub(crate) struct BatchLimits {
     starts: KeyedSemaphore,
     /// The backlogs of batches and of pipelines. Each sends one turn at a time into `starts`, so that

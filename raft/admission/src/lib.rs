@@ -14,6 +14,8 @@
 //! The limits on the replicated
 //! state are rules of `evermind-lock`, because all nodes must decide them alike.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
 mod fair_queue;
 mod fair_share;
 mod keyed_semaphore;

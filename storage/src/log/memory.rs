@@ -75,6 +75,8 @@ pub(super) struct Memory {
     pub(super) position: u64,
     /// The number of segments that the writer has added or deleted. Each needs syncs of its own.
     pub(super) segment_changes: u64,
+    /// The records that wait to be written. Appends wait once `queued_bytes` reaches its limit. Raft
+    /// relies on every record, so none is removed for its caller.
     pub(super) queue: VecDeque<Batch>,
     /// Payload bytes in the queue and in the batch being written.
     pub(super) queued_bytes: usize,

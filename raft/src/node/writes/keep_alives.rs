@@ -31,7 +31,8 @@ type Request = ((KeyId, SessionId), (oneshot::Sender<Answer>, Permit));
 
 /// The queue of the keep-alive batching task. Dropping it stops the task.
 pub(crate) struct KeepAlives {
-    /// Bounded by `pool`: each request comes with one of its permits.
+    /// Bounded by `pool`: each request comes with one of its permits. The request of a caller that has
+    /// left is still sent. Batches never wait for each other, so that takes less than a second.
     queue: mpsc::UnboundedSender<(Request, Permit)>,
     pool: FairShare,
     is_busy: Arc<AtomicBool>,
@@ -39,6 +40,7 @@ pub(crate) struct KeepAlives {
 
 impl KeepAlives {
     pub(crate) fn start(writer: Arc<Writer>) -> Self {
+        #[expect(clippy::disallowed_methods, reason = "see `KeepAlives::queue`")]
         let (queue, mut requests) = mpsc::unbounded_channel();
         let is_busy = Arc::new(AtomicBool::new(false));
         let busy = Arc::clone(&is_busy);

@@ -51,14 +51,17 @@ pub(crate) struct Writer {
     log_throttle: PeerLogThrottle,
 }
 
-/// The input queues of the task that proposes commands to Raft. The channels `unsent` and
-/// `rejected` have no size limit of their own. They stay small because the numbers of pending
-/// operations and of forwarded commands are limited.
+/// The input queues of the task that proposes commands to Raft.
 pub(crate) struct ProposerQueue {
-    /// Sequence numbers of this node's new operations.
+    /// Sequence numbers of this node's new operations. Each sweep empties the channel, even while
+    /// nothing can be proposed, so it has the numbers of 25 ms. The operations themselves are in
+    /// [`Operations`], where a cancellation or a timeout removes them.
     pub(crate) unsent: mpsc::UnboundedReceiver<u64>,
+    /// Up to [`FORWARDED_MAX`] commands. Their callers are at other nodes, so each is proposed.
     pub(crate) forwarded: mpsc::Receiver<Forwarded>,
-    /// Commands forwarded by other nodes that Raft rejected, to be proposed again.
+    /// Commands forwarded by other nodes that Raft rejected, to be proposed again. The open
+    /// operations of those nodes bound them, and the end of the term drops them. A leader whose
+    /// proposals Raft keeps rejecting steps down.
     pub(crate) rejected: mpsc::UnboundedReceiver<Forwarded>,
 }
 
@@ -70,7 +73,9 @@ impl Writer {
         clock: Arc<ClusterClock>,
         leader: watch::Sender<LeaderHint>,
     ) -> (Arc<Self>, ProposerQueue) {
+        #[expect(clippy::disallowed_methods, reason = "see `ProposerQueue::unsent`")]
         let (unsent, unsent_queue) = mpsc::unbounded_channel();
+        #[expect(clippy::disallowed_methods, reason = "see `ProposerQueue::rejected`")]
         let (rejected, rejected_queue) = mpsc::unbounded_channel();
         let (forwarded, forwarded_queue) = mpsc::channel(FORWARDED_MAX);
         let writer = Self {

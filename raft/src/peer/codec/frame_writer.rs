@@ -30,6 +30,7 @@ pub(crate) struct FrameWriter {
 impl FrameWriter {
     /// Creates a queue of `frames` frames, and a future that writes them to `stream`. The future
     /// finishes when the last sender is dropped, on an error, or after `idle` without progress.
+    /// A queued frame is written even if its caller has left, or is dropped with the connection.
     pub(crate) fn new<W: AsyncWrite + Unpin>(
         stream: W,
         frames: usize,

@@ -68,6 +68,7 @@ impl Appends {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
+        #[expect(clippy::disallowed_methods, reason = "see `Pipeline::replies`")]
         let (sender, replies) = mpsc::unbounded_channel();
         let mut state = self.state.lock();
         state.next_stream += 1;
@@ -159,6 +160,8 @@ impl OutboundProtocol for Appends {
 struct Pipeline<S> {
     connection: Arc<Appends>,
     stream: u64,
+    /// Read before each further request is sent, so [`APPENDS_IN_FLIGHT_MAX`] bounds it. Dropping the
+    /// stream drops the replies.
     replies: mpsc::UnboundedReceiver<AppendResult>,
     /// The stream of append requests to send; `None` once that stream has ended.
     input: Option<S>,

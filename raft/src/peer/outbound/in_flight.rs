@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// Matches replies with requests by id.
+/// Matches replies with up to `max` requests by id. The peer still works on the request of a caller
+/// that has left, so only the reply or the end of the connection removes it.
 pub(super) struct InFlight<T>(Mutex<Table<T>>);
 
 struct Table<T> {
