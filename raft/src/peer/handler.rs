@@ -155,6 +155,8 @@ pub struct HealthReport {
     pub sequence: (u64, u64),
     /// The node's state.
     pub state: MemberState,
+    /// True if the node serves and votes, but its disk keeps it from helping a peer.
+    pub is_disk_impaired: bool,
     /// True if the node would decline a leadership transfer.
     pub declines_leadership: bool,
     /// Set while the node cannot connect to its leader, and could vote for another.

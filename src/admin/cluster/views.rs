@@ -59,6 +59,9 @@ pub(crate) fn unhealthy_state(views: &[View], id: u64) -> Option<&MemberState> {
 /// Returns a suffix for a message, such as ` (disk stalled)`, if the member `id` runs but is not healthy.
 pub(super) fn cause(views: &[View], id: u64) -> String {
     let state = unhealthy_state(views, id).filter(|state| **state != MemberState::Unreachable);
+    // A node whose disk only keeps it from helping a peer is a healthy member.
+    let is_stalled = known(views).any(|info| info.id == id && info.disk_stalled);
+    let state = state.or(is_stalled.then_some(&MemberState::DiskStalled));
     state.map_or_else(String::new, |state| {
         format!(" ({})", state.as_str().replace('_', " "))
     })

@@ -116,6 +116,8 @@ fn slow_followers_whose_reads_hang_still_elect_a_leader() {
             is_stalled(&cluster, *id).then_some(())
         });
     }
+    // They still store entries and vote.
+    cluster.succeeds("cluster");
     let term = |id| cluster.status(id).unwrap()["term"].as_u64().unwrap();
     let term_before = term(leader);
     cluster.kill(leader);

@@ -89,8 +89,9 @@ impl Engine {
         let cannot_send_log =
             self.stalls.observe_read(now.pending_read, running) || now.is_snapshot_damaged;
         let is_healthy = |peer: &Peer| {
-            let state = peer.report.map(|report| report.state);
-            state == Some(MemberState::Healthy) && peer.silence < self.timing.election_timeout
+            let report = peer.report.filter(|report| !report.is_disk_impaired);
+            report.is_some_and(|report| report.state == MemberState::Healthy)
+                && peer.silence < self.timing.election_timeout
         };
         let makes_way = cannot_send_log && now.peers.values().any(is_healthy);
         let reason = self

@@ -129,7 +129,8 @@ fn successors(
         Successor {
             id: *id,
             responds: silence(now, *id) < lease
-                && health.reported(*id) != Some(MemberState::DiskStalled),
+                && health.reported(*id) != Some(MemberState::DiskStalled)
+                && !health.is_disk_impaired(*id),
             keeps_up: lag < lease,
             wants_to_lead: preferences.of(*id) > 0,
             matching,
@@ -141,7 +142,7 @@ fn successors(
 #[derive(Debug, Clone, Copy)]
 struct Successor {
     id: NodeId,
-    /// True if the voter answers heartbeats, and its disk is not stalled.
+    /// True if the voter answers heartbeats, and its disk is neither stalled nor impaired.
     responds: bool,
     /// True if the voter can have the whole log before the transfer times out.
     keeps_up: bool,

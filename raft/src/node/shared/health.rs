@@ -69,6 +69,11 @@ impl Health {
         Some(self.recent_report(node, Duration::MAX)?.state)
     }
 
+    pub(crate) fn is_disk_impaired(&self, node: NodeId) -> bool {
+        let report = self.recent_report(node, Duration::MAX);
+        report.is_some_and(|report| report.is_disk_impaired)
+    }
+
     pub(crate) fn declines_leadership(&self, node: NodeId) -> bool {
         let report = self.recent_report(node, Duration::MAX);
         report.is_some_and(|report| report.declines_leadership)

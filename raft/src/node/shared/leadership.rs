@@ -18,8 +18,8 @@ use crate::peer::{HealthReport, LostLeader};
 pub(crate) struct Condition {
     pub(crate) is_disk_stalled: bool,
     /// True if the node serves, but its disk keeps it from helping a peer: it cannot send its log
-    /// or its snapshot, or cannot record the peer's restart. The others cannot rely on it, so it
-    /// reports a stalled disk to them.
+    /// or its snapshot, or cannot record the peer's restart. It counts for a majority, but is
+    /// neither stable nor a successor of the leader.
     pub(crate) is_disk_impaired: bool,
     /// True while there is a leader, but this node's pending writes do not commit.
     pub(crate) are_writes_stalled: bool,
@@ -90,11 +90,8 @@ impl Leadership {
         let condition = self.condition();
         HealthReport {
             sequence: (replica.incarnation, *sent),
-            state: if condition.is_disk_impaired {
-                MemberState::DiskStalled
-            } else {
-                self.own_state()
-            },
+            state: self.own_state(),
+            is_disk_impaired: condition.is_disk_impaired,
             declines_leadership: condition.declines_leadership,
             lost_leader: condition.lost_leader,
             commit_round_trip: None,

@@ -88,14 +88,16 @@ impl HealthReporter {
         drop(metrics);
         let followers = followed.iter().map(|(node, followed)| {
             let sample = Sample {
-                is_healthy: followed.state() == MemberState::Healthy,
+                is_healthy: followed.state() == MemberState::Healthy
+                    && !health.is_disk_impaired(*node),
                 is_voter: voters.contains(node),
                 silence: followed.silence.unwrap_or_default(),
             };
             (*node, sample)
         });
         let own = Sample {
-            is_healthy: self.leadership.own_state() == MemberState::Healthy,
+            is_healthy: self.leadership.own_state() == MemberState::Healthy
+                && !self.leadership.condition().is_disk_impaired,
             is_voter: true,
             silence: Duration::ZERO,
         };

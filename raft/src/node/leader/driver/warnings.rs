@@ -115,8 +115,8 @@ fn log_stalls(before: Condition, now: Condition) {
     }
     match (before.is_disk_impaired, now.is_disk_impaired) {
         (false, true) => tracing::error!(
-            "this node serves, but cannot help a peer to catch up or to connect, so its disk counts as \
-             stalled; hint: check whether the volume is full, or hangs on reads"
+            "this node serves, but cannot help a peer to catch up or to connect, so it does not count \
+             as stable; hint: check whether the volume is full, or hangs on reads"
         ),
         (true, false) => tracing::info!("this node can help its peers again"),
         _ => {}

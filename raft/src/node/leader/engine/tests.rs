@@ -107,6 +107,7 @@ fn report(state: MemberState, lost_leader: Option<LostLeader>) -> HealthReport {
     HealthReport {
         sequence: (1, 1),
         state,
+        is_disk_impaired: false,
         declines_leadership: false,
         lost_leader,
         commit_round_trip: None,
@@ -157,7 +158,7 @@ fn a_leader_steps_down() {
         ("both, without a healthy successor", |now, _| {
             now.pending_read = Some(7);
             now.is_snapshot_damaged = true;
-            peer(now, 2).report = Some(report(MemberState::DiskStalled, None));
+            peer(now, 2).report = Some(HealthReport { is_disk_impaired: true, ..report(MemberState::Healthy, None) });
             peer(now, 3).report = Some(report(MemberState::Lagging, None));
         }, None),
         ("a damaged snapshot, and the last report of a dead voter", |now, _| {
