@@ -52,8 +52,11 @@ impl Health {
         let is_newest = |(known, _): &(HealthReport, _)| known.sequence < report.sequence;
         if reports.get(&node).is_none_or(is_newest) {
             let before = reports.insert(node, (report, Instant::now()));
-            if before.is_some_and(|(before, _)| before.sequence.0 != report.sequence.0) {
-                self.stability.lock().note_restart(node, Instant::now());
+            // Followers exchange no reports, so a new leader can learn of a restart long after it.
+            if let Some((before, received)) = before
+                && before.sequence.0 != report.sequence.0
+            {
+                self.stability.lock().note_restart(node, received);
             }
         }
     }
@@ -82,5 +85,31 @@ impl Health {
     pub(crate) fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
         self.reports.lock().retain(|node, _| is_member(*node));
         self.stability.lock().retain(is_member);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::FLAP_WINDOW;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_restart_that_is_reported_late_is_no_recent_failure() {
+        let health = Health::default();
+        let flaps_after_start = |start| {
+            let report = HealthReport {
+                sequence: (start, 1),
+                state: MemberState::Healthy,
+                is_disk_impaired: false,
+                declines_leadership: false,
+                lost_leader: None,
+                commit_round_trip: None,
+            };
+            health.record(2, report);
+            health.stability.lock().is_flapping(2, Instant::now())
+        };
+        assert!(!flaps_after_start(1));
+        tokio::time::advance(FLAP_WINDOW).await;
+        assert_eq!([2, 3, 4].map(flaps_after_start), [false, false, true]);
     }
 }

@@ -73,10 +73,10 @@ impl Stability {
         }
     }
 
-    /// Takes the news that `node` has started again, which may have happened between two samples.
-    pub(crate) fn note_restart(&mut self, node: NodeId, now: Instant) {
+    /// Takes the news that `node` has started again since `last_report`, perhaps between two samples.
+    pub(crate) fn note_restart(&mut self, node: NodeId, last_report: Instant) {
         let record = self.members.entry(node).or_default();
-        record.count_failure(now);
+        record.count_failure(last_report);
         record.is_counted = false;
         record.healthy_since = None;
     }
