@@ -7,6 +7,7 @@ use evermind_lock::lineage::Lineage;
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::{FileOwner, foreign_link};
 use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 use evermind_storage::data_dir::{DirLock, IN_PLACE_DIR, NO_DATA};
 use evermind_storage::log::LogOpenError;
 use evermind_storage::restore::{self, OldState, RestoreError};
@@ -158,7 +159,17 @@ fn read(dir: &Path, log: Log, terms: &Terms, temp: &Path) -> Result<OldState, Fa
             single_threaded()?.block_on(restore::read_without_log(dir, scratch.path(), named))
         }
     };
-    old.map_err(|error| failed(&error))
+    let old = old.map_err(|error| failed(&error))?;
+    if restore::cluster_of(dir, None).is_err() {
+        say!(
+            "warning: {} has lost the id of its cluster, so --supersede cannot be checked",
+            dir.display()
+        );
+        say!(
+            "hint: with a wrong id, old nodes that return do not stop, and grant the same locks again: make sure that they never start"
+        );
+    }
+    Ok(old)
 }
 
 /// Creates a new cluster from a stopped node's data directory. `action` is the name under which the

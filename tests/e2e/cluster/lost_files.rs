@@ -161,7 +161,10 @@ fn a_directory_without_its_small_files_is_recovered_under_the_id_that_the_operat
         data_dir.display()
     );
     cluster.operate(&recover).failed(1, "--supersede ID");
-    cluster.succeeds(&format!("{recover} --supersede {}", id.as_str().unwrap()));
+    let warnings = cluster
+        .succeeds(&format!("{recover} --supersede {}", id.as_str().unwrap()))
+        .stderr;
+    assert!(warnings.contains("cannot be checked"), "{warnings}");
     let restored = node(&cluster, 4, data_dir, 0);
     let client = start(&cluster, &restored);
     assert_eq!(client.get("/v1/locks/k").token(), token);
