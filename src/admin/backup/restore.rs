@@ -234,7 +234,7 @@ pub(super) fn failed(error: &RestoreError) -> Failure {
             "name the old cluster with --supersede ID; `evermind context` shows its id".to_owned(),
         ),
         RestoreError::NoData { .. } => {
-            Some("--data-dir must be the directory that `evermind serve` used".to_owned())
+            Some("--data-dir must be the directory that `evermind serve` used. If only `rescued.backup` is left there, copy it elsewhere, and pass it to `evermind cluster bootstrap --from`".to_owned())
         }
         RestoreError::Io { .. } => None,
     };

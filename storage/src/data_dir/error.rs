@@ -156,7 +156,7 @@ impl DataDirError {
                  --in-place` again"
             }
             Self::NotEmpty { .. } => {
-                "nothing was changed: choose another --data-dir, or empty the directory first"
+                "nothing was changed: choose another --data-dir, or move its contents elsewhere first"
             }
             Self::Unwritable { .. } => {
                 "the directory and everything in it must belong to the user that runs the node"
