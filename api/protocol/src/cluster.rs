@@ -165,7 +165,7 @@ pub struct ClusterInfo {
     #[serde(default)]
     pub date_ms: u64,
     /// True if a write or a read in the node's data directory has been pending for 3 s or longer,
-    /// or if the node lacks the space to help a peer. Such a node does not count as healthy.
+    /// or if the node lacks the space to help a peer. Such a node does not count as stable.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub disk_stalled: bool,

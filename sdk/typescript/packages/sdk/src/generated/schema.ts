@@ -1966,7 +1966,7 @@ export interface components {
             dateMs?: number;
             /**
              * @description True if a write or a read in the node's data directory has been pending for 3 s or longer,
-             *     or if the node lacks the space to help a peer. Such a node does not count as healthy.
+             *     or if the node lacks the space to help a peer. Such a node does not count as stable.
              */
             diskStalled: boolean;
             /**
