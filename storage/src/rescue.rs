@@ -126,11 +126,15 @@ impl Files {
         (self.checkpoint() < self.log.purged()).then(|| snapshot.path().to_owned())
     }
 
-    /// Returns the last entry of the checkpoint, if the next start could use it.
+    /// Returns the last entry of the checkpoint, unless another process has deleted or changed its file.
     fn checkpoint(&self) -> Option<LogId> {
         let file = DataDir::table_dir(&self.dir).join(SledTables::FILE);
-        let is_missing = matches!(self.disk.exists(&file), Ok(false));
-        self.table.checkpointed().filter(|_| !is_missing)
+        let (last, written) = self.table.checkpointed()?;
+        let is_intact = match self.disk.open(&file) {
+            Ok(file) => file.modified() == written,
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        };
+        is_intact.then_some(last)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The lock table in memory, shared with its readers.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use evermind_lock::changes::Changes;
 use evermind_lock::table::{LockTable, TableView};
@@ -63,8 +64,9 @@ pub(super) struct SharedTable {
     /// The last entry covered by a snapshot received from a leader. All entries up to it are
     /// durable, even if they were never in this node's log.
     installed: Mutex<Option<LogId>>,
-    /// The last entry that the checkpoint covers; `None` while a start could not use the checkpoint.
-    pub(super) checkpointed: Mutex<Option<LogId>>,
+    /// The last entry that the checkpoint covers, and the time at which its file was written. `None`
+    /// while a start could not use the checkpoint.
+    pub(super) checkpointed: Mutex<Option<(LogId, Option<SystemTime>)>>,
 }
 
 impl SharedTable {
@@ -180,8 +182,9 @@ impl StateMachineHandle {
         self.0.progress()
     }
 
-    /// Returns the last entry that the checkpoint covers; `None` if a start could not use it.
-    pub(crate) fn checkpointed(&self) -> Option<LogId> {
+    /// Returns the last entry that the checkpoint covers, and the time at which its file was written.
+    /// Returns `None` if a start could not use the checkpoint.
+    pub(crate) fn checkpointed(&self) -> Option<(LogId, Option<SystemTime>)> {
         *self.0.checkpointed.lock()
     }
 

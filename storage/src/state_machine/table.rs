@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use crate::codec::Unsupported;
 use crate::disk::{self, Disk};
@@ -111,6 +112,11 @@ pub trait TableStore: Send {
     /// Returns `true` if the disk has so little free space that it should be left to the log.
     fn is_disk_full(&self) -> bool {
         false
+    }
+
+    /// Returns the time of the last write to the engine's file by any process, if that is known.
+    fn modified(&self) -> Option<SystemTime> {
+        None
     }
 }
 

@@ -88,7 +88,7 @@ impl Checkpointer {
         stored: Option<Digest>,
     ) -> Self {
         let (generation, written) = shared.position();
-        *shared.checkpointed.lock() = stored.and(written);
+        *shared.checkpointed.lock() = stored.and(written).map(|last| (last, store.modified()));
         Self {
             shared,
             snapshots,
@@ -153,7 +153,7 @@ impl Checkpointer {
         };
         self.rewrite = false;
         self.written = pending.meta.last_applied();
-        *self.shared.checkpointed.lock() = self.written;
+        *self.shared.checkpointed.lock() = self.written.map(|last| (last, self.store.modified()));
         self.generation = pending.generation;
         Ok(CheckpointStep::Written { records, whole })
     }

@@ -139,6 +139,10 @@ impl<S: TableStore> TableStore for Chunked<S> {
         self.0.clear()
     }
 
+    fn modified(&self) -> Option<std::time::SystemTime> {
+        self.0.modified()
+    }
+
     fn is_disk_full(&self) -> bool {
         self.0.is_disk_full()
     }

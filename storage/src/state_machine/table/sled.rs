@@ -3,7 +3,7 @@
 use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use super::chunked::Chunked;
 use super::{Scan, TableEngine, TableError, TableStore, WriteBatch, is_full};
@@ -177,6 +177,11 @@ impl TableStore for SledTable {
 
     fn clear(&mut self) -> Result<(), TableError> {
         Ok(self.db().clear()?)
+    }
+
+    fn modified(&self) -> Option<SystemTime> {
+        let file = self.dir.join(SledTables::FILE);
+        file.metadata().ok()?.modified().ok()
     }
 
     fn is_disk_full(&self) -> bool {

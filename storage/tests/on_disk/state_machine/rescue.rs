@@ -187,18 +187,25 @@ async fn a_lost_snapshot_is_rebuilt_and_no_checkpoint_is_written_meanwhile() {
 
 #[tokio::test]
 async fn a_purged_log_needs_a_snapshot_or_a_checkpoint_that_reaches_it() {
-    for (purged, deletes_checkpoint, is_lost) in
-        [(150, false, false), (151, false, true), (100, true, true)]
-    {
+    // A change within one tick of the file system's clock would keep the time.
+    let empty: Accident = |path| {
+        let file = fs::File::create(path.join("db")).unwrap();
+        file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    };
+    let nothing: Accident = |_| {};
+    for (purged, to_checkpoint, is_lost) in [
+        (150, nothing, false),
+        (151, nothing, true),
+        (100, DELETE_ALL, true),
+        (100, empty, true),
+    ] {
         let Running {
             log, files, place, ..
         } = &mut Running::start().await;
         log.purge(at(purged).unwrap()).await.unwrap();
         let snapshot = place.the_snapshot();
         DELETE(&snapshot);
-        if deletes_checkpoint {
-            DELETE_ALL(&place.table());
-        }
+        to_checkpoint(&place.table());
         assert_eq!(files.check_before_exit().await, is_lost.then_some(snapshot));
         assert_eq!(files.check().await, None, "the snapshot is rebuilt");
     }
