@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use openraft::RaftSnapshotBuilder;
 
-use super::SNAPSHOT_BYTES_MAX;
 use super::file::SnapshotFile;
 use super::store::{SnapshotOrigin, SnapshotStore};
 use crate::blocking::{BlockingExecutor, offload};
@@ -106,18 +105,15 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let mut needed_bytes = self.snapshots.current().map_or(0, |last| last.len());
+        // A snapshot that does not fit would keep taking the space that the log needs.
+        let needed_bytes = 2 * self.snapshots.current().map_or(0, |last| last.len());
         loop {
             let state = self.state.take().unwrap_or_else(|| self.table.view());
             match self.build(state).await {
                 // Any error stops consensus, although the log may still have room.
                 Err(error) if disk::is_shortage(&error) => {
                     tracing::warn!(%error, "the snapshot is postponed; hint: {RELIEVE_SHORTAGE}");
-                    if disk::is_disk_full(&error) {
-                        // A snapshot that does not fit would keep taking the space that the log needs.
-                        needed_bytes = (2 * needed_bytes).clamp(1 << 20, SNAPSHOT_BYTES_MAX);
-                    }
-                    self.await_space(needed_bytes).await;
+                    self.await_space(needed_bytes.max(1 << 20)).await;
                 }
                 // A job that cleans up has deleted the directory, or the temporary file.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => self.await_space(0).await,
