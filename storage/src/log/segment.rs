@@ -4,6 +4,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use super::error::DiskError;
 use super::frame::{self, Header, HeaderSector, SECTOR_BYTES};
@@ -39,6 +40,15 @@ pub(super) struct Blank {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) bytes: u64,
+    /// The time of its last write.
+    filled: Option<SystemTime>,
+}
+
+impl Blank {
+    /// Returns `false` if another process has deleted, replaced or changed the file.
+    pub(super) fn is_intact(&self) -> bool {
+        !matches!(self.file.is_at(&self.path), Ok(false)) && self.file.modified() == self.filled
+    }
 }
 
 pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
@@ -79,7 +89,13 @@ pub(super) fn make_blank(
     // On a full disk, others need the space of a file that was not finished.
     let made = make().inspect_err(|_| drop(disk.remove(&path)));
     let file = made.map_err(DiskError::at("zero-fill", &path))?;
-    Ok(Blank { path, file, bytes })
+    let filled = file.modified();
+    Ok(Blank {
+        path,
+        file,
+        bytes,
+        filled,
+    })
 }
 
 /// Turns a zero-filled file into a log segment: writes and syncs the header, then durably renames

@@ -149,8 +149,8 @@ impl LogWriter {
                 }
             }
         };
-        // A job that cleans up temporary files may have deleted the spare.
-        let spare = spare.filter(|blank| !matches!(blank.file.is_at(&blank.path), Ok(false)));
+        // A job that cleans up temporary files may have deleted or emptied the spare.
+        let spare = spare.filter(segment::Blank::is_intact);
         // Zero-filling a segment is slow. Without a spare, all callers wait for it.
         let blank = if let Some(blank) = spare {
             blank

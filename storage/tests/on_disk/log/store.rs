@@ -294,16 +294,33 @@ async fn segments_are_prepared_in_the_background() {
 }
 
 #[tokio::test]
-async fn a_deleted_spare_segment_is_made_again() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = Arc::new(RealDisk);
-    let mut log = LogStore::open(dir.path(), disk, Arc::new(InlineExecutor), small()).unwrap();
-    append_synced(&mut log, vec![entry(1, 0, 0)]).await;
-    std::fs::remove_file(dir.path().join("spare.tmp")).unwrap();
-    for index in 1..60 {
-        append_synced(&mut log, vec![entry(1, index, 0)]).await;
+async fn a_deleted_or_emptied_spare_segment_is_made_again() {
+    for is_deleted in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = Arc::new(RealDisk);
+        let mut log = LogStore::open(dir.path(), disk, Arc::new(InlineExecutor), small()).unwrap();
+        append_synced(&mut log, vec![entry(1, 0, 0)]).await;
+        let spare = dir.path().join("spare.tmp");
+        if is_deleted {
+            std::fs::remove_file(spare).unwrap();
+        } else {
+            // A change within one tick of the file system's clock would keep the time.
+            let emptied = std::fs::File::create(spare).unwrap();
+            emptied.set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
+        for index in 1..60 {
+            append_synced(&mut log, vec![entry(1, index, 0)]).await;
+        }
+        log.shutdown().await;
+        let mut log = LogStore::open(
+            dir.path(),
+            Arc::new(RealDisk),
+            Arc::new(InlineExecutor),
+            small(),
+        )
+        .unwrap();
+        assert_eq!(entries(&mut log).await.unwrap().len(), 60);
     }
-    assert_eq!(entries(&mut log).await.unwrap().len(), 60);
 }
 
 /// With threads, as in production: a stalled disk delays the acknowledgement and nothing else.
