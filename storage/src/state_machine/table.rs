@@ -21,7 +21,8 @@ pub enum TableError {
     /// The checkpoint is intact, but this binary cannot read it.
     #[error("the lock table's checkpoint was {0}")]
     Unsupported(Unsupported),
-    /// The disk is full or read-only, or no file descriptor is free. That is no sign of damage.
+    /// The disk is full or read-only, a file belongs to another user, or no file descriptor is free.
+    /// That is no sign of damage.
     #[error("the lock table's checkpoint: {0}")]
     Unavailable(io::Error),
     /// The checkpoint cannot be read or written for another reason.
@@ -38,7 +39,12 @@ impl TableError {
 
 impl From<io::Error> for TableError {
     fn from(error: io::Error) -> Self {
-        if disk::is_shortage(&error) || error.kind() == io::ErrorKind::ReadOnlyFilesystem {
+        if disk::is_shortage(&error)
+            || matches!(
+                error.kind(),
+                io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied
+            )
+        {
             return Self::Unavailable(error);
         }
         Self::new(error)

@@ -1,6 +1,7 @@
 //! Builds snapshots of this node's own table.
 
 use std::io;
+use std::io::ErrorKind::{NotFound, PermissionDenied};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,7 +107,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         // A snapshot that does not fit would keep taking the space that the log needs.
-        let needed_bytes = 2 * self.snapshots.current().map_or(0, |last| last.len());
+        let needed_bytes = self.snapshots.current().map_or(0, |last| last.len());
         loop {
             let state = self.state.take().unwrap_or_else(|| self.table.view());
             match self.build(state).await {
@@ -115,8 +116,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                     tracing::warn!(%error, "the snapshot is postponed; hint: {RELIEVE_SHORTAGE}");
                     self.await_space(needed_bytes.max(1 << 20)).await;
                 }
-                // A job that cleans up has deleted the directory, or the temporary file.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => self.await_space(0).await,
+                // Somebody has deleted the directory or the temporary file, or has changed its owner.
+                Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => {
+                    tracing::warn!(%error, "the snapshot is postponed; hint: its directory must belong to the user that runs the node");
+                    self.await_space(0).await;
+                }
                 built => return built,
             }
         }

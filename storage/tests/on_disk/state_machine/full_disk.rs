@@ -1,14 +1,16 @@
-//! A full disk postpones the checkpoint, and loses nothing.
+//! A full disk postpones the checkpoint and the snapshot, and loses nothing.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use evermind_storage::disk::{Disk, DiskFile, RealDisk};
 use evermind_storage::state_machine::{
     CheckpointStep, Scan, TableEngine, TableError, TableStore, WriteBatch,
 };
-use evermind_storage::testing::MemoryTables;
+use evermind_storage::testing::{InlineExecutor, MemoryTables};
 
 use super::support::{Log, Place, model};
 
@@ -126,5 +128,70 @@ async fn a_disk_that_fills_during_a_checkpoint_loses_nothing() {
         assert_eq!(node.applied().await, 0, "after {writes} writes");
         node.apply(entries.clone()).await;
         assert_eq!(node.state(), expected, "after {writes} writes");
+    }
+}
+
+/// A disk with 64 MiB free, which creates no file until `ends`.
+struct Refusing {
+    error: io::ErrorKind,
+    ends: tokio::time::Instant,
+}
+
+impl Disk for Refusing {
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        if tokio::time::Instant::now() < self.ends && path.extension() == Some("tmp".as_ref()) {
+            return Err(self.error.into());
+        }
+        RealDisk.create(path)
+    }
+
+    fn free_bytes(&self, _: &Path) -> Option<u64> {
+        Some(64 << 20)
+    }
+
+    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.create_dir_all(dir)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.open(path)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        RealDisk.exists(path)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        RealDisk.list(dir)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        RealDisk.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        RealDisk.remove(path)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.sync_dir(dir)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_is_built_after_an_hour_without_inodes_or_permission() {
+    for error in [io::ErrorKind::StorageFull, io::ErrorKind::PermissionDenied] {
+        let ends = tokio::time::Instant::now() + Duration::from_hours(1);
+        let mut place = Place::without_sled();
+        place.disk = Arc::new(Refusing { error, ends });
+        place.executor = Arc::new(InlineExecutor);
+        let mut node = place.start(0, 0).unwrap();
+        node.apply(Log::new(5).take(100)).await;
+        let built = tokio::time::timeout_at(ends + Duration::from_mins(1), node.build_snapshot());
+        assert!(built.await.is_ok(), "{error}");
+        assert!(
+            ends <= tokio::time::Instant::now(),
+            "the disk has not refused"
+        );
     }
 }
