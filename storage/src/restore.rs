@@ -191,7 +191,7 @@ pub async fn read(
         disk,
         executor,
         tables: Arc::new(SledTables),
-        table_dir: copy_checkpoint(&DataDir::table_dir(path), scratch)?,
+        table_dir: copy_checkpoint(path, scratch)?,
         snapshot_dir: DataDir::snapshot_dir(path),
         log: LogExtent {
             last: recovered.last,
@@ -233,10 +233,10 @@ async fn apply(machine: &mut StateMachine, entries: Vec<Entry>) -> io::Result<()
     machine.apply(stream::iter(entries)).await
 }
 
-/// Copies the checkpoint into `scratch` and returns the copy's path. If the checkpoint is missing or
-/// unreadable, or the node had crashed while opening it, nothing is left at that path. Fails if
-/// `scratch` has no room, because an older state would silently take the checkpoint's place.
-fn copy_checkpoint(table: &Path, scratch: &Path) -> Result<PathBuf, RestoreError> {
+/// Copies the checkpoint of the data directory `dir` into `scratch`, and returns the copy's path. If
+/// the checkpoint is missing, unreadable or suspect, nothing is left at that path. Fails if `scratch`
+/// has no room, because an older state would silently take the checkpoint's place.
+fn copy_checkpoint(dir: &Path, scratch: &Path) -> Result<PathBuf, RestoreError> {
     fn copy(from: &Path, to: &Path) -> io::Result<()> {
         fs::create_dir(to)?;
         for entry in fs::read_dir(from)? {
@@ -253,9 +253,12 @@ fn copy_checkpoint(table: &Path, scratch: &Path) -> Result<PathBuf, RestoreError
         Ok(())
     }
     let to = scratch.join("table");
-    if !table.with_extension("opening").exists()
-        && let Err(source) = copy(table, &to)
-    {
+    let table = DataDir::table_dir(dir);
+    // The node has ended while it opened the checkpoint. As at a start, the last copy gets another try.
+    let snapshots = RealDisk.list(&DataDir::snapshot_dir(dir));
+    let is_suspect =
+        table.with_extension("opening").exists() && snapshots.is_ok_and(|names| !names.is_empty());
+    if !is_suspect && let Err(source) = copy(&table, &to) {
         let _ = fs::remove_dir_all(&to);
         if is_shortage(&source) {
             return Err(RestoreError::Io { path: to, source });

@@ -42,7 +42,7 @@ pub async fn read_without_log(
         disk: Arc::new(DryRunDisk),
         executor: Arc::new(ThreadExecutor),
         tables: Arc::new(SledTables),
-        table_dir: copy_checkpoint(&DataDir::table_dir(path), scratch)?,
+        table_dir: copy_checkpoint(path, scratch)?,
         snapshot_dir: DataDir::snapshot_dir(path),
         log: LogExtent {
             last: Some(ENDLESS.into()),

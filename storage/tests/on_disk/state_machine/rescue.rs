@@ -281,6 +281,10 @@ async fn without_a_log_the_newest_state_is_read_only_on_request() {
     node.apply(log.take(100)).await;
     node.checkpointer.step().unwrap();
     assert_eq!(read().await.unwrap(), 200, "the checkpoint");
+    fs::write(path.join("table.opening"), "").unwrap();
+    assert_eq!(read().await.unwrap(), 100, "not a suspect checkpoint");
+    DELETE(&place.the_snapshot());
+    assert_eq!(read().await.unwrap(), 200, "unless it is the last copy");
     node.apply(log.take(100)).await;
     save(&node, path, [8; 16]);
     assert_eq!(
