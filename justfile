@@ -360,14 +360,16 @@ hostile-tenant: _packaged
     done
     EVERMIND_FULL_SIZE=1 {{ with_packaged }} cargo test --locked --test e2e tokens::flood:: -- --nocapture
 
-# Real holders beside a hostile tenant and a hostile read-only key, for ten minutes each
+# Real holders beside a hostile tenant, and beside read-only and confined keys of their own, for ten minutes each
 [group("nightly"), script]
 isolation: _release
     {{ keep_going }}
-    {{ with_release }} python3 -m tests.interop.isolation --workers 1
-    {{ with_release }} python3 -m tests.interop.isolation --workers 4
-    {{ with_release }} python3 -m tests.interop.isolation --workers 1 --read-only
-    {{ with_release }} python3 -m tests.interop.isolation --workers 4 --read-only
+    {{ with_release }} python3 -m tests.interop.isolation --workers 1 --keys 2
+    {{ with_release }} python3 -m tests.interop.isolation --workers 4 --keys 1000
+    {{ with_release }} python3 -m tests.interop.isolation --workers 1 --keys 1000 --attacker read-only
+    {{ with_release }} python3 -m tests.interop.isolation --workers 4 --keys 2 --attacker read-only
+    {{ with_release }} python3 -m tests.interop.isolation --workers 1 --keys 1000 --attacker confined
+    {{ with_release }} python3 -m tests.interop.isolation --workers 4 --keys 2 --attacker confined
 
 # The disk use, the history, the order of operations and the console, at full size
 [group("nightly"), script]

@@ -1,4 +1,4 @@
-"""Checks that a hostile tenant, or a read-only key, takes no lock away and causes no election: see README.md."""
+"""Checks that an attacker takes no lock away, causes no election, and makes no node grow: see README.md."""
 
 import asyncio
 import json
@@ -14,10 +14,14 @@ from contextlib import ExitStack
 from ..redis.libraries_programs import LIBRARIES
 from ..support.entry import start_suite, to_repeat
 from ..support.process import ROOT, read_line, start
+from . import resources
+from .attack import SANDBOX
 from .cluster import Target
-from .mix import BACKGROUND, CROWD_SIZE, NAMES, PHASES, omitted_names, weight
+from .mix import ATTACKERS, ATTACKS, BACKGROUND, CROWD_SIZE, PHASES, omitted_names, weight
 from .report import latencies, load_problems, verdicts
 from .victim import LEASE_S, REDISSON, Holders, Probes
+
+ALL_PERMISSIONS = ["acquire", "read", "force", "long_lease", "freeze"]
 
 
 class Run:
@@ -25,7 +29,7 @@ class Run:
 
     def __init__(self, stack, arguments):
         self._arguments = arguments
-        self._omitted = omitted_names(arguments.without, arguments.read_only)
+        self._omitted = omitted_names(arguments.without, arguments.attacker)
         self.problems, self._rows, self._times_s = [], [], {}
         self._loss_count = 0
         # The kernel kills a holder when the thread that has started it ends, so the pool lasts for the run.
@@ -34,7 +38,7 @@ class Run:
         self._cluster = cluster = Target(stack, arguments.workers)
         licence = cluster.create_licence("victim")
         api_key = cluster.create_key(licence, "acquire", "read")
-        self._start_generator(stack, licence if arguments.read_only else cluster.create_licence("hostile"))
+        self._start_generator(stack, licence)
         self._probes = Probes(cluster.addresses, api_key)
         self._holders = Holders(stack, cluster, api_key)
         for number, node in enumerate(cluster.addresses):
@@ -50,9 +54,9 @@ class Run:
         # Starting a JVM takes seconds of CPU time, so the nodes take turns.
         newcomers.append((self._holders.add_redisson, phase, nodes[index % len(nodes)]))
         self._arrivals += [self._pool.submit(self._arrive, phase, seconds / 3, *newcomer) for newcomer in newcomers]
-        times_s, refusals = asyncio.run(self._probes.measure(seconds))
+        (times_s, refusals), (usage, excesses) = asyncio.run(self._observe(seconds))
         rows = json.loads(read_line("the generator", self._generator))
-        print(f"{phase}, {seconds:.0f} s: {latencies(times_s)}; hostile outcomes: {verdicts(rows)}")
+        print(f"{phase}, {seconds:.0f} s: {latencies(times_s)}; hostile outcomes: {verdicts(rows)}\n  {usage}")
         for attack, request, verdict, outcome, count in sorted(rows) if self._arguments.verbose else []:
             print(f"  {count:8} {verdict:9} {attack}: {request}: {outcome}")
         self._rows += rows
@@ -60,6 +64,8 @@ class Run:
             self._times_s.setdefault(protocol, []).extend(samples)
         for refusal, count in refusals.items():
             self._fail(f"{phase}: the victim's {refusal} ({count} times)")
+        for excess in excesses:
+            self._fail(f"{phase}: {excess}")
         self._check(phase)
 
     def finish(self):
@@ -76,14 +82,24 @@ class Run:
         locks = len(self._holders.keys) + self._loss_count
         print(f"{self._loss_count} of {locks} locks were lost, and the term rose by {self._term - self._first_term}")
 
-    def _start_generator(self, stack, licence):
+    def _start_generator(self, stack, licence_of_victim):
         command = [sys.executable, "-m", f"{__package__}.generator", *self._omitted]
         self._generator = start(stack, command, signal.SIGKILL, stdin=subprocess.PIPE, cwd=ROOT)
-        full_key = self._cluster.create_key(licence, "acquire", "read", "force", "long_lease", "freeze")
-        hostile_key = self._cluster.create_key(licence, "read") if self._arguments.read_only else full_key
-        credentials = {"licence_key": licence["licenceKey"], "full_key": full_key, "hostile_key": hostile_key}
-        self._tell({"nodes": self._cluster.addresses, **credentials})
+        cluster, attacker = self._cluster, self._arguments.attacker
+        tenant = "hostile" if attacker == "tenant" else "victim"
+        licence = licence_of_victim if attacker == "read-only" else cluster.create_licence(tenant)
+        permissions = ["read"] if attacker == "read-only" else ALL_PERMISSIONS
+        terms = {"prefix": SANDBOX} if attacker == "confined" else {}
+        credentials = {
+            "licence_key": licence["licenceKey"],
+            "full_key": cluster.create_key(licence, *ALL_PERMISSIONS),
+            "hostile_keys": [cluster.create_key(licence, *permissions, **terms) for _ in range(self._arguments.keys)],
+        }
+        self._tell({"nodes": cluster.addresses, "attacker": attacker, **credentials})
         read_line("the generator", self._generator)
+
+    async def _observe(self, seconds):
+        return await asyncio.gather(self._probes.measure(seconds), resources.watch(self._cluster, seconds))
 
     def _tell(self, message):
         self._generator.stdin.write(json.dumps(message).encode() + b"\n")
@@ -113,8 +129,7 @@ def run(stack, arguments):
     assert files_max >= 3 * CROWD_SIZE, f"too few open files are allowed\nhint: ulimit -n {3 * CROWD_SIZE}"
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     LIBRARIES[REDISSON].install()
-    attacker = "a read-only key" if arguments.read_only else "another tenant"
-    print(f"attacker: {attacker}; worker threads of each node: {arguments.workers}")
+    print(f"attacker: {ATTACKERS[arguments.attacker]}; API keys: {arguments.keys}; worker threads of each node: {arguments.workers}")
     test = Run(stack, arguments)
     for index, phase in enumerate(arguments.phases):
         test.attack(index, phase, arguments.seconds * weight(phase) / sum(map(weight, arguments.phases)))
@@ -126,10 +141,11 @@ def main():
     parser = start_suite(__doc__)
     parser.add_argument("--seconds", type=int, default=600, help="the length of all phases together (default: 600)")
     parser.add_argument("--workers", type=int, default=1, help="the worker threads of each node (default: 1)")
-    parser.add_argument("--read-only", action="store_true", help="attack with a read-only key of the victim's licence")
+    parser.add_argument("--attacker", choices=ATTACKERS, default="tenant", help="the attacker's keys (default: tenant)")
+    parser.add_argument("--keys", type=int, choices=[2, 1000], default=2, help="their number (default: 2)")
     phases = f"default: {' '.join(PHASES)}"
     parser.add_argument("--phases", nargs="+", choices=PHASES, default=list(PHASES), metavar="PHASE", help=phases)
-    parser.add_argument("--without", nargs="+", choices=NAMES, default=[], metavar="ATTACK", help="omit these attacks")
+    parser.add_argument("--without", nargs="+", choices=ATTACKS, default=[], metavar="ATTACK", help="omit these attacks")
     parser.add_argument("--verbose", action="store_true", help="print the outcomes of each attack")
     arguments = parser.parse_args()
     try:

@@ -3,6 +3,9 @@
 from functools import cache
 from typing import Callable, NamedTuple
 
+# Every lock of the attacker begins with this, so that a key with this prefix can send the same requests.
+SANDBOX = "k"
+
 
 class Attack(NamedTuple):
     name: str
@@ -17,6 +20,10 @@ class Attack(NamedTuple):
     pause_s: float = 0
     # The attribute of `Tenant` with which it logs in.
     credential: str | None = "hostile_key"
+    # The number of the hostile key that all its connections use. By default each new connection takes the next key.
+    key_number: int | None = None
+    # True if its callers leave before half of their responses.
+    abandons: bool = False
 
 
 def pipeline(name, protocol, connections, requests, **options):
@@ -42,4 +49,4 @@ def names(requests):
 
 def keys(prefix, count=64, length=64):
     """Returns lock keys that differ only at their ends. The defaults are the limits of a multi-key request."""
-    return [f"{prefix}.{number}".rjust(length, "k") for number in range(count)]
+    return [f"{prefix}.{number}".rjust(length, SANDBOX) for number in range(count)]

@@ -16,11 +16,13 @@ from .victim import PREFIX
 class Target(Cluster):
     def __init__(self, stack, workers):
         super().__init__(stack, workers=str(workers))
-        # `evermind dev` has no such option.
+        # `evermind dev` has no such options.
+        self._logs = [Path(self._options["stderr"].name)]
         for node in self.nodes:
-            node["command"] += ["--max-connections", str(CONNECTIONS_MAX)]
+            self._logs.append(Path(f"{node['dataDir']}.audit"))
+            node["command"] += ["--max-connections", str(CONNECTIONS_MAX), "--audit-log", str(self._logs[-1])]
             self.restart(node)
-        log = Path(self._options["stderr"].name).read_text()
+        log = self._logs[0].read_text()
         for name, value in [("worker_threads", workers), ("connections_max", CONNECTIONS_MAX)]:
             # An indented line is quoted from the log of a stopped node.
             logged = re.findall(rf"(?m)^\S.* {name}\W+(\d+)", log)
@@ -33,8 +35,12 @@ class Target(Cluster):
     def create_licence(self, tenant):
         return self._ask("/admin/licences", {"name": tenant, "identity": tenant})
 
-    def create_key(self, licence, *permissions):
-        return self._ask(f"/admin/licences/{licence['id']}/keys", {"permissions": permissions})["apiKey"]
+    def create_key(self, licence, *permissions, **terms):
+        return self._ask(f"/admin/licences/{licence['id']}/keys", {"permissions": permissions, **terms})["apiKey"]
+
+    def log_bytes(self):
+        """Returns the size of the logs and the audit files of all nodes."""
+        return sum(path.stat().st_size for path in self._logs)
 
     def term(self):
         """Returns the highest term. Fails if a node has stopped."""

@@ -13,10 +13,10 @@ from collections import Counter
 from contextlib import suppress
 from functools import lru_cache
 
-from .mix import BACKGROUND, PHASES
+from .mix import BACKGROUND, PHASES, WHOLE_TENANT
 from .script_attacks import find_memory_limit
 from .tenant import Tenant
-from .wire import CLOSED
+from .wire import ABANDONED, CLOSED
 
 FORBIDDEN = "403|-NOPERM|batch 403( 429)?$"
 SHED = f"429|50[34]|batch( 429| 50[34])+$|-TRYAGAIN|-LOADING|-ERR max number of clients|{CLOSED}"
@@ -36,19 +36,22 @@ def classify(outcome, intended, tolerated):
 
 async def repeat(attack, number, tenant, counts):
     """Runs one connection of an attack until it is cancelled."""
-    is_read_only = tenant.is_read_only and attack.credential == "hostile_key"
+    attacker = tenant.attacker if attack.credential == "hostile_key" else None
     is_refused = False
 
     def record(request, outcome):
         nonlocal is_refused
-        is_forbidden = is_read_only and not request.is_read
+        is_forbidden = {"read-only": not request.is_read, "confined": request.name in WHOLE_TENANT}.get(attacker)
         patterns = (FORBIDDEN, None) if is_forbidden else (request.intended, request.tolerated)
+        if attack.abandons:
+            # A dialogue that has missed a response can get any other.
+            patterns = (ABANDONED, ".")
         verdict = classify(outcome, *patterns)
         is_refused = is_forbidden or verdict == "shed"
         counts[attack.name, request.name, verdict, outcome] += 1
 
-    api_key = attack.credential and getattr(tenant, attack.credential)
-    connection = attack.protocol(tenant.nodes[number % len(tenant.nodes)], api_key, record)
+    node = tenant.nodes[number % len(tenant.nodes)]
+    connection = attack.protocol(node, tenant.api_keys(attack), record, attack.abandons)
     try:
         while True:
             await attack.step(connection, tenant, number)

@@ -7,7 +7,7 @@ import asyncio
 import re
 from contextlib import suppress
 
-from .attack import dialogue, keys, pipeline
+from .attack import SANDBOX, dialogue, keys, pipeline
 from .tenant import ADMITTED_KEYS, BUSY_KEYS, DAY_MS, EXTENDED, LABELS, POOL, RING_SIZE
 from .wire import Http, http
 
@@ -39,13 +39,13 @@ def cycle(number):
 
 
 def short_freeze(number):
-    freeze = {"key": f"idle.{number}", "reason": REASON, "expiresIn": 1}
+    freeze = {"key": f"k.idle.{number}", "reason": REASON, "expiresIn": 1}
     return [http("POST /v1/freezes", body=freeze)]
 
 
 @dialogue(Http, RING_SIZE, ACQUIRE, credential="full_key")
 async def deadlock(connection, tenant, number):
-    await connection.send(wait(key=f"ring.{(number + 1) % RING_SIZE}", session=tenant.sessions[number]))
+    await connection.send(wait(key=f"k.ring.{(number + 1) % RING_SIZE}", session=tenant.sessions[number]))
 
 
 @dialogue(Http, 6, "POST /v1/sessions/keepalive", "POST /v1/batch")
@@ -88,9 +88,9 @@ async def forced_releases(connection, _, number):
 
 @dialogue(Http, 3, "DELETE /v1/waiters/{ticket}", pause_s=FORCED_PAUSE_S)
 async def evictions(connection, *_):
-    page = await connection.fetch(http("GET /v1/waiters", "key=evicted&limit=1"))
+    page = await connection.fetch(http("GET /v1/waiters", "key=k.evicted&limit=1"))
     ticket = page["waiters"][0]["ticket"] if page.get("waiters") else 1
-    await connection.send(http("DELETE /v1/waiters/{ticket}", "key=evicted", parameter=ticket, tolerated="404"))
+    await connection.send(http("DELETE /v1/waiters/{ticket}", "key=k.evicted", parameter=ticket, tolerated="404"))
 
 
 @dialogue(Http, 3, "POST /v1/freezes", "PATCH /v1/freezes/{id}", "DELETE /v1/freezes/{id}", pause_s=FORCED_PAUSE_S)
@@ -143,7 +143,7 @@ async def snapshots(connection, _, number):
     # A stream never ends. The longer times are for a node that is slow to begin it.
     with suppress(TimeoutError):
         async with asyncio.timeout(2**number / 4):
-            await connection.send(http("GET /v1/events", "prefix=shared&snapshot=true"))
+            await connection.send(http("GET /v1/events", "prefix=k.shared&snapshot=true"))
     connection.close()
 
 
@@ -156,7 +156,7 @@ async def unread_responses(connection, *_):
 
 
 # The tenant's own queues, which a read-only key cannot create, but can read.
-QUEUES = [pipeline("queue", Http, 120, [wait(key="queue")], credential="full_key"), deadlock]
+QUEUES = [pipeline("queue", Http, 120, [wait(key="k.queue")], credential="full_key"), deadlock]
 
 FREEZES = [
     pipeline("multi-key-waiters", Http, 200, [wait(keys=BUSY_KEYS)]),
@@ -164,7 +164,7 @@ FREEZES = [
 ]
 
 EXTEND = http("POST /lock/extend", body={**EXTENDED, "atLeast": DAY_MS // 2})
-QUEUED_BATCH = batch("acquire", [{"key": "batched", "wait": 60_000}] * 256, 202)
+QUEUED_BATCH = batch("acquire", [{"key": "k.batched", "wait": 60_000}] * 256, 202)
 ANY_OF = http(ACQUIRE, body={"anyOf": keys("any"), "lease": 100, "wait": 1000, **LABELS}, tolerated="423")
 LOCKS = [
     pipeline("multi-key-cycles", Http, 30, cycle),
@@ -176,14 +176,26 @@ LOCKS = [
     large_sessions,
 ]
 
-LIMIT_CHANGES = [http("PATCH /v1/locks", "key=pool", {"limit": limit}) for limit in (3, 4)]
+# The shortest keys put the most work into a batch. A missing lock takes the same way to the log as a held one.
+MISSING = {"keys": keys("", length=4), "uuid": "u"}
+RENEWALS = [pipeline("batched-extends", Http, 180, [batch("extend", [{**MISSING, "atLeast": 1000}] * 100, 404)])]
+
+# The audit log quotes this key, and then escapes it again for JSON.
+QUOTES = f"key={SANDBOX}{'%22' * 511}"
+INVENTED_IDS = {"freezes": [f"{number:064}" for number in range(128)]}
+REFUSED_CHANGES = [
+    pipeline("refused-admissions", Http, 12, [http(ADMIT, QUOTES, INVENTED_IDS, "404", parameter=1)]),
+    pipeline("refused-releases", Http, 6, [http("DELETE /v1/locks", f"{QUOTES}&fencingToken=1", intended="404")]),
+]
+
+LIMIT_CHANGES = [http("PATCH /v1/locks", "key=k.pool", {"limit": limit}) for limit in (3, 4)]
 ADMINISTRATION = [
     pipeline("semaphore-waiters", Http, 90, [wait(**POOL, permits=2)._replace(tolerated="409|423")]),
     pipeline("limit-changes", Http, 3, LIMIT_CHANGES, pause_s=FORCED_PAUSE_S),
     freezes_of_waiters,
     pipeline("admitted-waiters", Http, 6, [wait(keys=ADMITTED_KEYS, lease=1)]),
     admissions,
-    pipeline("evicted-waiters", Http, 6, [wait(keys=["evicted", *keys("evicted", 63)])]),
+    pipeline("evicted-waiters", Http, 6, [wait(keys=["k.evicted", *keys("evicted", 63)])]),
     evictions,
     forced_releases,
     forced_closes,
@@ -191,24 +203,25 @@ ADMINISTRATION = [
     console_logins,
 ]
 
-LISTING = http("GET /v1/locks", "limit=1000")
-STREAM = http("GET /v1/events")
+ALL = f"prefix={SANDBOX}"
+LISTING = http("GET /v1/locks", f"{ALL}&limit=1000")
+STREAM = http("GET /v1/events", ALL)
 LARGE_READS = [
     LISTING,
-    http("GET /v1/locks/{key}", parameter="shared"),
+    http("GET /v1/locks/{key}", parameter="k.shared"),
     http("GET /v1/freezes"),
-    http("GET /v1/waiters", "key=queue&limit=1000"),
-    http("GET /v1/blockers", "key=ring.0"),
+    http("GET /v1/waiters", "key=k.queue&limit=1000"),
+    http("GET /v1/blockers", "key=k.ring.0"),
     http("GET /v1/deadlocks"),
     http("GET /v1/sessions", "limit=1000"),
-    http("GET /v1/events", "wait=1"),
-    http("GET /v1/history", "limit=1000"),
+    http("GET /v1/events", f"{ALL}&wait=1"),
+    http("GET /v1/history", f"{ALL}&limit=1000"),
     # The text almost matches at every position of every key.
-    http("GET /v1/history", f"limit=1000&contains={'k' * 50}x"),
+    http("GET /v1/history", f"{ALL}&limit=1000&contains={'k' * 50}x"),
     http("GET /v1/cluster", "probe=true&commit=true"),
-    http("GET /v1/optimize"),
-    http("GET /v1/stats/keys", "limit=1000&sort=busy"),
-    http("GET /v1/stats/arrivals", "key=queue", tolerated="404"),
+    http("GET /v1/optimize", ALL),
+    http("GET /v1/stats/keys", f"{ALL}&limit=1000&sort=busy"),
+    http("GET /v1/stats/arrivals", "key=k.queue", tolerated="404"),
     http("GET /console/session"),
 ]
 PAGES = [

@@ -20,7 +20,7 @@ local keys = {} for i = 1, 128 do keys[i] = name .. i end
 return redis.call('exists', unpack(keys))"""
 # Fills its memory to the last bytes. Lua's own `table.concat` would then run a full collection for each
 # digit, inside one instruction. The held key makes the node run the script twice.
-FULL_MEMORY = """redis.call('exists', 'own')
+FULL_MEMORY = """redis.call('exists', 'k.own')
 local big = 'x' for i = 1, 14 do big = big .. big end
 local digits = {big:sub(1, 7200), %s false}
 local objects for i = 1, ARGV[1] + 0 do objects = {objects, %s} end
@@ -104,7 +104,14 @@ SCRIPTS = [
     script("new-interpreters", 12, f"{ZEROS} return #s", "ok"),
     script("searches", 12, SEARCH, OVER_BUDGET),
 ]
+SLOW = f"{ZEROS} while s <= s do end"
 ENDLESS = [
     script("endless-loops", 60, "while true do end", OVER_BUDGET),
-    script("slow-instructions", 600, f"{ZEROS} while s <= s do end", OVER_BUDGET),
+    script("slow-instructions", 600, SLOW, OVER_BUDGET),
+]
+# One key keeps the licence beyond its share, so that the large calls of another key time out.
+LARGE_CALL = redis("EVAL", SLOW, 0, *["x" * 120] * 500, intended=f"{OVER_BUDGET}|-TRYAGAIN")
+TIMEOUTS = [
+    script("busy-key", 60, SLOW, OVER_BUDGET)._replace(key_number=0),
+    pipeline("large-calls", Redis, 1200, [LARGE_CALL], key_number=1),
 ]

@@ -85,7 +85,7 @@ class Probes:
             connection.close()
 
         pairs = itertools.product([Http, Redis], self._nodes)
-        await asyncio.gather(*(probe(protocol(node, self._api_key, lambda *_: None)) for protocol, node in pairs))
+        await asyncio.gather(*(probe(protocol(node, itertools.repeat(self._api_key), lambda *_: None)) for protocol, node in pairs))
         return times_s, refusals
 
     def _cycle(self, connection):

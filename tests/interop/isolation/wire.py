@@ -2,13 +2,20 @@
 
 import asyncio
 import json
+import random
 import re
+import socket
+import struct
 from typing import NamedTuple
 
 from ..redis.resp import encode
 
 # The outcome of a request whose connection has ended.
 CLOSED = "closed"
+# The outcome of a request whose caller has not waited for it.
+ABANDONED = "abandoned"
+# A caller disconnects at once, or after a timeout.
+PATIENCE_S = [0, 0.002, 0.05, 1]
 
 
 class Request(NamedTuple):
@@ -41,9 +48,11 @@ def redis(name, *arguments, intended="ok", **options):
 class Connection:
     """Connects on demand, and passes each request and its outcome to `record`."""
 
-    def __init__(self, node, api_key, record):
+    def __init__(self, node, api_keys, record, abandons=False):
         self._address = node[self.PROTOCOL]
-        self.api_key = api_key
+        self._api_keys = api_keys
+        self.api_key = next(api_keys)
+        self._abandons = abandons
         self._record = record
         self._reader = self._writer = None
 
@@ -56,6 +65,8 @@ class Connection:
                 self._record(request, refusal)
                 return refusal
             self.write(requests)
+            if self._abandons and random.random() < 0.5:
+                return await self._abandon(requests)
             for request in requests:
                 outcome = await self._read(request)
                 self._record(request, outcome)
@@ -71,7 +82,18 @@ class Connection:
     def close(self):
         if self._writer:
             self._writer.transport.abort()
+            self.api_key = next(self._api_keys)
         self._writer = None
+
+    async def _abandon(self, requests):
+        await asyncio.sleep(random.choice(PATIENCE_S))
+        # Half of the callers reset their connections, and the others close them.
+        linger = struct.pack("ii", random.getrandbits(1), 0)
+        self._writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+        self.close()
+        for request in requests:
+            self._record(request, ABANDONED)
+        return ABANDONED
 
     async def _connect(self):
         if self._writer:
