@@ -13,7 +13,10 @@
 //!
 //! This crate uses neither sled nor openraft.
 
-#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::allow_attributes_without_reason)
+)]
 
 mod access;
 mod admission;

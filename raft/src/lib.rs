@@ -2,7 +2,10 @@
 //!
 //! Absent by design: HTTP and JSON.
 
-#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::allow_attributes_without_reason)
+)]
 
 pub mod api;
 pub mod log_throttle;

@@ -3,7 +3,10 @@
 //!
 //! Absent by design: the client, and the other subcommands.
 
-#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::allow_attributes_without_reason)
+)]
 // These macros panic when the reader of a pipe has exited or the disk is full. `say!` does not.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

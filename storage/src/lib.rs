@@ -3,7 +3,10 @@
 //!
 //! Absent by design: HTTP and the network.
 
-#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::allow_attributes_without_reason)
+)]
 
 pub mod blocking;
 pub mod codec;

@@ -3,7 +3,10 @@
 //! All files are embedded in the binary, and the pages load nothing from other servers. This crate
 //! has no HTTP code: `evermind-api` serves the files.
 
-#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::allow_attributes_without_reason)
+)]
 
 use std::borrow::Cow;
 use std::sync::OnceLock;

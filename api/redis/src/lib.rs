@@ -10,7 +10,10 @@
 //! (keys and values), `transaction`, `commands`, `scripts` and `multi`, `renewal`, `call`,
 //! `rounds`, `sentinel`, `connection`, `serve`.
 
-#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::allow_attributes_without_reason)
+)]
 
 mod call;
 mod commands;

@@ -14,7 +14,10 @@
 //! The limits on the replicated
 //! state are rules of `evermind-lock`, because all nodes must decide them alike.
 
-#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::allow_attributes_without_reason)
+)]
 
 mod fair_queue;
 mod fair_share;
