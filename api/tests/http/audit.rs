@@ -382,7 +382,7 @@ async fn a_refused_change_of_a_tenant_writes_short_lines() {
     let is_logged = || log.text().contains("admit-waiter");
     within(async {
         while !is_logged() {
-            tokio::task::yield_now().await
+            tokio::task::yield_now().await;
         }
     })
     .await;

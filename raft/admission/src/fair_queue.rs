@@ -170,16 +170,16 @@ struct Flows<K> {
     /// The flows that have jobs, with their start tags.
     waiting: BTreeSet<(Duration, K)>,
     /// The most flows that can exist at once.
-    flows_max: usize,
+    len_max: usize,
 }
 
 impl<K: Ord + Copy> Flows<K> {
-    fn new(flows_max: usize) -> Self {
+    fn new(len_max: usize) -> Self {
         Self {
             virtual_time: Duration::ZERO,
             start_tags: BTreeMap::new(),
             waiting: BTreeSet::new(),
-            flows_max,
+            len_max,
         }
     }
 
@@ -189,7 +189,7 @@ impl<K: Ord + Copy> Flows<K> {
 
     fn arrive(&mut self, flow: K) {
         // A licence can create and delete API keys for ever. An idle flow owes only its last jobs.
-        if self.start_tags.len() >= 2 * self.flows_max {
+        if self.start_tags.len() >= 2 * self.len_max {
             let waiting = self.waiting.iter();
             self.start_tags = waiting.map(|(tag, flow)| (*flow, *tag)).collect();
         }

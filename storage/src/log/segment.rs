@@ -41,13 +41,13 @@ pub(super) struct Blank {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) bytes: u64,
     /// The time of its last write.
-    filled: Option<SystemTime>,
+    modified: Option<SystemTime>,
 }
 
 impl Blank {
     /// Returns `false` if another process has deleted, replaced or changed the file.
     pub(super) fn is_intact(&self) -> bool {
-        !matches!(self.file.is_at(&self.path), Ok(false)) && self.file.modified() == self.filled
+        !matches!(self.file.is_at(&self.path), Ok(false)) && self.file.modified() == self.modified
     }
 }
 
@@ -89,12 +89,12 @@ pub(super) fn make_blank(
     // On a full disk, others need the space of a file that was not finished.
     let made = make().inspect_err(|_| drop(disk.remove(&path)));
     let file = made.map_err(DiskError::at("zero-fill", &path))?;
-    let filled = file.modified();
+    let modified = file.modified();
     Ok(Blank {
         path,
         file,
         bytes,
-        filled,
+        modified,
     })
 }
 

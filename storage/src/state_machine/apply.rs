@@ -159,7 +159,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        self.snapshot_builder().as_of_now()
+        self.snapshot_builder().with_current_state()
     }
 
     async fn install_snapshot(

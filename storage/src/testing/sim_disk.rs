@@ -21,7 +21,10 @@ use crate::disk::{Disk, DiskFile, parent_dir};
 
 /// A method of [`Disk`] or [`DiskFile`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each is named after its method")] // The calls of `Disk` and `DiskFile`, by their names.
+#[allow(
+    missing_docs,
+    reason = "the calls of `Disk` and `DiskFile`, by their names"
+)]
 pub enum Op {
     CreateDirAll,
     Create,

@@ -15,6 +15,10 @@ use crate::peer::{HealthReport, LostLeader};
 
 /// The findings of `leader::engine` about this node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "the conditions are independent"
+)]
 pub(crate) struct Condition {
     pub(crate) is_disk_stalled: bool,
     /// True if the node serves, but its disk keeps it from helping a peer: it cannot send its log

@@ -42,7 +42,7 @@ impl PeerClient {
         sha1: [u8; 20],
         is_missing: impl Fn() -> bool + Send + Sync,
     ) -> Option<Script> {
-        let call = || is_missing().then(|| Call::FindScript(licence, sha1));
+        let call = || is_missing().then_some(Call::FindScript(licence, sha1));
         let connections = self.control_connections();
         let mut calls = FuturesUnordered::new();
         for connection in &connections {

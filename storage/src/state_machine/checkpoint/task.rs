@@ -54,7 +54,7 @@ impl CheckpointTask {
                     }
                     // The snapshot and the log have the whole state, so the node continues.
                     Err(error) => {
-                        tracing::error!(%error, "a checkpoint has failed: there are no further checkpoints until the next start, which uses the snapshot and the log; hint: check the disk")
+                        tracing::error!(%error, "a checkpoint has failed: there are no further checkpoints until the next start, which uses the snapshot and the log; hint: check the disk");
                     }
                 }
             }

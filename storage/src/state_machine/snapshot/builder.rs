@@ -47,7 +47,7 @@ impl SnapshotBuilder {
     }
 
     /// Makes the first build write the table as it is now, as openraft expects.
-    pub(in crate::state_machine) fn as_of_now(mut self) -> Self {
+    pub(in crate::state_machine) fn with_current_state(mut self) -> Self {
         self.state = Some(self.table.view());
         self
     }
