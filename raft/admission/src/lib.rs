@@ -10,9 +10,8 @@
 //! | [`RoundRobin`] | runs one job at a time; licences take turns |
 //! | [`FairQueue`] | shares threads by CPU time, between licences and then between their API keys |
 //!
-//! The first three return a [`Permit`], and [`limits`] declares their instances.
-//! The limits on the replicated
-//! state are rules of `evermind-lock`, because all nodes must decide them alike.
+//! The first three return a [`Permit`], and [`limits`] declares their instances. The limits on the
+//! replicated state are rules of `evermind-lock`, because all nodes must decide them alike.
 
 #![cfg_attr(
     not(test),
