@@ -1,6 +1,7 @@
 //! Active checks of the cluster: the state of each member, and whether a write commits.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::command::{Action, NodeId};
@@ -20,7 +21,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_millis(2_500);
 const KEPT: Duration = Duration::from_secs(2);
 
 /// The last result of a probe, and the time at which it ended.
-type Last<T> = Mutex<Option<(Instant, T)>>;
+type Last<T> = Arc<Mutex<Option<(Instant, T)>>>;
 
 #[derive(Default)]
 pub(crate) struct Probes {
@@ -31,7 +32,9 @@ pub(crate) struct Probes {
 impl Probes {
     /// Returns the state that each member reported to a recent probe.
     pub(crate) async fn members(&self, backend: &impl Backend) -> BTreeMap<NodeId, MemberState> {
-        reuse_or(&self.members, async {
+        let backend = backend.clone();
+        reuse_or(&self.members, async move {
+            let backend = &backend;
             let members = backend.status().cluster.members;
             let probes = members.into_iter().map(|member| async move {
                 let state = timeout(TIMEOUT, backend.probe(member.id)).await;
@@ -44,7 +47,8 @@ impl Probes {
 
     /// Returns `true` if a recent write without an effect was committed in time.
     pub(crate) async fn commits(&self, backend: &impl Backend) -> bool {
-        reuse_or(&self.commit, async {
+        let backend = backend.clone();
+        reuse_or(&self.commit, async move {
             let write = backend.decide(Action::KeepSessions(Vec::new()));
             matches!(timeout(COMMIT_TIMEOUT, write).await, Ok(Ok(_)))
         })
@@ -52,14 +56,45 @@ impl Probes {
     }
 }
 
-async fn reuse_or<T: Clone>(last: &Last<T>, probe: impl Future<Output = T>) -> T {
-    let mut last = last.lock().await;
+/// Returns the last result if it is recent, and otherwise that of `probe`. Callers wait for the lock
+/// with their own futures, so one that leaves takes its place with it.
+async fn reuse_or<T: Clone + Default + Send + 'static>(
+    last: &Last<T>,
+    probe: impl Future<Output = T> + Send + 'static,
+) -> T {
+    let mut last = Arc::clone(last).lock_owned().await;
     if let Some((at, result)) = &*last
         && at.elapsed() < KEPT
     {
         return result.clone();
     }
-    let result = probe.await;
-    *last = Some((Instant::now(), result.clone()));
-    result
+    // In a task, so that a client cannot avoid the pause between two probes by disconnecting.
+    let probing = tokio::spawn(async move {
+        let result = probe.await;
+        *last = Some((Instant::now(), result.clone()));
+        result
+    });
+    // The task is dropped only when the process exits.
+    probing.await.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn callers_that_leave_start_one_probe_together() {
+        let last = Last::default();
+        let slow = |number| async move {
+            tokio::time::sleep(TIMEOUT).await;
+            number
+        };
+        for number in 1..10 {
+            assert_eq!(reuse_or(&last, slow(number)).now_or_never(), None);
+        }
+        assert_eq!(Arc::strong_count(&last), 2, "only the probe remains");
+        assert_eq!(reuse_or(&last, slow(10)).await, 1);
+    }
 }

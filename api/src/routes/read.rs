@@ -204,10 +204,7 @@ pub(super) async fn cluster_status<B: Backend>(
     const ISSUERS_LISTED_MAX: usize = 16;
     let mut committed = None;
     if query.commit {
-        // In a task, so that a client cannot avoid the pause between writes by disconnecting.
-        let state = Arc::clone(state);
-        let probe = tokio::spawn(async move { state.probes.commits(&state.backend).await });
-        committed = probe.await.ok();
+        committed = Some(state.probes.commits(&state.backend).await);
     }
     let status = state.backend.status();
     let gauges = &state.gauges;
