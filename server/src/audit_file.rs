@@ -4,27 +4,27 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_api::AuditFile;
 use evermind_process::exit::Failure;
 use futures_util::future::BoxFuture;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Maximum number of queued audit lines. While the queue is full, admin changes are rejected. A
-/// line whose caller has left is still written.
+/// Maximum number of queued audit lines. Further callers wait with their own futures. A queued line is
+/// written even if its caller has left.
 const WAITING_MAX: usize = 64;
 /// Bounds the wait for a line's sync, so that an admin request does not hang on a stalled disk.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-type Line = (String, oneshot::Sender<io::Result<()>>);
+type Line = (String, oneshot::Sender<Result<(), Arc<io::Error>>>);
 
-/// The audit file. It is reopened for each line, so that `logrotate` can rename it at any time. A
+/// The audit file. It is reopened for each write, so that `logrotate` can rename it at any time. A
 /// hung disk blocks only the writer thread.
 pub(crate) struct JsonLines {
-    lines: SyncSender<Line>,
+    lines: mpsc::Sender<Line>,
     write_timeout: Duration,
 }
 
@@ -41,10 +41,16 @@ impl JsonLines {
     }
 
     fn start(path: PathBuf) -> Self {
-        let (lines, waiting) = sync_channel::<Line>(WAITING_MAX);
+        let (lines, mut waiting) = mpsc::channel::<Line>(WAITING_MAX);
         std::thread::spawn(move || {
-            for (line, written) in waiting {
-                let _ = written.send(append(&path, &line));
+            let mut batch = Vec::new();
+            // The lines share their syncs. Otherwise one licence could keep a slow disk busy.
+            while waiting.blocking_recv_many(&mut batch, WAITING_MAX) > 0 {
+                let (lines, callers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
+                let written = append(&path, &lines).map_err(Arc::new);
+                for caller in callers {
+                    let _ = caller.send(written.clone());
+                }
             }
         });
         Self {
@@ -57,12 +63,17 @@ impl JsonLines {
 impl AuditFile for JsonLines {
     fn append(&self, line: String) -> BoxFuture<'_, io::Result<()>> {
         let (written, outcome) = oneshot::channel();
-        let queued = self.lines.try_send((line, written));
-        Box::pin(async move {
-            queued.map_err(|_| io::Error::other("the audit log write queue is full"))?;
-            let outcome = timeout(self.write_timeout, outcome).await?;
-            outcome.map_err(io::Error::other)?
-        })
+        let writing = async move {
+            self.lines
+                .send((line, written))
+                .await
+                .map_err(io::Error::other)?;
+            outcome
+                .await
+                .map_err(io::Error::other)?
+                .map_err(io::Error::other)
+        };
+        Box::pin(async move { timeout(self.write_timeout, writing).await? })
     }
 }
 
@@ -75,9 +86,9 @@ fn open(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-fn append(path: &Path, line: &str) -> io::Result<()> {
+fn append(path: &Path, lines: &[String]) -> io::Result<()> {
     let mut file = open(path)?;
-    let mut text = format!("{line}\n");
+    let mut text = lines.join("\n") + "\n";
     // A full disk or a power failure may have left a partial line.
     if file.seek(SeekFrom::End(0))? > 0 {
         let mut last = [0];
@@ -116,12 +127,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_burst_of_lines_waits_instead_of_being_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.jsonl");
+        let lines = JsonLines::create(path.clone()).unwrap();
+        let burst = (0..4 * WAITING_MAX).map(|number| lines.append(number.to_string()));
+        futures_util::future::try_join_all(burst).await.unwrap();
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert_eq!(text.lines().count(), 4 * WAITING_MAX);
+    }
+
+    #[tokio::test]
     async fn a_disk_that_is_full_or_hangs_is_an_error() {
         let full = JsonLines::start("/dev/full".into());
         assert!(full.append("{}".to_owned()).await.is_err());
         assert!(JsonLines::create("/nowhere/audit.jsonl".into()).is_err());
 
-        let (lines, _never_written) = sync_channel(1);
+        let (lines, _never_written) = mpsc::channel(1);
         let hanging = JsonLines {
             lines,
             write_timeout: Duration::from_millis(10),
