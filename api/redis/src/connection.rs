@@ -68,6 +68,7 @@ async fn converse<B: Backend, S: Socket>(
         let turn = Turn::split(&input, session.client.tenant().is_some());
         admit(session, turn.cost).await?;
         session.script_timeout = SCRIPT_TIMEOUT;
+        session.peers_deadline = Instant::now() + SCRIPT_TIMEOUT;
         execute(session, &turn.frames).await?;
         // A turn of failed logins or of empty lines has not checked the token.
         recheck_token(session).await?;

@@ -1,16 +1,14 @@
 //! The commands that load, find and call scripts.
 
-use std::time::Duration;
-
 use evermind_api::{Backend, Socket};
 use evermind_lock::command::{KeyId, LicenceId};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 use super::session::Session;
 use crate::call::Body;
 use crate::error::{Error, quoted};
 use crate::resp::{Reply, integer};
-use crate::scripts::{SCRIPT_TIMEOUT, Script, TIMED_OUT, parse_sha1, sha1_of};
+use crate::scripts::{Script, parse_sha1, sha1_of};
 
 impl<B: Backend, S: Socket> Session<B, S> {
     /// `EVAL source count key… arg…` and `EVALSHA sha1 count key… arg…`
@@ -45,7 +43,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
                 let gateway = &self.listener.gateway;
                 let (licence, _) = self.payer()?;
                 let sharing = gateway.share_script(licence, script.sha1, script.source);
-                within(&mut self.script_timeout, sharing).await;
+                let _ = timeout_at(self.peers_deadline, sharing).await;
                 Ok(reply)
             }
             (b"exists", [_, ..]) => {
@@ -74,7 +72,10 @@ impl<B: Backend, S: Socket> Session<B, S> {
             return Ok(None);
         };
         let finding = self.listener.gateway.find_script(licence, sha1);
-        let source = within(&mut self.script_timeout, finding).await.flatten();
+        let source = timeout_at(self.peers_deadline, finding)
+            .await
+            .ok()
+            .flatten();
         Ok(source.map(|source| Script { sha1, source }))
     }
 
@@ -92,23 +93,18 @@ impl<B: Backend, S: Socket> Session<B, S> {
         };
         let copy = script.clone();
         let scripts = &self.listener.scripts;
-        let compiling = scripts.run(payer, SCRIPT_TIMEOUT, move |lua| {
-            lua.compile(&copy).map(drop)
-        });
-        let compiled = within(&mut self.script_timeout, compiling).await;
-        compiled.unwrap_or(Err(TIMED_OUT))?.inspect_err(|error| {
+        let began = Instant::now();
+        let compiled = scripts
+            .run(payer, self.script_timeout, move |lua| {
+                lua.compile(&copy).map(drop)
+            })
+            .await;
+        self.script_timeout = self.script_timeout.saturating_sub(began.elapsed());
+        compiled?.inspect_err(|error| {
             self.listener
                 .report_if_refused(&self.client, &script, error);
         })?;
         gateway.keep_script(licence, sha1, script.source.clone());
         Ok(script)
     }
-}
-
-/// Returns the output of `wait`, unless that takes longer than `left`. Deducts its time from `left`.
-async fn within<T>(left: &mut Duration, wait: impl Future<Output = T>) -> Option<T> {
-    let began = Instant::now();
-    let output = timeout(*left, wait).await;
-    *left = left.saturating_sub(began.elapsed());
-    output.ok()
 }

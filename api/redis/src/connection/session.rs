@@ -35,8 +35,10 @@ pub(super) struct Session<B, S> {
     pub(super) watched: Watched,
     /// The transaction, from `MULTI` until `EXEC` or `DISCARD`.
     pub(super) queue: Option<Queue>,
-    /// The time for which the current turn may still wait to find, compile and run its scripts.
+    /// The time for which the current turn may still wait to compile and run its scripts.
     pub(super) script_timeout: Duration,
+    /// The time from which the current turn no longer waits for the peers to find or share a script.
+    pub(super) peers_deadline: tokio::time::Instant,
 }
 
 impl<B: Backend, S: Socket> Session<B, S> {
@@ -52,6 +54,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
             watched: Watched::default(),
             queue: None,
             script_timeout: SCRIPT_TIMEOUT,
+            peers_deadline: tokio::time::Instant::now(),
         }
     }
 

@@ -1,6 +1,5 @@
 //! The threads that compile and run scripts, and their interpreters.
 
-use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -20,13 +19,6 @@ const IDLE_INTERPRETERS_MAX: usize = 256;
 /// Maximum time for which one turn of a connection waits for all its scripts. The client may be gone
 /// by then, which only the next write can show.
 pub(crate) const SCRIPT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The reply to a script that has waited for that long.
-pub(crate) const TIMED_OUT: Error = Error::Refused(
-    "TRYAGAIN",
-    Cow::Borrowed(
-        "the scripts of this API key or its licence need more than their share of the CPU",
-    ),
-);
 
 type Job = Box<dyn FnOnce(&Shared) + Send>;
 
@@ -97,9 +89,11 @@ impl ScriptPool {
         let (sender, receiver) = oneshot::channel();
         let job = move |shared: &Shared| drop(sender.send(shared.with_interpreter(licence, work)));
         let _queued = self.shared.push(payer, Box::new(job));
-        let result = tokio::time::timeout(timeout, receiver)
-            .await
-            .map_err(|_| TIMED_OUT)?;
+        let result = tokio::time::timeout(timeout, receiver).await.map_err(|_| {
+            let reason =
+                "the scripts of this API key or its licence need more than their share of the CPU";
+            Error::Refused("TRYAGAIN", reason.into())
+        })?;
         Ok(result.expect("the threads run every job until the pool is dropped"))
     }
 }
