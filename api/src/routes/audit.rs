@@ -402,17 +402,11 @@ fn joined(details: &[(&str, String)]) -> String {
     details.collect::<Vec<_>>().join(" ")
 }
 
-/// Joins the name-value pairs of an audit event, and truncates values to fit its size limit. The
-/// `lock`, `prefix` and `freezes` values are truncated first, then the others, longest first.
+/// Joins the name-value pairs of an audit event, and truncates values to fit its size limit, the
+/// longest first.
 fn fitted(mut details: Vec<(&str, String)>) -> String {
     let mut order: Vec<usize> = (0..details.len()).collect();
-    order.sort_by_key(|at| {
-        let (name, value) = &details[*at];
-        (
-            !matches!(*name, "lock" | "prefix" | "freezes"),
-            Reverse(value.len()),
-        )
-    });
+    order.sort_by_key(|at| Reverse(details[*at].1.len()));
     for at in order {
         let excess = joined(&details).len().saturating_sub(AUDIT_TEXT_BYTES_MAX);
         let value = &mut details[at].1;
