@@ -131,22 +131,33 @@ async fn a_disk_that_fills_during_a_checkpoint_loses_nothing() {
     }
 }
 
-/// A disk with 64 MiB free, which creates no file until `ends`.
-struct Refusing {
-    error: io::ErrorKind,
-    ends: tokio::time::Instant,
+/// The real disk, with other free space.
+pub(super) struct ScarceDisk {
+    free_bytes: u64,
+    /// The error for each new temporary file, and the time at which that ends.
+    refusal: Option<(io::ErrorKind, tokio::time::Instant)>,
 }
 
-impl Disk for Refusing {
+impl ScarceDisk {
+    pub(super) const FULL: Self = Self {
+        free_bytes: 0,
+        refusal: None,
+    };
+}
+
+impl Disk for ScarceDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        if tokio::time::Instant::now() < self.ends && path.extension() == Some("tmp".as_ref()) {
-            return Err(self.error.into());
+        if let Some((error, ends)) = self.refusal
+            && tokio::time::Instant::now() < ends
+            && path.extension() == Some("tmp".as_ref())
+        {
+            return Err(error.into());
         }
         RealDisk.create(path)
     }
 
     fn free_bytes(&self, _: &Path) -> Option<u64> {
-        Some(64 << 20)
+        Some(self.free_bytes)
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -183,7 +194,10 @@ async fn a_snapshot_is_built_after_an_hour_without_inodes_or_permission() {
     for error in [io::ErrorKind::StorageFull, io::ErrorKind::PermissionDenied] {
         let ends = tokio::time::Instant::now() + Duration::from_hours(1);
         let mut place = Place::without_sled();
-        place.disk = Arc::new(Refusing { error, ends });
+        place.disk = Arc::new(ScarceDisk {
+            free_bytes: 64 << 20,
+            refusal: Some((error, ends)),
+        });
         place.executor = Arc::new(InlineExecutor);
         let mut node = place.start(0, 0).unwrap();
         node.apply(Log::new(5).take(100)).await;

@@ -1,14 +1,14 @@
 //! Restoring the state machine from all kinds of directories.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use evermind_storage::disk::{Disk, DiskFile, RealDisk};
+use evermind_storage::disk::RealDisk;
 use evermind_storage::state_machine::{
     CheckpointStep, SledTables, StateOpenError, TableEngine, TableStore,
 };
 
+use super::full_disk::ScarceDisk;
 use super::support::{Log, Node, Place, model};
 
 /// Creates a snapshot at 300 and a checkpoint at 500, of a log with 600 entries that was purged up
@@ -116,39 +116,6 @@ async fn a_checkpoint_that_is_the_last_copy_stays_in_place() {
     assert!(!place.path.join("table.broken-1").exists());
 }
 
-/// The real disk, but without free space.
-struct FullDisk;
-
-impl Disk for FullDisk {
-    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        RealDisk.create_dir_all(dir)
-    }
-    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        RealDisk.create(path)
-    }
-    fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        RealDisk.open(path)
-    }
-    fn exists(&self, path: &Path) -> io::Result<bool> {
-        RealDisk.exists(path)
-    }
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        RealDisk.list(dir)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        RealDisk.rename(from, to)
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove(path)
-    }
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        RealDisk.sync_dir(dir)
-    }
-    fn free_bytes(&self, _: &Path) -> Option<u64> {
-        Some(0)
-    }
-}
-
 #[tokio::test]
 async fn a_full_disk_costs_the_checkpoint_only_if_the_snapshot_and_the_log_cover_it() {
     // The end of the log, whether the snapshot is lost, and the state that the start loads.
@@ -161,7 +128,7 @@ async fn a_full_disk_costs_the_checkpoint_only_if_the_snapshot_and_the_log_cover
         if loses_snapshot {
             std::fs::write(place.the_snapshot(), "").unwrap();
         }
-        place.disk = Arc::new(FullDisk);
+        place.disk = Arc::new(ScarceDisk::FULL);
         let started = place.start(last, 250).ok();
         let applied = started.and_then(|node| node.machine.handle().progress().last_applied);
         assert_eq!(applied.map(|id| id.index), loaded);
