@@ -5,9 +5,11 @@ use std::path::PathBuf;
 
 use evermind_lock::names::NodeName;
 
-use super::node_file::NodeFile;
 use crate::codec::Unsupported;
 use crate::disk;
+
+/// The name of the one small file that a node cannot create again.
+pub(super) const NODE_FILE: &str = "node";
 
 /// The advice shown to the operator when a data directory has lost data.
 pub const REPLACE_OR_RESTORE: &str = "replace the node: start it with an empty --data-dir; or restore the data directory exactly \
@@ -136,7 +138,7 @@ impl DataDirError {
                 "a node keeps its name: start it without --name, or choose another --data-dir"
             }
             Self::Superseded { .. } => JOIN_THE_NEWER_CLUSTER,
-            Self::Damaged { path, .. } if !path.ends_with(NodeFile::NAME) => {
+            Self::Damaged { path, .. } if !path.ends_with(NODE_FILE) => {
                 "delete only this file, and start the node again, which creates it. Do that only if no \
                  node's data directory was restored or cloned, because this file helps to detect that"
             }

@@ -6,12 +6,12 @@ use evermind_lock::command::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::Enrolment;
-use super::error::DataDirError;
+use super::error::{DataDirError, NODE_FILE};
 use super::small_file::SmallFile;
 use crate::disk::Disk;
 
 const FILE: SmallFile = SmallFile {
-    name: "node",
+    name: NODE_FILE,
     magic: b"EVMNODE\x02",
 };
 

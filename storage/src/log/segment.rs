@@ -87,8 +87,8 @@ pub(super) fn make_blank(
         Ok(file)
     };
     // On a full disk, others need the space of a file that was not finished.
-    let made = make().inspect_err(|_| drop(disk.remove(&path)));
-    let file = made.map_err(DiskError::at("zero-fill", &path))?;
+    let filled = make().inspect_err(|_| drop(disk.remove(&path)));
+    let file = filled.map_err(DiskError::at("zero-fill", &path))?;
     let modified = file.modified();
     Ok(Blank {
         path,
