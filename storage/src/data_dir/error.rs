@@ -22,7 +22,7 @@ pub const IF_EVERY_LOG_IS_LOST: &str = "if every node has lost its log, keep the
 
 /// The advice that precedes [`REPLACE_OR_RESTORE`] when both the snapshot and the checkpoint are lost.
 pub const IF_EVERY_STATE_IS_LOST: &str = "if no node has an intact snapshot or checkpoint, keep the data directory, and restore \
-    a backup, such as the `rescued.backup` in it";
+    a backup, or `rescued.backup` if the directory has one";
 
 /// The advice shown to the operator when a newer cluster has replaced the cluster of a node.
 pub const JOIN_THE_NEWER_CLUSTER: &str = "the data is kept, and must not serve again: to join the newer cluster, move the contents of the \
