@@ -10,7 +10,6 @@ import (
 )
 
 func init() {
-	bridge.AsCandidate = Option(asCandidate)
 	bridge.RenewGrant = (*Client).renewGrant
 	bridge.Warn = func(c *Client, message string, err error) { c.telemetry.warn(message, "error", err) }
 }

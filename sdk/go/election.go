@@ -23,18 +23,13 @@ type Leader struct {
 // candidate takes over from a failed leader: by default 30 s, or [WithMaxHold] if that is less.
 // An untrusted certificate counts as an outage, and is logged.
 func (c *Client) Campaign(ctx context.Context, name, value string, options ...Option) (lock *Lock, err error) {
+	asCandidate := WithMetadata(map[string]bool{"election": true}) // The console tells a standby by it.
 	options = slices.Concat([]Option{WithOwner(value), asCandidate}, options, []Option{WithWait(Forever)})
 	err = c.persist(ctx, func() (err error) {
 		lock, err = c.Lock(ctx, name, options...)
 		return err
 	})
 	return lock, err
-}
-
-// asCandidate is the [Option] with the defaults of an election.
-func asCandidate(t *terms) error {
-	t.isElection = true
-	return WithMetadata(map[string]bool{"election": true})(t) // The console tells a standby by it.
 }
 
 // Observe yields the leader of the election name, and then each change. It yields the zero [Leader]

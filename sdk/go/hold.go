@@ -1,6 +1,7 @@
 package evermind
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -22,8 +23,6 @@ type hold struct {
 	cancel  context.CancelCauseFunc
 	keeper  *lease.Keeper // Nil for a session's lock without a maximum hold time.
 
-	mayBeRenewed atomic.Bool // A renewal has begun. It may take effect without a response.
-
 	ended atomic.Bool // Lost, or its release has begun.
 	loss  atomic.Pointer[error]
 
@@ -38,13 +37,14 @@ type holdKey struct{ hold *hold }
 
 // acquire acquires a lock with a lease. If a renewal is already due, it waits for the renewal.
 func (h *hold) acquire(ctx, parent context.Context) (err error) {
-	if h.grant, err = h.client.acquire(ctx, h.terms); err != nil {
+	t := h.terms
+	if t.leaseFields == (leaseFields{}) {
+		t.Lease = min(holderLease, cmp.Or(fromMs(t.MaxHold), holderLease)).Milliseconds()
+	}
+	if h.grant, err = h.client.acquire(ctx, t); err != nil {
 		return err
 	}
-	h.keeper = &lease.Keeper{
-		First: h.terms.lease(), Period: h.terms.renewedLease(), Renew: h.renew, Expired: h.expire,
-		Tasks: &h.client.tasks,
-	}
+	h.keeper = &lease.Keeper{Lease: t.lease(), Renew: h.renew, Expired: h.expire, Tasks: &h.client.tasks}
 	if err := h.register(parent); err != nil {
 		return err
 	}
@@ -73,16 +73,7 @@ func (h *hold) register(parent context.Context) error {
 }
 
 func (h *hold) renew(ctx context.Context, pace lease.Pace) lease.Renewal {
-	h.mayBeRenewed.Store(true)
-	return h.client.renew(ctx, h.grant, h.keeper.Period, pace)
-}
-
-// longestLease returns the longest lease that the client has asked for.
-func (h *hold) longestLease() time.Duration {
-	if h.mayBeRenewed.Load() {
-		return max(h.terms.lease(), h.terms.renewedLease())
-	}
-	return h.terms.lease()
+	return h.client.renew(ctx, h.grant, h.terms.renewedLease(), pace)
 }
 
 func (h *hold) left() time.Duration {
@@ -123,7 +114,7 @@ func (h *hold) release(ctx context.Context, after time.Duration, isAsync bool) (
 	spec.Operation = c.transport.Begin(spec)
 	r := &release{
 		client: c, spec: spec, session: s, subject: h.grant.Key,
-		expiry: clock.Mono() + h.longestLease(),
+		expiry: clock.Mono() + h.terms.lease(),
 		ended: func(err error) {
 			c.telemetry.emit(ctx, HookEvent{Kind: HookRelease, Key: h.grant.Key, Err: err})
 		},

@@ -14,7 +14,7 @@ const (
 	day                       = 24 * time.Hour
 	leaseMax                  = 366 * day
 	defaultLease, defaultWait = 10 * time.Second, 5 * time.Second
-	// The default lease of a renewal, an election and a session. It outlasts an interruption of 10 s.
+	// The default lease of a lock that renews itself, and of a session. It outlasts an interruption of 10 s.
 	holderLease = 30 * time.Second
 	// A wait until a context's deadline ends up to this much earlier, so that its refusal arrives.
 	refusalMargin = 250 * time.Millisecond
@@ -24,14 +24,13 @@ const (
 type Option func(*terms) error
 
 // WithLease sets the time after which the lock expires without a renewal: 1 ms to 366 days, or
-// [Forever]. By default an acquire asks for 10 s, and each renewal of a [Lock] for 30 s. The lock of a
-// crashed process stays held for that long. A lock of a [Session] has no lease.
+// [Forever]. The default is 30 s for a [Lock] and 10 s for a [Grant], or [WithMaxHold] if that is less.
+// The lock of a crashed process stays held for that long. A lock of a [Session] has no lease.
 //
 // A lease above 24 h needs an exclusive lock, and an API key with the permission "long_lease".
 // Such a [Lock] is confirmed every minute, and is lost after 24 h without a confirmation.
 func WithLease(lease time.Duration) Option {
 	return func(t *terms) (err error) {
-		t.isLeaseFixed = true
 		t.leaseFields, err = newLeaseFields(lease)
 		return err
 	}
@@ -92,8 +91,8 @@ func WithFIFO() Option {
 	return func(t *terms) error { t.FIFO = true; return nil }
 }
 
-// WithMaxHold ends the lock at most this long after the grant, despite renewals: from the lease to
-// 366 days.
+// WithMaxHold ends the lock at most this long after the grant, despite renewals: up to 366 days,
+// and at least the lease of [WithLease].
 func WithMaxHold(limit time.Duration) Option {
 	return func(t *terms) (err error) {
 		t.MaxHold, err = toMs("the maximum hold time", limit, time.Millisecond, leaseMax)

@@ -45,9 +45,7 @@ func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (*Session, e
 	}
 	s := &session{client: c, id: body.ID, name: body.Name, locks: map[*hold]struct{}{}, forced: map[int64]string{}}
 	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-	s.keeper = lease.Keeper{
-		First: fromMs(ttlMs), Period: fromMs(ttlMs), Renew: s.keepAlive, Expired: s.lose, Tasks: &c.tasks,
-	}
+	s.keeper = lease.Keeper{Lease: fromMs(ttlMs), Renew: s.keepAlive, Expired: s.lose, Tasks: &c.tasks}
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()

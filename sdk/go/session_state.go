@@ -57,7 +57,7 @@ func (s *session) close(ctx context.Context) error {
 			ctx = context.WithoutCancel(ctx)
 		}
 		spec := transport.CallSpec{Path: transport.CloseSession, Body: s.body()}
-		r := &release{client: s.client, spec: spec, subject: s.name, expiry: clock.Mono() + s.keeper.Period}
+		r := &release{client: s.client, spec: spec, subject: s.name, expiry: clock.Mono() + s.keeper.Lease}
 		if _, err := r.run(ctx); !hasEnded(err) {
 			s.closeErr = err
 		}

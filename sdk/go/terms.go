@@ -34,8 +34,6 @@ type terms struct {
 	session          *session
 	ownUUID          bool // The uuid is the caller's, and may have held the lock before.
 
-	isLeaseFixed     bool // Renewals ask for the lease of the acquire.
-	isElection       bool
 	waitsForDeadline bool // The wait comes from the context.
 }
 
@@ -63,13 +61,10 @@ func (t *terms) lease() time.Duration {
 
 // renewedLease returns the lease that each renewal asks for.
 func (t *terms) renewedLease() time.Duration {
-	switch {
-	case t.NoExpiry:
+	if t.NoExpiry {
 		return day // It changes nothing, and needs no permission.
-	case t.isLeaseFixed:
-		return t.lease()
 	}
-	return holderLease
+	return t.lease()
 }
 
 func (c *Client) newTerms(ctx context.Context, key string, options []Option) (*terms, error) {
@@ -82,10 +77,6 @@ func (c *Client) newTerms(ctx context.Context, key string, options []Option) (*t
 		if err := option(t); err != nil {
 			return nil, err
 		}
-	}
-	if t.isElection && !t.isLeaseFixed {
-		t.Lease = min(holderLease, cmp.Or(fromMs(t.MaxHold), holderLease)).Milliseconds()
-		t.isLeaseFixed = true
 	}
 	if t.isPool && (t.needsAll || t.Mode != "" || t.Limit > 0) {
 		return nil, invalid("WithAnyOf cannot be combined with WithKeys, WithShared or WithPermits")

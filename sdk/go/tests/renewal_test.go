@@ -34,7 +34,7 @@ func TestRenewalAsksForAWholeLease(t *testing.T) {
 	}{
 		"chosen lease":       {long, false, 3_600_000},
 		"no expiry":          {evermind.WithLease(evermind.Forever), false, 86_400_000},
-		"short maximum hold": {maxHold, false, 30_000},
+		"short maximum hold": {maxHold, false, 15_000},
 		"short election":     {maxHold, true, 15_000},
 	} {
 		requested := make(chan int64, 100)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"evermind.sh/evermind"
-	"evermind.sh/evermind/internal/bridge"
 	"github.com/go-co-op/gocron/v2"
 )
 
@@ -40,7 +39,7 @@ func NewElector(client *evermind.Client, key string, options ...evermind.Option)
 	if client == nil || key == "" {
 		return nil, fmt.Errorf("%w: an election needs a client and a key", evermind.ErrInvalid)
 	}
-	options = append([]evermind.Option{bridge.AsCandidate.(evermind.Option)}, options...)
+	options = append([]evermind.Option{evermind.WithMetadata(map[string]bool{"election": true})}, options...)
 	return &Elector{client: client, key: key, options: options, turn: make(chan struct{}, 1)}, nil
 }
 

@@ -3,9 +3,6 @@
 package bridge
 
 var (
-	// AsCandidate is the evermind.Option with the defaults of an election.
-	AsCandidate any
-
 	// RenewGrant is a func(*evermind.Client, context.Context, evermind.Grant, time.Duration)
 	// (evermind.Grant, error). It renews a grant once, and tries until the context is done.
 	RenewGrant any

@@ -28,8 +28,8 @@ const (
 
 // Keeper watches one deadline. It has a goroutine only during a renewal.
 type Keeper struct {
-	// First is the length of the first lease, and Period the length of each renewed lease.
-	First, Period time.Duration
+	// Lease is the length of the lease, or the ttl of a session.
+	Lease time.Duration
 	// Renew starts a renewal at a pace. It is nil if the deadline is fixed.
 	Renew func(ctx context.Context, pace Pace) Renewal
 	// Expired is called at most once, when the lease has or may have ended. It must not block.
@@ -52,8 +52,8 @@ type Keeper struct {
 func (k *Keeper) Start(deadline clock.Moment) <-chan struct{} {
 	k.mu.Lock()
 	k.deadline = deadline
-	k.renewAt = deadline.Add(-k.First * 2 / 3)
-	if k.First > TrustMax {
+	k.renewAt = deadline.Add(-k.Lease * 2 / 3)
+	if k.Lease > TrustMax {
 		k.renewAt = clock.Now().Add(confirmInterval)
 	}
 	if !k.stopped {
@@ -141,7 +141,7 @@ func (k *Keeper) advance() bool {
 	}
 	if k.Renew != nil && k.renewal == nil {
 		if due := k.renewAt.Left(); due > 0 {
-			grid := min(gridMax, k.Period/100)
+			grid := min(gridMax, k.Lease/100)
 			pause = min(pause, (now+due+grid).Truncate(grid)-now)
 		} else {
 			k.renew()

@@ -58,10 +58,7 @@ func (k *Keeper) renew() {
 	if k.renewal != nil {
 		k.renewal.cancel()
 	}
-	interval := AttemptInterval(k.Period)
-	if k.confirmed == nil {
-		interval = AttemptInterval(k.First)
-	}
+	interval := AttemptInterval(k.Lease)
 	if k.doubted != 0 { // After a sleep, the first attempt probably gets a dead connection.
 		interval = min(interval, doubtMax/3)
 	}
@@ -92,8 +89,8 @@ func (k *Keeper) await(this *task, renewal Renewal) {
 		k.renewal = nil
 		k.confirmed = &confirmed
 		k.deadline = confirmed.Sent.Deadline(min(confirmed.ExpiresIn, TrustMax))
-		k.renewAt = confirmed.Sent.Add(k.Period / 3)
-		if k.First > TrustMax {
+		k.renewAt = confirmed.Sent.Add(k.Lease / 3)
+		if k.Lease > TrustMax {
 			k.renewAt = confirmed.Sent.Add(confirmInterval)
 		}
 	}
