@@ -50,7 +50,7 @@ class LockOptions(TypedDict, total=False):
     lease: Duration | None
     """The time for which others wait if this process dies: 1 ms to 366 days.
 
-    By default, the acquire asks for 10 s, and each renewal for 30 s.
+    Default: 30 s, but 10 s for `Client.acquire`, and at most `max_hold`.
 
     `math.inf` never expires. More than 24 h needs an exclusive lock and the permission
     `long_lease`.
@@ -194,11 +194,18 @@ def labels(owner: str | None, metadata: Mapping[str, Any] | None) -> dict[str, A
     return fields
 
 
+def renewed_terms(prefix: str, key: Keys, options: LockOptions) -> Terms:
+    """Validate the options of a lock that renews itself, and add the default lease."""
+    terms = Terms(prefix, key, options)
+    if options.get("lease") is None:
+        terms.body["lease"] = min(RENEWED_LEASE * 1000, terms.body.get("maxHold", math.inf))
+    return terms
+
+
 def candidate_terms(prefix: str, name: str, value: str | None, lease: Duration | None) -> Terms:
     """Validate the options of a candidate. Its metadata tells the console that it is not stuck."""
-    lease = RENEWED_LEASE if lease is None else lease
     options = LockOptions(owner=value, lease=lease, wait=math.inf, metadata={"election": True})
-    return Terms(prefix, name, options)
+    return renewed_terms(prefix, name, options)
 
 
 def session_body(

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
+from unittest.mock import Mock
 
 import pytest
 from billiard.exceptions import WorkerLostError
@@ -16,6 +17,7 @@ from celery import Celery
 
 import evermind
 from evermind.integrations.celery import LockedTask
+from evermind.integrations.tasks import skip_if_locked
 from evermind.testing import DevCluster
 
 T = TypeVar("T")
@@ -180,3 +182,20 @@ def test_a_freeze_is_neither_a_duplicate_nor_a_skip(
             task.apply(task_id=queued.id, throw=True)
         with pytest.raises(evermind.LockNotAcquired, match="the sale"):
             task.delay()
+
+
+@pytest.mark.parametrize(("lease", "wait"), [(None, 60), (600, 630)])
+def test_a_repeated_task_outwaits_the_lease_of_a_dead_worker(
+    evermind_client: evermind.Client, monkeypatch: pytest.MonkeyPatch, lease: int | None, wait: int
+) -> None:
+    def sync() -> None:
+        pass
+
+    lock = Mock(wraps=evermind_client.lock)
+    monkeypatch.setattr(evermind_client, "lock", lock)
+    with Celery(set_as_current=False, broker="memory://") as app:
+        options = {"lock_client": evermind_client, "lock_lease": lease, "shared": False}
+        app.task(base=LockedTask, **options)(sync).apply(retries=1, throw=True)
+        decorated = skip_if_locked(evermind_client, "k", lease=lease)(sync)
+        app.task(name="decorated", shared=False)(decorated).apply(retries=1, throw=True)
+    assert [call.kwargs["wait"] for call in lock.call_args_list] == [wait, wait]

@@ -19,7 +19,7 @@ from evermind._core.watcher import Leaders, Watcher
 from evermind._errors import LockLost
 from evermind._http.transport import Transport
 from evermind._misuse import BlockingOnly
-from evermind._options import Keys, LockOptions, Terms, candidate_terms, session_body
+from evermind._options import Keys, LockOptions, Terms, candidate_terms, renewed_terms, session_body
 from evermind._outcome import Outcome, release_fields
 from evermind._records import Event, Leader, Lease, LockInfo
 from evermind._setting import FilePath
@@ -125,7 +125,7 @@ class Client(BlockingOnly):
                 logged.
             **options: `lease`, `wait` (5 s), `shared`, `limit` and the other `LockOptions`.
         """
-        return Lock(self._engine, leased.take, Terms(self._prefix, key, options), on_lost)
+        return Lock(self._engine, leased.take, renewed_terms(self._prefix, key, options), on_lost)
 
     def campaign(
         self,

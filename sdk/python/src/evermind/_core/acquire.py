@@ -14,7 +14,7 @@ from evermind._http.spec import CallSpec
 from evermind._options import Terms
 from evermind._runtime.task import Waiter
 from evermind._telemetry import TelemetryEvent, guarded
-from evermind._time import DAY, FIRST_LEASE, LEASE_MAX, now, trusted_deadline
+from evermind._time import DAY, LEASE_MAX, PLAIN_LEASE, now, trusted_deadline
 
 # The longest windows that the server allows, for one key or a pool, and for several keys.
 _WINDOW_MAX = 600.0
@@ -196,7 +196,7 @@ def _clean_up(core: Core, terms: Terms, uuid: str, spec: CallSpec, session: Sess
     # A batch stays open for its other calls, so the node does not notice this one's end.
     spec.on_late = partial(_clean_up, core, terms, uuid, spec, session)
     if spec.may_have_arrived:
-        lease = terms.body.get("lease", FIRST_LEASE * 1000) / 1000
+        lease = terms.body.get("lease", PLAIN_LEASE * 1000) / 1000
         end = now() + (LEASE_MAX if "noExpiry" in terms.body else max(lease, _CLEAN_UP_MIN))
         body = {"key": terms.keys[0], "uuid": uuid}
         # Under the acquire's client id, the release also settles a delayed copy of the acquire.

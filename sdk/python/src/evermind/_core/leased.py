@@ -9,7 +9,7 @@ from evermind._core.renewal import Renewal
 from evermind._errors import LockLost, max_hold_passed
 from evermind._http.attempt import is_number
 from evermind._http.spec import CallSpec
-from evermind._time import DAY, LEASE_MAX, RENEWED_LEASE, now
+from evermind._time import DAY, LEASE_MAX, now
 
 # A shorter lease may not outlast a round trip or a pause.
 _SHORT_LEASE = 1.0
@@ -27,13 +27,12 @@ class LeasedGrant(Grant):
             self._at_least_ms = round(DAY * 1000)
             lease = LEASE_MAX
         else:
-            self._at_least_ms = terms.get("lease", RENEWED_LEASE * 1000)
+            self._at_least_ms = terms["lease"]
             lease = self._at_least_ms / 1000
-        if lease < _SHORT_LEASE:
+        if lease < _SHORT_LEASE and terms["lease"] != terms.get("maxHold"):
             self._loss_hint = f"; hint: a lease of {lease:g} seconds may be too short"
         self._call_end = acquire.start + acquire.wait + self.core.config.timeout
-        first = granted.config.get("lease", granted.expires_ms) / 1000
-        self._renewal = Renewal(self.core, self, granted.deadline, first, lease)
+        self._renewal = Renewal(self.core, self, granted.deadline, lease)
 
     def deadline(self) -> float:
         return self._renewal.deadline
@@ -52,7 +51,7 @@ class LeasedGrant(Grant):
 
     def _expiry(self) -> float:
         # The deadline is later if the application has extended the lease itself.
-        return max(now() + self._renewal.longest_lease(), self.deadline())
+        return max(now() + self._renewal.lease, self.deadline())
 
     def _overdue(self) -> LockLost:
         return max_hold_passed() if self._is_at_max_hold else self._renewal.overdue()

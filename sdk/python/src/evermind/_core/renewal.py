@@ -34,8 +34,7 @@ class Renewed(Protocol):
 class Renewal:
     """Renews after each third of the lease, and reports the loss at the deadline.
 
-    The lease is `first` until the first renewal, and then `requested`. A lease above 24 h is
-    renewed every minute.
+    A lease above 24 h is renewed every minute.
     """
 
     is_running = False
@@ -44,19 +43,12 @@ class Renewal:
     """The renewal that has not succeeded, if any."""
     _waiter: Waiter | None = None
 
-    def __init__(
-        self, core: Core, owner: Renewed, deadline: float, first: float, requested: float
-    ) -> None:
+    def __init__(self, core: Core, owner: Renewed, deadline: float, lease: float) -> None:
         self.deadline = deadline
+        self.lease = lease
         self._core = core
         self._owner: Renewed | None = owner
-        self._lease = first
-        self._requested = requested
-        self._due = now() + _CONFIRM_INTERVAL if first > DAY else deadline - first * 2 / 3
-
-    def longest_lease(self) -> float:
-        """Return the lease in force, or the requested lease if a renewal may have been applied."""
-        return self._requested if self._call else self._lease
+        self._due = now() + _CONFIRM_INTERVAL if lease > DAY else deadline - lease * 2 / 3
 
     def overdue(self) -> LockLost:
         """Create the cause of a loss at the deadline. Any thread may call it."""
@@ -79,7 +71,7 @@ class Renewal:
         if time >= self._due and not self.is_running:
             self.is_running = True
             self._core.runtime.spawn(self._run())
-        tick = min(max(self._lease / 100, 0.001), _TICK_MAX)
+        tick = min(max(self.lease / 100, 0.001), _TICK_MAX)
         wake = math.inf if self.is_running else math.ceil(self._due / tick) * tick
         if self._timer:
             self._timer.cancel()
@@ -113,13 +105,12 @@ class Renewal:
             self._waiter.wake()
 
     async def _renew(self, owner: Renewed) -> None:
-        self._call = self._core.transport.renewal(owner.request(), self._lease, self.deadline)
+        self._call = self._core.transport.renewal(owner.request(), self.lease, self.deadline)
         attempt = await self._call.run()
         # Another thread may have seen the deadline pass, and a loss is final.
         if now() >= self.deadline:
             return
         self.deadline = trusted_deadline(attempt.sent, attempt.result["expiresIn"])
         self._call = None
-        self._lease = self._requested
-        self._due = attempt.sent + (_CONFIRM_INTERVAL if self._lease > DAY else self._lease / 3)
+        self._due = attempt.sent + (_CONFIRM_INTERVAL if self.lease > DAY else self.lease / 3)
         owner.renewed(attempt.result)

@@ -54,8 +54,7 @@ class KeptSession:
         if not isinstance(attempt.result.get("id"), str):
             raise not_understood()
         self.name: str = attempt.result.get("name", "")
-        ttl = body["ttl"] / 1000
-        self.renewal = Renewal(core, self, deadline(attempt.sent, ttl_ms), ttl, ttl)
+        self.renewal = Renewal(core, self, deadline(attempt.sent, ttl_ms), body["ttl"] / 1000)
         self.id = attempt.result["id"]
         if core.transport.is_closing:
             raise closed()

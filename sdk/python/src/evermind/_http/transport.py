@@ -57,7 +57,7 @@ class Transport:
                 operation.settle()
 
     def renewal(self, spec: CallSpec, lease: float, deadline: float) -> RenewalCall:
-        """Create a renewal. `lease` is the lease in force, which sets the pace."""
+        """Create a renewal. `lease` sets the pace."""
         return RenewalCall(self._cluster, self._router, spec, lease, deadline)
 
     async def pause(self, delay: float, waiter: Waiter | None = None) -> None:

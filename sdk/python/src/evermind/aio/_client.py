@@ -13,7 +13,7 @@ from evermind._core.session import KeptSession
 from evermind._core.watcher import Leaders, Watcher
 from evermind._http.transport import Transport
 from evermind._misuse import AsyncOnly
-from evermind._options import Keys, LockOptions, Terms, candidate_terms, session_body
+from evermind._options import Keys, LockOptions, Terms, candidate_terms, renewed_terms, session_body
 from evermind._outcome import Outcome, release_fields
 from evermind._records import Event, Leader, Lease, LockInfo
 from evermind._setting import FilePath
@@ -83,7 +83,7 @@ class Client(AsyncOnly):
             **options: `lease`, `wait` (5 s), `shared`, `limit` and the other
                 `evermind.LockOptions`.
         """
-        return Lock(self._engine, leased.take, Terms(self._prefix, key, options))
+        return Lock(self._engine, leased.take, renewed_terms(self._prefix, key, options))
 
     def campaign(
         self, name: str, *, value: str | None = None, lease: Duration | None = None

@@ -15,7 +15,7 @@ import evermind
 from evermind._errors import GRANT_ENDED
 from evermind._telemetry import log
 from evermind._time import DAY, Duration, seconds
-from evermind.integrations.tasks import _RETRY_WAIT, _formatter
+from evermind.integrations.tasks import _formatter, _retry_wait
 
 __all__ = ["Duplicate", "LockedTask", "Skipped"]
 
@@ -44,14 +44,17 @@ class LockedTask(celery.Task):  # type: ignore[misc]
     lock_key: str | None = None
     """A format string over the task's parameters. Default: its name and a hash of its arguments."""
     lock_lease: Duration | None = None
-    """The seconds for which the lock stays held if the worker dies. Default: up to 30."""
+    """The seconds for which the lock stays held if the worker dies. Default: 30."""
     lock_queued_for: Duration = 3600
     """The seconds for which a task that is due, but does not start, refuses duplicates.
 
     The limit is 24 h, including the task's `countdown` or `eta`.
     """
-    lock_retry_wait: Duration = _RETRY_WAIT
-    """The seconds for which a retry or a redelivery waits for the previous run."""
+    lock_retry_wait: Duration | None = None
+    """The seconds for which a retry or a redelivery waits for the previous run.
+
+    The default is `lock_lease` plus 30, which outlasts the lock of a worker that has died.
+    """
 
     # Celery logs these at INFO, without a traceback.
     throws = (Skipped,)
@@ -89,6 +92,8 @@ class LockedTask(celery.Task):  # type: ignore[misc]
         key, request = self._key(args, kwargs), self.request
         is_repeat = request.retries or (request.delivery_info or {}).get("redelivered")
         wait = self.lock_retry_wait if is_repeat else 0
+        if wait is None:
+            wait = _retry_wait(self.lock_lease)
         lock = self._client().lock(key, lease=self.lock_lease, wait=wait)
         with contextlib.ExitStack() as stack:
             try:

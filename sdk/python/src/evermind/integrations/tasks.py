@@ -13,15 +13,15 @@ from typing import Any, ParamSpec, Protocol, TypeVar, overload
 import evermind
 from evermind import aio
 from evermind._blocking.lock import finished
-from evermind._time import LEASE_MAX, Duration, now, seconds
+from evermind._time import LEASE_MAX, RENEWED_LEASE, Duration, now, seconds
 
 __all__ = ["skip_if_locked"]
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
 _log = logging.getLogger("evermind")
-# Celery publishes a retry before the failed run has returned, so the retry waits for this long.
-_RETRY_WAIT = 30.0
+# Celery publishes a retry before the failed run has returned, and a failover prolongs a lease.
+_RETRY_MARGIN = 30.0
 
 
 class _Decorator(Protocol):
@@ -56,8 +56,8 @@ def skip_if_locked(
     raises `LockLost`: an async function is cancelled, and any other runs to its end first. The
     lock's history records whether each run has succeeded.
 
-    The retry of a Celery task is never skipped. It waits for up to 30 s, and then raises
-    `LockNotAcquired`.
+    The retry of a Celery task is never skipped. It waits for up to `lease` plus 30 s, and then
+    raises `LockNotAcquired`.
 
     Args:
         client: An `evermind.aio.Client` for an async function, otherwise an `evermind.Client`.
@@ -67,7 +67,7 @@ def skip_if_locked(
             returns or raises earlier. The call does not wait for that. It stops a machine whose
             clock is late from running a short job again. At most 366 days; more than 24 hours
             needs the permission `long_lease`, or the call raises after the function has run.
-        lease: The seconds for which the lock stays held if the process dies. The default is up to
+        lease: The seconds for which the lock stays held if the process dies. The default is
             30, whatever `min_hold` is. It does not limit the run time.
     """
     hold = seconds("min_hold", min_hold, most=LEASE_MAX)
@@ -85,7 +85,7 @@ def skip_if_locked(
             @functools.wraps(task)
             def run(*args: Any, **kwargs: Any) -> Any:
                 name = key_of(*args, **kwargs)
-                wait = _RETRY_WAIT if _is_celery_retry(task) else 0
+                wait = _retry_wait(lease) if _is_celery_retry(task) else 0
                 with contextlib.ExitStack() as stack:
                     try:
                         held = stack.enter_context(client.lock(name, lease=lease, wait=wait))
@@ -127,6 +127,11 @@ def skip_if_locked(
         )
 
     return decorate
+
+
+def _retry_wait(lease: Duration | None) -> float:
+    """Return a wait that outlasts the lock of a worker that has died."""
+    return seconds("lease", RENEWED_LEASE if lease is None else lease) + _RETRY_MARGIN
 
 
 def _is_requeued(error: Exception) -> bool:

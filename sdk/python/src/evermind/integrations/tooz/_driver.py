@@ -22,8 +22,7 @@ class EvermindDriver(coordination.CoordinationDriver):
     The URL is `evermind://[:API_KEY@][HOST:PORT,...][?OPTION=VALUE&...]`, or `evermind+https://`
     for TLS. The API key, the nodes and the CA default to the `EVERMIND_*` variables. Options:
 
-    - `lock_timeout`: the lease in seconds (10, and 30 from the first renewal on). Others wait this
-      long if the holder dies.
+    - `lock_timeout`: the lease in seconds (30). Others wait this long if the holder dies.
     - `timeout`: the seconds that `start()`, or a call after its wait, waits for the cluster (5).
     - `ca_file`: the CA certificate, in PEM.
     - `cert_file` and `key_file`: a client certificate and its private key, in PEM.
