@@ -34,7 +34,7 @@ public interface LockClient extends LockSource, AutoCloseable {
    * until the lock is lost or closed. An interrupt withdraws the candidate.
    *
    * @param request its key names the election, its owner is the value that observers see, and its
-   *     wait is ignored. Its default lease is 30 s, or its {@code maxHold} if that is less.
+   *     wait is ignored
    * @throws LockNotAcquiredException if an operator evicted the candidate
    */
   HeldLock campaign(LockRequest request) throws InterruptedException;

@@ -87,8 +87,8 @@ public final class LockRequest {
 
   /**
    * Sets the time for which a crashed holder blocks others: 1 ms to 366 days, or {@link
-   * #NO_EXPIRY}. By default, a lock starts with 10 s and each renewal asks for 30 s, and an
-   * election starts with 30 s.
+   * #NO_EXPIRY}. The default is 30 s for a lock that renews itself, and 10 s for {@link
+   * LockClient#acquire}, or {@link #withMaxHold} if that is less.
    *
    * <p>A lease above 24 h needs an exclusive lock, and an API key with the permission {@code
    * long_lease}. Such a {@link HeldLock} is confirmed every minute, and is lost after 24 h without

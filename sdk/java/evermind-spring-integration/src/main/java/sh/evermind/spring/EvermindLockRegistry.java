@@ -34,8 +34,7 @@ public final class EvermindLockRegistry
   private final Duration ttl;
 
   /**
-   * Creates a registry whose locks have the client's default lease: 10 s at first, and 30 s from
-   * the first renewal on.
+   * Creates a registry whose locks have the client's default lease of 30 s.
    *
    * @param client the client for all requests, which the registry never closes
    */

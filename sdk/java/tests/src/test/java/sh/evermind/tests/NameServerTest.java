@@ -17,6 +17,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
 import sh.evermind.Evermind;
+import sh.evermind.LockRequest;
 import sh.evermind.errors.UnavailableException;
 import sh.evermind.junit.DevCluster;
 import sh.evermind.junit.EvermindExtension;
@@ -76,7 +77,8 @@ class NameServerTest {
       next.start();
       var builder = Evermind.builder().endpoints("http://locks:" + port);
       try (Evermind evermind = builder.timeout(Duration.ofSeconds(30)).build()) {
-        evermind.lock("k").onLost(renewal::completeExceptionally);
+        LockRequest request = LockRequest.of("k").withLease(Duration.ofMinutes(1));
+        evermind.lock(request).onLost(renewal::completeExceptionally);
         renewal.get();
       } finally {
         old.stop(0);

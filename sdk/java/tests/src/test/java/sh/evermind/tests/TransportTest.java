@@ -33,6 +33,7 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import sh.evermind.Evermind;
+import sh.evermind.LockRequest;
 import sh.evermind.Session;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.internal.http.CallSpec;
@@ -84,7 +85,8 @@ class TransportTest {
             .apiKey("key")
             .timeout(TIMEOUT)
             .build()) {
-      var loss = assertThrows(EvermindException.class, () -> evermind.lock("k"));
+      LockRequest request = LockRequest.of("k").withLease(Duration.ofMillis(30));
+      var loss = assertThrows(EvermindException.class, () -> evermind.lock(request));
       assertTrue(loss.getMessage().contains("lease is only 30 ms"), loss.getMessage());
     }
   }

@@ -25,10 +25,11 @@ public final class Acquisition {
   /** The longest window that the server allows for several keys. */
   private static final Duration MULTI_KEY_WINDOW_MAX = Duration.ofMinutes(1);
 
-  private static final long DEFAULT_LEASE_MS = 10_000;
+  /** The server's default, which only a plain acquire gets. */
+  private static final long PLAIN_LEASE_MS = 10_000;
 
-  /** The lease of renewals and elections, unless the caller has chosen a lease. */
-  private static final long RENEWAL_LEASE_MS = 30_000;
+  /** The default lease of a lock that renews itself. */
+  private static final long RENEWED_LEASE_MS = 30_000;
 
   /** The ways to keep a grant. */
   public enum Kind {
@@ -112,10 +113,10 @@ public final class Acquisition {
     if (kind == Kind.CANDIDATE) {
       // The console tells a standby by it.
       body.putIfAbsent("metadata", Map.of("election", true));
-      if (!body.has("noExpiry")) {
-        long maxHoldMs = body.getLong("maxHold", Long.MAX_VALUE);
-        body.putIfAbsent("lease", Math.min(RENEWAL_LEASE_MS, maxHoldMs));
-      }
+    }
+    if (kind != Kind.PLAIN && session == null && !body.has("noExpiry")) {
+      long maxHoldMs = body.getLong("maxHold", Long.MAX_VALUE);
+      body.putIfAbsent("lease", Math.min(RENEWED_LEASE_MS, maxHoldMs));
     }
     span = core.reporter.ask(hook -> hook.acquireStarted(keys.get(0)));
     traceparent =
@@ -159,7 +160,7 @@ public final class Acquisition {
     core.plainGrants.remove(uuid);
     // The caller may have extended a plain grant, and may use its own uuid again.
     Duration plain = ownsUuid ? Durations.max(lease(), Duration.ofDays(1)) : Duration.ZERO;
-    Duration lease = kind == Kind.PLAIN ? plain : Durations.max(lease(), renewalLease());
+    Duration lease = kind == Kind.PLAIN ? plain : lease();
     return Release.start(core, () -> releaseCall(after).traced(trace), keys.get(0), lease, session);
   }
 
@@ -168,11 +169,10 @@ public final class Acquisition {
     return "the lock \"" + keys.get(0) + '"';
   }
 
-  /** Returns the remaining time that each renewal asks for. */
-  Duration renewalLease() {
-    return body.has("noExpiry")
-        ? Reply.TRUST_MAX
-        : Duration.ofMillis(body.getLong("lease", RENEWAL_LEASE_MS));
+  Duration lease() {
+    return session == null && !body.has("noExpiry")
+        ? Duration.ofMillis(body.getLong("lease", PLAIN_LEASE_MS))
+        : Durations.FOREVER;
   }
 
   Moment deadline() {
@@ -253,12 +253,6 @@ public final class Acquisition {
 
   private CallSpec releaseCall(Duration after) {
     return Release.call(core.prefix + keys.get(0), uuid, after, outcome).settling(spec);
-  }
-
-  private Duration lease() {
-    return session == null && !body.has("noExpiry")
-        ? Duration.ofMillis(body.getLong("lease", DEFAULT_LEASE_MS))
-        : Durations.FOREVER;
   }
 
   private Reply conclude(Reply raw) {

@@ -130,7 +130,7 @@ public final class KeptSession implements Renewal.Target, TimerGroup.Member {
     if (id == null) {
       return Reply.failed(Failure.NOT_UNDERSTOOD);
     }
-    renewal = new Renewal(core.transport, this, loss, reply, ttl, ttl);
+    renewal = new Renewal(core.transport, this, loss, reply, ttl);
     core.sessions.add(this, tick(Moment.now()));
     return loss.failure() == null ? reply : Reply.failed(loss.failure());
   }

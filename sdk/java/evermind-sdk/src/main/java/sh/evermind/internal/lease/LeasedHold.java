@@ -17,16 +17,13 @@ final class LeasedHold extends Hold implements Renewal.Target {
 
   LeasedHold(Acquisition acquisition, Reply grant) {
     super(acquisition, grant);
-    Duration expiresIn = grant.time("expiresIn");
-    Duration lease =
-        Durations.ofMillis(
-            grant.body().getObject("config").getDouble("lease", expiresIn.toMillis()));
+    Duration lease = acquisition.lease();
     if (lease.toSeconds() == 0) {
       // Its unit is probably wrong.
       loss.hint = "; hint: its lease is only " + lease.toMillis() + " ms";
     }
-    requested = acquisition.renewalLease();
-    renewal = new Renewal(core.transport, this, loss, grant, lease, requested);
+    requested = lease.equals(Durations.FOREVER) ? Reply.TRUST_MAX : lease;
+    renewal = new Renewal(core.transport, this, loss, grant, lease);
   }
 
   @Override

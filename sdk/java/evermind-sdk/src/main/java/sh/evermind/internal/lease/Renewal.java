@@ -51,11 +51,8 @@ final class Renewal {
   private final Transport transport;
   private final Target target;
   private final Loss loss;
-  private final Duration requested;
+  private final Duration lease;
   private final boolean isLong;
-
-  /** The lease in force: the lease of the grant, and after a renewal the requested lease. */
-  private Duration lease;
 
   /** The task that cancels the call in progress, or null. */
   private Runnable pending;
@@ -64,19 +61,12 @@ final class Renewal {
   private Moment dueAt;
   private boolean isDoubted;
 
-  Renewal(
-      Transport transport,
-      Target target,
-      Loss loss,
-      Reply grant,
-      Duration granted,
-      Duration requested) {
+  Renewal(Transport transport, Target target, Loss loss, Reply grant, Duration lease) {
     this.transport = transport;
     this.target = target;
     this.loss = loss;
-    this.requested = requested;
-    lease = granted;
-    isLong = granted.compareTo(Reply.TRUST_MAX) > 0;
+    this.lease = lease;
+    isLong = lease.compareTo(Reply.TRUST_MAX) > 0;
     moveDeadline(grant.deadline());
     dueAt = isLong ? Moment.after(CONFIRM_INTERVAL) : deadline.plus(margin().negated());
   }
@@ -141,8 +131,7 @@ final class Renewal {
     }
     moveDeadline(reply.deadline());
     loss.trouble = Loss.NOT_SENT;
-    lease = requested;
-    dueAt = reply.sent().plus(isLong ? CONFIRM_INTERVAL : scale(requested, 1.0 / 3));
+    dueAt = reply.sent().plus(isLong ? CONFIRM_INTERVAL : scale(lease, 1.0 / 3));
     target.onRenewed(reply);
   }
 
