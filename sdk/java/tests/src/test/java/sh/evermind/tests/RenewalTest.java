@@ -16,6 +16,7 @@ import java.net.ProxySelector;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.net.SocketAddress;
+import java.net.SocketTimeoutException;
 import java.net.URI;
 import java.time.Duration;
 import java.util.HashSet;
@@ -27,6 +28,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import javax.net.ssl.SSLContext;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import sh.evermind.Evermind;
@@ -98,6 +100,22 @@ class RenewalTest {
         assertTrue(first.getInputStream().read() >= 0);
         silent.accept().close();
         assertTrue(earliest.isPast());
+      }
+    }
+  }
+
+  @Test
+  @Tag("nightly")
+  void lateHandshakeStaysOpenAndDelaysNoAttempt() throws Exception {
+    try (var silent = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"))) {
+      connect("https://127.0.0.1:" + silent.getLocalPort());
+      renew(Duration.ofSeconds(2), NO_HEDGE);
+      try (Socket first = silent.accept();
+          Socket second = silent.accept()) {
+        // This read ends when the second attempt is late too, and the client closes it.
+        second.getInputStream().readAllBytes();
+        first.setSoTimeout(1);
+        assertThrows(SocketTimeoutException.class, first.getInputStream()::readAllBytes);
       }
     }
   }

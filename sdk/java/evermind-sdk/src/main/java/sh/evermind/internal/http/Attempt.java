@@ -82,6 +82,12 @@ final class Attempt {
     }
   }
 
+  void onLate() {
+    if (isOpen) {
+      call.onLate(this);
+    }
+  }
+
   /** Handles a reply that only a batch gets. */
   void repeatAlone(Reply reply) {
     if (end()) {
@@ -98,8 +104,8 @@ final class Attempt {
 
   /** Ignores the reply. If that is due soon, waiting for it is cheaper than a new connection. */
   void discard() {
-    if (end() && mayWait()) {
-      exchange.close();
+    if (end() && exchange != null) {
+      exchange.onDiscarded();
     }
   }
 

@@ -21,6 +21,9 @@ sealed interface Call extends TimerGroup.Member permits RetriedCall, RenewalCall
   /** Handles the head of a 202, or a heartbeat, of a waiting acquire. */
   default void onHeard(Attempt attempt) {}
 
+  /** Handles an attempt that has left its lane without a reply, but is still open. */
+  default void onLate(Attempt attempt) {}
+
   void onReply(Attempt attempt, Reply reply);
 
   /** Reports a 401 to the token provider, and returns the reply that the attempt gets instead. */

@@ -24,6 +24,10 @@ final class Endpoint {
   Route route;
 
   boolean isSlow;
+
+  /** The last late request that was kept open, or null. */
+  Exchange late;
+
   private final Map<Lane.Kind, Lane> lanes = new EnumMap<>(Lane.Kind.class);
   private final Deque<Connection> idle = new ArrayDeque<>();
   private boolean isRetired;

@@ -5,13 +5,20 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicReference;
+import sh.evermind.internal.runtime.Durations;
 import sh.evermind.internal.runtime.Moment;
 import sh.evermind.internal.runtime.TimerGroup;
 
 /** One HTTP request in flight. */
 final class Exchange implements TimerGroup.Member, Connection.Listener {
-  /** A request without a response is closed after this time, which frees its place in the lane. */
+  /**
+   * A request without a response frees its place in the lane after this time. Outside the lane of
+   * the renewals, a longer timeout replaces it while a call wants the response.
+   */
   private static final Duration RESPONSE_MAX = Duration.ofSeconds(5);
+
+  /** The age at which a late request is closed, because its connection is probably dead. */
+  private static final Duration LATE_MAX = Duration.ofSeconds(30);
 
   /** The least time between new connections to endpoints that keep failing. */
   private static final Duration RECONNECT_INTERVAL = Duration.ofSeconds(2);
@@ -33,6 +40,9 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
   /** True after the head of a 202: the acquire is queued, or the releases are accepted. */
   boolean isAccepted;
 
+  /** True if the request was kept open beyond {@link #RESPONSE_MAX}, outside its lane. */
+  boolean isLate;
+
   /** The version of the provider's token, or 0. */
   long tokenVersion;
 
@@ -53,8 +63,10 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     mayWait = batch.isSingle() && first.window.waits();
     if (first.spec.isPoll()) {
       expiry = sent.plus(first.spec.pollMax);
+    } else if (lane.kind == Lane.Kind.RENEWALS) {
+      expiry = sent.plus(RESPONSE_MAX);
     } else {
-      expiry = mayWait ? Moment.NEVER : sent.plus(RESPONSE_MAX);
+      expiry = mayWait ? Moment.NEVER : sent.plus(Durations.max(RESPONSE_MAX, transport.timeout));
     }
   }
 
@@ -86,6 +98,11 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
   @Override
   public Moment tick(Moment now) {
     if (expiry.isAfter(now)) {
+      return expiry;
+    }
+    if (keepLate()) {
+      markSlow();
+      batch.attempts.forEach(Attempt::onLate);
       return expiry;
     }
     close();
@@ -122,8 +139,17 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
 
   /** A cancelled operation stays in its batch. The last cancellation closes the connection. */
   void closeIfUnwanted() {
-    if (batch.attempts.stream().noneMatch(Attempt::isOpen) && !withdraw()) {
+    if (!isWanted() && !withdraw()) {
       close();
+    }
+  }
+
+  /** Keeps the requests that a hedge has overtaken from filling the lane for a long timeout. */
+  void onDiscarded() {
+    if (mayWait) {
+      close();
+    } else if (!isLate && !isWanted()) {
+      expireBy(sent.plus(RESPONSE_MAX));
     }
   }
 
@@ -131,6 +157,38 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     if (transport.exchanges.remove(this)) {
       connection.close();
     }
+  }
+
+  private boolean isWanted() {
+    return batch.attempts.stream().anyMatch(Attempt::isOpen);
+  }
+
+  /**
+   * On a slow link every renewal is late, but on a broken link the connections would pile up. So an
+   * endpoint keeps one late request: the oldest, unless only a newer one can still renew a lease.
+   *
+   * @return true if this request stays open
+   */
+  private boolean keepLate() {
+    if (isLate || lane.kind != Lane.Kind.RENEWALS) {
+      return false;
+    }
+    Exchange older = lane.endpoint.late;
+    if (transport.exchanges.contains(older)) {
+      if (older.isWanted() || !isWanted()) {
+        return false;
+      }
+      older.close();
+    }
+    lane.endpoint.late = this;
+    isLate = true;
+    expiry = sent.plus(LATE_MAX);
+    return true;
+  }
+
+  private void expireBy(Moment time) {
+    expiry = Moment.earlier(expiry, time);
+    transport.exchanges.wakeBy(expiry);
   }
 
   /**
@@ -144,8 +202,7 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
       return false;
     }
     lane.withdrawn = this;
-    expiry = Moment.earlier(expiry, Moment.after(RESPONSE_MAX));
-    transport.exchanges.wakeBy(expiry);
+    expireBy(Moment.after(RESPONSE_MAX));
     return true;
   }
 

@@ -45,9 +45,9 @@ final class Lane implements TimerGroup.Member {
   private static final Duration SINGLES_FOR = Duration.ofSeconds(10);
 
   final Endpoint endpoint;
+  final Kind kind;
   final Set<Attempt> queue = new LinkedHashSet<>();
   private final Transport transport;
-  private final int size;
   private final List<Worker> workers = new ArrayList<>();
   private Moment batchesFrom = Moment.now();
 
@@ -57,7 +57,7 @@ final class Lane implements TimerGroup.Member {
   Lane(Transport transport, Endpoint endpoint, Kind kind) {
     this.transport = transport;
     this.endpoint = endpoint;
-    size = kind.size;
+    this.kind = kind;
   }
 
   void add(Attempt attempt) {
@@ -81,7 +81,7 @@ final class Lane implements TimerGroup.Member {
         return;
       }
     }
-    if (workers.size() < size && !isGathering()) {
+    if (workers.size() < kind.size && !isGathering()) {
       Worker worker = new Worker();
       workers.add(worker);
       transport.monitor.offload(worker);
@@ -93,7 +93,7 @@ final class Lane implements TimerGroup.Member {
   @Override
   public Moment tick(Moment now) {
     transport.blockedLanes.remove(this);
-    workers.removeIf(Worker::isWaiting);
+    workers.removeIf(Worker::leavesLane);
     dispatch();
     return Moment.NEVER;
   }
@@ -168,8 +168,9 @@ final class Lane implements TimerGroup.Member {
       return exchange != null && !exchange.isAccepted && !exchange.sent.plus(RECENT_FOR).isPast();
     }
 
-    boolean isWaiting() {
-      return exchange != null && exchange.mayWait && exchange.sent.plus(DETACH_AFTER).isPast();
+    boolean leavesLane() {
+      return exchange != null
+          && (exchange.isLate || (exchange.mayWait && exchange.sent.plus(DETACH_AFTER).isPast()));
     }
 
     private void advance() {

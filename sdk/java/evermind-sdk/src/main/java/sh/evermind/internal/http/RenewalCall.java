@@ -93,6 +93,11 @@ final class RenewalCall implements Call {
   }
 
   @Override
+  public void onLate(Attempt attempt) {
+    onFailure(attempt, Failure.UNANSWERED);
+  }
+
+  @Override
   public void onReply(Attempt attempt, Reply reply) {
     open.remove(attempt);
     if (!spec.endsRenewal.test(reply)) {
