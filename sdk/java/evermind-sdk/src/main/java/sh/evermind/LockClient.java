@@ -3,6 +3,7 @@ package sh.evermind;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import sh.evermind.errors.InvalidRequestException;
 import sh.evermind.errors.LockLostException;
 import sh.evermind.errors.LockNotAcquiredException;
 import sh.evermind.errors.LockNotFoundException;
@@ -82,12 +83,13 @@ public interface LockClient extends LockSource, AutoCloseable {
    * Sets the remaining lease of a grant, shorter or longer. It fails like {@link #extend}.
    *
    * <p>The request may take effect without a response: from the start of the call, rely only on the
-   * shorter of the old and the new time. Do not pass the uuid of a {@link HeldLock}, which would
-   * not learn of a shorter lease.
+   * shorter of the old and the new time.
    *
    * @param lease 1 ms to 366 days, or {@link LockRequest#NO_EXPIRY}. Above 24 h, the API key needs
    *     the permission {@code long_lease}.
    * @return the time for which the lease is now certain to last: less than 24 h
+   * @throws InvalidRequestException if the lease is finite, and the uuid belongs to a {@link
+   *     HeldLock} of this client, which would not notice a shorter lease
    */
   Duration setLease(String key, String uuid, Duration lease) throws InterruptedException;
 

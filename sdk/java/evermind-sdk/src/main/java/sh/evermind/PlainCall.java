@@ -17,6 +17,12 @@ import sh.evermind.internal.runtime.Moment;
 
 /** An extend, release or read with the meaning of its reply, for both forms of the call. */
 record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
+  private static final Failure LEASE_OF_HELD_LOCK =
+      Failure.of(
+          "invalid_request",
+          "this client keeps the lock alive, so its holder would not notice a shorter lease"
+              + "; hint: choose the lease with withLease, or add time with extend");
+
   static PlainCall<Duration> extend(Core core, String key, String uuid, Duration by) {
     long byMs = Arguments.millis("by", by, 1, Arguments.LEASE_MAX_MS);
     return changeLease(core, key, uuid, Map.of("extendBy", byMs));
@@ -31,9 +37,18 @@ record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
     JsonObject body = new JsonObject(change);
     body.put("key", Arguments.key(core.prefix, key));
     body.put("uuid", Arguments.token("uuid", uuid, 128));
+    Callers.Task request = core.task(CallSpec.post(CallSpec.EXTEND, body));
+    Callers.Task task =
+        done -> {
+          if (body.has("lease") && core.keepsAlive(uuid)) {
+            done.accept(Reply.failed(LEASE_OF_HELD_LOCK));
+            return () -> {};
+          }
+          return request.start(done);
+        };
     return new PlainCall<>(
         core,
-        core.task(CallSpec.post(CallSpec.EXTEND, body)),
+        task,
         reply -> {
           reply.requireNumbers("expiresIn").orThrow();
           core.plainGrants.extend(uuid, reply.deadline());

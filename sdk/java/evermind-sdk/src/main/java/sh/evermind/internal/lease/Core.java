@@ -92,6 +92,11 @@ public final class Core {
     return callers.await(task(spec));
   }
 
+  /** Returns true if this client renews the lock of a uuid, or its session. */
+  public boolean keepsAlive(String uuid) {
+    return holds.snapshot().stream().anyMatch(hold -> hold.acquisition.uuid.equals(uuid));
+  }
+
   /** Removes the client's prefix from a key of a response. Any thread may call this. */
   public String withoutPrefix(String key) {
     return key.startsWith(prefix) ? key.substring(prefix.length()) : key;
