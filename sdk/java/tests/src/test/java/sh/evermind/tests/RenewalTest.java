@@ -24,7 +24,9 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -41,6 +43,7 @@ import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.http.Sender;
 import sh.evermind.internal.http.Transport;
 import sh.evermind.internal.runtime.Moment;
+import sh.evermind.junit.DevCluster;
 import sh.evermind.junit.EvermindExtension;
 
 /** The rules for renewals that the conformance suite cannot see. */
@@ -149,6 +152,19 @@ class RenewalTest {
   }
 
   @Test
+  void holderResolvesAllItsNamesBeforeItsFirstRenewal(DevCluster cluster) throws Exception {
+    Set<URI> resolved = ConcurrentHashMap.newKeySet();
+    onLookup(resolved::add);
+    String node = cluster.endpoints().get(0);
+    var builder = cluster.builder().endpoints(node, node.replace("127.0.0.1", "localhost"));
+    try (Evermind evermind = builder.build();
+        HeldLock lock = evermind.lock(LockRequest.of("names").withLease(Duration.ofHours(1)))) {
+      Threads.until(() -> resolved.stream().map(URI::getHost).distinct().count() == 2);
+      assertTrue(lock.isHeld());
+    }
+  }
+
+  @Test
   void stalledThreadIsNoFailedLookupOfAnAddress() {
     stallRouteTo("127.0.0.1");
     var builder = Evermind.builder().endpoints(url).apiKey("key");
@@ -186,13 +202,21 @@ class RenewalTest {
 
   /** Blocks the thread that looks up the proxy and the addresses of a host. */
   private void stallRouteTo(String host) {
+    onLookup(
+        uri -> {
+          if (host.equals(uri.getHost())) {
+            ended.join();
+          }
+        });
+  }
+
+  /** Each lookup of a name begins by asking for its proxy. */
+  private static void onLookup(Consumer<URI> task) {
     ProxySelector.setDefault(
         new ProxySelector() {
           @Override
           public List<Proxy> select(URI uri) {
-            if (host.equals(uri.getHost())) {
-              ended.join();
-            }
+            task.accept(uri);
             return List.of(Proxy.NO_PROXY);
           }
 

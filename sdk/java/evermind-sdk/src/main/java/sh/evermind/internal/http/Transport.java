@@ -75,6 +75,11 @@ public final class Transport {
     return () -> call.abort(Failure.CANCELLED);
   }
 
+  /** Looks up the names that have no address yet, in the background. */
+  public void resolveMissing() {
+    endpoints.resolveMissing();
+  }
+
   /** Moves later calls to the next endpoint, at most once a minute. */
   public void leaveBusyNode() {
     endpoints.leaveBusyNode();

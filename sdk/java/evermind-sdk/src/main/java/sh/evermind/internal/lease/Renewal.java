@@ -69,6 +69,8 @@ final class Renewal {
     isLong = lease.compareTo(Reply.TRUST_MAX) > 0;
     moveDeadline(grant.deadline());
     dueAt = isLong ? Moment.after(CONFIRM_INTERVAL) : deadline.plus(margin().negated());
+    // By the time that a node fails, the name server may be down too.
+    transport.resolveMissing();
   }
 
   /** Returns the time until the deadline. Any thread may call this. */
