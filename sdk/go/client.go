@@ -20,12 +20,8 @@ import (
 // Version is the version of this module, which requests carry in their User-Agent.
 const Version = "0.4.0"
 
-const (
-	// The time in which holders can unlock while the client is being closed.
-	unlockGrace = 2 * time.Second
-	// The time limit of a watcher's reads, and of the wait for the first renewal of a late grant.
-	backgroundTimeout = 30 * time.Second
-)
+// The time limit of a watcher's reads, and of the wait for the first renewal of a late grant.
+const backgroundTimeout = 30 * time.Second
 
 // Client is a client of one cluster. It is safe for concurrent use.
 type Client struct {
@@ -43,7 +39,7 @@ type Client struct {
 
 	mu       sync.Mutex
 	closed   bool
-	locks    map[*hold]struct{}
+	locks    map[string]*hold // By uuid.
 	sessions map[*session]struct{}
 }
 
@@ -74,7 +70,7 @@ func newClient(config Config, apiKey *reload.Value[string]) (*Client, error) {
 		owner:     config.owner(apiKey.Get()),
 		timeout:   cmp.Or(config.Timeout, defaultTimeout),
 		telemetry: &telemetry{hook: config.Hook, trace: config.TraceParent, logger: config.Logger},
-		locks:     map[*hold]struct{}{},
+		locks:     map[string]*hold{},
 		sessions:  map[*session]struct{}{},
 
 		releasesAsync: !config.DisableAsyncRelease,
@@ -106,43 +102,73 @@ func (c *Client) Format(state fmt.State, _ rune) {
 	fmt.Fprintf(state, "{Prefix:%s Owner:%s}", c.prefix, c.owner)
 }
 
-// Close ends all goroutines and connections of the client. It waits for pending releases for at most
-// [Config.Timeout]. Other pending calls, and later calls, fail with [ErrClosed]. The result is nil.
+// Close ends all goroutines and connections of the client, within [Config.Timeout]. Pending calls other
+// than releases, and later calls, fail with [ErrClosed]. The result is nil.
 //
-// Close cancels the contexts of all locks and sessions, but never releases a lock that may be in
-// use. Holders get 2 s to unlock, or two thirds of the timeout if that is less. After that their
-// locks, and the sessions of these locks, are left to expire. The other sessions are closed.
+// Close never releases a lock that may be in use. It cancels the contexts of all locks and sessions,
+// and waits for the holders to unlock. A lock that is still held after the timeout is left to expire,
+// with its session, and a warning names it. The other sessions are closed.
 func (c *Client) Close() error {
 	c.close.Do(func() {
 		deadline := time.Now().Add(c.timeout)
+		ctx, cancel := context.WithDeadline(context.Background(), deadline)
+		defer cancel()
 		c.mu.Lock()
 		c.closed = true
-		locks, sessions := slices.Collect(maps.Keys(c.locks)), maps.Clone(c.sessions)
+		locks, sessions := slices.Collect(maps.Values(c.locks)), maps.Clone(c.sessions)
 		c.mu.Unlock()
 		c.transport.Drain()
 		for session := range sessions {
 			session.end(closed())
 		}
+		bySession := map[*session][]*hold{}
 		for _, lock := range locks {
 			lock.expire(closed())
-		}
-		grace, cancel := context.WithTimeout(context.Background(), min(unlockGrace, c.timeout*2/3))
-		defer cancel()
-		for _, lock := range locks {
-			select {
-			case <-lock.unlocked:
-			case <-grace.Done():
-				delete(sessions, lock.session)
-			}
+			bySession[lock.session] = append(bySession[lock.session], lock)
 		}
 		for session := range sessions {
-			c.tasks.Go(func() { _ = session.close(context.Background()) })
+			c.tasks.Go(func() {
+				if awaitUnlocks(ctx, bySession[session], session.closed) {
+					_ = session.close(context.Background())
+				}
+			})
 		}
+		awaitUnlocks(ctx, bySession[nil], nil)
 		c.tasks.Wait(time.Until(deadline))
 		c.transport.Close()
+		c.warnOfHeld(locks)
 		c.tasks.Wait(100 * time.Millisecond) // For the warnings about unconfirmed releases.
 	})
 	return nil
+}
+
+// awaitUnlocks returns true when all locks are unlocked, and false when ctx is done or the application
+// has closed their session.
+func awaitUnlocks(ctx context.Context, locks []*hold, sessionClosed <-chan struct{}) bool {
+	for _, lock := range locks {
+		select {
+		case <-lock.unlocked:
+		case <-sessionClosed:
+			return false
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// warnOfHeld names the locks whose holders have not begun to release them.
+func (c *Client) warnOfHeld(locks []*hold) {
+	var keys []string
+	for _, lock := range locks {
+		if !lock.isUnlocking.Load() && (lock.session == nil || !isClosed(lock.session.closed)) {
+			keys = append(keys, lock.grant.Key)
+		}
+	}
+	if keys != nil {
+		slices.Sort(keys)
+		c.telemetry.warn("the client was closed while locks were held, so they are left to expire", "keys", keys)
+	}
 }
 
 // CreateAPIKey creates an API key with the default permissions for a licence, and returns its

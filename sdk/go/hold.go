@@ -3,6 +3,7 @@ package evermind
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -30,6 +31,8 @@ type hold struct {
 	unlocking sync.Once
 	unlockErr error
 	unlocked  chan struct{}
+	// The release has begun. A lock that is lost has ended, but may still be in use.
+	isUnlocking atomic.Bool
 }
 
 // holdKey marks the contexts that descend from the context of a lock.
@@ -68,7 +71,7 @@ func (h *hold) register(parent context.Context) error {
 		h.ended.Store(true)
 		return closed()
 	}
-	h.client.locks[h] = struct{}{}
+	h.client.locks[h.grant.UUID] = h
 	return nil
 }
 
@@ -90,6 +93,7 @@ func (h *hold) left() time.Duration {
 // unlock releases the lock once. If isAsync is true, it returns when the release is accepted.
 func (h *hold) unlock(ctx context.Context, after time.Duration, isAsync bool) error {
 	h.unlocking.Do(func() {
+		h.isUnlocking.Store(true)
 		defer close(h.unlocked)
 		if ctx.Value(holdKey{h}) != nil {
 			ctx = context.WithoutCancel(ctx)
@@ -107,7 +111,8 @@ func (h *hold) release(ctx context.Context, after time.Duration, isAsync bool) (
 	doubted := h.left() <= 0
 	h.end(context.Canceled)
 	defer h.forget()
-	if s != nil && s.ctx.Err() != nil {
+	// A client that is closing keeps the session if another of its locks stays in use.
+	if s != nil && s.ctx.Err() != nil && !errors.Is(context.Cause(s.ctx), ErrClosed) {
 		return h.lose(context.Cause(s.ctx))
 	}
 	spec := releaseCall(h.terms.keys[0], h.grant.UUID, after, h.outcome.Load())
@@ -175,7 +180,7 @@ func (h *hold) end(cause error) {
 func (h *hold) forget() {
 	h.client.mu.Lock()
 	defer h.client.mu.Unlock()
-	delete(h.client.locks, h)
+	delete(h.client.locks, h.grant.UUID)
 	if h.session != nil {
 		delete(h.session.locks, h)
 	}

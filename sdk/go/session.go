@@ -43,7 +43,10 @@ func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (*Session, e
 	if body.ID == "" || body.ExpiresIn <= 0 {
 		return nil, notUnderstood()
 	}
-	s := &session{client: c, id: body.ID, name: body.Name, locks: map[*hold]struct{}{}, forced: map[int64]string{}}
+	s := &session{
+		client: c, id: body.ID, name: body.Name, closed: make(chan struct{}),
+		locks: map[*hold]struct{}{}, forced: map[int64]string{},
+	}
 	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	s.keeper = lease.Keeper{Lease: fromMs(ttlMs), Renew: s.keepAlive, Expired: s.lose, Tasks: &c.tasks}
 	c.mu.Lock()

@@ -25,6 +25,7 @@ type session struct {
 
 	closing  sync.Once
 	closeErr error
+	closed   chan struct{}
 
 	// The client's mutex guards these fields.
 	locks    map[*hold]struct{}
@@ -52,6 +53,7 @@ func (s *session) remaining() time.Duration {
 
 func (s *session) close(ctx context.Context) error {
 	s.closing.Do(func() {
+		defer close(s.closed)
 		s.end(errors.New("it was closed"))
 		if context.Cause(ctx) == context.Cause(s.ctx) {
 			ctx = context.WithoutCancel(ctx)

@@ -116,7 +116,8 @@ func start(cmd *exec.Cmd, ready any) error {
 }
 
 // Client returns a new client of the cluster, which is closed when the test ends. Its default
-// timeout is 30 s, so that a busy machine fails no call.
+// timeout is 30 s, so that a busy machine fails no call. Unlock each lock before the test ends, or
+// closing the client waits that long for it.
 func (s *Server) Client(tb testing.TB) *evermind.Client {
 	tb.Helper()
 	config := s.Config

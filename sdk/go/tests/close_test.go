@@ -2,6 +2,8 @@ package tests
 
 import (
 	"context"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,17 +49,62 @@ func TestCloseEndsCallsAndGoroutines(t *testing.T) {
 	goleak.VerifyNone(t, before)
 }
 
+// loggingTo sends each line of the client's log to lines.
+func loggingTo(lines chan<- string) func(*evermind.Config) {
+	return func(config *evermind.Config) {
+		options := &slog.HandlerOptions{Level: slog.LevelWarn}
+		config.Logger = slog.New(slog.NewTextHandler(writerFunc(func(line string) { lines <- line }), options))
+	}
+}
+
 func TestCloseReleasesNoLockThatIsInUse(t *testing.T) {
 	t.Parallel()
-	client, other := connectTwice(t)
+	warnings := make(chan string, 10)
+	client, other := connectTwice(t, within(3*time.Second), loggingTo(warnings))
 	session := must(client.NewSession(ctx, time.Hour))
-	locks := []*evermind.Lock{must(client.Lock(ctx, "leased", long)), must(session.Lock(ctx, "in session"))}
+	locks := []*evermind.Lock{
+		must(client.Lock(ctx, "leased", long)), must(session.Lock(ctx, "in-session")),
+		must(client.Campaign(ctx, "election", "ann", long)),
+	}
+	scoped, ending := make(chan *evermind.Lock), make(chan struct{})
+	defer close(ending)
+	go client.Do(ctx, "scoped", func(_ context.Context, lock *evermind.Lock) error {
+		scoped <- lock
+		<-ending
+		return nil
+	}, long)
+	locks = append(locks, <-scoped)
+	// The locks in use must not keep these two from being released.
+	unlocked := must(session.Lock(ctx, "unlocked"))
+	context.AfterFunc(unlocked.Context(), func() { unlocked.Unlock(ctx) })
+	idle := must(client.NewSession(ctx, time.Hour))
+	expect(t, must(idle.Lock(ctx, "delayed")).UnlockAfter(ctx, time.Hour), nil)
+
 	client.Close()
+	awaitFree(t, other, "unlocked")
+	awaitFree(t, other, "delayed")
+	if len(warnings) != 1 || !strings.Contains(<-warnings, "[election in-session leased scoped]") {
+		t.Error("one warning must name the locks that are left")
+	}
 	for _, lock := range locks {
 		expect(t, context.Cause(lock.Context()), evermind.ErrLockLost)
 		expect(t, errorOf(other.Get(ctx, lock.Key())), nil)
 		expect(t, lock.Unlock(ctx), evermind.ErrLockLost)
 	}
+}
+
+func TestCloseEndsWhenTheHolderHasClosedItsSession(t *testing.T) {
+	warnings := make(chan string, 10)
+	client, other := connectTwice(t, loggingTo(warnings))
+	session := must(client.NewSession(ctx, time.Hour))
+	must(session.Lock(ctx, "k"))
+	context.AfterFunc(session.Context(), func() { session.Close(ctx) })
+	began := time.Now()
+	client.Close()
+	if took := time.Since(began); took >= testTimeout || len(warnings) > 0 {
+		t.Errorf("closing took %v, with %d warnings", took, len(warnings))
+	}
+	expect(t, errorOf(other.Get(ctx, "k")), evermind.ErrNotFound)
 }
 
 func TestSessionIsClosedDespiteACancelledContext(t *testing.T) {

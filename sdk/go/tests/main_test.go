@@ -63,11 +63,11 @@ func connect(t testing.TB, changes ...func(*evermind.Config)) *evermind.Client {
 	return client
 }
 
-// connectTwice returns two clients with the same keys.
-func connectTwice(t *testing.T) (first, second *evermind.Client) {
+// connectTwice returns two clients with the same keys. The changes apply to the first.
+func connectTwice(t *testing.T, changes ...func(*evermind.Config)) (first, second *evermind.Client) {
 	prefix := transport.RandomID() + "/"
 	same := func(config *evermind.Config) { config.Prefix = prefix }
-	return connect(t, same), connect(t, same)
+	return connect(t, append(changes, same)...), connect(t, same)
 }
 
 func at(endpoints ...string) func(*evermind.Config) {

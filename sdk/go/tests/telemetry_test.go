@@ -36,7 +36,8 @@ func TestBlockedHookDelaysNoLoss(t *testing.T) {
 func TestDroppedHandlesAreReportedAndKept(t *testing.T) {
 	t.Parallel()
 	var warnings atomic.Int64
-	client := connect(t, servedBy(func(w http.ResponseWriter, _ *http.Request) {
+	// Closing the client waits for the dropped lock until the timeout.
+	client := connect(t, within(2*time.Second), servedBy(func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, `{"id":"s","acquired":true,"released":true,"fencingToken":1,"expiresIn":3600000,"waited":0}`)
 	}), func(config *evermind.Config) {
 		config.Logger = slog.New(slog.NewTextHandler(writerFunc(func(line string) {

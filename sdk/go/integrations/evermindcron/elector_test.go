@@ -17,6 +17,7 @@ import (
 func candidate(t *testing.T, client *evermind.Client, key string, lease time.Duration) (*scheduler, *evermindcron.Elector) {
 	elector, err := evermindcron.NewElector(client, key, evermind.WithLease(lease))
 	must(t, err)
+	t.Cleanup(func() { _ = elector.Close(context.Background()) })
 	return start(t, nil, elector, func() {}, "x", "y", "z"), elector
 }
 
