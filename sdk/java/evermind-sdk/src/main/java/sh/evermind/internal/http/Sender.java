@@ -25,7 +25,7 @@ public final class Sender {
   private final Reloadable<String> apiKey;
   private final Reloadable<SSLContext> tls;
   private final ProxyCredentials proxies = new ProxyCredentials();
-  private volatile String clusterId;
+  volatile String clusterId;
 
   /** The outcome of a request, whose cluster is not yet checked. The response may be null. */
   record Result(Reply reply, Connection.Response response, Secrets secrets) {}

@@ -85,6 +85,11 @@ public final class Transport {
     endpoints.leaveBusyNode();
   }
 
+  /** Returns the id of the client's cluster, or null if unknown. Any thread may call this. */
+  public String clusterId() {
+    return sender.clusterId;
+  }
+
   public boolean isIdle() {
     return calls.size() == 0;
   }

@@ -32,8 +32,7 @@ public abstract class Hold implements TimerGroup.Member {
     this.acquisition = acquisition;
     core = acquisition.core;
     fencingToken = grant.body().getLong("fencingToken");
-    loss =
-        new Loss(core.watchdog, acquisition.keys.get(0), session() == null ? null : session().loss);
+    loss = new Loss(core, acquisition.keys.get(0), session() == null ? null : session().loss);
   }
 
   /** Returns the time for which the lock is certain to be held. Any thread may call this. */

@@ -39,7 +39,7 @@ public final class KeptSession implements Renewal.Target, TimerGroup.Member {
   public KeptSession(Core core, Duration ttl) {
     this.core = core;
     this.ttl = ttl;
-    loss = new Loss(core.watchdog, null, null);
+    loss = new Loss(core, null, null);
   }
 
   /** Opens the session from an application thread. */

@@ -9,6 +9,7 @@ import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 import sh.evermind.errors.LockLostException;
 import sh.evermind.internal.http.Failure;
+import sh.evermind.internal.http.Transport;
 import sh.evermind.internal.runtime.Moment;
 import sh.evermind.internal.runtime.Reporter;
 
@@ -23,6 +24,8 @@ public final class Loss {
   static final Failure NOT_SENT =
       Failure.of("lock_lost", "the process did not run in time to send a renewal");
   static final Failure MAX_HOLD = Failure.of("lock_lost", "its maxHold has passed");
+  private static final Failure RESTORED =
+      Failure.of("lock_lost", "the cluster was restored from a backup");
 
   /** The position in the watchdog's list, which guards it, or -1. */
   int index = -1;
@@ -37,6 +40,7 @@ public final class Loss {
   volatile String hint = "";
 
   private final Watchdog watchdog;
+  private final Transport transport;
   private final String key;
   private final Loss session;
   private final List<Consumer<? super LockLostException>> callbacks = new ArrayList<>();
@@ -46,9 +50,13 @@ public final class Loss {
   private boolean isDisarmed;
   private boolean isReported;
 
+  /** The id of the cluster that has granted the lock or the session, or null. */
+  private String grantedBy;
+
   /** Creates the signal of a lock, which may belong to a session, or of a session (no key). */
-  Loss(Watchdog watchdog, String key, Loss session) {
-    this.watchdog = watchdog;
+  Loss(Core core, String key, Loss session) {
+    watchdog = core.watchdog;
+    transport = core.transport;
     this.key = key;
     this.session = session;
   }
@@ -92,6 +100,9 @@ public final class Loss {
    * Sets the deadline. That is too late after the previous one: the holder may have seen it pass.
    */
   synchronized void expireAt(Moment time) {
+    if (grantedBy == null) {
+      grantedBy = transport.clusterId();
+    }
     if (!check() && !isDisarmed) {
       deadline = time;
       watchdog.watch(this);
@@ -109,7 +120,10 @@ public final class Loss {
   /** Signals the loss. Only the first cause counts. */
   synchronized void signal(Failure reason) {
     if (cause == null) {
-      cause = reason;
+      // The successor of a cluster does not know its grants, and so reports that they have ended.
+      boolean isGone = reason.endsGrant() || reason.is("session_not_found");
+      boolean hasMoved = grantedBy != null && !grantedBy.equals(transport.clusterId());
+      cause = isGone && hasMoved ? RESTORED : reason;
       watchdog.watch(this);
     }
   }
