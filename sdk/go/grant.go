@@ -92,8 +92,8 @@ func (c *Client) Extend(ctx context.Context, key, uuid string, by time.Duration)
 
 // SetLease sets the remaining lease of a [Grant], shorter or longer, within the bounds of [WithLease].
 // It fails like [Client.Extend]. The request may take effect without a response: from the start of
-// the call, rely only on the shorter of the old and the new time. Do not pass the uuid of a [Lock],
-// which would not learn of a shorter lease.
+// the call, rely only on the shorter of the old and the new time. It fails with [ErrInvalid] for the
+// uuid of a [Lock] of this client, whose holder would not learn of a shorter lease.
 func (c *Client) SetLease(ctx context.Context, key, uuid string, remaining time.Duration) (Grant, error) {
 	qualified, err := c.qualify(key)
 	if err != nil {
@@ -102,6 +102,12 @@ func (c *Client) SetLease(ctx context.Context, key, uuid string, remaining time.
 	fields, err := newLeaseFields(remaining)
 	if err != nil {
 		return Grant{}, err
+	}
+	c.mu.Lock()
+	_, isRenewed := c.locks[uuid]
+	c.mu.Unlock()
+	if isRenewed {
+		return Grant{}, invalid("this client renews the lock %q, so its lease cannot be set; hint: pass WithLease to the acquire", key)
 	}
 	return c.extend(ctx, holderBody{Key: qualified, UUID: uuid, leaseFields: fields})
 }
