@@ -102,7 +102,7 @@ func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.D
 	if err != nil {
 		return Grant{}, c.describeRefusal(err, t, key, reply.Body)
 	}
-	g := Grant{Key: key, UUID: t.UUID, Token: body.FencingToken, started: started}
+	g := Grant{Key: key, UUID: t.UUID, Token: body.FencingToken, origin: c.newOrigin(), started: started}
 	g.ExpiresIn, g.waited = fromMs(*body.ExpiresIn), fromMs(*body.Waited)
 	g.countFrom(reply.Sent)
 	if body.FenceFrom != nil {

@@ -23,7 +23,7 @@ func (c *Client) renewGrant(ctx context.Context, g Grant, atLeast time.Duration)
 		}
 		return Grant{}, err
 	}
-	renewed := Grant{Key: g.Key, UUID: g.UUID, Token: g.Token, ExpiresIn: confirmed.ExpiresIn}
+	renewed := Grant{Key: g.Key, UUID: g.UUID, Token: g.Token, ExpiresIn: confirmed.ExpiresIn, origin: g.origin}
 	renewed.countFrom(confirmed.Sent)
 	return renewed, nil
 }

@@ -26,6 +26,7 @@ type Grant struct {
 	// Rely only on [Grant.Remaining].
 	ExpiresIn time.Duration
 
+	origin   *origin
 	waited   time.Duration
 	started  clock.Moment // Before the first request of the operation.
 	deadline clock.Moment
@@ -122,7 +123,7 @@ func (c *Client) extend(ctx context.Context, request holderBody) (Grant, error) 
 		return Grant{}, notUnderstood()
 	}
 	g := Grant{Key: strings.TrimPrefix(request.Key, c.prefix), UUID: request.UUID, Token: body.FencingToken}
-	g.ExpiresIn = fromMs(*body.ExpiresIn)
+	g.ExpiresIn, g.origin = fromMs(*body.ExpiresIn), c.newOrigin()
 	g.countFrom(reply.Sent)
 	return g, nil
 }

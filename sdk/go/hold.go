@@ -137,7 +137,7 @@ func (h *hold) release(ctx context.Context, after time.Duration, isAsync bool) (
 	case err == nil || !doubted && isGone:
 		return nil
 	case doubted || hasEnded(err):
-		return h.lose(err)
+		return h.lose(h.grant.origin.explain(err))
 	}
 	return err
 }

@@ -3,11 +3,39 @@ package evermind
 import (
 	"context"
 	"encoding/json"
+	"sync/atomic"
 	"time"
 
 	"evermind.sh/evermind/internal/lease"
 	"evermind.sh/evermind/internal/transport"
 )
+
+// origin identifies the cluster that last confirmed a grant or a session.
+type origin struct {
+	transport *transport.Transport
+	restores  atomic.Int64
+}
+
+func (c *Client) newOrigin() *origin {
+	o := &origin{transport: c.transport}
+	o.confirm()
+	return o
+}
+
+func (o *origin) confirm() { o.restores.Store(o.transport.Restores()) }
+
+// explain corrects the refusal of a restored cluster, which does not know what its backup lacks, and so
+// blames an expiry or another holder.
+func (o *origin) explain(err error) error {
+	e, ok := err.(*Error)
+	if ok && o.restores.Load() != o.transport.Restores() &&
+		(e.Code == "lock_not_found" || e.Code == "not_owner" || e.Code == "session_not_found") {
+		explained := *e
+		explained.Message = "it ended when the cluster was restored"
+		return &explained
+	}
+	return err
+}
 
 // renew starts a renewal that makes the remaining lease of a grant at least atLeast.
 func (c *Client) renew(ctx context.Context, g Grant, atLeast time.Duration, pace lease.Pace) lease.Renewal {
@@ -27,8 +55,9 @@ func (c *Client) renew(ctx context.Context, g Grant, atLeast time.Duration, pace
 	wait := func() (lease.Confirmation, error) {
 		reply := renewal.Wait()
 		if err := decode(ctx, &reply, nil); err != nil {
-			return lease.Confirmation{}, err
+			return lease.Confirmation{}, g.origin.explain(err)
 		}
+		g.origin.confirm()
 		expiresIn := fromMs(*body.ExpiresIn)
 		return lease.Confirmation{Sent: reply.Sent, ExpiresIn: expiresIn, ReachesMaxHold: expiresIn < atLeast}, nil
 	}
@@ -49,7 +78,7 @@ func (s *session) keepAlive(ctx context.Context, pace lease.Pace) lease.Renewal 
 	wait := func() (lease.Confirmation, error) {
 		reply := renewal.Wait()
 		if err := decode(ctx, &reply, nil); err != nil {
-			return lease.Confirmation{}, err
+			return lease.Confirmation{}, s.origin.explain(err)
 		}
 		if body.PreferOtherNode {
 			s.client.transport.MoveOn()

@@ -44,7 +44,7 @@ func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (*Session, e
 		return nil, notUnderstood()
 	}
 	s := &session{
-		client: c, id: body.ID, name: body.Name, closed: make(chan struct{}),
+		client: c, id: body.ID, name: body.Name, origin: c.newOrigin(), closed: make(chan struct{}),
 		locks: map[*hold]struct{}{}, forced: map[int64]string{},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))

@@ -19,6 +19,7 @@ type session struct {
 	client *Client
 	id     string // A secret.
 	name   string
+	origin *origin
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	keeper lease.Keeper
@@ -80,7 +81,7 @@ func (s *session) acquire(ctx, parent context.Context, h *hold) (err error) {
 	unlisted := s.unlisted
 	c.mu.Unlock()
 	if h.grant, err = c.acquire(ctx, t); err != nil {
-		return err
+		return s.origin.explain(err)
 	}
 	if t.MaxHold > 0 {
 		h.keeper = &lease.Keeper{Expired: h.expire}

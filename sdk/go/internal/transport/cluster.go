@@ -5,14 +5,19 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // cluster is the first cluster that did not reject the credentials, or its latest successor. See
 // "Cluster identity" in docs/reference/clients.md.
 type cluster struct {
-	mu sync.Mutex
-	id string
+	mu       sync.Mutex
+	id       string
+	restores atomic.Int64
 }
+
+// Restores returns how often the transport has moved to a successor of its cluster.
+func (t *Transport) Restores() int64 { return t.cluster.restores.Load() }
 
 // name returns the id for the header of a request, or "" if no cluster is known.
 func (c *cluster) name() string {
@@ -36,6 +41,9 @@ func (c *cluster) admit(response *http.Response) bool {
 		return false
 	}
 	if response.StatusCode != http.StatusUnauthorized && (c.id != "" || first > 0) {
+		if c.id != "" {
+			c.restores.Add(1)
+		}
 		c.id = id
 	}
 	return true
