@@ -89,9 +89,15 @@ func (t *Transport) resolve(e *endpoint) {
 	})
 }
 
-// setAddresses replaces the nodes of an endpoint. A node whose address remains keeps its state.
+// firstOf returns the index of an endpoint's first node.
+func (t *Transport) firstOf(e *endpoint) int {
+	return slices.IndexFunc(t.nodes, func(n *node) bool { return n.endpoint == e })
+}
+
+// setAddresses replaces the nodes of an endpoint, at its place in the random order. A node whose address
+// remains keeps its state.
 func (t *Transport) setAddresses(e *endpoint, addresses []netip.Addr) {
-	var nodes, removed []*node
+	var nodes, added, removed []*node
 	used := map[netip.Addr]bool{}
 	for _, n := range t.nodes {
 		switch {
@@ -106,11 +112,12 @@ func (t *Transport) setAddresses(e *endpoint, addresses []netip.Addr) {
 	// A random order spreads clients over the nodes, and mixes IPv4 with IPv6.
 	for _, i := range rand.Perm(len(addresses)) {
 		if address := addresses[i]; !used[address] && len(used) < addressesMax {
-			nodes, used[address] = append(nodes, t.newNode(e, address)), true
+			added, used[address] = append(added, t.newNode(e, address)), true
 		}
 	}
-	t.nodes = nodes
-	first := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.endpoint == e })]
+	place := t.firstOf(e)
+	t.nodes = slices.Insert(nodes, place, added...)
+	first := t.nodes[place]
 	if t.current.isRemoved {
 		t.current = first
 	}

@@ -68,8 +68,10 @@ func (t *Transport) route(a *attempt) {
 		return
 	}
 	start := slices.Index(t.nodes, t.current)
-	if a.call.last != nil {
-		start = slices.Index(t.nodes, a.call.last) + 1
+	if last := a.call.last; last != nil && last.isRemoved {
+		start = t.firstOf(last.endpoint) + 1
+	} else if last != nil {
+		start = slices.Index(t.nodes, last) + 1
 	} else if a.call.isLongPoll() {
 		start = slices.Index(t.nodes, t.watched)
 	}
@@ -79,8 +81,11 @@ func (t *Transport) route(a *attempt) {
 	} else if n = a.call.renewal.choose(start); n == nil {
 		return
 	}
-	if n.isUnresolved() {
-		t.resolve(n.endpoint)
+	// DNS may be down by the time that a holder needs another node.
+	for _, other := range t.nodes {
+		if other.isUnresolved() {
+			t.resolve(other.endpoint)
+		}
 	}
 	n.send(a)
 }

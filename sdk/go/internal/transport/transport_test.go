@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -109,6 +111,56 @@ func TestNameKeepsAtMost16Addresses(t *testing.T) {
 	transport.setAddresses(name, addresses)
 	if len(before) != 2+16 || !slices.Equal(before, transport.nodes) {
 		t.Errorf("got the nodes %v, and then %v", before, transport.nodes)
+	}
+}
+
+func TestAllNamesAreResolvedInAdvanceAndKeptWhileDNSIsDown(t *testing.T) {
+	var isDown atomic.Bool
+	before := LookUp
+	t.Cleanup(func() { LookUp = before })
+	LookUp = func(context.Context, string) ([]netip.Addr, error) {
+		if isDown.Load() {
+			return nil, errors.New("DNS is down")
+		}
+		return []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil
+	}
+	var stopped atomic.Value
+	node := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if host, _, _ := strings.Cut(r.Host, ":"); stopped.Load() == host {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+		io.WriteString(w, "{}")
+	})
+	// Only the first name is known to the resolver of the machine.
+	transport := startingAt(t, strings.Replace(node, "127.0.0.1", "localhost", 1), strings.Replace(node, "127.0.0.1", "b.invalid", 1))
+	transport.Do(context.Background(), CallSpec{Path: Acquire, Body: []byte("{}")})
+	transport.tasks.Wait(time.Minute)
+
+	isDown.Store(true)
+	for _, n := range transport.nodes {
+		transport.mu.Lock()
+		n.endpoint.nextLookup = 0
+		transport.resolve(n.endpoint)
+		transport.mu.Unlock()
+	}
+	transport.tasks.Wait(time.Minute)
+	stopped.Store("localhost")
+	mustRenew(t, transport, Pace{Interval: time.Second})
+}
+
+func TestHedgeLeavesANameThatWasResolvedMeanwhile(t *testing.T) {
+	transport := threeNodes(t, make(silent))
+	transport.mu.Lock()
+	defer transport.mu.Unlock()
+	order := slices.Clone(transport.nodes)
+	c := transport.newCall(context.Background(), CallSpec{Path: Acquire, Body: []byte("{}"), Window: time.Hour, Alone: true})
+	defer c.end(Reply{})
+	transport.route(c.next(nil))
+	for _, i := range []int{0, 2, 1} {
+		transport.setAddresses(order[i].endpoint, []netip.Addr{netip.MustParseAddr("192.0.2.1")})
+	}
+	if transport.route(c.next(nil)); c.last.endpoint != order[1].endpoint {
+		t.Errorf("the hedge went to %s, want %s", c.last.endpoint.url, order[1].endpoint.url)
 	}
 }
 
