@@ -24,8 +24,7 @@ public final class Loss {
   static final Failure NOT_SENT =
       Failure.of("lock_lost", "the process did not run in time to send a renewal");
   static final Failure MAX_HOLD = Failure.of("lock_lost", "its maxHold has passed");
-  private static final Failure RESTORED =
-      Failure.of("lock_lost", "the cluster was restored from a backup");
+  private static final Failure RESTORED = Failure.of("lock_lost", "the cluster was restored");
 
   /** The position in the watchdog's list, which guards it, or -1. */
   int index = -1;
@@ -50,7 +49,7 @@ public final class Loss {
   private boolean isDisarmed;
   private boolean isReported;
 
-  /** The id of the cluster that has granted the lock or the session, or null. */
+  /** The id of the cluster that has last confirmed the lock or the session, or null. */
   private String grantedBy;
 
   /** Creates the signal of a lock, which may belong to a session, or of a session (no key). */
@@ -100,11 +99,9 @@ public final class Loss {
    * Sets the deadline. That is too late after the previous one: the holder may have seen it pass.
    */
   synchronized void expireAt(Moment time) {
-    if (grantedBy == null) {
-      grantedBy = transport.clusterId();
-    }
     if (!check() && !isDisarmed) {
       deadline = time;
+      grantedBy = transport.clusterId();
       watchdog.watch(this);
     }
   }
