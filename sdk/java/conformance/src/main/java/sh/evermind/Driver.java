@@ -155,6 +155,10 @@ public final class Driver {
       guard(command, inner.get());
       return;
     }
+    if (command.fields().getBoolean("explicit")) {
+      guard(command, locker.lock(command.terms()));
+      return;
+    }
     CompletableFuture<Void> outcome = new CompletableFuture<>();
     try {
       outcome.complete(locker.withLock(command.terms(), lock -> routine(command, lock, outcome)));
@@ -183,12 +187,18 @@ public final class Driver {
     Holder holder = new Holder(lock, new LinkedBlockingQueue<>(), outcome);
     holders.put(command.id(), holder);
     command.write("ok", Command.describe(lock));
-    try {
-      for (Runnable task = holder.inbox().take(); task != END; task = holder.inbox().take()) {
-        task.run();
+    while (true) {
+      try {
+        for (Runnable task = holder.inbox().take(); task != END; task = holder.inbox().take()) {
+          task.run();
+        }
+        break;
+      } catch (InterruptedException e) {
+        command.write("lost", Map.of());
+        if (!command.fields().getBoolean("busy")) {
+          break;
+        }
       }
-    } catch (InterruptedException e) {
-      command.write("lost", Map.of());
     }
     if (command.fields().getBoolean("fail")) {
       throw new Command.RoutineException();

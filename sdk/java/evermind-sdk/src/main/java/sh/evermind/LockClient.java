@@ -146,9 +146,9 @@ public interface LockClient extends LockSource, AutoCloseable {
    * Closes the client, and stops its threads. Calls in progress and later calls fail with the code
    * {@code client_closed}, and all locks and sessions signal their loss.
    *
-   * <p>Locks that the calling thread acquired are released. Other threads may still be working, so
-   * they get up to 2 s to release their locks, which otherwise expire. Releases in progress
-   * continue until the client's timeout has passed since this call.
+   * <p>It releases no lock, because the holder may still be working. It waits for at most the
+   * client's timeout until the holders have released their locks. A lock that is still held then is
+   * left to expire, with its session, and a warning names it.
    */
   @Override
   void close();

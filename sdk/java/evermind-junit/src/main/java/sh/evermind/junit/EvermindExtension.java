@@ -12,6 +12,8 @@ import sh.evermind.Evermind;
  * <p>An {@link Evermind} parameter gets a new client, which is closed after the test (or after the
  * class, in {@code @BeforeAll}). A {@link DevCluster} parameter gets the node. The node starts on
  * first use and serves all tests of the run, so tests should use different keys.
+ *
+ * <p>Close each lock in its test. Otherwise the client waits 30 s for it, and logs a warning.
  */
 public final class EvermindExtension implements ParameterResolver {
   private static final Namespace NAMESPACE = Namespace.create(EvermindExtension.class);

@@ -5,7 +5,6 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static sh.evermind.tests.Threads.inOtherThread;
 import static sh.evermind.tests.Threads.until;
 
 import java.lang.ref.WeakReference;
@@ -53,8 +52,8 @@ class CloseTest {
   void noThreadOutlivesTheClient(DevCluster cluster) throws Exception {
     Set<Thread> before = Thread.getAllStackTraces().keySet();
     Evermind evermind = cluster.builder().build();
-    evermind.lock(LockRequest.of("threads").withLease(HOUR));
-    evermind.openSession(HOUR).lock("threads-session");
+    releaseOnLoss(evermind.lock(LockRequest.of("threads").withLease(HOUR)));
+    releaseOnLoss(evermind.openSession(HOUR).lock("threads-session"));
     var waiter = Threads.start(() -> evermind.lock(LockRequest.of("threads").withUnlimitedWait()));
     until(() -> evermind.get("threads").orElseThrow().waiting() == 1);
     assertTrue(namesSince(before).stream().anyMatch(name -> name.equals("evermind-io")));
@@ -69,20 +68,25 @@ class CloseTest {
   }
 
   @Test
-  void lockOfAnotherThreadIsSignalledButNotReleased(DevCluster cluster, Evermind other)
+  void lockOfTheClosingThreadIsSignalledButNotReleased(DevCluster cluster, Evermind other)
       throws Exception {
-    Evermind evermind = cluster.builder().build();
-    evermind.lock(LockRequest.of("mine").withLease(HOUR));
-    HeldLock theirs = inOtherThread(() -> evermind.lock(LockRequest.of("theirs").withLease(HOUR)));
-    Session session = evermind.openSession(HOUR);
-    inOtherThread(() -> session.lock("their-session"));
+    // Closing takes the whole timeout. The wait keeps a busy machine from failing the acquire.
+    Evermind evermind = cluster.builder().timeout(Duration.ofSeconds(1)).build();
+    HeldLock mine = evermind.lock(LockRequest.of("mine").withLease(HOUR).withUnlimitedWait());
 
     evermind.close();
-    until(() -> other.get("mine").isEmpty());
-    assertTrue(other.get("theirs").isPresent());
-    assertTrue(other.get("their-session").isPresent());
-    assertFalse(theirs.isHeld());
-    assertThrows(LockLostException.class, theirs::close);
+    assertTrue(other.get("mine").isPresent());
+    assertFalse(mine.isHeld());
+    assertThrows(LockLostException.class, mine::close);
+  }
+
+  @Test
+  void holderMayReleaseByClosingItsSession(DevCluster cluster, Evermind other) throws Exception {
+    Evermind evermind = cluster.builder().timeout(HOUR).build();
+    Session session = evermind.openSession(HOUR);
+    session.lock("by-session").onLost(loss -> session.close());
+    evermind.close();
+    assertTrue(other.get("by-session").isEmpty());
   }
 
   @Test
@@ -119,13 +123,13 @@ class CloseTest {
   void secondCloseWaitsForTheReleases(DevCluster cluster, Evermind other) throws Exception {
     Evermind evermind = cluster.builder().build();
     CountDownLatch closing = new CountDownLatch(1);
-    evermind
-        .lock(LockRequest.of("second").withLease(HOUR))
-        .onLost(
-            loss -> {
-              evermind.close();
-              closing.countDown();
-            });
+    HeldLock lock = evermind.lock(LockRequest.of("second").withLease(HOUR));
+    lock.onLost(
+        loss -> {
+          evermind.close();
+          closing.countDown();
+          lock.releaseAsync();
+        });
     Thread first = new Thread(evermind::close);
     first.start();
     closing.await();
@@ -148,9 +152,13 @@ class CloseTest {
   private static WeakReference<Telemetry> hookOfAClosedClient(DevCluster cluster) throws Exception {
     Telemetry hook = new Telemetry() {};
     try (Evermind evermind = cluster.builder().telemetry(hook).build()) {
-      evermind.lock("garbage");
+      releaseOnLoss(evermind.lock("garbage"));
     }
     return new WeakReference<>(hook);
+  }
+
+  private static void releaseOnLoss(HeldLock lock) {
+    lock.onLost(loss -> lock.releaseAsync());
   }
 
   private static List<String> namesSince(Set<Thread> before) {

@@ -9,9 +9,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
@@ -28,8 +26,8 @@ import sh.evermind.internal.runtime.TimerGroup;
 
 /** The state of one client, its recovery from a fault, and its shutdown. */
 public final class Core {
-  /** The longest time for which closing waits for holders in other threads. */
-  private static final Duration HOLDERS_MAX = Duration.ofSeconds(2);
+  /** The longest wait of a closing client for plain grants, which may be meant to outlast it. */
+  private static final Duration PLAIN_GRANTS_MAX = Duration.ofSeconds(2);
 
   /** The polling interval of a closing client. It is short, because the caller is blocked. */
   private static final Duration CLOSE_POLL = Duration.ofMillis(5);
@@ -54,9 +52,6 @@ public final class Core {
   private final Monitor monitor;
   private final AtomicReference<Thread> firstCloser = new AtomicReference<>();
   private final CompletableFuture<Void> closed = new CompletableFuture<>();
-
-  /** The threads that wait until the first call of {@link #close} has ended. */
-  private final Set<Thread> laterClosers = ConcurrentHashMap.newKeySet();
 
   public Core(
       Transport transport,
@@ -129,15 +124,13 @@ public final class Core {
       }
     } else if (closer != firstCloser.get() && !monitor.pools.owns(closer)) {
       // The process may exit after this call. A callback cannot wait: the first call waits for it.
-      laterClosers.add(closer);
       closed.join();
-      laterClosers.remove(closer);
     }
   }
 
   private void shutDown(Thread closer) {
     Moment end = Moment.after(transport.timeout);
-    Moment holdersEnd = Moment.after(min(HOLDERS_MAX, scale(transport.timeout, 2.0 / 3)));
+    Moment plainEnd = Moment.after(min(PLAIN_GRANTS_MAX, scale(transport.timeout, 2.0 / 3)));
     List<Hold> held = new ArrayList<>();
     List<KeptSession> open = new ArrayList<>();
     try {
@@ -145,19 +138,20 @@ public final class Core {
           () -> {
             held.addAll(holds.snapshot());
             open.addAll(sessions.snapshot());
-            beginClose(closer);
+            beginClose();
           });
+      await(plainEnd, () -> releases.size() == 0 && !plainGrants.isAnyHeldByAnotherThread(closer));
       await(
-          holdersEnd,
+          end,
           () -> {
-            releaseForLaterClosers(held);
-            return areReleased(held, closer);
+            held.removeIf(hold -> !isInUse(hold) && !releases.contains(hold.release));
+            closeUnused(open, held);
+            return held.isEmpty() && transport.isIdle() && releases.size() == 0;
           });
-      monitor.enter(() -> closeUnused(open, held));
-      await(end, () -> transport.isIdle() && releases.size() == 0);
     } finally {
       monitor.enter(
           () -> {
+            held.stream().filter(Core::isInUse).forEach(this::warnOfLeftLock);
             releases.snapshot().forEach(Release::giveUp);
             transport.close();
             callers.failAll(Failure.CLOSED);
@@ -167,7 +161,8 @@ public final class Core {
     }
   }
 
-  private void beginClose(Thread closer) {
+  /** Any thread may still use a lock, even if the closer acquired it, so none is released here. */
+  private void beginClose() {
     transport.beginClose();
     waiters.fail(Failure.CLOSED);
     acceptedReleases.failAcquires(Failure.CLOSED);
@@ -175,34 +170,28 @@ public final class Core {
       if (!hold.isFinished()) {
         hold.lose(Failure.CLOSED);
       }
-      // Another thread may still use the resource. It releases its lock when it has stopped.
-      if (hold.acquisition.acquirer == closer) {
-        hold.release();
-      }
     }
     sessions.snapshot().forEach(session -> session.lose(Failure.CLOSED));
   }
 
-  private void releaseForLaterClosers(List<Hold> held) {
-    for (Thread closer : laterClosers) {
-      held.stream()
-          .filter(hold -> hold.release == null && hold.acquisition.acquirer == closer)
-          .forEach(Hold::release);
-    }
-  }
-
-  private boolean areReleased(List<Hold> held, Thread closer) {
-    return releases.size() == 0
-        && held.stream().allMatch(hold -> hold.release != null)
-        && !plainGrants.isAnyHeldByAnotherThread(closer);
+  private static boolean isInUse(Hold hold) {
+    return hold.release == null && (hold.session() == null || !hold.session().hasEnded());
   }
 
   private static void closeUnused(List<KeptSession> open, List<Hold> held) {
-    for (KeptSession session : open) {
-      if (held.stream().noneMatch(hold -> hold.session() == session && hold.release == null)) {
+    for (KeptSession session : List.copyOf(open)) {
+      if (held.stream().noneMatch(hold -> hold.session() == session)) {
+        open.remove(session);
         session.close(reply -> {});
       }
     }
+  }
+
+  private void warnOfLeftLock(Hold hold) {
+    reporter.warn(
+        hold.acquisition
+            + " may still be in use, and is left to expire"
+            + "; hint: release each lock before you close its client");
   }
 
   /** Polls, so that closing depends on no other thread. Preserves the interrupt status. */
