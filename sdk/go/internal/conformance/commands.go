@@ -22,6 +22,7 @@ type command struct {
 	Lease, Wait                           any
 	Limit                                 int
 	Fail, Snapshot, Spawned, Telemetry    bool
+	Busy, Explicit                        bool
 	AsyncRelease                          *bool
 }
 
@@ -132,19 +133,17 @@ func (d *driver) run(ctx context.Context, c *command) (result fields, err error)
 		}
 		return fields{"held": true}, err
 	case "lock":
-		do := d.client.Do
+		do, lock := d.client.Do, d.client.Lock
 		if c.Session != "" {
-			do = d.handle(c.Session).holding.(*evermind.Session).Do
+			session := d.handle(c.Session).holding.(*evermind.Session)
+			do, lock = session.Do, session.Lock
+		}
+		if c.Explicit {
+			return nil, d.explicit(ctx, c, func() (*evermind.Lock, error) { return lock(ctx, key, options...) })
 		}
 		return nil, d.scoped(c, func(fn routine) error { return do(ctx, key, fn, options...) })
 	case "campaign":
-		return nil, d.scoped(c, func(fn routine) error {
-			lock, err := d.client.Campaign(ctx, key, c.Value, options...)
-			if err != nil {
-				return err
-			}
-			return errors.Join(fn(lock.Context(), lock), lock.Unlock(ctx))
-		})
+		return nil, d.explicit(ctx, c, func() (*evermind.Lock, error) { return d.client.Campaign(ctx, key, c.Value, options...) })
 	case "session":
 		session, err := d.client.NewSession(ctx, duration(c.TTL))
 		if err != nil {
@@ -192,6 +191,17 @@ func (d *driver) run(ctx context.Context, c *command) (result fields, err error)
 
 type routine = func(context.Context, *evermind.Lock) error
 
+// explicit runs the routine between an acquire and its Unlock.
+func (d *driver) explicit(ctx context.Context, c *command, acquire func() (*evermind.Lock, error)) error {
+	return d.scoped(c, func(fn routine) error {
+		lock, err := acquire()
+		if err != nil {
+			return err
+		}
+		return errors.Join(fn(lock.Context(), lock), lock.Unlock(ctx))
+	})
+}
+
 // scoped runs a call whose routine holds a lock until "end" or a loss. It returns the call's error
 // only if the routine never started.
 func (d *driver) scoped(c *command, call func(routine) error) error {
@@ -212,8 +222,11 @@ func (d *driver) scoped(c *command, call func(routine) error) error {
 		select {
 		case <-ending:
 		case <-ctx.Done():
-			if errors.Is(context.Cause(ctx), evermind.ErrLockLost) {
+			if c.Busy || errors.Is(context.Cause(ctx), evermind.ErrLockLost) {
 				d.write(c, "lost", fields{})
+			}
+			if c.Busy {
+				<-ending
 			}
 		}
 		if c.Fail {
