@@ -43,7 +43,8 @@ type Config struct {
 	Endpoints []string
 	// Timeout is the time after its wait, or after its start if it has no wait, at which a call fails
 	// with [ErrUnavailable] or [ErrOutcomeUnknown]: 1 ms to 24 h. The default is 5 s. It includes
-	// retries, queueing in the client and connecting. It does not apply to renewals and watchers.
+	// retries, queueing in the client and connecting. A single attempt may use all of it, so raise it on a
+	// slow link. It does not apply to renewals and watchers.
 	Timeout time.Duration
 	// DisableAsyncRelease makes [Client.Do] and [Session.Do] wait for the commit of their release, as
 	// [Lock.Unlock] does. By default they return when the leader has checked and ordered the release. If

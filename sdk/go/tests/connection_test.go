@@ -48,7 +48,7 @@ func TestAbandonedHandshakesDoNotFillALane(t *testing.T) {
 			return errorOf(client.Extend(ctx, "k", "u", time.Second))
 		}).Close()
 	}
-	if time.Since(start) >= 10*time.Second {
+	if time.Since(start) >= 5*time.Second {
 		t.Error("the fifth dial waited for the time limit of the first")
 	}
 }

@@ -115,13 +115,12 @@ func (c *call) end(reply Reply) {
 		// Handshakes in progress are no longer needed.
 		c.open = slices.DeleteFunc(c.open, func(a *attempt) bool { return a.exchange.isConnected })
 	}
-	c.keepOpen(0)
+	c.abandonAll()
 	close(c.done)
 }
 
-// keepOpen abandons all attempts in flight except the newest count.
-func (c *call) keepOpen(count int) {
-	for len(c.open) > count {
+func (c *call) abandonAll() {
+	for len(c.open) > 0 {
 		c.open[0].abandon()
 	}
 }

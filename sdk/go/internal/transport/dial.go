@@ -16,9 +16,7 @@ import (
 )
 
 const (
-	// The time for DNS, TCP and TLS. A connection that is too late for its request serves the next.
-	dialMax = 10 * time.Second
-	// The dials to one node that continue without their request.
+	// The dials to one node that continue without their request, and serve the next.
 	spareDialsMax = 6
 	// The server closes idle connections after 75 s.
 	idleMax = 70 * time.Second
@@ -65,7 +63,7 @@ func (n *node) newPool(config *Config) *http.Transport {
 		MaxResponseHeaderBytes: 64 << 10,
 	}
 	if n.endpoint.proxy != nil {
-		pool.Proxy, pool.TLSHandshakeTimeout = http.ProxyURL(n.endpoint.proxy), dialMax
+		pool.Proxy, pool.TLSHandshakeTimeout = http.ProxyURL(n.endpoint.proxy), n.dialMax
 		pool.TLSClientConfig = inTunnel(settings, config.RootCAs, config.Certificate)
 		pool.OnProxyConnectResponse = func(_ context.Context, _ *url.URL, _ *http.Request, response *http.Response) error {
 			if response.StatusCode != http.StatusOK {
@@ -99,7 +97,7 @@ func (n *node) dialTLS(ctx context.Context, target string, settings *tls.Config,
 
 // dial connects to the node at the port of target, with TLS unless config is nil.
 func (n *node) dial(ctx context.Context, target string, config *tls.Config) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialMax)
+	ctx, cancel := context.WithTimeout(ctx, n.dialMax)
 	defer cancel()
 	if e, ok := ctx.Value(exchangeKey{}).(*exchange); ok {
 		defer context.AfterFunc(e.ctx, func() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"net/http/httptrace"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,8 +12,10 @@ import (
 )
 
 const (
-	// A request of a lane is closed after this time, which frees its place.
+	// A request leaves its lane after this time. Outside the renewals' lane, a longer timeout replaces it.
 	requestMax = 5 * time.Second
+	// The age at which the request that a node has kept is closed too. See [exchange.keep].
+	keptMax = 30 * time.Second
 	// The time for the response to a long poll after its window.
 	pollGrace = 1500 * time.Millisecond
 )
@@ -37,6 +40,7 @@ type exchange struct {
 	isConnected      bool
 	isAccepted       bool // The head has arrived before the outcome.
 	isLate, ended    bool
+	isKept           bool           // It has left its lane without being closed.
 	callers          sync.WaitGroup // The calls that it has answered, until they return.
 }
 
@@ -63,16 +67,16 @@ func (l *lane) newExchange(attempts []*attempt, isBatch bool) *exchange {
 		}
 	}
 	switch {
-	case l.kind == renewals: // See [exchange.connected].
-		e.lateAt, e.closesAt = now+e.hedge, now+dialMax
-	case l.kind != waits:
+	case l.kind == renewals:
 		e.lateAt, e.closesAt = now+e.hedge, now+requestMax
+	case l.kind != waits:
+		e.lateAt, e.closesAt = now+e.hedge, now+max(requestMax, l.t.config.Timeout)
 	case first.isLongPoll():
 		// There is no hedge, because each request counts against the server's limit on watchers.
 		e.closesAt = now + first.Window + pollGrace
 		e.lateAt = e.closesAt
 	default:
-		first.keepOpen(waitingRequestsMax)
+		first.limitWaitingRequests(now)
 		e.lateAt, e.closesAt = e.waitLateAt(now), clock.Never
 	}
 	e.timer = time.AfterFunc(min(e.lateAt, e.closesAt)-now, e.overdue)
@@ -82,15 +86,19 @@ func (l *lane) newExchange(attempts []*attempt, isBatch bool) *exchange {
 // isWait returns true if the request is an acquire that may wait.
 func (e *exchange) isWait() bool { return e.lane.kind == waits && !e.attempts[0].call.isLongPoll() }
 
-// connected starts the request's time again, before any of it is written. In a process with many
-// busy goroutines, each round trip of a handshake takes seconds. They must count neither against the
-// renewed lease, nor against the time for the response.
+// isAwaited returns true if a call still needs the response. A renewal's request can outlive its calls.
+func (e *exchange) isAwaited() bool {
+	return slices.ContainsFunc(e.attempts, func(a *attempt) bool { return slices.Contains(a.call.open, a) })
+}
+
+// connected sets the time of sending, before any of the request is written. In a process with many
+// busy goroutines, each round trip of a handshake takes seconds. They must not count against the
+// renewed lease.
 func (e *exchange) connected(httptrace.GotConnInfo) {
 	e.lane.t.mu.Lock()
 	defer e.lane.t.mu.Unlock()
 	if !e.isConnected {
 		e.isConnected, e.sent = true, clock.Now()
-		e.closesAt = e.sent.Mono + requestMax
 	}
 }
 
@@ -111,7 +119,7 @@ func (e *exchange) overdue() {
 	if now >= e.lateAt || now >= e.closesAt {
 		e.markLate()
 		e.lateAt = now + e.hedge
-		if now >= e.closesAt {
+		if now >= e.closesAt && !e.keep() {
 			e.cancel()
 			return
 		}
@@ -124,9 +132,42 @@ func (e *exchange) overdue() {
 	e.timer.Reset(min(e.lateAt, e.closesAt) - now)
 }
 
+// keep takes a request out of the renewals' lane instead of closing it, and returns false if it may not.
+// On a slow link every response comes too late, so each node keeps its oldest such request. One that no
+// call awaits gives way, because its connection may be dead.
+func (e *exchange) keep() bool {
+	l, n := e.lane, e.lane.node
+	if l.kind != renewals || e.isKept {
+		return false
+	}
+	if n.kept != nil {
+		if n.kept.isAwaited() || !e.isAwaited() {
+			return false
+		}
+		n.kept.cancel()
+	}
+	n.kept, e.isKept = e, true
+	e.closesAt += keptMax - requestMax
+	e.lateAt = e.closesAt
+	l.exchanges--
+	for _, a := range e.attempts {
+		if r := a.call.renewal; r != nil && slices.Contains(a.call.open, a) {
+			failure := unanswered
+			failure.received = clock.Mono()
+			r.receive(a, &failure)
+		}
+	}
+	if l.hasQueue() {
+		l.startSender()
+	}
+	return true
+}
+
 // markLate moves later requests away from the exchange's node and its idle connections.
 func (e *exchange) markLate() {
-	if !e.isLate && (e.isConnected || e.lane.kind != renewals) {
+	// The node may have answered the request's calls on another connection, which is still good.
+	isNews := !e.isLate && e.isAwaited()
+	if isNews && (e.isConnected || e.lane.kind != renewals) {
 		// A NAT may have dropped the idle connections too, or a load balancer may lead them to the
 		// same node. Closing them would also abort a handshake for which a renewal is waiting.
 		e.lane.node.needsNewConn.Store(true)
@@ -135,8 +176,7 @@ func (e *exchange) markLate() {
 	if e.isWait() {
 		isSlow = e.isAccepted && !e.isLate
 	} else if e.lane.kind == renewals {
-		// The request can outlive its calls, which the node may have answered on another connection.
-		isSlow = !e.isLate || e.lane.hasQueue()
+		isSlow = isNews || e.lane.hasQueue()
 	}
 	e.isLate = true
 	if isSlow {
@@ -149,13 +189,18 @@ func (e *exchange) run() {
 	t := e.lane.t
 	if e.lane.kind == renewals { // The request can outlive its calls.
 		defer context.AfterFunc(t.accepting, e.cancel)()
+		defer e.cancel() // Its dial may still be in progress, if it has used another connection.
 	}
 	response, replies := e.send()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e.ended = true
 	e.timer.Stop()
-	e.lane.exchanges--
+	if !e.isKept {
+		e.lane.exchanges--
+	} else if e.lane.node.kept == e {
+		e.lane.node.kept = nil
+	}
 	e.judgeNode(replies)
 	if response != nil && !e.isAccepted && e.attempts[0].call.Path == Acquire {
 		t.seekLeader(e.lane.node, response)

@@ -21,6 +21,8 @@ type node struct {
 	// A semaphore for the dials whose request was closed. Some must continue, or callers with short
 	// deadlines would never connect. If all did, dials that hang would use up the open files.
 	spareDials chan struct{}
+	// The longest life of a request of a lane. It ends only the dials that have outlived their request.
+	dialMax time.Duration
 	// The next request closes the idle connections first.
 	needsNewConn atomic.Bool
 	// The client certificate at the time of the last request.
@@ -28,11 +30,13 @@ type node struct {
 
 	markedAt    time.Duration // The monotonic time at which it was last marked as slow, or 0.
 	reconnectAt time.Duration // The monotonic time from which a failing call may set needsNewConn.
+	kept        *exchange     // See [exchange.keep].
 	isRemoved   bool
 }
 
 func (t *Transport) newNode(e *endpoint, address netip.Addr) *node {
 	n := &node{endpoint: e, address: address, spareDials: make(chan struct{}, spareDialsMax)}
+	n.dialMax = max(keptMax, t.config.Timeout)
 	n.pool = n.newPool(&t.config)
 	for kind := range laneCount {
 		n.lanes[kind] = &lane{t: t, node: n, kind: kind}

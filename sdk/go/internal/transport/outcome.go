@@ -201,7 +201,7 @@ func (c *call) restart(reply *Reply) {
 		c.end(Reply{Code: OutcomeUnknown, Message: "the outcome of an earlier attempt is unknown"})
 		return
 	}
-	c.keepOpen(0)
+	c.abandonAll()
 	c.reached, c.forgotten = false, c.uncertain
 	c.mismatched = c.mismatched || reply.Code == mismatch
 }

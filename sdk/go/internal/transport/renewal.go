@@ -80,7 +80,8 @@ func (r *Renewal) attempt() {
 		return
 	}
 	previous := c.newest
-	if clock.Mono() < r.patientUntil && slices.Contains(c.open, previous) && !previous.exchange.isConnected {
+	isPending := slices.Contains(c.open, previous) && !previous.exchange.isKept
+	if clock.Mono() < r.patientUntil && isPending && !previous.exchange.isConnected {
 		// A whole fleet may be reconnecting, and more handshakes would slow down all of them.
 		r.schedule(r.patientUntil)
 		return
@@ -89,7 +90,7 @@ func (r *Renewal) attempt() {
 		r.takeTurn(r.queuedAt)
 	}
 	a := c.next(r.reason)
-	if slices.Contains(c.open, previous) && !previous.exchange.isLate {
+	if isPending && !previous.exchange.isLate {
 		previous.exchange.markLate()
 	}
 	r.began = clock.Mono()
@@ -164,6 +165,9 @@ func (r *Renewal) receive(a *attempt, reply *Reply) {
 			c.t.current = n
 			c.t.markResponsive(n, false)
 		}
+		// net/http may have passed the connection to a request that was still dialling. Abandoning that
+		// request would close the connection.
+		c.open = slices.DeleteFunc(c.open, func(a *attempt) bool { return a.exchange.lane.node == n })
 		c.accept(n, reply)
 		return
 	}

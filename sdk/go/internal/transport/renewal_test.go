@@ -2,7 +2,9 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -80,7 +82,7 @@ func TestSlowHandshakeIsAwaitedUntilThePatienceEnds(t *testing.T) {
 	pace := Pace{Interval: 100 * time.Millisecond, Patience: time.Second}
 	began := time.Now()
 	mustRenew(t, transport, pace)
-	if took := time.Since(began); took < pace.Patience || took >= dialMax {
+	if took := time.Since(began); took < pace.Patience || took >= requestMax {
 		t.Errorf("the renewal took %v", took)
 	}
 	// The handshake is no longer needed, so the client closes its connection.
@@ -89,7 +91,7 @@ func TestSlowHandshakeIsAwaitedUntilThePatienceEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(began.Add(dialMax - time.Second))
+	conn.SetDeadline(began.Add(9 * time.Second))
 	if _, err := io.Copy(io.Discard, conn); err != nil {
 		t.Error(err)
 	}
@@ -139,5 +141,83 @@ func TestRenewalsStayAtTheEndpointThatAnswered(t *testing.T) {
 	}
 	if count := refusals.Load(); count != 1 {
 		t.Errorf("the refusing endpoint got %d attempts", count)
+	}
+}
+
+// The handshake alone outlasts the time in the lane, and every later connection is dead.
+func TestLateHandshakeRenewsAndIsReused(t *testing.T) {
+	var handshakes atomic.Int64
+	began, retried, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, "{}")
+	}))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		switch handshakes.Add(1) {
+		case 1:
+			close(began)
+			select {
+			case <-retried:
+			case <-ended:
+			}
+			return nil, nil
+		case 2:
+			close(retried)
+		}
+		<-ended
+		return nil, io.EOF
+	}}
+	server.StartTLS()
+	defer server.Close()
+	defer close(ended)
+	transport := clientOf(t, server, server.URL, true)
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	spec := RenewalSpec{Path: Extend, Body: []byte("{}"), Ends: func(reply *Reply) bool { return reply.Code == "" }}
+	pace := Pace{Interval: 2 * time.Second, Patience: time.Hour}
+	renewal := transport.Renew(ctx, spec, pace)
+	<-began
+	transport.mu.Lock()
+	first := renewal.call.open[0].exchange
+	first.closesAt -= requestMax
+	transport.mu.Unlock()
+	if first.overdue(); renewal.Wait().Code != "" {
+		t.Fatal(renewal.Describe())
+	}
+	transport.tasks.Wait(time.Minute) // The second attempt may have taken over the connection.
+	mustRenew(t, transport, pace)
+	if count := handshakes.Load(); count != 2 {
+		t.Errorf("%d handshakes began", count)
+	}
+}
+
+func TestNodeKeepsItsOldestAwaitedRenewalOutsideTheLane(t *testing.T) {
+	transport := threeNodes(t, make(silent))
+	lane := transport.current.lanes[renewals]
+	overdue := func() *exchange {
+		transport.mu.Lock()
+		c := transport.newCall(context.Background(), CallSpec{Path: Extend, Once: true})
+		e := lane.newExchange([]*attempt{c.next(nil)}, false)
+		t.Cleanup(e.cancel)
+		e.closesAt -= requestMax
+		transport.mu.Unlock()
+		e.overdue()
+		return e
+	}
+	oldest := overdue()
+	if oldest.ctx.Err() != nil || lane.exchanges != 0 {
+		t.Fatal("the oldest request must stay open, and leave its lane")
+	}
+	if overdue().ctx.Err() == nil {
+		t.Fatal("a second late request stays open")
+	}
+	oldest.attempts[0].detach() // Another request has ended its call.
+	next := overdue()
+	if oldest.ctx.Err() == nil || next.ctx.Err() != nil {
+		t.Fatal("a request that no call awaits has kept its place")
+	}
+	next.closesAt -= keptMax
+	if next.overdue(); next.ctx.Err() == nil {
+		t.Fatal("the request stays open for ever")
 	}
 }

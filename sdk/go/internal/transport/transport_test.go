@@ -216,6 +216,23 @@ func TestSilentWaitTriesEveryNodeAndKeepsThreeRequests(t *testing.T) {
 	}
 }
 
+func TestLongTimeoutKeepsTheOldestRequestAfterTheWait(t *testing.T) {
+	transport := threeNodes(t, make(silent))
+	transport.mu.Lock()
+	defer transport.mu.Unlock()
+	c := transport.newCall(context.Background(), CallSpec{Path: Acquire, Body: []byte("{}"), Window: time.Hour, Alone: true})
+	defer c.end(Reply{})
+	oldest := c.next(nil)
+	transport.route(oldest)
+	c.waitsUntil = clock.Mono()
+	for range 5 {
+		transport.route(c.next(nil))
+	}
+	if len(c.open) != waitingRequestsMax || c.open[0] != oldest {
+		t.Errorf("%d requests are open, and the oldest is closed: %v", len(c.open), oldest.exchange.ctx.Err())
+	}
+}
+
 type oversized struct{}
 
 func (oversized) RoundTrip(*http.Request) (*http.Response, error) {

@@ -19,6 +19,19 @@ const (
 	waitingRequestsMax = 3
 )
 
+// limitWaitingRequests closes the oldest requests of an acquire that has too many. Once the wait has run
+// out, requests follow each other so quickly that none would be answered on a slow link. A caller who has
+// raised the timeout therefore keeps the oldest.
+func (c *call) limitWaitingRequests(now time.Duration) {
+	surplus := 0
+	if now >= c.waitsUntil && c.t.config.Timeout > requestMax {
+		surplus = 1
+	}
+	for len(c.open) > waitingRequestsMax {
+		c.open[surplus].abandon()
+	}
+}
+
 // waitLateAt returns the time at which a waiting request is late, if it stays silent from now on. A node
 // starts the window when the request arrives, so its heartbeats can outlast the wait.
 func (e *exchange) waitLateAt(now time.Duration) time.Duration {
