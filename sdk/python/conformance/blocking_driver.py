@@ -56,10 +56,19 @@ def settle(call: Any, future: Future[Any]) -> None:
         future.set_exception(error)
 
 
+def take(stack: contextlib.ExitStack, lock: evermind.Lock) -> evermind.HeldLock:
+    """Acquire without a block. Unlike `acquire`, this keeps the error of a refusal."""
+    held = lock._acquire(lock._terms.wait, block=None)
+    stack.callback(held.release)
+    return held
+
+
 def hold(command: Command, create: Any) -> None:
-    name, inbox = command["id"], Queue[Any]()
+    name, inbox, is_busy = command["id"], Queue[Any](), command.get("busy")
     with contextlib.ExitStack() as stack:
-        enter: Any = partial(stack.enter_context, create(on_lost=lambda _: inbox.put(None)))
+        lock = create(on_lost=lambda _: write(name, "lost") if is_busy else inbox.put(None))
+        method = take if command.get("explicit") else contextlib.ExitStack.enter_context
+        enter: Any = partial(method, stack, lock)
         if "inside" in command and not command.get("spawned"):
             entered = Future[Any]()
             inboxes[command["inside"]].put((enter, entered))
@@ -69,7 +78,7 @@ def hold(command: Command, create: Any) -> None:
         write(name, "ok", **describe(held))
         while job := inbox.get():
             settle(*job)
-        if held.lost.is_set():
+        if held.lost.is_set() and not is_busy:
             write(name, "lost")
         if command.get("fail"):
             raise RoutineError

@@ -49,10 +49,23 @@ async def settle(call: Any, future: asyncio.Future[Any]) -> None:
         future.set_exception(error)
 
 
+async def serve(inbox: asyncio.Queue[Any]) -> None:
+    while job := await inbox.get():
+        await settle(*job)
+
+
+async def take(stack: contextlib.AsyncExitStack, lock: aio.Lock) -> aio.HeldLock:
+    """Acquire without a block. Unlike `acquire`, this keeps the error of a refusal."""
+    held = await lock._acquire(asyncio.current_task(), lock._terms.wait, block=None)
+    stack.push_async_callback(held.release)
+    return held
+
+
 async def hold(command: Command, lock: aio.Lock) -> None:
     name = command["id"]
     async with contextlib.AsyncExitStack() as stack:
-        entering: Any = stack.enter_async_context(lock)
+        enter = take if command.get("explicit") else contextlib.AsyncExitStack.enter_async_context
+        entering: Any = enter(stack, lock)
         if "inside" in command and not command.get("spawned"):
             entered = asyncio.get_running_loop().create_future()
             inboxes[command["inside"]].put_nowait((entering, entered))
@@ -61,12 +74,15 @@ async def hold(command: Command, lock: aio.Lock) -> None:
         handles[name], inboxes[name] = held, asyncio.Queue()
         contexts[name] = contextvars.copy_context()
         write(name, "ok", **describe(held))
+        if command.get("explicit"):
+            when_set(held.lost, lambda: held._grant.is_returned or tasks[name].cancel())
         try:
-            while job := await inboxes[name].get():
-                await settle(*job)
+            await serve(inboxes[name])
         except asyncio.CancelledError:
             # The routine ends normally, as the protocol requires.
             write(name, "lost")
+            if command.get("busy"):
+                await serve(inboxes[name])
         if command.get("fail"):
             raise RoutineError
 

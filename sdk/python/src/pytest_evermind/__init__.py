@@ -37,6 +37,8 @@ def evermind_client(evermind_cluster: DevCluster) -> Iterator[Client]:
     """A blocking client with a key prefix of its own, so that tests share no locks."""
     with evermind_cluster.client(prefix=f"{os.urandom(6).hex()}/") as client:
         yield client
+        # The test has ended, so closing must not wait for it to release its locks.
+        client._engine.release_finished()
 
 
 def pool_fixture(

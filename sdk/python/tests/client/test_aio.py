@@ -18,6 +18,22 @@ def client(evermind_cluster: DevCluster, evermind_client: evermind.Client) -> ai
     return aio_twin(evermind_cluster, evermind_client)
 
 
+async def release_when_lost(held: aio.HeldLock) -> None:
+    try:
+        await held.lost.wait()
+    finally:
+        await held.release()
+
+
+async def start_holder(client: aio.Client) -> "asyncio.Task[None]":
+    """Return a task that holds the lock `k` until it is cancelled or signalled."""
+    lock = client.lock("k", lease=600)
+    assert await lock.acquire(blocking=False)
+    task = asyncio.create_task(release_when_lost(lock.held))
+    await asyncio.sleep(0)
+    return task
+
+
 def test_a_loss_cancels_only_the_block(client: aio.Client) -> None:
     async def main() -> None:
         session = await client.session(600)
@@ -89,6 +105,7 @@ def test_no_task_outlives_a_closed_client(client: aio.Client) -> None:
         async with client:
             lock = client.lock("a", lease=600)
             await lock.acquire()
+            holder = asyncio.create_task(release_when_lost(lock.held))
             await (await client.session(600)).lock("b").acquire()
             wait = asyncio.create_task(client.lock("a").acquire())
             while (info := await client.get("a")) and not info.waiting:
@@ -97,14 +114,14 @@ def test_no_task_outlives_a_closed_client(client: aio.Client) -> None:
         with pytest.raises(evermind.ClientClosed):
             await wait
         with pytest.raises(evermind.LockLost, match="closed"):
-            await lock.release()
+            await holder
 
     asyncio.run(main())
 
 
 def test_each_run_cleans_up(client: aio.Client, evermind_client: evermind.Client) -> None:
     async def main() -> None:
-        assert await client.lock("k", lease=600).acquire(blocking=False)
+        await start_holder(client)
 
     for _ in range(2):
         asyncio.run(main())
@@ -117,9 +134,9 @@ if sys.version_info >= (3, 12):
         async def main() -> None:
             asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
             async with client:
-                lock = client.lock("k", lease=600)
-                await lock.acquire()
-            assert lock.held.lost.is_set()
+                holder = await start_holder(client)
+            with pytest.raises(evermind.LockLost, match="closed"):
+                await holder
 
         asyncio.run(main())
         eventually(lambda: evermind_client.get("k") is None)
@@ -137,7 +154,8 @@ def test_another_loop_can_release_and_close(client: aio.Client) -> None:
         assert not await asyncio.to_thread(asyncio.run, other.locked())
         assert lock.held.remaining()
         await asyncio.to_thread(asyncio.run, client.aclose())
-        await asyncio.wait_for(lock.held.lost.wait(), TEST_TIMEOUT)
+        with pytest.raises(evermind.LockLost, match="closed"):
+            await asyncio.wait_for(release_when_lost(lock.held), TEST_TIMEOUT)
 
     asyncio.run(main())
 
@@ -154,6 +172,7 @@ def test_a_forgotten_client_stops_unless_it_holds_a_lock(
         gc.collect()
         assert not (await asyncio.wait(asyncio.all_tasks() - before, timeout=TEST_TIMEOUT))[1]
         assert held.remaining()
+        await held.release()
 
     asyncio.run(main())
 
@@ -183,6 +202,7 @@ def test_a_release_after_a_timeout_ends_no_other_grant(client: aio.Client) -> No
         with pytest.raises(RuntimeError, match="does not hold"):
             await asyncio.create_task(rival())
         assert lock.owned()
+        await lock.release()
 
     asyncio.run(main())
 
@@ -191,12 +211,23 @@ def test_cancelling_all_tasks_twice_still_releases(
     client: aio.Client, evermind_client: evermind.Client
 ) -> None:
     async def main() -> None:
-        await client.lock("k", lease=600).acquire()
+        await start_holder(client)
         for task in asyncio.all_tasks() - {asyncio.current_task()}:
             task.cancel()
 
     asyncio.run(main())
     eventually(lambda: evermind_client.get("k") is None)
+
+
+def test_the_end_of_a_run_frees_no_lock(
+    client: aio.Client, evermind_client: evermind.Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def main() -> None:
+        await client.lock("k", lease=600).acquire()
+
+    asyncio.run(main())
+    assert evermind_client.get("k")
+    assert "to expire: 'k'" in caplog.text
 
 
 def test_responses_count_after_the_loop_was_blocked(monkeypatch: pytest.MonkeyPatch) -> None:

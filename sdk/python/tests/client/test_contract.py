@@ -149,6 +149,9 @@ def test_pending_releases_are_bounded(
 ) -> None:
     monkeypatch.setattr("evermind._core.release._PENDING_MAX", 2)
     assert all(evermind_client.lock(key, lease=600).acquire() for key in "abc")
+    runtime, core = evermind_client._engine.started()
+    grants: Any = list(core.kept)
+    runtime.post(lambda: [grant.discard() for grant in grants])
     evermind_client.close()
     assert caplog.text.count("too many releases are pending") == 1
 

@@ -178,15 +178,20 @@ def test_no_thread_outlives_a_closed_client(evermind_cluster: DevCluster) -> Non
     before = set(threading.enumerate())
     # A name needs the resolver's thread.
     endpoint = evermind_cluster.endpoints[0].replace("127.0.0.1", "localhost")
-    calls = []
+    calls: list[bool] = []
+
+    def stop(_: object) -> None:
+        for lock in locks:
+            with pytest.raises(evermind.LockLost):
+                lock.release()
+        calls.append(threading.Event().wait(0.1))
+
     with Client(
         endpoint, api_key=evermind_cluster.api_key, prefix="threads/", timeout=TEST_TIMEOUT
     ) as client:
         assert set(threading.enumerate()) <= before
-        client.lock(
-            "a", lease=600, on_lost=lambda _: calls.append(threading.Event().wait(0.1))
-        ).acquire()
-        client.session(600).lock("b").acquire()
+        locks = client.lock("a", lease=600, on_lost=stop), client.session(600).lock("b")
+        assert all(lock.acquire() for lock in locks)
         next(client.observe("a"))
     assert set(threading.enumerate()) <= before
     assert len(calls) == 1
@@ -196,9 +201,28 @@ def test_no_thread_outlives_a_closed_client(evermind_cluster: DevCluster) -> Non
         eventually(lambda: client.get("a") is client.get("b") is None)
 
 
+def test_closing_ends_only_what_is_not_in_use(
+    evermind_cluster: DevCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    with ThreadPoolExecutor() as pool, evermind_cluster.client(prefix="closing/") as observer:
+        client = evermind_cluster.client(prefix="closing/")
+        idle, busy = client.session(600), client.session(600)
+        # No holder can release this lock, so there is none to wait for.
+        busy.lock("dropped").acquire()
+        with pytest.raises(evermind.LockLost), busy.lock("released") as held:  # noqa: PT012
+            closing = pool.submit(client.close)
+            held.lost.wait(TEST_TIMEOUT)
+            eventually(lambda: idle._kept._release and idle._kept._release._is_handled)
+        closing.result(client._engine.config.timeout / 2)
+        assert observer.get("dropped")
+        assert not observer.get("released")
+    assert caplog.text.endswith("to expire: 'dropped'\n")
+
+
 def test_a_release_after_closing_reports_the_loss(evermind_client: Client) -> None:
     lock = evermind_client.lock("k", lease=600)
     lock.acquire()
+    evermind_client._engine.config.timeout = 0.01
     evermind_client.close()
     with pytest.raises(evermind.LockLost, match="closed"):
         lock.release()

@@ -176,6 +176,30 @@ def test_an_unclosed_client_exits_quietly(evermind_cluster: DevCluster, api: str
         eventually(lambda: client.get("k") is None and not waiting(client, "busy"))
 
 
+def test_the_exit_frees_no_lock_of_a_running_thread(evermind_cluster: DevCluster) -> None:
+    code = """
+        import logging, sys, threading, evermind
+        logging.basicConfig(stream=sys.stdout)
+        client, started = evermind.Client(prefix="exit/", timeout=60), threading.Event()
+
+        def take(key):
+            client.lock(key, lease=600).acquire()
+
+        def work():
+            take("running")
+            started.set()
+            threading.Event().wait()
+
+        take("main")
+        threading.Thread(target=take, args=["ended"]).start()
+        threading.Thread(target=work, daemon=True).start()
+        started.wait()
+    """
+    assert run_code(evermind_cluster, code).endswith("to expire: 'running'\n")
+    with evermind_cluster.client(prefix="exit/") as client:
+        assert [key for key in ("main", "ended", "running") if client.get(key)] == ["running"]
+
+
 def test_an_abandoned_event_loop_exits_quietly(evermind_cluster: DevCluster) -> None:
     code = """
         import asyncio, evermind.aio

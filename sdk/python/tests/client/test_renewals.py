@@ -66,6 +66,7 @@ def fast_and_ordered(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def hold(client: Any) -> Any:
     """Return the grant of a lock that cannot expire during the test."""
+    # The object is dropped, so closing the client does not wait for its release.
     lock = client.lock("k", lease=math.inf, wait=0)
     if isinstance(client, aio.Client):
         await lock.acquire()

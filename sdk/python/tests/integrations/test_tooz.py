@@ -77,6 +77,7 @@ def test_break_ends_every_reader_and_they_notice(start: Start) -> None:
         assert not reader.is_still_owner()
         assert not reader.release()
     assert writer.is_still_owner()
+    assert writer.release()
 
 
 def test_a_thread_that_lost_the_lock_cannot_release_its_successor(start: Start) -> None:
@@ -124,9 +125,13 @@ def test_a_lock_lasts_without_heartbeats_until_stop(start: Start) -> None:
     assert lock.acquire()
     assert not rival.acquire(blocking=6.5)
     assert lock.heartbeat()
-    driver.stop()
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(driver.stop)
+        assert lock._holds[0].held.lost.wait(60)
+        assert not rival.acquire(blocking=False)
+        assert [lock.heartbeat(), lock.is_still_owner(), lock.release()] == [False] * 3
     assert rival.acquire(blocking=False)
-    assert [lock.heartbeat(), lock.is_still_owner(), lock.release()] == [False] * 3
+    assert rival.release()
     with pytest.raises(tooz.ToozError, match="not started"):
         lock.acquire()
 

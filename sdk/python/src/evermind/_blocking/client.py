@@ -278,12 +278,12 @@ class Client(BlockingOnly):
         self._engine.call(plain.force_release, key, fencing_token, reason)
 
     def close(self) -> None:
-        """Fail all calls, release all renewed locks and sessions, and end the thread.
+        """Fail all calls, report all locks as lost, and wait for their holders to release them.
 
-        Every lock is reported as lost first. A `with` block gets up to 2 s to end;
-        after that, its lock and all sessions are left to expire. Takes at most `timeout`, plus up
-        to 10 s each for running `on_lost` callbacks and hooks, and never fails. The interpreter's
-        exit closes the client too.
+        A lock that is still held after `timeout` is left to expire, with its session, and a warning
+        names it. The other sessions are closed. Takes at most `timeout`, plus up to 10 s each for
+        running `on_lost` callbacks and hooks, and never fails. The interpreter's exit closes the
+        client too, but releases the locks of the main thread and of ended threads at once.
         """
         self._engine.close()
 

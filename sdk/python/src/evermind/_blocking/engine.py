@@ -6,11 +6,13 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable
+from functools import partial
 from typing import Any, TypeVar
 
 from evermind._blocking.runtime import ThreadRuntime
 from evermind._config import ClientConfig
 from evermind._core.core import Core
+from evermind._core.grant import Grant
 from evermind._errors import closed
 from evermind._runtime import forks
 from evermind._runtime.task import Steps
@@ -54,6 +56,11 @@ class Engine:
         if self._running:
             _close([self._running[1]])
 
+    def release_finished(self) -> None:
+        """Release the locks of the calling thread, whose work is over, and of ended threads."""
+        if self._running:
+            _release_finished(self._running[1])
+
     def _needs_start(self) -> bool:
         return not self._is_closed and not (self._running and self._running[1].is_usable())
 
@@ -81,4 +88,20 @@ def _close(cores: list[Core]) -> None:
             core.runtime.join(core.config.timeout)
 
 
-atexit.register(lambda: _close(list(_cores)))
+def _release_finished(core: Core) -> None:
+    if core.is_inherited:
+        return
+    for grant in list(core.in_use):
+        if not isinstance(grant, Grant) or not grant.thread:
+            continue
+        if grant.thread is threading.current_thread() or not grant.thread.is_alive():
+            core.runtime.post(partial(grant.abort, closed()))
+            core.runtime.post(grant.discard)
+
+
+@atexit.register
+def _exit() -> None:
+    cores = list(_cores)
+    for core in cores:
+        _release_finished(core)
+    _close(cores)

@@ -218,6 +218,7 @@ class Lock(BlockingOnly):
         refuse_reentry(core, self._terms, caller)
         call, held = Acquire(core, self._terms, wait), None
         call.in_block, call.on_lost = block is not None, self._on_lost
+        call.thread = threading.current_thread()
         try:
             grant = runtime.call(self._take(call), core.config.telemetry.traceparent())
             call.succeed()

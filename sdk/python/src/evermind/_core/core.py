@@ -19,9 +19,9 @@ from evermind._time import now
 
 T = TypeVar("T")
 
-# Closing waits this long for `with` blocks, but leaves a third of `timeout` for their releases.
-_BLOCKS_MAX = 2.0
-_BLOCKS_SHARE = 2 / 3
+# The holders of an event loop that ends get this time, or share of `timeout`, before their signal.
+_CANCELLED_MAX = 2.0
+_CANCELLED_SHARE = 2 / 3
 # The polling intervals of a closing client, and of an unreachable client that still has work.
 _DRAIN_STEP = 0.005
 _IDLE_STEP = 1.0
@@ -32,6 +32,15 @@ class Kept(Protocol):
 
     def abort(self, cause: EvermindError) -> None:
         """End it, because the client is closing or has failed."""
+
+
+class InUse(Protocol):
+    """A lock whose holder has not begun its release."""
+
+    names: tuple[str, ...]
+
+    def can_be_released(self) -> bool:
+        """Return `False` if the application has dropped the lock's object."""
 
 
 class Core:
@@ -48,10 +57,8 @@ class Core:
         self.owner = config.owner or config.default_owner()
         self.slots = WaitSlots()
         self.kept: set[Kept] = set()
-        self.blocks: set[Kept] = set()
-        """The grants of the `with` blocks that have not begun their release."""
-        self.after_blocks: list[Callable[[], object]] = []
-        """Called during closing, unless a block may still use its lock."""
+        self.in_use: set[InUse] = set()
+        """The locks that are held, or were held when closing began."""
         self.pending_releases = 0
         self.accepted: Accepted = {}
         # A strong reference would keep an abandoned event loop alive for as long as the client.
@@ -92,19 +99,21 @@ class Core:
 
     async def _close(self, blocks_are_ending: bool) -> None:
         end = now() + self.config.timeout
-        blocks_end = now() + min(self.config.timeout * _BLOCKS_SHARE, _BLOCKS_MAX)
         if blocks_are_ending:
             # A loss would cancel them again, in their clean-up.
-            await _wait_while(lambda: self.blocks, blocks_end)
+            grace = min(self.config.timeout * _CANCELLED_SHARE, _CANCELLED_MAX)
+            await _wait_while(self._expects_release, now() + grace)
         self.transport.begin_close()
         self._abort_all(closed())
-        await _wait_while(lambda: self.blocks, blocks_end)
-        if not self.blocks:
-            for function in self.after_blocks:
-                function()
         # One of the tasks is this coroutine.
-        await _wait_while(lambda: len(self.runtime.tasks) > 1, end)
+        await _wait_while(lambda: len(self.runtime.tasks) > 1 or self._expects_release(), end)
+        if keys := sorted(name for each in self.in_use for name in each.names):
+            message = "the client is closed, and leaves the locks that are still held to expire: %s"
+            self.reporter.log(logging.WARNING, message, ", ".join(map(repr, keys)))
         self.runtime.stop()
+
+    def _expects_release(self) -> bool:
+        return any(each.can_be_released() for each in self.in_use)
 
     @staticmethod
     def _orphaned(reference: "weakref.ref[Core]") -> None:
@@ -112,7 +121,7 @@ class Core:
             core.runtime.post(core._close_when_idle)
 
     def _close_when_idle(self) -> None:
-        if self.kept or self.blocks or self.runtime.tasks:
+        if self.kept or self.runtime.tasks:
             self.runtime.timers.call_at(now() + _IDLE_STEP, self._close_when_idle)
         else:
             self.close()

@@ -31,6 +31,7 @@ class Grant(ABC):
     """A weak reference to the object with which the application releases the lock."""
     closed_until = -math.inf
     """The time until which the lock stays closed after its release."""
+    _has_warned = False
     _loss_hint = ""
     _on_lost: Callable[[LockLost], object] | None = None
     _release: Release | None = None
@@ -40,7 +41,9 @@ class Grant(ABC):
         self.keys = acquire.keys
         self.names = acquire.names
         self.uuid = acquire.uuid
+        self.thread = acquire.thread
         self.granted = granted
+        self._in_block = acquire.in_block
         self.signals: list[Callable[[], object]] = []
         """Called within the core when the lock is lost."""
 
@@ -91,22 +94,25 @@ class Grant(ABC):
         """Start keeping the grant alive. Raise, and release it, if it cannot be used."""
         acquire.undo = self.discard
         self.core.kept.add(self)
+        self.core.in_use.add(self)
         await self._start()
         if self.core.transport.is_closing or not self.remaining():
             error = closed() if self.core.transport.is_closing else self.lose(None)
             acquire.abandon()
             raise error
         self._on_lost = acquire.on_lost
-        if acquire.in_block:
-            self.core.blocks.add(self)
         return self
+
+    def can_be_released(self) -> bool:
+        """Return `False` if the application has dropped the lock's object."""
+        return not self.handle or self.handle() is not None
 
     def check_holder(self) -> None:
         """Release the lock of a block that nothing can end. Warn once about any other such lock."""
-        if not self.handle or self.handle():
+        if self.can_be_released() or self._has_warned:
             return
-        self.handle = None
-        if self in self.core.blocks:
+        self._has_warned = True
+        if self._in_block:
             # A signal handler has raised at the end of `__enter__` or the start of `__exit__`.
             self.lose(EvermindError("its block has ended without a release", "lock_lost"))
             self.discard()
@@ -131,10 +137,8 @@ class Grant(ABC):
         return self.error
 
     def abort(self, cause: EvermindError) -> None:
-        """Report the loss. A block may still use the resource, and releases when it ends."""
+        """Report the loss. The holder may still use the resource, so only it may release."""
         self.lose(cause)
-        if self not in self.core.blocks:
-            self.discard()
 
     def discard(self, fields: dict[str, Any] | None = None) -> None:
         """Release in the background. Also completes a `release` that was interrupted."""
@@ -171,10 +175,11 @@ class Grant(ABC):
             self._release = Release(self.core, self.names[0], body, until)
         self.is_released = True
         self._end()
-        self.core.blocks.discard(self)
         return self._release
 
     def _end(self) -> None:
         self.is_held = False
         self.core.kept.discard(self)
+        if self.is_released or not self.core.transport.is_closing:
+            self.core.in_use.discard(self)
         self._stop()

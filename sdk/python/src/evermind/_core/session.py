@@ -30,6 +30,8 @@ class KeptSession:
 
     id = ""
     error: LockLost | None = None
+    is_aborted = False
+    """True if the client has ended it. It then lasts at the cluster while a lock is in use."""
     _release: Release | None = None
 
     def __init__(self, core: Core) -> None:
@@ -68,9 +70,15 @@ class KeptSession:
         return max(0.0, self.renewal.deadline - now())
 
     def abort(self, cause: EvermindError) -> None:
-        """Report the loss, and leave the request to the closing client."""
+        """Report the loss, and close the session as soon as none of its locks is in use."""
         self.lose(cause)
-        self.core.after_blocks.append(self.discard)
+        self.is_aborted = True
+        self._close_if_unused()
+
+    def forget(self, grant: Grant) -> None:
+        """Remove a lock that is no longer in use."""
+        self.grants.discard(grant)
+        self._close_if_unused()
 
     async def take(self, acquire: Acquire) -> Grant:
         """Acquire a lock of this session."""
@@ -134,6 +142,10 @@ class KeptSession:
         fields = [body.get("expiresIn"), body.get("forceReleaseCount", 0), *tokens]
         return all(map(is_number, fields))
 
+    def _close_if_unused(self) -> None:
+        if self.is_aborted and not self.grants:
+            self.discard()
+
     def _begin_close(self) -> Release:
         self.lose(EvermindError("it was closed", "session_closed"))
         if not self._release:
@@ -194,12 +206,16 @@ class _SessionGrant(Grant):
         self.review()
 
     def _stop(self) -> None:
-        self._session.grants.discard(self)
+        if self not in self.core.in_use:
+            self._session.forget(self)
         if self._timer:
             self._timer.cancel()
 
     def _overdue(self) -> LockLost:
         return max_hold_passed() if now() >= self._end_at else self._session.renewal.overdue()
 
-    def _expiry(self) -> KeptSession | None:
+    def _expiry(self) -> float | KeptSession | None:
+        if self._session.is_aborted:
+            # Another lock may keep the session from being closed.
+            return self._session.renewal.deadline
         return None if self._session.error else self._session

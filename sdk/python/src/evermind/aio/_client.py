@@ -232,12 +232,12 @@ class Client(AsyncOnly):
         await self._engine.call(plain.force_release, key, fencing_token, reason)
 
     async def aclose(self) -> None:
-        """Fail all calls, release all renewed locks and sessions, and end all tasks.
+        """Fail all calls, report all locks as lost, and wait for their holders to release them.
 
-        Every lock is reported as lost first. A block gets up to 2 s to end; after
-        that, its lock and all sessions are left to expire. Takes at most `timeout`, and never
-        fails. It does not wait for other event loops. The end of `asyncio.run` does the same for
-        its own loop, but leaves the client usable.
+        A lock that is still held after `timeout` is left to expire, with its session, and a warning
+        names it. The other sessions are closed. Takes at most `timeout`, and never fails. It does
+        not wait for other event loops. The end of `asyncio.run` does the same for its own loop, but
+        leaves the client usable.
         """
         await self._engine.close()
 
