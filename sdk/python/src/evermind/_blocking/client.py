@@ -234,6 +234,7 @@ class Client(BlockingOnly):
         Raises:
             LockNotFound: The lock is free.
             NotOwner: Another uuid holds the lock.
+            InvalidRequest: `lease` was given for a lock that this process renews.
         """
         return self._engine.call(plain.extend, key, uuid, by, lease)
 

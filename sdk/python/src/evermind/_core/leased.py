@@ -2,6 +2,7 @@
 
 import math
 from typing import Any
+from weakref import WeakValueDictionary
 
 from evermind._core.acquire import Acquire, Granted
 from evermind._core.grant import Grant
@@ -13,6 +14,9 @@ from evermind._time import DAY, LEASE_MAX, now
 
 # A shorter lease may not outlast a round trip or a pause.
 _SHORT_LEASE = 1.0
+
+renewed_grants: "WeakValueDictionary[str, Grant]" = WeakValueDictionary()
+"""The grants that any client or event loop of this process renews, by uuid."""
 
 
 class LeasedGrant(Grant):
@@ -41,12 +45,14 @@ class LeasedGrant(Grant):
         self._renewal.review()
 
     async def _start(self) -> None:
+        renewed_grants[self.uuid] = self
         self.review()
         # A third of the lease has passed, so the grant may be too short for any work.
         if self._renewal.is_running:
             await self._renewal.finish(self._call_end)
 
     def _stop(self) -> None:
+        renewed_grants.pop(self.uuid, None)
         self._renewal.stop()
 
     def _expiry(self) -> float:

@@ -7,8 +7,9 @@ from urllib.parse import urlencode
 
 from evermind._core.acquire import Acquire
 from evermind._core.core import Core
+from evermind._core.leased import renewed_grants
 from evermind._core.release import RELEASE_HEDGE
-from evermind._errors import EvermindError, LockNotFound, not_understood
+from evermind._errors import EvermindError, InvalidRequest, LockNotFound, not_understood
 from evermind._http.attempt import numbers
 from evermind._http.spec import CallSpec
 from evermind._http.transport import Transport
@@ -32,6 +33,9 @@ async def extend(
         body["extendBy"] = millis("by", by, most=LEASE_MAX)
     elif lease is not None and by is None:
         body.update(lease_fields(lease))
+        if uuid in renewed_grants:
+            problem = f"the lock {key!r} renews itself, so its holder would not notice a new lease"
+            raise InvalidRequest(f"{problem}; hint: pass lease to lock()", "invalid_request")
     else:
         raise TypeError("pass either by, which adds time, or lease, which sets the remaining time")
     attempt = await core.transport.call(CallSpec("/lock/extend", body))

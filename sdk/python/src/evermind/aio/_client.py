@@ -186,6 +186,7 @@ class Client(AsyncOnly):
         Raises:
             LockNotFound: The lock is free.
             NotOwner: Another uuid holds the lock.
+            InvalidRequest: `lease` was given for a lock that this process renews.
         """
         return await self._engine.call(plain.extend, key, uuid, by, lease)
 
