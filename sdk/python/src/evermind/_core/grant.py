@@ -9,6 +9,7 @@ from typing import Any
 
 from evermind._core.acquire import Acquire, Granted
 from evermind._core.release import Release, Session
+from evermind._core.renewal import Renewal
 from evermind._errors import GRANT_ENDED, EvermindError, LockLost, closed, is_deliberate
 from evermind._outcome import block_outcome
 from evermind._time import now
@@ -31,6 +32,8 @@ class Grant(ABC):
     """A weak reference to the object with which the application releases the lock."""
     closed_until = -math.inf
     """The time until which the lock stays closed after its release."""
+    _renewal: Renewal
+    """Its own, or that of its session."""
     _has_warned = False
     _loss_hint = ""
     _on_lost: Callable[[LockLost], object] | None = None
@@ -163,7 +166,7 @@ class Grant(ABC):
             is_async = is_scoped and self.core.config.async_release and not self.error
             error = await release.send(self.keys if is_async else ())
             if isinstance(error, GRANT_ENDED):
-                self.lose(error)
+                self.lose(self._renewal.explain(error))
         self.signals.clear()
         return release.refusal if release else None
 

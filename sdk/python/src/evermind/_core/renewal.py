@@ -48,7 +48,16 @@ class Renewal:
         self.lease = lease
         self._core = core
         self._owner: Renewed | None = owner
+        self._restores = core.transport.restores
         self._due = now() + _CONFIRM_INTERVAL if lease > DAY else deadline - lease * 2 / 3
+
+    def explain(self, error: EvermindError) -> EvermindError:
+        """Return the cluster's report of the loss. It names a restore since the last renewal."""
+        is_new_cluster = self._restores != self._core.transport.restores
+        if is_new_cluster and error.status and error.code != "force_released":
+            # The new cluster has never known the grant, and blames its expiry or another holder.
+            error.args = ("the cluster was restored without it",)
+        return error
 
     def overdue(self) -> LockLost:
         """Create the cause of a loss at the deadline. Any thread may call it."""
@@ -98,7 +107,7 @@ class Renewal:
         except EvermindError as error:
             error.body = without_prefix(self._core.prefix, error.body)
             if self._owner:
-                self._owner.lose(error)
+                self._owner.lose(self.explain(error))
         self.is_running = False
         self.review()
         if self._waiter:
@@ -112,5 +121,6 @@ class Renewal:
             return
         self.deadline = trusted_deadline(attempt.sent, attempt.result["expiresIn"])
         self._call = None
+        self._restores = self._core.transport.restores
         self._due = attempt.sent + (_CONFIRM_INTERVAL if self.lease > DAY else self.lease / 3)
         owner.renewed(attempt.result)

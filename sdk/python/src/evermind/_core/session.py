@@ -171,6 +171,7 @@ class _SessionGrant(Grant):
     def __init__(self, session: KeptSession, acquire: Acquire, granted: Granted, unlisted: int):
         super().__init__(acquire, granted)
         self._session = session
+        self._renewal = session.renewal
         self._unlisted = unlisted
         hold_ms = granted.config.get("maxHold")
         if hold_ms is None:
@@ -182,7 +183,7 @@ class _SessionGrant(Grant):
             self._end_at = max(granted.deadline, deadline(acquire.start, hold_ms))
 
     def deadline(self) -> float:
-        return min(self._session.renewal.deadline, self._end_at)
+        return min(self._renewal.deadline, self._end_at)
 
     def review(self) -> None:
         session = self._session
@@ -212,10 +213,10 @@ class _SessionGrant(Grant):
             self._timer.cancel()
 
     def _overdue(self) -> LockLost:
-        return max_hold_passed() if now() >= self._end_at else self._session.renewal.overdue()
+        return max_hold_passed() if now() >= self._end_at else self._renewal.overdue()
 
     def _expiry(self) -> float | KeptSession | None:
         if self._session.is_aborted:
             # Another lock may keep the session from being closed.
-            return self._session.renewal.deadline
+            return self._renewal.deadline
         return None if self._session.error else self._session

@@ -27,6 +27,8 @@ class Cluster:
         self.budget = Budget()
         function = config.provider
         self.provider = None if function is None else Provider(runtime, self.reporter, function)
+        self.restores = 0
+        """The number of moves to a successor."""
         self._id = ""
         self._header = b""
         """The `Evermind-Cluster` from which the id was adopted."""
@@ -76,5 +78,6 @@ class Cluster:
         if self._id not in ("", name) and self._id.encode() not in ancestors:
             return response.status == 421
         if response.status != 401 and (self._id or int(identity[2])):
+            self.restores += self._id not in ("", name)
             self._id, self._header = name, header
         return True

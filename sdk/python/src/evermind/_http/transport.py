@@ -34,6 +34,11 @@ class Transport:
         self._pauses: set[Waiter] = set()
         self._moved = -math.inf
 
+    @property
+    def restores(self) -> int:
+        """The number of times that the client has moved to a restored cluster."""
+        return self._cluster.restores
+
     async def call(self, spec: CallSpec) -> Attempt:
         """Return the attempt that has succeeded, or raise within the request's time limit."""
         if self.is_closing and spec.lane != "release":
