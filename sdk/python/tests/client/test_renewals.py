@@ -113,6 +113,46 @@ def test_a_renewal_leaves_an_isolated_node_behind_a_load_balancer() -> None:
     asyncio.run(main())
 
 
+@both_clients
+@pytest.mark.parametrize("is_first_lookup_lost", [False, True])
+def test_a_holder_fails_over_while_dns_is_down(
+    kind: Any, is_first_lookup_lost: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("evermind._http.router._RESOLVE_INTERVAL", 0)
+    monkeypatch.setattr("evermind._runtime.resolver._REFRESH_INTERVAL", 0)
+    monkeypatch.setenv("no_proxy", "*")
+    first, second = Node(), Node()
+    known = {"a.test"} if is_first_lookup_lost else {"a.test", "b.test"}
+
+    def resolve(host: str, port: int, *_: object) -> list[Any]:
+        if host not in known:
+            raise socket.gaierror("DNS is down")
+        return [(socket.AF_INET, 0, 0, "", ("127.0.0.1", port))]
+
+    async def main() -> None:
+        async with serving(first.serve) as a, serving(second.serve) as b:
+            monkeypatch.setattr(socket, "getaddrinfo", resolve)
+            urls = [
+                a.replace("127.0.0.1", "http://a.test"),
+                b.replace("127.0.0.1", "http://b.test"),
+            ]
+            client = kind(urls, api_key="k", timeout=TEST_TIMEOUT)
+            grant = await hold(client)
+            nodes = grant.core.transport._router.nodes
+            await asyncio.to_thread(eventually, lambda: not nodes[1].resolver._is_running)
+            if is_first_lookup_lost:
+                known.add("b.test")
+                await renew(grant)
+            await asyncio.to_thread(eventually, lambda: nodes[1].address)
+            known.clear()
+            first.spoil(503)
+            await renew(grant)
+            await close(client)
+
+    asyncio.run(main())
+    assert second.renewals
+
+
 def test_a_401_and_a_hanging_provider_stop_no_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("evermind._http.provider._CALL_INTERVAL", 0)
     monkeypatch.setattr("evermind._http.provider._CALL_MAX", 2 * TEST_TIMEOUT)

@@ -1,5 +1,6 @@
 """The choice of a node."""
 
+import math
 from collections.abc import Collection
 from functools import partial
 from urllib.parse import SplitResult
@@ -17,6 +18,9 @@ from evermind._runtime.causes import NotSent
 from evermind._runtime.resolver import Address, Resolver
 from evermind._time import now
 
+# The least time between two rounds of look-ups in advance, because a name may keep failing.
+_RESOLVE_INTERVAL = 5.0
+
 
 class Router:
     """Keeps the nodes in the order of preference, with slow nodes last."""
@@ -24,6 +28,7 @@ class Router:
     def __init__(self, cluster: Cluster) -> None:
         self.nodes: list[Node] = []
         self._cluster = cluster
+        self._resolve_at = -math.inf
         self._lanes: dict[Node, dict[str, Lane]] = {}
         self.probe = Probe(cluster, lambda: self.nodes[1:], self.prefer)
         urls = list(dict.fromkeys(cluster.config.urls))
@@ -44,6 +49,14 @@ class Router:
     def send(self, attempt: Attempt) -> None:
         """Send an attempt to its node, or queue it."""
         self._lanes[attempt.node][attempt.spec.lane].submit(attempt)
+
+    def resolve_names(self) -> None:
+        """Look up the names without an address, because DNS may be down at a later failover."""
+        if now() >= self._resolve_at:
+            self._resolve_at = now() + _RESOLVE_INTERVAL
+            for node in self.nodes:
+                if not node.address:
+                    self._cluster.runtime.call_soon(node.resolver.refresh)
 
     def renewal_lane(self, node: Node) -> Lane:
         """Return the lane of a node's renewals."""

@@ -47,6 +47,7 @@ class Transport:
             spec.traceparent = task.traceparent
         operation = None
         if spec.path in _NUMBERED:
+            self._router.resolve_names()
             width = 2 if spec.window > spec.window_max else 1
             operation = Operation(self._clients, width, spec.client)
         try:
@@ -63,6 +64,7 @@ class Transport:
 
     def renewal(self, spec: CallSpec, lease: float, deadline: float) -> RenewalCall:
         """Create a renewal. `lease` sets the pace."""
+        self._router.resolve_names()
         return RenewalCall(self._cluster, self._router, spec, lease, deadline)
 
     async def pause(self, delay: float, waiter: Waiter | None = None) -> None:
