@@ -45,8 +45,8 @@
 //! highest one it has seen.
 //!
 //! Each renewal asks for the lease of the request. A lease of 30 s survives an interruption of about
-//! 17 s, and the lock of a crashed holder stays for up to 30 s. A request without `lease_ms` starts
-//! with 10 s, and its renewals ask for 30 s.
+//! 17 s, and the lock of a crashed holder stays for up to 30 s. That is the default, unless
+//! `max_hold_ms` is less.
 //!
 //! A lease can last up to 366 days, and a lease of `Duration::MAX` never expires. A lease above 24 h
 //! needs the permission `long_lease`. A guard confirms such a lease every minute, and no deadline

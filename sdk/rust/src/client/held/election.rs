@@ -5,9 +5,7 @@ use std::time::Duration;
 use evermind_protocol::{AcquireRequest, Code, Metadata, Wait};
 
 use super::guard::LockGuard;
-use super::renewal::RENEWED_LEASE;
 use crate::client::{Client, Role};
-use crate::clock::as_ms;
 use crate::error::Error;
 
 /// The delay before a candidate retries after a failure, on top of the client's back-off.
@@ -17,7 +15,6 @@ impl Client {
     /// Waits until this candidate is the leader, through outages of any length. The request's key
     /// names the election, its `owner` is shown to observers, and its wait is ignored. The default
     /// metadata is `{"election": true}`, by which the console tells a standby from a stuck job.
-    /// The default lease is 30 s, or `max_hold_ms` if that is less.
     ///
     /// The term lasts until the guard is [lost](crate::HeldLock::lost), released or dropped.
     /// Dropping the future withdraws the candidate.
@@ -39,10 +36,6 @@ impl Client {
         let mut request = request.clone().with_wait(Wait::lasting(Duration::MAX));
         let marker = || Metadata::from_iter([("election".to_owned(), true.into())]);
         request.metadata.get_or_insert_with(marker);
-        if request.lease_ms.is_none() && !request.no_expiry {
-            let max_hold_ms = request.max_hold_ms.unwrap_or(u64::MAX);
-            request.lease_ms = Some(as_ms(RENEWED_LEASE).min(max_hold_ms));
-        }
         let candidate = Self {
             role: Role::Candidate,
             ..self.clone()

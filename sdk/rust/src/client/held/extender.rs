@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use evermind_protocol::{AcquireRequest, BatchOp, Code, ExtendRequest, Extended, Grant};
 
-use super::renewal::{RENEWED_LEASE, Renew, Renewed};
+use super::renewal::{Renew, Renewed};
 use crate::client::{Client, parse};
 use crate::clock::{TRUST_MAX, as_ms};
 use crate::error::Loss;
@@ -20,14 +20,11 @@ pub(super) struct Extender {
 
 impl Extender {
     pub(super) fn new(request: &AcquireRequest, grant: &Grant) -> Self {
-        let length = request
-            .lease_ms
-            .map_or(RENEWED_LEASE, Duration::from_millis);
         Self {
             key: grant.config.key.clone(),
             uuid: request.uuid.clone().unwrap_or_default(),
             fencing_token: grant.fencing_token,
-            length: (!request.no_expiry).then_some(length),
+            length: request.lease_ms.map(Duration::from_millis),
         }
     }
 }

@@ -79,14 +79,6 @@ impl Holder {
         }
     }
 
-    /// Makes an unconfirmed release continue for `length`, the lease that renewals ask for.
-    pub(super) fn renewed_for(mut self, length: Duration) -> Self {
-        if let Some(release) = &mut self.release {
-            release.persistence = Persistence::Lease(length);
-        }
-        self
-    }
-
     /// Leaves the lock as it is.
     pub(in crate::client) fn forget(mut self) {
         self.release = None;

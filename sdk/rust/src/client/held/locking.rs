@@ -1,7 +1,6 @@
 //! Acquires locks that renew themselves.
 
 use std::any::type_name;
-use std::time::Duration;
 
 use evermind_protocol::{AcquireRequest, Grant};
 
@@ -11,7 +10,7 @@ use super::holder::Holder;
 use super::lease::Lease;
 use super::nested;
 use super::release::Persistence;
-use super::renewal::{Renew as _, Renewer};
+use super::renewal::Renewer;
 use crate::client::{Client, normalized};
 use crate::clock::Moment;
 use crate::error::{Error, Loss};
@@ -19,12 +18,15 @@ use crate::holder::new_uuid;
 use crate::release_options::ReleaseOptions;
 use crate::response::Response;
 
+/// The lease of a lock that renews itself, unless the caller has chosen a lease.
+const DEFAULT_LEASE_MS: u64 = 30_000;
+
 impl Client {
     /// Acquires a lock, and extends its lease in the background until the guard is released or
     /// dropped. If the lock is held, waits for as long as the request allows.
     ///
-    /// Each renewal asks for the request's lease. Without `lease_ms`, the lock starts with 10 s, and
-    /// each renewal asks for 30 s.
+    /// Each renewal asks for the request's lease. The default is 30 s, or `max_hold_ms` if that is
+    /// less.
     ///
     /// Every call is a holder of its own: a uuid in the request gets a unique suffix of 37
     /// characters. If the future is dropped or the outcome is unknown, the client releases that
@@ -121,11 +123,8 @@ impl Client {
         holder: Option<Holder>,
         limit: Moment,
     ) -> Result<LockGuard, Error> {
-        let length_ms = request.lease_ms.or(grant.value.config.lease);
-        let length = Duration::from_millis(length_ms.unwrap_or(grant.value.expires_in_ms));
         let extender = Extender::new(request, &grant.value);
-        let holder = holder.map(|holder| holder.renewed_for(extender.length()));
-        let mut renewer = Renewer::new(self, extender, length, grant.deadline());
+        let mut renewer = Renewer::new(self, extender, grant.deadline());
         let deadline = renewer.confirm(&grant.value.config.key, limit).await?;
         let key = granted_keys(request, &grant.value).first().cloned();
         let lease = Lease::new(key, deadline, &self.nodes.shared.timer);
@@ -139,12 +138,17 @@ impl Client {
     }
 }
 
+/// Returns the request with the lease that its acquire and its renewals ask for.
 fn leased(request: &AcquireRequest) -> Result<AcquireRequest, Error> {
     if request.session.is_some() {
         let why = "the lock of a session has no lease to extend: use `Session::lock`";
         return Err(Error::Request(why.to_owned()));
     }
-    Ok(request.clone())
+    let mut request = request.clone();
+    if request.lease_ms.is_none() && !request.no_expiry {
+        request.lease_ms = Some(DEFAULT_LEASE_MS.min(request.max_hold_ms.unwrap_or(u64::MAX)));
+    }
+    Ok(request)
 }
 
 /// Gives a request a uuid that no other request has. Otherwise two callers with the same uuid would

@@ -10,8 +10,6 @@ use crate::clock::{Moment, TRUST_MAX};
 use crate::error::{Error, Loss};
 use crate::transport::{CallSpec, Reply};
 
-/// The lease of renewals and elections, unless the caller has chosen a lease.
-pub(super) const RENEWED_LEASE: Duration = Duration::from_secs(30);
 /// The minimum delay between renewals, in case a response takes a third of the lease.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The interval at which a lease above 24 h is renewed, so that its holder learns of a loss.
@@ -28,7 +26,7 @@ const FIRST_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 pub(super) trait Renew {
     fn spec(&self, client: &Client) -> CallSpec;
 
-    /// Returns the length of the lease after a renewal.
+    /// Returns the length of the lease.
     fn length(&self) -> Duration;
 
     /// Handles a reply that confirms the lease or reports its end. Returns `None` for any other.
@@ -45,22 +43,19 @@ pub(super) struct Renewed {
 pub(super) struct Renewer<R> {
     client: Client,
     request: R,
-    /// The length of the lease in force.
-    length: Duration,
     deadline: Moment,
     due: Moment,
     is_at_max_hold: bool,
 }
 
 impl<R: Renew> Renewer<R> {
-    /// Creates the renewer of a lease that was granted with this `length` and `deadline`.
-    pub(super) fn new(client: &Client, request: R, length: Duration, deadline: Moment) -> Self {
+    /// Creates the renewer of a lease that was granted with this `deadline`.
+    pub(super) fn new(client: &Client, request: R, deadline: Moment) -> Self {
         Self {
             client: client.clone(),
+            due: first_due(deadline, request.length()),
             request,
-            length,
             deadline,
-            due: first_due(deadline, length),
             is_at_max_hold: false,
         }
     }
@@ -68,13 +63,14 @@ impl<R: Renew> Renewer<R> {
     /// Returns the first deadline of the lock `key`. Renews a grant first if it arrived late, or
     /// after a long wait, until the call's `limit`. Fails if the deadline has passed.
     pub(super) async fn confirm(&mut self, key: &str, limit: Moment) -> Result<Moment, Error> {
+        let length = self.request.length();
         let mut loss = Loss {
             key: Some(key.to_owned()),
             code: None,
             reason: "it expired before the response arrived".to_owned(),
         };
         if Moment::now() >= self.due {
-            let timeout = self.length.max(FIRST_TIMEOUT_MIN).min(limit.left());
+            let timeout = length.max(FIRST_TIMEOUT_MIN).min(limit.left());
             let closed = self.client.until_closed();
             let mut cause = String::new();
             let renewal = self.renew(Duration::ZERO, |latest, _| cause = latest);
@@ -91,8 +87,8 @@ impl<R: Renew> Renewer<R> {
         if loss.code.is_none() && Moment::now() < self.deadline {
             return Ok(self.deadline);
         }
-        if self.length < LENGTH_SHORT {
-            let length_ms = self.length.as_millis();
+        if length < LENGTH_SHORT {
+            let length_ms = length.as_millis();
             let reason = loss.reason;
             loss.reason = format!("{reason}; a lease of {length_ms} ms is too short to be kept");
         }
@@ -134,7 +130,8 @@ impl<R: Renew> Renewer<R> {
         };
         // On the heap, to keep the task of an idle lock small.
         let spec = Box::new(self.request.spec(client));
-        let interval = attempt_interval(self.length, stop_time);
+        let length = self.request.length();
+        let interval = attempt_interval(length, stop_time);
         let left = self.deadline.left().saturating_sub(stop_time);
         let renewal = Renewal::new(&client.nodes, &spec, interval, left);
         let attempts = Box::pin(renewal.run(accept, on_progress));
@@ -142,9 +139,8 @@ impl<R: Renew> Renewer<R> {
         if renewed.prefers_other_node {
             client.nodes.move_on();
         }
-        self.length = self.request.length();
         self.deadline = renewed.deadline;
-        self.due = next_due(renewed.sent, self.length).max(Moment::now().plus(PAUSE_MIN));
+        self.due = next_due(renewed.sent, length).max(Moment::now().plus(PAUSE_MIN));
         self.is_at_max_hold = renewed.is_at_max_hold;
         Ok(())
     }

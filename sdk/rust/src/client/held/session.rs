@@ -93,7 +93,7 @@ impl Client {
             )
         });
         let mut monitor = Monitor::new(self, lease.clone());
-        let renewer = Renewer::new(self, keep_alive, ttl, lease.deadline());
+        let renewer = Renewer::new(self, keep_alive, lease.deadline());
         let upkeep = Box::pin(renewer.keep(lease.clone()));
         let client_closed = self.until_closed();
         let closed = tokio::spawn(async move {

@@ -75,13 +75,16 @@ async fn a_displaced_client_stays_at_the_endpoint_that_answered() {
 }
 
 #[tokio::test]
-async fn the_default_lease_of_an_election_fits_its_maximum_hold() {
-    let node = Node::new(vec![Step::Answer(403, r#"{"code":"forbidden"}"#)]).await;
-    let request = AcquireRequest {
-        lease_ms: None,
-        max_hold_ms: Some(15_000),
-        ..request()
-    };
-    client(&[&node]).campaign(&request).await.unwrap_err();
-    assert_eq!(node.seen()[0].body["lease"], 15_000);
+async fn the_default_lease_of_a_lock_or_an_election_fits_its_maximum_hold() {
+    for (max_hold_ms, lease_ms) in [(None, 30_000), (Some(5_000), 5_000)] {
+        let node = Node::computing(async |_| (403, r#"{"code":"forbidden"}"#.to_owned())).await;
+        let request = AcquireRequest {
+            lease_ms: None,
+            max_hold_ms,
+            ..request()
+        };
+        client(&[&node]).campaign(&request).await.unwrap_err();
+        client(&[&node]).lock(&request).await.unwrap_err();
+        assert!(node.seen().iter().all(|it| it.body["lease"] == lease_ms));
+    }
 }
