@@ -188,10 +188,10 @@ impl<'a> Call<'a> {
             },
             may_batch: nodes.may_batch && !is_single,
             is_charged: reason == Reason::Repeat && !is_exempt,
-            timeout: nodes.response_timeout,
+            timeout: nodes.response_timeout(),
             wait_timeout: self
                 .wait()
-                .map(|wait| wait.timeout(Moment::now(), nodes.response_timeout)),
+                .map(|wait| wait.timeout(Moment::now(), nodes.response_timeout())),
             pinned,
             progress: Progress::default(),
         };
@@ -220,6 +220,8 @@ impl<'a> Call<'a> {
             } else if attempt.node.host.address_count() == 0 {
                 let why = "no answer to the DNS look-up in time";
                 TransportError::NotConnected(why.to_owned(), Some(ConnectError::Dns))
+            } else if attempt.ticket.is_connecting() {
+                TransportError::connect_timeout()
             } else {
                 TransportError::TimedOut
             };

@@ -29,6 +29,8 @@ pub(crate) use ticket::{Outcome, Progress, Ticket};
 const RENEWALS_MAX: usize = 4;
 const RELEASES_MAX: usize = 4;
 const OTHERS_MAX: usize = 16;
+/// A request without a response is late after this time, and leaves its lane.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Node {
     pub(crate) host: Arc<Host>,
@@ -99,6 +101,11 @@ impl Node {
             place = None;
         } else if place.is_none() {
             place = Some(lane.place().await);
+        }
+        if ticket.spec.lane == LaneKind::Renewals {
+            // On the heap, to keep the future of every other request small.
+            let request = Box::pin(send_alone(&self.pool, &ticket, None));
+            return Outcome::Sent(self.pool.renew(place, request).await);
         }
         Outcome::Sent(send_alone(&self.pool, &ticket, place).await)
     }

@@ -12,7 +12,7 @@ use crate::backoff::jitter;
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::node::Node;
+use crate::node::{Node, RESPONSE_TIMEOUT};
 use crate::operations::{Counters, Operation, Pinned};
 use crate::prober::Prober;
 use crate::route::Route;
@@ -23,8 +23,9 @@ use crate::transport::{Authorization, CallSpec, Reply, Transport};
 
 /// The default time limit of a call. Hedging reaches five nodes within it.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// A request without a response is closed after this time, which frees its place in the lane.
-pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most that a call's time limit gives to one request. A call without a limit must still leave
+/// its dead connections.
+const RESPONSE_TIMEOUT_MAX: Duration = Duration::from_mins(1);
 /// The time without a response after which a request is also sent to another node (hedged).
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
 /// The same for a release. It is short, because other clients may be waiting for the lock.
@@ -51,8 +52,8 @@ pub(crate) struct NodePool {
     pub(crate) pinned: Option<Arc<Pinned>>,
     /// The time limit of a call, after its wait for a lock.
     pub(crate) timeout: Duration,
-    /// The time limit of one request, after its wait for a lock.
-    pub(crate) response_timeout: Duration,
+    /// Set if the time limit of one request does not follow `timeout`.
+    pub(crate) response_timeout: Option<Duration>,
 }
 
 pub(crate) struct Shared {
@@ -106,7 +107,7 @@ impl NodePool {
             may_batch: true,
             pinned: None,
             timeout: TIMEOUT,
-            response_timeout: RESPONSE_TIMEOUT,
+            response_timeout: None,
         })
     }
 
@@ -126,6 +127,12 @@ impl NodePool {
         order.sort_by_key(|endpoint| nodes.iter().position(|node| node.endpoint() == endpoint));
         change(Arc::make_mut(&mut self.transport));
         self.route = Route::new(&self.transport, &order);
+    }
+
+    /// Returns the time limit of one request, after its wait for a lock.
+    pub(crate) fn response_timeout(&self) -> Duration {
+        let usual = self.timeout.clamp(RESPONSE_TIMEOUT, RESPONSE_TIMEOUT_MAX);
+        self.response_timeout.unwrap_or(usual)
     }
 
     pub(crate) fn check_timeout(&self) -> Result<(), Error> {
@@ -174,7 +181,7 @@ impl NodePool {
             0 | 1 => usual,
             _ => usual / 2,
         };
-        delay.min(self.response_timeout / 2)
+        delay.min(self.response_timeout() / 2)
     }
 
     pub(crate) fn last_error(&self) -> Option<String> {

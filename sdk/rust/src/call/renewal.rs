@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::attempt::{Attempt, take_finished};
 use super::turns::{NO_RESPONSE, Turns, describe};
 use crate::clock::Moment;
-use crate::node::{Node, Outcome, Progress, Ticket};
-use crate::node_pool::{NodePool, RESPONSE_TIMEOUT};
+use crate::node::{Node, Outcome, Progress, RESPONSE_TIMEOUT, Ticket};
+use crate::node_pool::NodePool;
 use crate::telemetry::TelemetryEvent;
 use crate::time_limit;
 use crate::transport::{CallSpec, Reply, TransportError};
@@ -20,6 +20,9 @@ const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The time before the deadline in which a slow handshake no longer delays the next attempt.
 const RESERVE: Duration = Duration::from_secs(10);
+
+/// The age until which the late request that a node keeps stays open.
+const LATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A renewal in progress. Unlike a call, it has no number, no backoff and no time limit: the holder
 /// drops it at the deadline.
@@ -102,7 +105,8 @@ impl<'a> Renewal<'a> {
         if let Some(newest) = self.in_flight.last_mut().filter(|it| !it.is_late) {
             if now >= self.due && newest.ticket.is_connecting() {
                 // A whole fleet may be reconnecting, and more handshakes would slow down all of them.
-                self.due = self.due.max(self.patient_until);
+                let failed_at = newest.started().plus(RESPONSE_TIMEOUT);
+                self.due = self.due.max(self.patient_until.min(failed_at));
             }
             if now < self.due {
                 return self.due;
@@ -164,8 +168,7 @@ impl<'a> Renewal<'a> {
             },
             may_batch,
             is_charged: false,
-            // With a longer limit, unanswered attempts would fill the lane.
-            timeout: RESPONSE_TIMEOUT,
+            timeout: LATE_TIMEOUT,
             wait_timeout: None,
             pinned: None,
             progress: Progress::default(),

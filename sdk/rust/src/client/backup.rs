@@ -53,7 +53,7 @@ impl Client {
     }
 
     async fn download(&self, endpoint: &Endpoint, path: &'static str) -> Result<Backup, Verdict> {
-        let timeout = self.nodes.response_timeout;
+        let timeout = self.nodes.response_timeout();
         let spec = CallSpec::get(path);
         let host = self.nodes.transport.host(endpoint);
         match self

@@ -86,7 +86,7 @@ impl Client {
         mut spec: CallSpec,
     ) -> Result<Reply, Error> {
         spec.is_for_any_cluster = true;
-        let timeout = self.nodes.response_timeout;
+        let timeout = self.nodes.response_timeout();
         let limit = Moment::now().plus(timeout);
         self.nodes.await_token(&spec, None, limit).await?;
         let outcome = self.nodes.transport.send_direct(endpoint, &spec, timeout);

@@ -19,8 +19,9 @@ use crate::tls::{Trust, tls_config};
 impl Client {
     /// Sets the time limit of a call (default 5 s). It counts from the end of an acquire's wait, or
     /// else from the start of the call, and includes retries, queueing, DNS and connecting. A call
-    /// that reaches it fails with a [temporary](Error::is_temporary) error. With a limit of 0,
-    /// calls fail with [`Error::Request`].
+    /// that reaches it fails with a [temporary](Error::is_temporary) error. A single request may
+    /// use all of it, so raise it on a slow link. With a limit of 0, calls fail with
+    /// [`Error::Request`].
     ///
     /// The limit does not apply to renewals, watchers and candidates. Backups, and calls that take
     /// an endpoint, have only the [response timeout](Client::with_response_timeout).
@@ -46,13 +47,14 @@ impl Client {
         self
     }
 
-    /// Sets the time after which one unanswered request is closed (default 5 s). It excludes the
-    /// wait for a lock, and the first DNS look-up, which has
+    /// Sets the time after which one unanswered request is closed. The default is the
+    /// [time limit of a call](Client::with_timeout), but at least 5 s and at most 1 min. It excludes
+    /// the wait for a lock, and the first DNS look-up, which has
     /// [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT). A request is hedged after half this time at the
-    /// latest. Renewals always use 5 s. For the limit of a whole call, see [`Client::with_timeout`].
+    /// latest. Renewals have their own limits.
     #[must_use]
     pub fn with_response_timeout(mut self, timeout: Duration) -> Self {
-        self.nodes.response_timeout = timeout;
+        self.nodes.response_timeout = Some(timeout);
         self
     }
 

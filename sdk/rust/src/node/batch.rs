@@ -7,11 +7,11 @@ use evermind_protocol::{BODY_BYTES_MAX, STATUS_QUEUED};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::codec;
-use super::pool::Pool;
+use super::pool::{Place, Pool};
 use super::ticket::{Exchange, Outcome, Ticket};
 use crate::error::Problem;
 use crate::operations::InBatch;
-use crate::transport::{Reply, TransportError};
+use crate::transport::{LaneKind, Reply, TransportError};
 
 /// A queued operation. Its call withdraws it by dropping the receiver.
 pub(super) struct Entry {
@@ -67,8 +67,13 @@ impl Batch {
 
     /// Sends the batch, and gives each call its outcome. Calls `on_refusal` first if the endpoint
     /// accepts no batches. See "When a batch fails" in `docs/reference/clients.md`.
-    pub(super) async fn send(mut self, pool: &Arc<Pool>, on_refusal: impl FnOnce()) {
-        let reply = match self.exchange(pool).await {
+    pub(super) async fn send(mut self, pool: &Arc<Pool>, place: Place, on_refusal: impl FnOnce()) {
+        let sent = if self.tickets().any(|it| it.spec.lane == LaneKind::Renewals) {
+            pool.renew(place, self.exchange(pool)).await
+        } else {
+            self.exchange(pool).await
+        };
+        let reply = match sent {
             Ok(reply) if !applies_to_each(&reply) => reply,
             failed => return self.finish(std::iter::repeat(failed).map(Outcome::Sent)),
         };

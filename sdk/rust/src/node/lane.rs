@@ -104,9 +104,9 @@ impl Lane {
         share.clamp(OPERATIONS_USUAL, BATCH_OPERATIONS_MAX)
     }
 
-    async fn send(self: Arc<Self>, batch: Batch, _place: OwnedSemaphorePermit) {
+    async fn send(self: Arc<Self>, batch: Batch, place: OwnedSemaphorePermit) {
         let pause = || *self.paused_until.lock() = Some(Moment::now().plus(PAUSE));
-        batch.send(&self.pool, pause).await;
+        batch.send(&self.pool, Some(place), pause).await;
     }
 
     fn is_paused(&self) -> bool {

@@ -8,8 +8,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::{self, Handle};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::{OTHERS_MAX, RELEASES_MAX, RENEWALS_MAX};
+use super::{OTHERS_MAX, RELEASES_MAX, RENEWALS_MAX, RESPONSE_TIMEOUT};
 use crate::clock::Moment;
+use crate::time_limit;
 use crate::transport::{CallSpec, Connection, Host, Reply, Transport, TransportError};
 
 /// Enough for all lanes.
@@ -18,6 +19,8 @@ const IDLE_MAX: usize = RENEWALS_MAX + RELEASES_MAX + OTHERS_MAX;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(70);
 /// The number of handshakes that may outlive their requests. More could fill a lane if they hang.
 const ABANDONED_MAX: usize = 1;
+/// The number of late renewals that stay open.
+const LATE_MAX: usize = 1;
 
 type Connected = Result<(Connection, Duration), TransportError>;
 /// A place in a lane, for a request that can be cancelled.
@@ -31,6 +34,7 @@ pub(super) struct Pool {
     address_index: usize,
     idle: Mutex<Vec<Idle>>,
     abandoned: Semaphore,
+    late: Semaphore,
 }
 
 struct Idle {
@@ -53,13 +57,15 @@ impl Pool {
             address_index,
             idle: Mutex::default(),
             abandoned: Semaphore::new(ABANDONED_MAX),
+            late: Semaphore::new(LATE_MAX),
         })
     }
 
     /// Returns a connection, and the part of `timeout` that is left for its request.
     ///
-    /// If the future is dropped, connecting continues in the request's `place` of its lane.
-    /// Otherwise callers that give up sooner than a handshake ends would never get a connection.
+    /// If the future is dropped, connecting continues in the request's `place` of its lane, until
+    /// the request would be late. Otherwise callers that give up sooner than a handshake ends would
+    /// never get a connection.
     pub(super) async fn take(self: &Arc<Self>, timeout: Duration, place: &mut Place) -> Connected {
         while let Some(mut connection) = self.take_idle() {
             if tokio::time::timeout(timeout, connection.is_reusable()).await == Ok(true) {
@@ -81,16 +87,19 @@ impl Pool {
         place: Place,
         mut caller: oneshot::Sender<(Connected, Place)>,
     ) {
+        let late_at = Moment::now().plus(RESPONSE_TIMEOUT);
         let mut connecting = pin!(
             self.transport
                 .connect(&self.host, self.address_index, timeout)
         );
         let connected = tokio::select! {
             connected = &mut connecting => connected,
-            () = caller.closed() => match self.abandoned.try_acquire() {
-                Ok(_permit) => connecting.await,
-                Err(_) => return,
-            },
+            () = caller.closed() => {
+                let Ok(_permit) = self.abandoned.try_acquire() else { return };
+                let rest = time_limit::within(late_at.left(), connecting);
+                let Some(connected) = rest.await else { return };
+                connected
+            }
         };
         if let Err((Ok((connection, _)), _place)) = caller.send((connected, place)) {
             self.put(connection);
@@ -111,6 +120,24 @@ impl Pool {
             Ok(_) => self.put(connection),
         }
         reply
+    }
+
+    /// Runs a request of the renewals' lane, which has `place` only until it is late. A slow link
+    /// looks like a dead connection then, so the oldest late request stays open, and the others end.
+    pub(super) async fn renew(
+        &self,
+        place: Place,
+        request: impl Future<Output = Result<Reply, TransportError>>,
+    ) -> Result<Reply, TransportError> {
+        let mut request = pin!(request);
+        if let Some(reply) = time_limit::within(RESPONSE_TIMEOUT, &mut request).await {
+            return reply;
+        }
+        drop(place);
+        match self.late.try_acquire() {
+            Ok(_permit) => request.await,
+            Err(_) => Err(TransportError::TimedOut),
+        }
     }
 
     /// Closes the connections that have been idle since before `moment`.

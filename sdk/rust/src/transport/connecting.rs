@@ -36,10 +36,7 @@ impl Transport {
             let error = match tokio::time::timeout(until.left(), opening).await {
                 Ok(Ok(connection)) => return Ok((connection, until.left())),
                 Ok(Err(error)) => error,
-                Err(_) => {
-                    let why = "no response in time".to_owned();
-                    return Err(TransportError::NotConnected(why, None));
-                }
+                Err(_) => return Err(TransportError::connect_timeout()),
             };
             // An untrusted certificate may end the call, so the newest CA file gets its chance.
             if ConnectError::find(&error).is_some_and(ConnectError::is_certificate) {

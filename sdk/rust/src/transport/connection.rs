@@ -15,7 +15,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio_rustls::TlsConnector;
 
 use super::host::Host;
@@ -24,10 +24,8 @@ use super::reply::TransportError;
 use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 
-/// The TCP connect timeout, excluding DNS. It is divided equally among a name's addresses.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The smallest share of [`CONNECT_TIMEOUT`], which still suffices between continents.
-const ADDRESS_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+/// The time after which the next address of a name is tried too (RFC 8305).
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(500);
 
 /// Dropping a connection closes its socket, whatever the state of its request or its peer.
 pub(crate) struct Connection {
@@ -111,16 +109,23 @@ impl Drop for Connection {
     }
 }
 
+/// Has no time limit of its own, which a slow link would never meet.
 async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
+    let (mut untried, mut attempts) = (addresses.iter(), JoinSet::new());
     let mut first_error = None;
-    for address in addresses {
-        let timeout = ADDRESS_TIMEOUT_MIN.max(CONNECT_TIMEOUT / count);
-        let connected = tokio::time::timeout(timeout, TcpStream::connect(address)).await;
-        match connected.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => first_error = first_error.or(Some(error)),
+    loop {
+        if let Some(address) = untried.next() {
+            attempts.spawn(TcpStream::connect(*address));
+        }
+        let finished = tokio::select! {
+            biased;
+            finished = attempts.join_next() => finished,
+            () = tokio::time::sleep(NEXT_ADDRESS_AFTER), if untried.len() > 0 => continue,
+        };
+        match finished.transpose()? {
+            Some(Ok(stream)) => return Ok(stream),
+            Some(Err(error)) => first_error = first_error.or(Some(error)),
+            None => return Err(first_error.unwrap_or(io::ErrorKind::AddrNotAvailable.into())),
         }
     }
-    Err(first_error.unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into()))
 }

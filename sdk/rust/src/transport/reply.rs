@@ -46,6 +46,10 @@ impl TransportError {
         Self::NotConnected(why, kind)
     }
 
+    pub(crate) fn connect_timeout() -> Self {
+        Self::NotConnected("no response in time".to_owned(), None)
+    }
+
     pub(super) fn broken(error: &(dyn std::error::Error + 'static)) -> Self {
         Self::Broken(root_cause(error))
     }

@@ -62,7 +62,7 @@ pub(super) async fn connect(nodes: &NodePool, spec: &CallSpec) -> Result<Option<
                 awaited = Some(Arc::clone(&node));
                 let transport = Arc::clone(&nodes.transport);
                 let spec = spec.clone();
-                let timeout = nodes.response_timeout;
+                let timeout = nodes.response_timeout();
                 requests.spawn(async move {
                     let sent = Moment::now();
                     let begun = transport.download(&node.host, node.address_index, &spec, timeout);

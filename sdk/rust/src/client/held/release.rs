@@ -144,6 +144,7 @@ impl Release {
             }
             Target::Session { id } => {
                 let mut client = client.clone();
+                client.nodes.response_timeout = Some(client.nodes.response_timeout());
                 client.nodes.timeout = until.left();
                 client.close_session(id).await.map(|_| None)
             }

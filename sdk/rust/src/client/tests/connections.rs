@@ -63,3 +63,26 @@ fn a_call_does_not_use_the_connection_of_an_idle_runtime() {
     }
     assert_eq!(*node.connections.lock().unwrap(), 2);
 }
+
+/// Linux drops a SYN while the listener's queue is full, which delays the connection as a slow link
+/// would.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn connecting_may_take_the_whole_time_of_a_request() {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = socket.listen(0).unwrap();
+    let address = listener.local_addr().unwrap();
+    let _queued = TcpStream::connect(address).await.unwrap();
+    tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_millis(2_200)).await;
+        listener.accept().await.unwrap();
+        let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+        read(&mut stream).await;
+        let response = b"HTTP/1.1 200 X\r\ncontent-length: 2\r\n\r\n{}";
+        stream.write_all(response).await.unwrap();
+    });
+    let client = Client::new([format!("http://{address}")], "k").unwrap();
+    let client = client.with_timeout(Duration::from_secs(30));
+    assert!(client.is_ready(&client.endpoints()[0]).await.unwrap());
+}

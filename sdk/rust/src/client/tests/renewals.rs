@@ -88,3 +88,27 @@ async fn the_default_lease_of_a_lock_or_an_election_fits_its_maximum_hold() {
         assert!(node.seen().iter().all(|it| it.body["lease"] == lease_ms));
     }
 }
+
+#[tokio::test]
+async fn only_the_oldest_late_handshake_stays_open_and_it_holds_up_no_attempt() {
+    let hanging = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", hanging.local_addr().unwrap());
+    let client = Client::new([&url], "k").unwrap();
+    let is_closed = async |mut stream: TcpStream| drop(stream.read_to_end(&mut Vec::new()).await);
+    let observe = async {
+        let mut streams = Vec::new();
+        // The lane has four places, so the last four need those of the late attempts.
+        while streams.len() < 8 {
+            streams.push(hanging.accept().await.unwrap().0);
+        }
+        tokio::select! {
+            biased;
+            () = is_closed(streams.remove(0)) => panic!("the oldest handshake was closed"),
+            () = is_closed(streams.remove(0)) => {}
+        }
+    };
+    tokio::select! {
+        () = renew(&client) => panic!("no endpoint works"),
+        outcome = tokio::time::timeout(Duration::from_secs(25), observe) => outcome.unwrap(),
+    }
+}
