@@ -372,6 +372,7 @@ impl Client {
             reply = exchange => reply?,
         };
         if is_acquire {
+            self.nodes.route.resolve_all();
             self.seek_leader();
         }
         reply.body = self.prefix.strip(reply.body);

@@ -1,6 +1,7 @@
 //! The order in which calls try the nodes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -10,6 +11,9 @@ use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::node::Node;
 use crate::transport::{Host, Transport};
+
+/// The least time between two look-ups in advance of a name that has no address.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A ring of nodes that starts at the last node that answered. Slow nodes come last.
 pub(crate) struct Route {
@@ -24,6 +28,8 @@ struct Order {
     ring: Vec<Stop>,
     /// The time of the last sort by latency, or of the last switch to another node.
     sorted: Option<Moment>,
+    /// The earliest time at which [`Route::resolve_all`] has an effect.
+    resolve_at: Moment,
 }
 
 struct Stop {
@@ -58,6 +64,7 @@ impl Route {
                 hosts,
                 ring: Vec::new(),
                 sorted: None,
+                resolve_at: Moment::now(),
             }),
             slowed: Notify::new(),
         })
@@ -70,6 +77,22 @@ impl Route {
     pub(crate) fn nodes(&self) -> Vec<Arc<Node>> {
         let node = |stop: &Stop| Arc::clone(&stop.node);
         self.current().ring.iter().map(node).collect()
+    }
+
+    /// Looks up the names that have no address yet, in the background. DNS may be down by the time
+    /// a holder must fail over.
+    pub(crate) fn resolve_all(&self) {
+        let (mut order, now) = (self.order.lock(), Moment::now());
+        if now < order.resolve_at {
+            return;
+        }
+        order.resolve_at = now.plus(RESOLVE_INTERVAL);
+        for (host, _) in &order.hosts {
+            if host.address_count() == 0 {
+                let (host, resolver) = (Arc::clone(host), self.transport.resolver.clone());
+                tokio::spawn(async move { host.resolve(&resolver, 0).await });
+            }
+        }
     }
 
     /// Returns the best node of all.

@@ -46,7 +46,7 @@ impl Host {
     }
 
     /// Looks the name up, and returns its addresses in a ring that starts at the index `first`.
-    pub(super) async fn resolve(
+    pub(crate) async fn resolve(
         &self,
         resolver: &Resolver,
         first: usize,

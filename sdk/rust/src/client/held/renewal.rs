@@ -118,6 +118,7 @@ impl<R: Renew> Renewer<R> {
     ) -> Result<(), Loss> {
         let client = &self.client;
         client.seek_region();
+        client.nodes.route.resolve_all();
         let accept = |reply: &Reply| {
             let mut reply = reply.clone();
             reply.body = client.prefix.strip(reply.body);

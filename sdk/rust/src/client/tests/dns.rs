@@ -1,7 +1,9 @@
 //! Calls to endpoints whose names resolve slowly, or not at all.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::batch_node::{succeed, until};
 use super::*;
 use crate::resolver::Resolver;
 
@@ -76,4 +78,30 @@ async fn a_frozen_address_of_a_name_is_left_for_another() {
     client.release("k", "u").await.unwrap();
     assert!(node.seen()[0].header("host").starts_with("n1.test:"));
     assert_eq!(client.nodes.route.first().address_index, 1);
+}
+
+#[tokio::test]
+async fn a_holder_fails_over_while_dns_is_down() {
+    static IS_DOWN: AtomicBool = AtomicBool::new(false);
+    let used = Node::new(vec![Step::Answer(200, GRANTED)]).await;
+    let spare = Node::computing(async |seen| seen.answer(succeed)).await;
+    let urls = [(&used, "n1.test"), (&spare, "n2.test")];
+    let urls = urls.map(|(node, name)| node.url.replace("127.0.0.1", name));
+    let mut client = Client::new(urls, "k").unwrap().without_proxy().in_order();
+    let resolver = Resolver::new(|_| {
+        if IS_DOWN.load(Ordering::Relaxed) {
+            return Err(io::Error::other("DNS is down"));
+        }
+        Ok(vec![([127, 0, 0, 1], 0).into()])
+    });
+    client
+        .nodes
+        .change_transport(|transport| transport.resolver = resolver);
+    let lock = client.lock(&request()).await.unwrap();
+    let nodes = client.nodes.route.nodes();
+    until(|| nodes.iter().all(|node| node.host.address_count() > 0)).await;
+    assert!(spare.seen().is_empty());
+    IS_DOWN.store(true, Ordering::Relaxed);
+    lock.lease().moved(lock.deadline()).await;
+    assert_eq!(lock.lease().loss(), None);
 }
