@@ -61,6 +61,7 @@ async fn main() -> Result<(), Failure> {
             other => return Err(format!("unknown command {other:?}").into()),
         }
     }
+    drop(locks);
     load.client.close().await;
     Ok(())
 }

@@ -28,7 +28,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
-use self::held::Holder;
+use self::held::{Holder, LocksInUse};
 use crate::call::{Call, token_limit};
 use crate::clock::{Moment, as_ms};
 use crate::endpoint::Endpoint;
@@ -70,6 +70,7 @@ pub struct Client {
     prefix: Prefix,
     release_timeout: Option<Duration>,
     role: Role,
+    in_use: LocksInUse,
     /// Set by [`Client::close`], which waits until all receivers are dropped, or until this time.
     closed: watch::Sender<Option<Moment>>,
 }
@@ -151,18 +152,24 @@ impl Client {
 
     /// Sets the remaining lease, shorter or longer: 1 ms to 366 days, or `Duration::MAX` for no
     /// expiry. The change may take effect without a response, so from the start of the call, rely
-    /// only on the shorter of the old and the new time. Do not use it on the lock of a guard.
+    /// only on the shorter of the old and the new time.
     ///
     /// # Errors
     ///
     /// The errors of [`Client::extend`], and [`Code::Forbidden`](crate::Code::Forbidden) for more
-    /// than 24 h without the permission `long_lease`.
+    /// than 24 h without the permission `long_lease`. [`Error::Request`] if this client renews the
+    /// lock, because its guard would not notice the change.
     pub async fn set_lease(
         &self,
         key: &str,
         uuid: &str,
         lease: Duration,
     ) -> Result<Response<Extended>, Error> {
+        if self.in_use.is_renewed(uuid) {
+            return Err(Error::Request(format!(
+                "this client renews the lock {key:?}, so its lease cannot be set; hint: choose the lease in the acquire, or use `Client::acquire` for a lock that is not renewed"
+            )));
+        }
         let no_expiry = lease == Duration::MAX;
         let change = ExtendRequest {
             lease_ms: (!no_expiry).then(|| as_ms(lease)),

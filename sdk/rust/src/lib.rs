@@ -37,7 +37,8 @@
 //!
 //! The client renews a lock on your tokio runtime, so do not block that runtime. Dropping a guard
 //! releases its lock in the background, and dropping a future cancels its call. Before the process
-//! exits, call [`Client::close`], which waits for these releases.
+//! exits, call [`Client::close`], which waits for these releases. It frees no lock whose guard
+//! still exists.
 //!
 //! A lock is lost if the client cannot renew its lease by the [deadline](HeldLock::deadline). The
 //! example above then stops its work. A process that is paused cannot stop in time, so send the

@@ -105,7 +105,7 @@ impl From<Error> for Failure {
                 "unavailable"
             }
             (Error::MaybeCreated { .. }, _) | (_, "outcome_unknown") => "unknown_outcome",
-            (Error::Reentrant { .. }, _)
+            (Error::Reentrant { .. } | Error::Request(_), _)
             | (
                 _,
                 "invalid_request"

@@ -8,6 +8,7 @@ mod election;
 mod extender;
 mod guard;
 mod holder;
+mod in_use;
 mod keep_alive;
 mod lease;
 mod locking;
@@ -20,5 +21,6 @@ mod warning;
 
 pub use guard::{HeldLock, LockGuard};
 pub(super) use holder::Holder;
+pub(super) use in_use::LocksInUse;
 pub use lease::Lease;
 pub use session::Session;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::held::LocksInUse;
 use super::{Client, Role};
 use crate::client_certificate::ClientCertificate;
 use crate::clock::Moment;
@@ -124,6 +125,7 @@ impl Client {
             fails_fast: false,
             closed: watch::Sender::new(None),
             role: Role::Caller,
+            in_use: LocksInUse::default(),
             prefix: Prefix::default(),
             checks_reentry: true,
             releases_async: true,
@@ -180,16 +182,19 @@ impl Client {
         }
     }
 
-    /// Closes this client and all its clones. Their calls fail with [`Error::Closed`]. Their guards
-    /// and sessions signal a loss and are released, so stop using the protected resources first.
+    /// Closes this client and all its clones. Their calls fail with [`Error::Closed`], and their
+    /// guards and sessions signal a loss.
     ///
-    /// Waits for all releases, including dropped guards and cancelled acquires, for at most the
-    /// [release timeout](Client::with_release_timeout) (5 s by default), and then gives them up.
+    /// Waits until every guard is released or dropped and all releases are confirmed, for at most
+    /// the [release timeout](Client::with_release_timeout) (5 s by default). A lock whose guard
+    /// still exists then may be in use. It is left to expire, with its session, and a warning names
+    /// it. So drop your own guards first.
     pub async fn close(&self) {
         let timeout = self.release_timeout();
         self.closed.send_replace(Some(Moment::now().plus(timeout)));
         // A future that is no longer polled would keep its receiver for ever.
         let _ = tokio::time::timeout(timeout, self.closed.closed()).await;
+        self.in_use.abandon();
     }
 
     pub(super) fn release_timeout(&self) -> Duration {
@@ -208,9 +213,12 @@ impl Client {
     }
 
     /// Waits until [`Client::close`] gives up the pending releases.
-    pub(super) async fn until_close_ends(&self) {
-        self.until_closed().await;
-        let left = self.closed.borrow().map(Moment::left);
-        tokio::time::sleep(left.unwrap_or_default()).await;
+    pub(super) fn until_close_ends(&self) -> impl Future<Output = ()> + use<> {
+        let (begun, closed) = (self.until_closed(), self.closed.clone());
+        async move {
+            begun.await;
+            let left = closed.borrow().map(Moment::left);
+            tokio::time::sleep(left.unwrap_or_default()).await;
+        }
     }
 }

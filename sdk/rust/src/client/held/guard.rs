@@ -5,10 +5,11 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use evermind_protocol::{AcquireRequest, Grant};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::holder::Holder;
+use super::in_use::InUse;
 use super::lease::Lease;
 use super::monitor::Monitor;
 use super::release::{ReleasePlan, ReleaseResult};
@@ -114,7 +115,8 @@ impl fmt::Debug for HeldLock {
 /// A lock that a background task keeps alive. It dereferences to [`HeldLock`].
 ///
 /// Dropping the guard releases the lock in the background. Before the runtime shuts down, call
-/// [`release`](Self::release) or [`Client::close`]; otherwise the lock is held until it expires.
+/// [`release`](Self::release), or drop the guard and call [`Client::close`]; otherwise the lock is
+/// held until it expires.
 #[must_use = "dropping the guard releases the lock"]
 pub struct LockGuard {
     lock: HeldLock,
@@ -123,6 +125,9 @@ pub struct LockGuard {
     /// True if a routine runs under the lock. A drop then means that the routine did not return.
     pub(super) is_scoped: bool,
     task: JoinHandle<ReleaseResult>,
+    in_use: Option<InUse>,
+    /// Keeps a closing client from closing the lock's session.
+    pub(super) session_in_use: Option<watch::Receiver<()>>,
 }
 
 /// The origin of a lock's uuid.
@@ -141,16 +146,29 @@ impl LockGuard {
         (holder, uuid): (Holder, Uuid),
         upkeep: impl Future<Output = ()> + Send + 'static,
     ) -> Self {
-        let (release, released) = oneshot::channel();
+        let (release, mut released) = oneshot::channel();
         let (lease, closed) = (lock.lease.clone(), client.until_closed());
         let mut monitor = Monitor::new(client, lease.clone());
         let key = lock.key().to_owned();
+        let in_use = client.in_use.add(&lock.uuid, &key, lease.clone());
+        let close_ends = client.until_close_ends();
         let fencing_token = lock.fencing_token;
         // On the heap, because each future that passes it on would have room for a copy.
         let upkeep = Box::pin(upkeep);
         let task = tokio::spawn(async move {
-            let plan = monitor.run(upkeep, released, closed).await;
-            let mut plan: ReleasePlan = plan.and_then(Result::ok).unwrap_or_default();
+            let plan = match monitor.run(upkeep, &mut released, closed).await {
+                Some(plan) => plan,
+                // The holder may still be at work, so only its own release frees the lock.
+                None => tokio::select! {
+                    biased;
+                    () = close_ends => {
+                        holder.forget();
+                        return Err(Error::Closed);
+                    }
+                    plan = released => plan,
+                },
+            };
+            let mut plan: ReleasePlan = plan.unwrap_or_default();
             if uuid == Uuid::Adopted {
                 if !lease.was_given_up() {
                     holder.forget();
@@ -173,6 +191,8 @@ impl LockGuard {
             release: Some(release),
             is_scoped: false,
             task,
+            in_use: Some(in_use),
+            session_in_use: None,
         }
     }
 
@@ -234,6 +254,7 @@ impl LockGuard {
     async fn finish(mut self, plan: ReleasePlan) -> ReleaseResult {
         let earlier = self.lock.lease.loss();
         self.lock.lease.give_up(RELEASED);
+        self.in_use = None;
         let acceptance = plan.acceptance();
         if let Some(release) = self.release.take() {
             let _ = release.send(plan);

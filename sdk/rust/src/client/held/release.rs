@@ -107,6 +107,9 @@ impl Release {
         });
         let acceptance = self.plan.acceptance();
         let mut attempt: Releasing = Box::pin(Arc::clone(&self).attempt(until, acceptance));
+        // A holder may release late in the time that a close gives it.
+        let close_ends = *self.client.closed.borrow();
+        let timeout = close_ends.map_or(timeout, Moment::left);
         let (outcome, running) = match within(timeout, &mut attempt).await {
             Some(outcome) => (outcome, None),
             None => (Err(self.unconfirmed()), Some(attempt)),

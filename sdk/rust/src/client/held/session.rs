@@ -38,6 +38,8 @@ pub struct Session {
     reports: watch::Receiver<Report>,
     /// Has a receiver for each uuid that may hold a lock.
     holders: watch::Sender<()>,
+    /// Has a receiver for each guard, and for each call that may return one.
+    guards: watch::Sender<()>,
     task: Mutex<Option<Task>>,
 }
 
@@ -96,9 +98,18 @@ impl Client {
         let mut monitor = Monitor::new(self, lease.clone());
         let renewer = Renewer::new(self, keep_alive, lease.deadline());
         let upkeep = Box::pin(renewer.keep(lease.clone()));
-        let client_closed = self.until_closed();
+        let guards = watch::Sender::new(());
+        let (client, in_use) = (self.clone(), guards.clone());
         let closed = tokio::spawn(async move {
-            monitor.run(upkeep, dropped, client_closed).await;
+            monitor.run(upkeep, dropped, client.until_closed()).await;
+            // Closing the session would free the locks of holders that are still at work.
+            if client.is_closed() {
+                tokio::select! {
+                    biased;
+                    () = client.until_close_ends() => return Err(Error::Closed),
+                    () = in_use.closed() => {}
+                }
+            }
             match close {
                 Some(close) => Arc::new(close).send().await.map(drop),
                 None => Ok(()),
@@ -110,6 +121,7 @@ impl Client {
             lease,
             reports,
             holders: watch::Sender::new(()),
+            guards,
             task: Mutex::new(Some(Task { open, closed })),
         }
     }
@@ -152,7 +164,7 @@ impl Session {
         let mut request = locking::as_new_holder(&self.client, request.clone())?;
         (request.lease_ms, request.session) = (None, Some(self.id.clone()));
         request.no_expiry = false;
-        let began = Moment::now();
+        let (began, in_use) = (Moment::now(), self.guards.subscribe());
         let session = Persistence::Session {
             lease: self.lease.clone(),
             _pending: self.holders.subscribe(),
@@ -191,7 +203,9 @@ impl Session {
             }
         };
         let holder = (holder, Uuid::Generated);
-        Ok(LockGuard::start(&self.client, lock, holder, upkeep))
+        let mut guard = LockGuard::start(&self.client, lock, holder, upkeep);
+        guard.session_in_use = Some(in_use);
+        Ok(guard)
     }
 
     /// Runs `routine` while holding a [lock](Self::lock) of this session, and then releases the

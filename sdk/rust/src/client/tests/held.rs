@@ -165,7 +165,7 @@ async fn a_retried_release_with_after_returns_the_real_time_or_the_refusal() {
 }
 
 #[tokio::test]
-async fn closing_the_client_ends_its_sessions_and_their_locks() {
+async fn a_session_is_closed_with_its_client_once_its_locks_are_released() {
     let gone = || Step::Answer(404, r#"{"code":"session_not_found"}"#);
     let steps = vec![
         Step::Answer(200, SESSION),
@@ -177,15 +177,33 @@ async fn closing_the_client_ends_its_sessions_and_their_locks() {
     let client = client(&[&node]);
     let session = client.session(LONG, None).await.unwrap();
     let lock = session.lock(&request()).await.unwrap();
-    client.clone().close().await;
+    let holder = async {
+        lock.lost().await;
+        assert!(matches!(lock.release().await, Err(Error::Lost(_))));
+    };
+    tokio::join!(client.close(), holder);
     session.lost().await;
-    assert!(matches!(lock.release().await, Err(Error::Lost(_))));
     assert!(matches!(client.lock(&request()).await, Err(Error::Closed)));
     let seen = seen(&node, 4).await;
-    assert!(
-        seen.iter()
-            .any(|it| it.line.starts_with("POST /v1/sessions/close"))
-    );
+    assert!(seen[3].line.starts_with("POST /v1/sessions/close"));
+}
+
+#[tokio::test]
+async fn closing_the_client_frees_no_lock_whose_guard_exists() {
+    let mut steps = granting();
+    steps.insert(0, Step::Answer(200, SESSION));
+    let node = Node::new(steps).await;
+    let client = client(&[&node]).with_release_timeout(Duration::from_millis(200));
+    let session = client.session(LONG, None).await.unwrap();
+    let request = AcquireRequest::new("k", LONG);
+    let guards = [session.lock(&request).await, client.lock(&request).await];
+    client.close().await;
+    assert!(matches!(session.close().await, Err(Error::Closed)));
+    for guard in guards {
+        let outcome = guard.unwrap().release().await;
+        assert!(matches!(outcome, Err(Error::Lost(_))));
+    }
+    assert_eq!(node.seen().len(), 3);
 }
 
 #[test]
