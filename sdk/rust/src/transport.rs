@@ -32,7 +32,6 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::sync::Semaphore;
 
-use self::known_cluster::KnownCluster;
 use self::leader_search::LeaderSearch;
 use self::reading::Head;
 use self::secrets::Secrets;
@@ -51,6 +50,7 @@ pub(crate) use connection::Connection;
 pub(crate) use direct::{Download, Probe};
 pub(crate) use heartbeats::Heartbeats;
 pub(crate) use host::Host;
+pub(crate) use known_cluster::KnownCluster;
 pub(crate) use leader_search::SEARCH_INTERVAL;
 pub(crate) use proxies::Proxies;
 pub(crate) use reply::{Reply, TransportError};

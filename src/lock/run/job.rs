@@ -63,6 +63,7 @@ impl Job<'_> {
         let held_until = outcome.as_ref().ok().and_then(|outcome| outcome.held_until);
         let in_time = held_until.is_some_and(|end| Moment::now() < end);
         // The release comes first, because writing to stderr may block.
+        let cluster = client.cluster_identity().map(|it| it.id);
         let mut ended = None;
         let mut is_left_held = false;
         let mut success_code = 0;
@@ -120,7 +121,14 @@ impl Job<'_> {
             success_code = exit::UNAVAILABLE;
         }
         let mut outcome = outcome?;
-        let ended = ended.map(|why| format!("another client released it: {why}"));
+        let is_restored = cluster.is_some() && client.cluster_identity().map(|it| it.id) != cluster;
+        let ended = ended.map(|why| {
+            if is_restored {
+                "the cluster was restored from a backup without it".to_owned()
+            } else {
+                format!("another client released it: {why}")
+            }
+        });
         outcome.lost = outcome.lost.or(ended);
         outcome.conclude(noun, self.options.linger, success_code)
     }

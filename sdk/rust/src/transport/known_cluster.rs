@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderValue};
 use parking_lot::Mutex;
 
 /// The cluster that the client belongs to, and its id as the value of a request header.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct KnownCluster(Mutex<Option<(ClusterIdentity, HeaderValue)>>);
 
 impl KnownCluster {
@@ -45,8 +45,7 @@ impl KnownCluster {
             .is_some_and(|(from, known)| from.id != known.id && !has_ancestor(response, known.id))
     }
 
-    /// Returns `true` if a stream from the cluster `from` must be discarded, because the client
-    /// belongs to another cluster by now.
+    /// Returns `true` if the client belongs to another cluster than `from` by now.
     pub(crate) fn has_left(&self, from: Option<ClusterIdentity>) -> bool {
         from.zip(self.identity())
             .is_some_and(|(from, known)| from.id != known.id)

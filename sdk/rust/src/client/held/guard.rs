@@ -182,7 +182,7 @@ impl LockGuard {
                 && let Some(loss) = error.to_loss(Some(&key))
                 && lease.loss().is_some_and(|end| end.reason == RELEASED)
             {
-                monitor.report(&loss);
+                monitor.report(&lease.explain(loss));
             }
             outcome
         });
@@ -271,7 +271,8 @@ impl LockGuard {
             outcome = &mut self.task => outcome.unwrap_or(Err(Error::Closed)),
         };
         let key = Some(self.lock.key());
-        match earlier.or_else(|| outcome.as_ref().err()?.to_loss(key)) {
+        let reported = outcome.as_ref().err().and_then(|error| error.to_loss(key));
+        match earlier.or(reported.map(|loss| self.lock.lease.explain(loss))) {
             Some(loss) => Err(loss.into()),
             None => outcome,
         }

@@ -116,7 +116,7 @@ mod tests {
         let now = Moment::now();
         let later = now.plus(Duration::from_hours(1));
         let is_lost = |report: &Report, token, granted| {
-            let lease = Lease::new(None, later, &Arc::default());
+            let lease = Lease::new(None, later, &Arc::default(), &Arc::default());
             report.apply(&lease, token, granted);
             lease.loss().is_some()
         };

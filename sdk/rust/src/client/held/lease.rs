@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_protocol::Code;
+use evermind_protocol::{ClusterIdentity, Code};
 use tokio::sync::watch;
 
 use crate::clock::Moment;
 use crate::error::Loss;
 use crate::timer::Timer;
+use crate::transport::KnownCluster;
 
 pub(super) const MAX_HOLD_PASSED: &str = "it has reached its maximum hold time";
+const RESTORED: &str = "the cluster was restored from a backup without it";
 const NOT_SENT: &str = "the process did not run in time to send a renewal";
 
 pub(super) fn not_renewed(details: &str) -> String {
@@ -27,6 +29,7 @@ pub struct Lease {
     /// The state of the session, if this is the lease of one of its locks.
     session: Option<watch::Sender<State>>,
     pub(super) timer: Arc<Timer>,
+    cluster: Arc<KnownCluster>,
 }
 
 #[derive(Debug)]
@@ -41,6 +44,8 @@ struct State {
     /// False while `cause` describes only a first attempt that is not late yet.
     is_error: bool,
     stop_time: Duration,
+    /// The cluster that has granted or last renewed the lease.
+    confirmed_by: Option<ClusterIdentity>,
 }
 
 impl State {
@@ -58,7 +63,12 @@ impl State {
 
 impl Lease {
     /// Creates the lease of the lock `key`, or of a session if `key` is `None`.
-    pub(super) fn new(key: Option<String>, deadline: Moment, timer: &Arc<Timer>) -> Self {
+    pub(super) fn new(
+        key: Option<String>,
+        deadline: Moment,
+        timer: &Arc<Timer>,
+        cluster: &Arc<KnownCluster>,
+    ) -> Self {
         let own = watch::Sender::new(State {
             key,
             deadline,
@@ -67,17 +77,19 @@ impl Lease {
             cause: None,
             is_error: false,
             stop_time: Duration::ZERO,
+            confirmed_by: cluster.identity(),
         });
         Self {
             own,
             session: None,
             timer: Arc::clone(timer),
+            cluster: Arc::clone(cluster),
         }
     }
 
     /// Creates the lease of a lock that ends with this session, and at `limit` at the latest.
     pub(super) fn of_lock(&self, key: String, limit: Moment) -> Self {
-        let mut lease = Self::new(Some(key), limit, &self.timer);
+        let mut lease = Self::new(Some(key), limit, &self.timer, &self.cluster);
         lease.set_cause(MAX_HOLD_PASSED.to_owned(), true);
         lease.session = Some(self.own.clone());
         lease
@@ -160,6 +172,7 @@ impl Lease {
         self.update(|state| {
             state.deadline = deadline;
             state.cause = None;
+            state.confirmed_by = self.cluster.identity();
         });
     }
 
@@ -185,6 +198,17 @@ impl Lease {
         }
     }
 
+    /// Corrects the reason of a loss that a successor of the lease's cluster has reported. Such a
+    /// cluster never knew the lease, and blames its expiry or another holder.
+    pub(super) fn explain(&self, mut loss: Loss) -> Loss {
+        let confirmed_by = self.own.borrow().confirmed_by;
+        let is_unknown = loss.code.is_some_and(|code| code != Code::ForceReleased);
+        if is_unknown && self.cluster.has_left(confirmed_by) {
+            RESTORED.clone_into(&mut loss.reason);
+        }
+        loss
+    }
+
     /// Ends the lease now, unless it is already lost. `code` is the cluster's reason.
     pub(super) fn end(&self, code: Option<Code>, reason: &str) {
         self.finish(code, reason, false);
@@ -194,14 +218,13 @@ impl Lease {
         if self.loss().is_some() {
             return;
         }
+        let key = self.own.borrow().key.clone();
+        let reason = reason.to_owned();
+        let loss = self.explain(Loss { key, code, reason });
         self.update(|state| {
             state.deadline = Moment::now();
             state.is_given_up = is_given_up;
-            state.ended = Some(Loss {
-                key: state.key.clone(),
-                code,
-                reason: reason.to_owned(),
-            });
+            state.ended = Some(loss);
         });
     }
 
@@ -224,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_renewal_after_the_deadline_does_not_undo_the_loss() {
-        let lease = Lease::new(None, Moment::now(), &Arc::default());
+        let lease = Lease::new(None, Moment::now(), &Arc::default(), &Arc::default());
         lease.renewed(Moment::now().plus(HOUR));
         assert!(lease.loss().is_some() && lease.remaining().is_zero());
     }
@@ -232,7 +255,7 @@ mod tests {
     #[test]
     fn the_lock_of_a_session_ends_with_the_session_or_at_its_own_limit() {
         let now = Moment::now();
-        let session = Lease::new(None, now.plus(HOUR), &Arc::default());
+        let session = Lease::new(None, now.plus(HOUR), &Arc::default(), &Arc::default());
         let lock = session.of_lock("k".to_owned(), now.plus(HOUR * 2));
         assert_eq!(lock.deadline(), now.plus(HOUR));
         session.renewed(now.plus(HOUR * 3));

@@ -109,6 +109,11 @@ impl Client {
         run(self, request, self.lock(request).await?, routine).await
     }
 
+    pub(super) fn new_lease(&self, key: Option<String>, deadline: Moment) -> Lease {
+        let nodes = &self.nodes;
+        Lease::new(key, deadline, &nodes.shared.timer, &nodes.transport.cluster)
+    }
+
     /// Returns the time limit of an acquire that starts now.
     fn limit_of(&self, request: &AcquireRequest) -> Moment {
         let wait = request.wait().duration_max();
@@ -127,7 +132,7 @@ impl Client {
         let mut renewer = Renewer::new(self, extender, grant.deadline());
         let deadline = renewer.confirm(&grant.value.config.key, limit).await?;
         let key = granted_keys(request, &grant.value).first().cloned();
-        let lease = Lease::new(key, deadline, &self.nodes.shared.timer);
+        let lease = self.new_lease(key, deadline);
         let lock = HeldLock::new(request, &grant.value, lease.clone());
         let holder = match holder {
             Some(holder) => (holder, Uuid::Generated),

@@ -83,7 +83,7 @@ impl Client {
     }
 
     fn keep_alive(&self, opened: Response<SessionResponse>, ttl: Duration, role: Role) -> Session {
-        let lease = Lease::new(None, opened.deadline(), &self.nodes.shared.timer);
+        let lease = self.new_lease(None, opened.deadline());
         let id = opened.value.id.clone();
         self.nodes.route.resolve_all();
         let (keep_alive, reports) = KeepAlive::new(opened.value, ttl);

@@ -292,3 +292,16 @@ async fn a_long_lease_ends_at_its_maximum_hold() {
     let lock = client(&[&node]).lock(&request).await.unwrap();
     assert!((LONG / 2..LONG).contains(&lock.remaining()));
 }
+
+#[tokio::test]
+async fn a_release_that_finds_a_successor_without_the_lock_names_the_restore() {
+    for (successor, is_restored) in [("0000000a/1", false), ("0000000b/99", true)] {
+        let gone = Step::Answer(404, r#"{"code":"lock_not_found"}"#);
+        let node = Node::new(vec![Step::Answer(200, LONG_GRANT), gone]).await;
+        let client = client(&[&node]).with_cluster("0000000a/1".parse().unwrap());
+        let guard = client.lock(&AcquireRequest::new("k", LONG)).await.unwrap();
+        let _moved = client.with_cluster(successor.parse().unwrap());
+        let text = guard.release().await.unwrap_err().to_string();
+        assert_eq!(text.contains("restored"), is_restored, "{text}");
+    }
+}
