@@ -183,8 +183,12 @@ impl Driver {
             .insert(command.id.clone(), outcome);
         let session = (command.session.as_ref()).map(|id| self.state.lock().sessions[id].clone());
         let routine = |lock| self.routine(command, lock);
-        let outcome = if command.op == "campaign" {
-            let guard = self.client.campaign(&request).await?;
+        let outcome = if command.op == "campaign" || command.explicit {
+            let guard = match session {
+                Some(session) => session.lock(&request).await?,
+                None if command.explicit => self.client.lock(&request).await?,
+                None => self.client.campaign(&request).await?,
+            };
             let outcome = routine(HeldLock::clone(&guard)).await;
             outcome.and(guard.release().await.map_err(Failure::from))
         } else if let Some(session) = session {
@@ -222,9 +226,16 @@ impl Driver {
             nested.retain_mut(|call| call.as_mut().poll(context).is_pending());
             Poll::Pending
         });
+        let lost = async {
+            lock.lost().await;
+            report(&command.id, "lost", json!({}));
+            if command.busy {
+                pending::<()>().await;
+            }
+        };
         tokio::select! {
             () = ended => {}
-            _ = lock.lost() => report(&command.id, "lost", json!({})),
+            () = lost => {}
         }
         for call in nested {
             tokio::spawn(call);

@@ -33,6 +33,8 @@ pub(crate) struct Command {
     pub(crate) snapshot: bool,
     pub(crate) after: Option<String>,
     pub(crate) fail: bool,
+    pub(crate) busy: bool,
+    pub(crate) explicit: bool,
     pub(crate) spawned: bool,
     pub(crate) token_file: Option<String>,
     pub(crate) timeout: Option<u64>,
