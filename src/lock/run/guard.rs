@@ -29,8 +29,10 @@ const TICK: Duration = Duration::from_millis(200);
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for the thread that reads signals to pass one on.
 const LATE_SIGNAL_TIMEOUT: Duration = Duration::from_millis(100);
+/// A longer time between two lease checks means that this process did not run.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 const NOT_SENT: &str = "the process did not run in time to send a renewal";
-const STOPPED: &str = "the process was stopped, or got no response, for too long";
+const STOPPED: &str = "this process was stopped, or the machine slept, for too long";
 
 pub(super) struct Guard<'a> {
     held: &'a Held,
@@ -46,6 +48,9 @@ pub(super) struct Guard<'a> {
     groups: Vec<Pid>,
     /// True once a signal has asked the job to end.
     was_interrupted: bool,
+    checked_at: Moment,
+    /// True if this process came out of a pause after SIGTERM was due.
+    was_paused: bool,
     outcome: RunOutcome,
 }
 
@@ -87,6 +92,8 @@ impl<'a> Guard<'a> {
             has_started: false,
             groups: Vec::new(),
             was_interrupted: false,
+            checked_at: Moment::now(),
+            was_paused: false,
             outcome: RunOutcome::default(),
         })
     }
@@ -94,9 +101,12 @@ impl<'a> Guard<'a> {
     /// Follows the lease until the command and its descendants have exited.
     pub(super) async fn run(mut self) -> Result<RunOutcome, Failure> {
         let lease = self.held.lease();
-        loop {
+        let why = loop {
             let known = lease.deadline();
+            self.note_pause();
             self.follow(known);
+            // After a pause, timers fire before the watchdog's events are read, so it gets one tick.
+            let is_overdue = Moment::now() >= self.schedule.kill_at().plus(WATCHDOG_TIMEOUT);
             self.watchdog.reap_children(&mut self.canary);
             tokio::select! {
                 // Events come first: the job may have finished while this process was stopped.
@@ -109,22 +119,21 @@ impl<'a> Guard<'a> {
                         return Ok(self.outcome);
                     }
                     Some(event) => self.on_event(event)?,
-                    None => break,
+                    None => break "the watchdog process has died".to_owned(),
                 },
                 received = self.canary.next() => self.on_signal(received),
                 signal = self.signals.next() => self.on_arrival(signal),
                 () = lease.moved(known) => {}
                 () = tokio::time::sleep(TICK) => {
-                    if Moment::now() >= self.schedule.kill_at().plus(WATCHDOG_TIMEOUT) {
-                        break;
+                    if is_overdue {
+                        break self.why_not_renewed();
                     }
                 }
             }
-        }
+        };
         drop(self.canary);
         self.outcome.leftovers.stuck = self.watchdog.kill_with_job(&self.groups);
-        let why = "the watchdog process has died";
-        self.outcome.lost.get_or_insert_with(|| why.to_owned());
+        self.outcome.lost.get_or_insert(why);
         Ok(self.outcome)
     }
 
@@ -154,10 +163,10 @@ impl<'a> Guard<'a> {
                     self.control.on_stop(signal, &self.watchdog);
                 }
             }
-            Event::Terminating => self.lose(match self.held.renewal_error() {
-                _ if self.control.was_suspended => STOPPED.to_owned(),
-                error => error.unwrap_or_else(|| NOT_SENT.to_owned()),
-            }),
+            Event::Terminating => {
+                let why = self.why_not_renewed();
+                self.lose(why);
+            }
             Event::Exited(exit) => {
                 self.outcome.exit = Some(exit);
                 self.outcome.has_caller_missed_key = self.control.on_exit(exit.signal());
@@ -224,8 +233,24 @@ impl<'a> Guard<'a> {
                 self.lose(why);
             }
         } else if self.outcome.lost.is_none() && self.timing.before(deadline) != self.schedule {
-            self.control.was_suspended = false;
+            self.was_paused = false;
             self.reschedule(self.timing.before(deadline));
+        }
+    }
+
+    fn note_pause(&mut self) {
+        let now = Moment::now();
+        self.was_paused |= now >= self.schedule.term_at() && now.since(self.checked_at) > PAUSE_MIN;
+        self.checked_at = now;
+    }
+
+    fn why_not_renewed(&mut self) -> String {
+        self.note_pause();
+        match (self.held.renewal_error(), self.was_paused) {
+            (None, false) => NOT_SENT.to_owned(),
+            (None, true) => STOPPED.to_owned(),
+            (Some(error), false) => error,
+            (Some(error), true) => format!("{error}, and {STOPPED}"),
         }
     }
 

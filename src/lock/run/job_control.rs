@@ -28,8 +28,6 @@ pub(super) struct JobControl {
     deferred_stop: Option<Signal>,
     /// The last signal that was sent to this process.
     last_signal: Option<Signal>,
-    /// True if this process was suspended since the last renewal.
-    pub(super) was_suspended: bool,
     /// True once the watchdog has reported that it waits for processes that the command left.
     pub(super) is_lingering: bool,
 }
@@ -45,7 +43,6 @@ impl JobControl {
             is_sigcont_queried: false,
             deferred_stop: None,
             last_signal: None,
-            was_suspended: false,
             is_lingering: false,
         }
     }
@@ -110,7 +107,7 @@ impl JobControl {
             // The command may have ignored the signal, and left no process.
             self.deferred_stop = Some(signal);
         } else if !self.has_sigcont() {
-            self.was_suspended |= self.signals.stop(signal, Scope::Process);
+            self.signals.stop(signal, Scope::Process);
         }
     }
 
@@ -164,7 +161,7 @@ impl JobControl {
             self.deferred_stop = Some(signal);
             return;
         }
-        (self.suspended_by, self.was_suspended) = (Some(signal), true);
+        self.suspended_by = Some(signal);
         // An orphaned process group does not stop. A job that needs the terminal would then be
         // resumed and stopped in a loop, so it waits for a real SIGCONT.
         if !needs_terminal(signal) {

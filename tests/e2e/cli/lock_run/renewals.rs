@@ -6,7 +6,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::supervision::never_extends;
+use super::supervision::{healthy, never_extends};
 use super::{EXIT_TIMEOUT, LOST};
 use crate::harness::command::Running;
 use crate::harness::process::evermind;
@@ -97,4 +97,18 @@ fn a_lost_lock_names_the_maximum_hold() {
             LOST,
             "the lock was lost: it has reached its maximum hold time",
         );
+}
+
+#[test]
+fn a_lock_that_is_lost_during_a_stop_names_the_stop() {
+    let nodes = [Node::new(healthy)];
+    let mut running = start(&nodes, "lock run k --lease 3s -- sh -c echo;sleep${IFS}600");
+    running.line(EXIT_TIMEOUT);
+    running.signal(Signal::SIGSTOP);
+    // The stop outlasts the lease, and also the time after which the watchdog counts as stuck.
+    std::thread::sleep(Duration::from_millis(6_500));
+    running.signal(Signal::SIGCONT);
+    running
+        .end(EXIT_TIMEOUT)
+        .failed(LOST, "this process was stopped, or the machine slept");
 }
