@@ -109,7 +109,7 @@ impl Job<'_> {
             Released::Failed(error) => {
                 say!("warning: the {noun} {name:?} was not released: {error}");
                 say!(
-                    "hint: the {noun} ends when its lease expires, or with `evermind {noun} break`"
+                    "hint: the {noun} ends when its lease expires, or with `evermind {noun} break --now`"
                 );
             }
         }
