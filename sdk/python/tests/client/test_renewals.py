@@ -16,7 +16,7 @@ import evermind
 from evermind import aio
 from evermind._time import now
 
-from .support import TEST_TIMEOUT, both_clients, close, context_for, eventually, serving
+from .support import TEST_TIMEOUT, both_clients, close, context_for, copy, eventually, serving
 
 SUCCESS = {
     "acquired": True,
@@ -198,6 +198,43 @@ def test_a_slow_handshake_is_awaited_until_the_reserve(monkeypatch: pytest.Monke
             await close(client)
 
     asyncio.run(main())
+
+
+@both_clients
+def test_a_late_handshake_counts_and_holds_up_no_attempt(
+    kind: Any, pem: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node, connections, is_open = Node(), [], asyncio.Event()
+
+    async def main() -> None:
+        async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            connections.append(writer)
+            if len(connections) == 2:
+                await is_open.wait()
+            elif len(connections) > 2:
+                await reader.read()
+                # The client has given up a younger handshake, so the older is late too.
+                is_open.set()
+                return
+            upstream = await asyncio.open_connection(*target.split(":"))
+            await asyncio.gather(copy(reader, upstream[1]), copy(upstream[0], writer))
+
+        tls = context_for(ssl.Purpose.CLIENT_AUTH, pem)
+        async with serving(node.serve, tls) as target, serving(relay) as address:
+            context = context_for(ssl.Purpose.SERVER_AUTH, pem)
+            client = kind(
+                f"https://{address}", api_key="k", ssl_context=context, timeout=TEST_TIMEOUT
+            )
+            grant = await hold(client)
+            monkeypatch.setattr("evermind._http.exchange._SILENCE_MAX", 0.2)
+            router = grant.core.transport._router
+            grant.core.runtime.post(router.renewal_lane(router.nodes[0]).pool.clear)
+            await renew(grant)
+            await renew(grant)
+            await close(client)
+
+    asyncio.run(main())
+    assert node.renewals[:2] == [1, 1]
 
 
 @both_clients

@@ -16,7 +16,7 @@ from evermind._time import now
 # Reaches five nodes within 2 s.
 RELEASE_HEDGE = 0.4
 _PENDING_MAX = 50_000
-# The longest call in the background, and the pause before the next.
+# The longest call in the background, unless `timeout` is longer, and the pause before the next.
 _ROUND_MAX = 10.0
 _ROUND_PAUSE = 0.5
 # A call that overruns its time limit by this much was frozen, with its process.
@@ -106,7 +106,7 @@ class Release:
         error: EvermindError | None = EvermindError("no node has responded", "unconfirmed")
         try:
             while (left := self._left()) > 0:
-                limit = _ROUND_MAX if self._has_warned else self._core.config.timeout
+                limit = max(_ROUND_MAX if self._has_warned else 0, self._core.config.timeout)
                 error = await self._call(min(left, limit))
                 if not error or not _is_unconfirmed(error):
                     break

@@ -28,6 +28,7 @@ _decode = json.JSONDecoder().decode
 
 class _Exchange(Protocol):
     ended: float
+    late_at: float
     spread: float
 
     def is_connected(self) -> bool: ...

@@ -16,8 +16,10 @@ from evermind._runtime.parser import Response
 from evermind._runtime.timers import Timer
 from evermind._time import now
 
-# A request that cannot be waiting at its node is closed after this many seconds.
+# A request that cannot be waiting at its node is late after this many seconds.
 _SILENCE_MAX = 5.0
+# The age at which a late request is closed, even if its lane has kept it.
+_LATE_MAX = 30.0
 
 _is_repeat = attrgetter("is_repeat")
 
@@ -31,6 +33,7 @@ class _Lane(Protocol):
     def submit(self, attempt: Attempt) -> None: ...
     def refuse_batches(self) -> None: ...
     def finish(self, exchange: "Exchange") -> None: ...
+    def keep_late(self, exchange: "Exchange") -> bool: ...
 
 
 class Exchange:
@@ -59,12 +62,14 @@ class Exchange:
         self._is_repeat = any(map(_is_repeat, attempts))
         doubts_idle = self._is_repeat and not attempts[0].is_node_reachable
         self._connection = lane.pool.take(doubts_idle)
-        spec, limit = attempts[0].spec, _SILENCE_MAX
+        spec, limit = attempts[0].spec, max(_SILENCE_MAX, lane.cluster.config.timeout)
+        self._is_renewal = spec.lane == "renewal"
         if self.may_wait:
             limit = min(spec.window, spec.window_max or math.inf) + (spec.grace or limit)
-        elif spec.lane == "renewal":
-            self.spread = jitter()
-        self._timer = lane.cluster.runtime.timers.call_at(self.sent + limit, self._expire)
+        elif self._is_renewal:
+            self.spread, limit = jitter(), _SILENCE_MAX
+        self.late_at = self.sent + limit
+        self._timer = lane.cluster.runtime.timers.call_at(self.late_at, self._expire)
 
     def start(self) -> None:
         """Send the request."""
@@ -131,6 +136,10 @@ class Exchange:
             self._time_out()
 
     def _time_out(self) -> None:
+        if self._is_renewal and self._lane.keep_late(self):
+            timers = self._lane.cluster.runtime.timers
+            self._timer = timers.call_at(self.sent + _LATE_MAX, self._expire)
+            return
         self._connection.close()
         self._receive(TimeoutError("timed out"))
 

@@ -45,6 +45,7 @@ class Lane:
         self._node = pool.node
         self._width = width
         self._in_flight: set[Exchange] = set()
+        self._late: Exchange | None = None
         self._recent: deque[Exchange] = deque(maxlen=_DIRECT_MAX)
         self._queues: dict[_Kind, dict[Attempt, None]] = {}
         self._singles_until = 0.0
@@ -81,8 +82,21 @@ class Lane:
     def finish(self, exchange: Exchange) -> None:
         """Free the place of a request."""
         self._in_flight.discard(exchange)
+        if exchange is self._late:
+            self._late = None
         if self._queues:
             self.cluster.runtime.call_soon(self._flush)
+
+    def keep_late(self, exchange: Exchange) -> bool:
+        """Free the place of a late request, and return `True`, unless one is kept already.
+
+        On a slow link every request is late, so one has to stay open for its response.
+        """
+        if self._late:
+            return False
+        self.finish(exchange)
+        self._late = exchange
+        return True
 
     def _is_quiet(self) -> bool:
         if self._queues or len(self._in_flight) >= self._width:

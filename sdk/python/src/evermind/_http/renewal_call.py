@@ -110,9 +110,9 @@ class RenewalCall:
             due = earliest if now() < earliest else self._late_at(newest)
             if now() >= due and newest.exchange and not newest.exchange.is_connected():
                 self._awaited = newest
-            if newest is self._awaited:
+            if newest is self._awaited and newest.exchange:
                 # A whole fleet may be reconnecting, and more handshakes would slow it down.
-                due = max(due, self._patient_until)
+                due = max(due, min(newest.exchange.late_at, self._patient_until))
             if now() < due:
                 await self._waiter.until(due)
                 return
