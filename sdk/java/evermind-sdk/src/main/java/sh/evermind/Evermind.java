@@ -215,8 +215,8 @@ public final class Evermind extends Locker implements LockClient {
 
     /**
      * Sets the time that a call may take beyond its wait for the lock, including DNS, TLS and
-     * retries: 1 ms to 24 h. The default is 5 s. A single attempt may use all of it, so raise it
-     * on a slow link. It does not limit renewals.
+     * retries: 1 ms to 24 h. The default is 5 s. A single attempt may use all of it, so raise it on
+     * a slow link. It does not limit renewals.
      */
     public Builder timeout(Duration timeout) {
       settings.timeout = Arguments.upToADay("timeout", timeout, 1);

@@ -73,6 +73,7 @@ class LockRegistryTest extends RegistryFixture {
       assertThrows(TimeoutException.class, () -> registry.executeLocked(key, wait, () -> 1));
     }
     assertFalse(registry.obtain(key).tryLock());
+    rival.obtain(key).unlock();
   }
 
   @Test
@@ -99,6 +100,7 @@ class LockRegistryTest extends RegistryFixture {
     await(() -> client.get(key).orElseThrow().waiting() == 1);
     threads.shutdownNow();
     waiter.get();
+    rival.obtain(key).unlock();
   }
 
   @Test
@@ -113,13 +115,12 @@ class LockRegistryTest extends RegistryFixture {
   }
 
   @Test
-  void theDefaultLeaseGrowsAtItsFirstRenewal() throws Exception {
+  void theDefaultLeaseIs30Seconds() {
     var defaults = new EvermindLockRegistry(client);
     defaults.obtain(key).lock();
-    while (defaults.heldLock(key).remaining().toSeconds() <= 10) {
-      defaults.renewLock(key);
-      Thread.sleep(10);
-    }
+    defaults.renewLock(key);
+    long seconds = defaults.heldLock(key).remaining().toSeconds();
+    assertTrue(10 < seconds && seconds < 30, seconds + " s");
     defaults.obtain(key).unlock();
   }
 
@@ -155,6 +156,7 @@ class LockRegistryTest extends RegistryFixture {
 
     assertTrue(lock.tryLock());
     assertTrue(registry.heldLock(key).fencingToken() > held.fencingToken());
+    lock.unlock();
   }
 
   @Test

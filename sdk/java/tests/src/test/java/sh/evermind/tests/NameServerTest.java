@@ -17,6 +17,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
 import sh.evermind.Evermind;
+import sh.evermind.HeldLock;
 import sh.evermind.LockRequest;
 import sh.evermind.errors.UnavailableException;
 import sh.evermind.junit.DevCluster;
@@ -78,8 +79,10 @@ class NameServerTest {
       var builder = Evermind.builder().endpoints("http://locks:" + port);
       try (Evermind evermind = builder.timeout(Duration.ofSeconds(30)).build()) {
         LockRequest request = LockRequest.of("k").withLease(Duration.ofMinutes(1));
-        evermind.lock(request).onLost(renewal::completeExceptionally);
-        renewal.get();
+        try (HeldLock lock = evermind.lock(request)) {
+          lock.onLost(renewal::completeExceptionally);
+          renewal.get();
+        }
       } finally {
         old.stop(0);
         next.stop(0);

@@ -43,7 +43,9 @@ class VirtualThreadsTest {
         .submit(
             () -> {
               try (evermind) {
-                return evermind.lock(LockRequest.of("virtual").withLease(Duration.ofHours(1)));
+                var lock = evermind.lock(LockRequest.of("virtual").withLease(Duration.ofHours(1)));
+                lock.onLost(loss -> lock.releaseAsync());
+                return lock;
               }
             })
         .get();
@@ -54,7 +56,7 @@ class VirtualThreadsTest {
   void busyCarrierDoesNotStallTheClient(DevCluster cluster, Evermind other) throws Exception {
     ReadmeTest.run(
         VirtualThreadsTest.class.getName(), cluster, "-Djdk.virtualThreadScheduler.parallelism=1");
-    assertTrue(other.get("virtual").isEmpty(), "closing releases the locks of its thread");
+    assertTrue(other.get("virtual").isEmpty(), "closing waits for the release");
   }
 
   /**

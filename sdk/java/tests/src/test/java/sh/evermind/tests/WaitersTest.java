@@ -44,7 +44,7 @@ class WaitersTest {
       throws Exception {
     List<Running<Boolean>> waiters = new ArrayList<>();
     for (int i = 0; i < 4; i++) {
-      other.lock(request("full-" + i));
+      other.acquire(request("full-" + i));
       waiters.addAll(startWaiters(evermind, "full-" + i, 65));
     }
     HeldLock held = other.lock(request("no-slot"));
