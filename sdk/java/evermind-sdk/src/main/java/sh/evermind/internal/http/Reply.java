@@ -131,7 +131,8 @@ public record Reply(Object json, Failure failure, Moment sent) {
 
   /**
    * Returns true for a grant that has less than two thirds of its lease left. The allowance for
-   * clock drift grows with the wait: after ten minutes it is 6 s.
+   * clock drift grows with the wait: after ten minutes it is 6 s. A grant also looks stale if the
+   * wall clock was set forward during the wait.
    *
    * @param hasCleanUp false if a failed second read would leave the lock held, so that any time
    *     left is enough
@@ -141,7 +142,8 @@ public record Reply(Object json, Failure failure, Moment sent) {
       return false;
     }
     Duration enough = Durations.scale(Durations.min(time("expiresIn"), TRUST_MAX), 2.0 / 3);
-    return hasCleanUp ? deadline().remaining().compareTo(enough) < 0 : deadline().isPast();
+    Duration left = deadline().certainAt(Moment.now());
+    return hasCleanUp ? left.compareTo(enough) < 0 : left.isZero();
   }
 
   /**

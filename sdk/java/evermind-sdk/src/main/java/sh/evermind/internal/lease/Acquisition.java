@@ -212,7 +212,7 @@ public final class Acquisition {
           if (failure == null && kind != Kind.PLAIN) {
             hold =
                 session == null ? new LeasedHold(this, reply) : new SessionHold(this, reply, gaps);
-            failure = hold.begin();
+            failure = hold.begin(reply);
           } else if (failure == null && acquirer != null) {
             core.plainGrants.add(uuid, acquirer, reply.deadline());
           }

@@ -58,6 +58,11 @@ public abstract class Hold implements TimerGroup.Member {
     }
   }
 
+  /** Signals a loss, which ends the renewals but sends no release. Any thread may call this. */
+  public final void leaveToExpire(Failure cause) {
+    loss.signal(cause);
+  }
+
   /** Gives the lock up if its acquirer exits. Any thread may call this. */
   public final void endWithAcquirer() {
     endsWithAcquirer = true;
@@ -139,13 +144,15 @@ public abstract class Hold implements TimerGroup.Member {
   }
 
   /** Starts keeping the lock alive. Returns the reason if it is already lost, or else null. */
-  final Failure begin() {
+  final Failure begin(Reply grant) {
     core.holds.add(this, Moment.NEVER);
-    if (left().isZero()) {
+    // After a jump of the wall clock, a fresh grant proves that its session is still alive.
+    boolean isLate = left().isZero() && grant.deadline().certainAt(Moment.now()).isZero();
+    if (isLate) {
       loss.trouble = LATE_GRANT;
     }
     core.holds.wakeBy(tick(Moment.now()));
-    if (remaining().isZero()) {
+    if (isLate || loss.check() || isFinished()) {
       lose(LATE_GRANT);
       release();
       return loss.failure();

@@ -56,6 +56,8 @@ final class SessionHold extends Hold {
     }
     // An earlier request may have got the grant. `expiresIn` never reaches beyond `maxHold`.
     Moment counted = started.deadline(maxHold);
-    return counted.isAfter(grant.deadline()) ? counted : grant.deadline();
+    Moment now = Moment.now();
+    boolean isLonger = counted.certainAt(now).compareTo(grant.deadline().certainAt(now)) > 0;
+    return isLonger ? counted : grant.deadline();
   }
 }
