@@ -4,8 +4,11 @@ import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Future;
 import sh.evermind.events.Freeze;
 import sh.evermind.internal.Arguments;
+import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.lease.Acquisition;
 import sh.evermind.internal.lease.Acquisition.Kind;
@@ -16,6 +19,12 @@ import sh.evermind.internal.lease.KeptSession;
 public abstract sealed class Locker implements LockSource permits Evermind, Session {
   /** The default wait equals the server's default: 10 retries of 500 ms. */
   static final Duration DEFAULT_WAIT = Duration.ofSeconds(5);
+
+  private static final Failure UNFINISHED =
+      Failure.of(
+          "lock_lost",
+          "the routine of withLock returned an incomplete future"
+              + "; hint: wait for the future in the routine, or use lockAsync");
 
   final Core core;
 
@@ -72,15 +81,26 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
   public final <T, E extends Exception> T withLock(LockRequest request, Routine<T, E> routine)
       throws E, InterruptedException {
     Objects.requireNonNull(routine, "routine");
-    try (HeldLock lock = lock(request)) {
-      try {
-        T result = new Scope(core, request, lock).run(routine);
-        lock.recordOutcome(lock.hold.loss.failure() == null ? Outcome.SUCCESS : Outcome.FAILURE);
-        return result;
-      } catch (Throwable e) {
+    HeldLock lock = lock(request);
+    T result;
+    boolean isUnfinished;
+    try {
+      result = new Scope(core, request, lock).run(routine);
+      isUnfinished = isUnfinished(result);
+    } catch (Throwable e) {
+      try (lock) {
         lock.recordOutcome(Outcome.failure(e));
         throw e;
       }
+    }
+    if (isUnfinished) {
+      lock.hold.leaveToExpire(UNFINISHED);
+      throw new IllegalStateException(
+          "the lock \"" + lock.key() + "\" is left to expire: " + UNFINISHED.message());
+    }
+    try (lock) {
+      lock.recordOutcome(lock.hold.loss.failure() == null ? Outcome.SUCCESS : Outcome.FAILURE);
+      return result;
     }
   }
 
@@ -145,6 +165,12 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
           "the lock of a session has no lease; hint: use withMaxHold to limit it");
     }
     return new Acquisition(core, session, request.terms(defaultWait), kind);
+  }
+
+  private static boolean isUnfinished(Object result) {
+    // A minimal stage is a Future too, but does not support isDone.
+    Object work = result instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : result;
+    return work instanceof Future<?> future && !future.isDone();
   }
 
   private Optional<HeldLock> unlessRefused(Acquisition acquisition, Reply reply) {

@@ -12,6 +12,7 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import org.junit.jupiter.api.Test;
@@ -20,7 +21,9 @@ import sh.evermind.Evermind;
 import sh.evermind.Grant;
 import sh.evermind.HeldLock;
 import sh.evermind.LockRequest;
+import sh.evermind.Locker;
 import sh.evermind.errors.EvermindException;
+import sh.evermind.errors.LockLostException;
 import sh.evermind.errors.LockNotFoundException;
 import sh.evermind.junit.EvermindExtension;
 
@@ -60,6 +63,27 @@ class FuturesTest {
       }
     }
     evermind.lock(request("race")).close();
+  }
+
+  @Test
+  void routineThatReturnsAnIncompleteFutureIsRefusedAndFreesNoLock(Evermind evermind)
+      throws Exception {
+    var pending = new CompletableFuture<String>();
+    for (Object work :
+        List.of(pending, pending.minimalCompletionStage(), new FutureTask<>(() -> 1))) {
+      String key = "unfinished-" + work.getClass().getSimpleName();
+      var lock = new CompletableFuture<HeldLock>();
+      Locker.Routine<Object, RuntimeException> routine =
+          held -> {
+            lock.complete(held);
+            return work;
+          };
+      assertThrows(IllegalStateException.class, () -> evermind.withLock(request(key), routine));
+      assertTrue(evermind.get(key).isPresent());
+      assertThrows(LockLostException.class, lock.get()::close);
+    }
+    pending.complete("done");
+    assertEquals("done", evermind.withLock("finished", lock -> pending).get());
   }
 
   @Test
