@@ -16,7 +16,7 @@ import java.util.Optional;
  * @param owner the holder's label, if it has one
  * @param metadata the holder's metadata, which may be empty
  * @param waiting the number of requests that wait for the lock
- * @param released true if the holder has released the lock with a delay that has not yet passed
+ * @param released true if the lock is still closed after a delayed or a forced release
  */
 public record LockInfo(
     String key,

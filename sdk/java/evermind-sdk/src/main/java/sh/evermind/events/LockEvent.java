@@ -15,7 +15,7 @@ import java.util.Optional;
  * @param fencingToken the token of the grant that the event is about, or 0
  * @param owner the label of the holder or waiter, if it has one
  * @param metadata the metadata of the holder or waiter, which may be empty
- * @param released true for a {@code held} event whose holder has released the lock with a delay
+ * @param released true for a {@code held} event after a delayed or a forced release
  * @param freeze the freeze of a {@code frozen} or {@code unfrozen} event
  * @param cursor the position for {@link WatchRequest#after}; empty for {@code held} and {@code
  *     lagged}

@@ -66,7 +66,7 @@ abstract class ProviderFixture {
 
   void forceRelease(DevCluster cluster) throws Exception {
     long token = client.get(name).orElseThrow().fencingToken();
-    String path = "/admin/locks/default?key=" + name + "&fencingToken=" + token;
+    String path = "/admin/locks/default?immediate=true&key=" + name + "&fencingToken=" + token;
     var request =
         (HttpURLConnection) URI.create(cluster.endpoints().get(0) + path).toURL().openConnection();
     request.setRequestMethod("DELETE");
