@@ -29,7 +29,7 @@ type Holder struct {
 	HeldFor time.Duration
 	// Waiting is the length of the lock's queue.
 	Waiting int
-	// Released is true if the holder has released the lock with a delay that has not passed yet.
+	// Released is true if the grant has ended, but the lock is still closed after a delayed or forced release.
 	Released bool
 }
 

@@ -146,8 +146,8 @@ func (l *Lock) GoString() string { return l.String() }
 // confirm the lock. A paused process learns of a loss late; [Lock.Remaining] reads the clocks.
 func (l *Lock) Context() context.Context { return l.ctx }
 
-// Remaining returns the time for which the lock is guaranteed to be held, unless it is released by
-// force. It is 0 or less once the lock is unlocked, or may be lost. It is below 24 h for any lease.
+// Remaining returns the time for which the lock is guaranteed to be held, unless an operator opens it
+// immediately. It is 0 or less once the lock is unlocked, or may be lost. It is below 24 h for any lease.
 func (l *Lock) Remaining() time.Duration {
 	if l.ended.Load() {
 		return 0

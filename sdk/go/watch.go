@@ -56,7 +56,7 @@ type Event struct {
 	Metadata json.RawMessage `json:"metadata"`
 	// Reason explains a forced release, or the end of a wait, a session or a freeze.
 	Reason string `json:"reason"`
-	// Released is true if the holder in a snapshot has released the lock with a delay.
+	// Released is true if the grant in a snapshot has ended, but its lock is still closed. See [Holder].
 	Released bool `json:"released"`
 	// Freeze is the subject of [EventFrozen] and [EventUnfrozen].
 	Freeze *Freeze `json:"freeze,omitempty"`

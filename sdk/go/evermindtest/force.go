@@ -13,9 +13,9 @@ import (
 	"testing"
 )
 
-// ForceRelease releases a held lock as an operator would, or fails the test. Use it to test how a
-// program handles a lost lock: the holder notices the loss at its next renewal. The key must include
-// the holder's prefix.
+// ForceRelease releases a held lock by force and opens it at once, or fails the test. Use it to test
+// how a program handles a lost lock: the holder notices the loss at its next renewal. The key must
+// include the holder's prefix.
 func (s *Server) ForceRelease(tb testing.TB, key string) {
 	tb.Helper()
 	holder, err := s.Client(tb).Get(context.Background(), key)
@@ -25,7 +25,7 @@ func (s *Server) ForceRelease(tb testing.TB, key string) {
 	// The API key of "evermind dev" lacks this permission.
 	var created struct{ APIKey string }
 	s.call(tb, http.MethodPost, "/api-key", "", map[string]any{"licenceKey": s.LicenceKey, "permissions": []string{"force"}}, &created)
-	path := fmt.Sprintf("/v1/locks?key=%s&fencingToken=%d", url.QueryEscape(key), holder.Token)
+	path := fmt.Sprintf("/v1/locks?key=%s&fencingToken=%d&immediate=true", url.QueryEscape(key), holder.Token)
 	s.call(tb, http.MethodDelete, path, created.APIKey, map[string]any{"reason": "test"}, &struct{}{})
 }
 
