@@ -35,7 +35,7 @@ test('closing releases locks and sessions without a timer', async () => {
 
 test('advancing the clock past the lease loses the lock', async () => {
   const call = evermind.withLock('lost', ({ signal }) => {
-    jest.advanceTimersByTime(10_000);
+    jest.advanceTimersByTime(30_000);
     expect(signal.aborted).toBe(true);
   });
   await expect(call).rejects.toThrow(LockLostError);

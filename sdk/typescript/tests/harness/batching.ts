@@ -31,10 +31,10 @@ export interface Result {
 
 export const QUEUED: Result = { status: 202, body: { queued: true } };
 
-/** The result of a successful operation. A new lease lasts for 10 s. */
+/** The result of a successful operation. The default lease is 10 s. */
 export function success({ op, body }: Operation): Result {
   if (op === 'release') return { status: 200, body: { released: true } };
-  const lease = { fencingToken: 7, expiresIn: body['atLeast'] ?? 10_000, waited: 0 };
+  const lease = { fencingToken: 7, expiresIn: body['atLeast'] ?? body['lease'] ?? 10_000, waited: 0 };
   return { status: 200, body: { ...lease, acquired: op === 'acquire', config: body } };
 }
 

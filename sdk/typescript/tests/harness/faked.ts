@@ -65,7 +65,7 @@ export function healthy({ path, fields }: Asked): Record<string, unknown> {
   if (path === '/v1/sessions/close') return { status: 204 };
   if (fields['atLeast']) return { expiresIn: fields['atLeast'], fencingToken: fields['fencingToken'] };
   if (path !== '/lock/acquire') return { id: 'evs_1', expiresIn: 9_000 };
-  const expiresIn = Math.min(9_000, Number(fields['maxHold'] ?? Infinity));
+  const expiresIn = Math.min(Number(fields['lease'] ?? 9_000), Number(fields['maxHold'] ?? Infinity));
   const config = { ...fields, key: fields['key'] ?? (fields['keys'] as string[])[0] };
   return { acquired: true, config, fencingToken: ++token, expiresIn, waited: 0 };
 }

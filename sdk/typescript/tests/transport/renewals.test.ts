@@ -60,7 +60,7 @@ test.for([
   const { endpoint, sockets } = await listen(server);
   const evermind = paused({ endpoint, agent });
   await Promise.all([evermind.lock('k'), evermind.cluster(), evermind.cluster()]);
-  await requestAfter(3_100, server);
+  await requestAfter(10_100, server);
   const old = [...sockets];
   expect(old.includes((await requestAfter(2_000, server)).socket)).toBe(false);
 });
@@ -76,7 +76,7 @@ test.for([
   onTestFinished(() => void second.close());
   resolveTo(['127.0.0.1', '127.0.0.2']);
   await paused({ endpoint: `http://locks.test:${port}`, agent }).lock('k');
-  const first = await requestAfter(3_100, server);
+  const first = await requestAfter(10_100, server);
   const next = await requestAfter(2_000, server);
   expect(next.socket.localAddress).not.toBe(first.socket.localAddress);
   expect(next.headers.host).toBe(`locks.test:${port}`);

@@ -19,7 +19,7 @@ test('1,000 locks outlast two silent nodes, which get at most four requests each
   );
   const locks = await Promise.all(keysOf(1_000).map((key) => evermind.lock(key)));
   seen.length = 0;
-  await vi.advanceTimersByTimeAsync(11_000);
+  await vi.advanceTimersByTimeAsync(31_000);
   expect(locks.filter(({ signal }) => signal.aborted)).toEqual([]);
   expect(seen.filter(({ host }) => silent.has(host)).length).toBeLessThanOrEqual(8);
 });
@@ -58,7 +58,9 @@ test('idle locks have no periodic timers of their own', async () => {
 });
 
 test('a lock whose first extension hangs is returned within the time limit', async () => {
-  const { evermind } = faked((asked) => (asked.path === '/lock/extend' ? 'hang' : healthy(asked)));
+  const { evermind } = faked((asked) =>
+    asked.path === '/lock/extend' ? 'hang' : { ...healthy(asked), expiresIn: 9_000 },
+  );
   expect(await after(3_010, evermind.tryLock('k', { lease: 60_000 }))).toMatchObject({ key: 'k' });
 });
 

@@ -78,7 +78,7 @@ test('onTrouble reports retries and losses, and its errors are ignored', async (
     },
   });
   const call = evermind.withLock('k', ({ signal }) => once(signal, 'abort'));
-  expect(await after(12_000, call)).toMatchObject({ code: 'lock_lost' });
+  expect(await after(33_000, call)).toMatchObject({ code: 'lock_lost' });
   expect([...types]).toEqual(['retry', 'lost']);
 });
 

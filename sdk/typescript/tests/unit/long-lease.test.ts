@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
 
-import { type Asked, after, faked, healthy } from '../harness/faked.ts';
+import { type Asked, faked, healthy } from '../harness/faked.ts';
 
 const MINUTE = 60_000;
 const DAY = 86_400_000;
@@ -31,13 +31,18 @@ test('a long lease is confirmed at its maxHold, but not beyond its end', async (
   expect(lock.remaining()).toBeCloseTo(0.99 * (DAY - 2 * MINUTE) - 0.5 * MINUTE);
 });
 
-test('a shorter lease counts from the moment of sending, whatever later renewals report', async () => {
-  const { evermind } = faked((asked) => (asked.fields['lease'] === 3_000 ? 'hang' : lasting(YEAR)(asked)));
-  const { key, uuid, remaining } = await evermind.lock('k', { noExpiry: true });
-  const extend = evermind.extend({ key, uuid, lease: 3_000 });
-  expect(remaining()).toBeLessThan(3_000);
-  expect(await after(10_000, extend)).toMatchObject({ code: 'unreachable' });
-  expect(remaining()).toSatisfy((ms: number) => ms > 0 && ms < 3_000);
+test('a new lease is refused only for a lock that the client renews', async () => {
+  const { evermind, sent } = faked(healthy, { prefix: 'p/' });
+  const lock = await evermind.lock(['a', 'b']);
+  const terms = { uuid: lock.uuid, lease: 3_000 };
+  for (const target of [{ key: 'b' }, { keys: ['b', 'a'] }]) {
+    await expect(evermind.extend({ ...target, ...terms })).rejects.toThrow(/client renews the lock.*hint/);
+  }
+  expect(sent('/lock/extend')).toEqual([]);
+  await evermind.extend({ key: 'other', ...terms });
+  await evermind.extend({ key: 'a', uuid: lock.uuid, extendBy: 1 });
+  await lock.release();
+  await evermind.extend({ key: 'a', ...terms });
 });
 
 test('the loss of a very short lease names its unit', async () => {

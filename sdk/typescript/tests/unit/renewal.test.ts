@@ -22,7 +22,7 @@ for (const count of [1, 5]) {
       const { evermind } = faked((asked) => (isCut ? fault() : healthy(asked)), {
         endpoint: endpoints(count),
       });
-      for (const phase of [3_500, 8_000, 12_500]) {
+      for (const phase of [0, 3_500, 8_000, 12_500]) {
         const lock = await evermind.lock('k');
         await vi.advanceTimersByTimeAsync(phase);
         isCut = true;
@@ -37,14 +37,16 @@ for (const count of [1, 5]) {
 
 test.for([
   [{}, 30_000],
-  [{ maxHold: 15_000 }, 30_000],
+  [{ maxHold: 15_000 }, 15_000],
+  [{ maxHold: 6_000 }, 6_000],
   [{ minHold: 40_000 }, 30_000],
   [{ lease: 9_000 }, 9_000],
   [{ noExpiry: true }, 86_400_000],
-] as const)('the renewal of %j asks for %i ms', async ([terms, atLeast]) => {
+] as const)('the acquire and the renewal of %j ask for %i ms', async ([terms, atLeast]) => {
   const { evermind, sent } = faked(healthy);
   const { fencingToken } = await evermind.lock('k', terms);
-  await vi.advanceTimersByTimeAsync(3_500);
+  expect(sent('/lock/acquire')).toMatchObject(['noExpiry' in terms ? terms : { lease: atLeast }]);
+  await vi.advanceTimersByTimeAsync(Math.min(atLeast / 3, 10_000) + 100);
   expect(sent('/lock/extend')).toMatchObject([{ atLeast, fencingToken }]);
 });
 
@@ -57,14 +59,14 @@ test('the client stays at the endpoint that answered, even if it was late', asyn
     { endpoint: endpoints(3) },
   );
   await evermind.lock('k');
-  await vi.advanceTimersByTimeAsync(14_000);
+  await vi.advanceTimersByTimeAsync(21_000);
   expect(seen.filter(isRenewal).map(({ host }) => host === seen[0]?.host)).toEqual([true, false, true]);
 });
 
 test('a release is repeated for as long as an unanswered renewal may hold the lock', async () => {
   const { evermind, seen } = faked((asked) => (asked.path === '/lock/acquire' ? healthy(asked) : 'hang'));
   const lock = await evermind.lock('k');
-  await vi.advanceTimersByTimeAsync(4_000);
+  await vi.advanceTimersByTimeAsync(11_000);
   await after(25_000, lock.release());
   seen.length = 0;
   await vi.advanceTimersByTimeAsync(5_000);
@@ -73,7 +75,7 @@ test('a release is repeated for as long as an unanswered renewal may hold the lo
 
 test('a loss says that the process did not run', async () => {
   const lock = await faked(healthy).evermind.lock('k');
-  const resumed = performance.now() + 10_000;
+  const resumed = performance.now() + 30_000;
   using now = vi.spyOn(performance, 'now');
   now.mockReturnValue(resumed);
   await expect(lock.release()).rejects.toThrow('the process did not run in time');
@@ -86,8 +88,8 @@ test('a response that is read after the deadline revives no lock', async () => {
     return healthy(asked);
   });
   const lock = await evermind.lock('k');
-  await vi.advanceTimersByTimeAsync(3_500);
-  const resumed = performance.now() + 7_000;
+  await vi.advanceTimersByTimeAsync(10_500);
+  const resumed = performance.now() + 20_000;
   using now = vi.spyOn(performance, 'now');
   now.mockReturnValue(resumed);
   expect(lock.remaining()).toBeLessThan(0);
@@ -109,9 +111,10 @@ test('renewals leave a throttling gateway in batches', async () => {
     { endpoint: endpoints(2) },
   );
   const locks = Promise.all(Array.from({ length: 100 }, (_, nth) => evermind.lock(`k${nth}`)));
-  await vi.advanceTimersByTimeAsync(11_000);
-  expect((await locks).filter(({ signal }) => signal.aborted)).toEqual([]);
+  await vi.advanceTimersByTimeAsync(18_000);
   expect(seen.length).toBeLessThan(30);
+  await vi.advanceTimersByTimeAsync(13_000);
+  expect((await locks).filter(({ signal }) => signal.aborted)).toEqual([]);
 });
 
 test("a watcher obeys a proxy's Retry-After at each endpoint alone", async () => {

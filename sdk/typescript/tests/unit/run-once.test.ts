@@ -20,8 +20,7 @@ test('a run keeps its lock closed for the rest of minHold', async () => {
     1_000,
     tick(evermind, 60_000, () => pause(1_000)),
   );
-  expect(sent('/lock/acquire')).toMatchObject([{ retryAttempts: 0 }]);
-  expect(sent('/lock/acquire')[0]).not.toHaveProperty('lease');
+  expect(sent('/lock/acquire')).toMatchObject([{ retryAttempts: 0, lease: 30_000 }]);
   expect(sent('/lock/release')).toMatchObject([{ after: 59_000, outcome: 'success' }]);
   await expect(evermind.lock('k', { minHold: 2 ** 35 })).rejects.toThrow(/^minHold must/);
 });
@@ -66,7 +65,7 @@ const suspended = (asked: Asked) =>
 
 test.for([
   [true, 300_000, { lease: 300_000 }],
-  [false, 2_000, { lease: 10_000, mode: 'shared' }],
+  [false, 2_000, { lease: 30_000, mode: 'shared' }],
   [false, 2 ** 32, { lease: 86_400_000 }],
 ] as const)('node-cron with noOverlap %s and a lease of %d asks for %o', async ([noOverlap, ttl, terms]) => {
   const { evermind, sent } = faked(suspended);

@@ -57,7 +57,7 @@ export class Evermind extends Requests {
    * it runs, and the lock is always released at the end. If the lock is held, the call waits for 5 s,
    * or for the option `wait`. The lock's history records whether `routine` has thrown, and the error's name.
    *
-   * Without the option `lease`, the lock starts with a lease of 10 s, and each renewal asks for 30 s.
+   * Without the option `lease`, the lock has a lease of 30 s, or of `maxHold` if that is less.
    *
    * The routine must stop when its `signal` is aborted: the lock is lost or about to expire, or the caller's
    * own signal was aborted. This client cannot stop the routine, and waits for it to return. Pass the
@@ -126,13 +126,7 @@ export class Evermind extends Requests {
     const { value, ...options }: ElectOptions = typeof second === 'function' ? {} : second;
     // The metadata tells a standby from a stuck job.
     const terms: LockTerms = { metadata: { election: true }, ...options, owner: value, wait: Infinity };
-    const lease =
-      terms.lease ?? (terms.noExpiry ? undefined : Math.min(RENEWAL_LEASE, terms.maxHold ?? Infinity));
-    return hold(
-      core,
-      await core.persist(options.signal, () => take(core, LEASE, name, { ...terms, lease })),
-      routine,
-    );
+    return hold(core, await core.persist(options.signal, () => take(core, LEASE, name, terms)), routine);
   }
 
   /**

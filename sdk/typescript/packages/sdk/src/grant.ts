@@ -2,6 +2,7 @@ import type { ClockWatch } from './client/clock-watch.js';
 import { warn } from './client/environment.js';
 import type { TelemetryEvent, Trouble } from './client/options.js';
 import type { ReleaseOutcome, Releases } from './client/releases.js';
+import { RENEWAL_LEASE } from './client/renewer.js';
 import { LONG_LEASE_MAX, monotonic } from './clock.js';
 import type { AcquireResponse, JobOutcome, ReleaseTerms, Reliance } from './contract.js';
 import { type EvermindError, LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
@@ -53,8 +54,8 @@ export interface Terms {
   readonly ours: boolean;
   readonly signal: AbortSignal | null | undefined;
   readonly minHold: number | undefined;
-  /** The lease in ms that renewals ask for, or Infinity for a lock without expiry. */
-  readonly renewalLease: number;
+  /** The lease in ms, or Infinity for a lock without expiry or of a session. */
+  readonly lease: number;
 }
 
 /** The part of the client that its grants use. */
@@ -77,8 +78,6 @@ export abstract class Grant implements HeldLock {
   readonly fencingToken: number;
   readonly fenceFrom: number;
   abstract readonly remaining: () => number;
-  /** @internal The lease in ms. */
-  protected lease: number;
   /** The monotonic time in ms until which the lock stays closed after its release. */
   readonly #closedUntil: number;
   readonly #owner: GrantOwner;
@@ -91,13 +90,12 @@ export abstract class Grant implements HeldLock {
 
   /** @internal */
   constructor(owner: GrantOwner, reply: Reply, terms: Terms, session?: AbortSignal) {
-    const { config, fencingToken, fenceFrom, expiresIn } = reply.body as AcquireResponse;
+    const { config, fencingToken, fenceFrom } = reply.body as AcquireResponse;
     this.key = config.key;
     this.keys = config.keys ?? [this.key];
     this.uuid = config.uuid;
     this.fencingToken = fencingToken;
     this.fenceFrom = fenceFrom ?? (config.limit ? 0 : fencingToken);
-    this.lease = config.lease ?? expiresIn;
     this.#closedUntil = terms.minHold ? reply.received.monotonic + terms.minHold : -Infinity;
     this.#owner = owner;
     this.#terms = terms;
@@ -143,8 +141,9 @@ export abstract class Grant implements HeldLock {
     if (!this.#lost) {
       const { key } = this;
       let message = `the lock ${JSON.stringify(key)} was lost: ${why}`;
-      if (!this.#session && this.lease < LEASE_SHORT) {
-        message += `; hint: its lease is only ${this.lease} ms, and the default is 10000 ms`;
+      const { lease } = this.#terms;
+      if (lease < LEASE_SHORT) {
+        message += `; hint: its lease is only ${lease} ms, and the default is ${RENEWAL_LEASE} ms`;
       }
       this.#lost = new LockLostError(message, { code: 'lock_lost', cause, key });
       this.#finish();

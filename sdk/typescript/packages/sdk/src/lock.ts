@@ -24,7 +24,7 @@ export class LeasedGrant extends Grant {
     super(owner, reply, terms);
     this.#prefix = owner.prefix;
     this.#expiresIn = (reply.body as AcquireResponse).expiresIn;
-    this.#renewer = new Renewer(owner, this, reply, this.lease, terms.renewalLease);
+    this.#renewer = new Renewer(owner, this, reply, terms.lease);
   }
 
   /**
@@ -56,12 +56,6 @@ export class LeasedGrant extends Grant {
   /** @internal */
   check(): void {
     this.#renewer.check();
-  }
-
-  /** @internal Relies on at most `lease` ms from now on. */
-  shorten(lease: number): void {
-    this.lease = Math.min(this.lease, lease);
-    this.#renewer.shorten(lease);
   }
 
   /** @internal */

@@ -54,7 +54,7 @@ export class Session implements Reliance {
     this.#ttl = ttl;
     this.#core = core;
     core.sessions.set(id, this);
-    this.#renewer = new Renewer(core, this, reply, ttl, ttl);
+    this.#renewer = new Renewer(core, this, reply, ttl);
     this.#renewer.start();
   }
 

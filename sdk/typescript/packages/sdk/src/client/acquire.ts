@@ -15,7 +15,7 @@ const MULTI_KEY_WINDOW_MAX = 60_000;
 const RETRY_ATTEMPTS = 10;
 const RETRY_DELAY = 500;
 /** The server's default lease in ms. */
-export const LEASE = 10_000;
+const LEASE = 10_000;
 
 /** The keys of a request body. */
 interface Keyed {

@@ -7,6 +7,7 @@ import { checkOptions } from '../http/options.js';
 import { Transport } from '../http/transport.js';
 import { expiryOf } from '../jwt.js';
 import { WaitGroup } from '../wait-group.js';
+import type { AcquireBody } from './acquire.js';
 import { apiKeyOf } from './api-key.js';
 import { ClockWatch } from './clock-watch.js';
 import { defaultOwner, isWorkerd, warn } from './environment.js';
@@ -80,6 +81,13 @@ export class Core implements GrantOwner {
     this.owner = options.owner === undefined && !hasToken ? defaultOwner() : (options.owner ?? undefined);
     this.onEvent = options.onEvent && isolated(options.onEvent);
     this.#onTrouble = options.onTrouble && isolated(options.onTrouble);
+  }
+
+  /** Returns the held locks that a request names. Its keys do not have the client's prefix yet. */
+  find({ key, keys, uuid }: AcquireBody): Grant[] {
+    return [...this.holdings.values()]
+      .map(({ lock }) => lock)
+      .filter((lock) => lock.uuid === uuid && lock.keys.some((each) => each === key || keys?.includes(each)));
   }
 
   /** Forgets a lock that was released or lost. A second call has no effect. */

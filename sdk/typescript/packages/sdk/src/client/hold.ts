@@ -44,7 +44,7 @@ export async function take(
   if (typeof target === 'string') body.key = target;
   else if (isKeys) body.keys = target;
   if (keeper.session !== undefined) body.session = keeper.session;
-  const renewalLease = body.noExpiry ? Infinity : (body.lease ?? RENEWAL_LEASE);
+  else if (!body.noExpiry) body.lease ??= Math.min(RENEWAL_LEASE, body.maxHold ?? Infinity);
   if (minHold !== undefined && !(Number.isInteger(minHold) && minHold >= 0 && minHold <= LONG_LEASE_MAX)) {
     throw invalid('minHold must be a whole number of ms, from 0 to 366 days');
   }
@@ -61,7 +61,7 @@ export async function take(
     if (adopted !== undefined) core.adopted.delete(adopted);
     throw error;
   }
-  const lock = keeper.create(core, reply, { ours, signal, minHold, renewalLease });
+  const lock = keeper.create(core, reply, { ours, signal, minHold, lease: body.lease ?? Infinity });
   core.holdings.set(lock, { lock, adopted, hasRoutine: false });
   try {
     core.transport.throwIfEnded(signal);

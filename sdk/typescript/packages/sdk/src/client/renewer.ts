@@ -1,4 +1,4 @@
-import { LEASE_MAX, type Moment, deadline, earlier, left, moment, monotonic, plus } from '../clock.js';
+import { LEASE_MAX, type Moment, deadline, earlier, left, monotonic, plus } from '../clock.js';
 import type { GrantOwner } from '../grant.js';
 import type { Renewal, RenewalSpec } from '../http/renewal.js';
 import type { Reply } from '../http/sender.js';
@@ -6,7 +6,7 @@ import { attemptInterval } from '../http/timing.js';
 import { later } from '../timers.js';
 import { JUMP_MIN } from './clock-watch.js';
 
-/** The default in ms of a renewal's lease, an election's lease and a session's `ttl`. */
+/** The default in ms of the lease of a lock that renews itself, and of a session's `ttl`. */
 export const RENEWAL_LEASE = 30_000;
 /** The interval in ms between two renewals of a lease above 24 h. */
 const LONG_LEASE_PERIOD = 60_000;
@@ -34,25 +34,21 @@ export class Renewer {
   renewal: Renewal | undefined;
   readonly #owner: GrantOwner;
   readonly #subject: Renewable;
-  /** The lease in force, and the lease that renewals ask for, in ms. */
-  #lease: number;
-  #requested: number;
-  /** The shortest lease in ms that a plain extend may set at any time. */
-  #shortened = Infinity;
+  /** In ms. */
+  readonly #lease: number;
   #due: Moment;
   /** The monotonic time at which the lease is lost, if only the wall clock has passed the deadline. */
   #doubtEnd = Infinity;
   #isStopped = false;
   #stopTimer: (() => void) | undefined;
 
-  /** `reply` has granted a lease of `lease` ms. `requested` is Infinity for a lock without expiry. */
-  constructor(owner: GrantOwner, subject: Renewable, reply: Reply, lease: number, requested: number) {
+  /** `reply` has granted a lease of `lease` ms, which is Infinity for a lock without expiry. */
+  constructor(owner: GrantOwner, subject: Renewable, reply: Reply, lease: number) {
     const { waited = 0, expiresIn } = reply.body as { waited?: number; expiresIn: number };
     const period = periodOf(lease);
     this.#owner = owner;
     this.#subject = subject;
     this.#lease = lease;
-    this.#requested = requested;
     this.deadline = deadline(reply.sent, waited, expiresIn);
     // A long lease and an adopted lock may have more than three periods left.
     this.#due = earlier(plus(this.deadline, -2 * period), plus(reply.received, period));
@@ -78,17 +74,6 @@ export class Renewer {
     this.#subject.onLost(`it was not renewed before its deadline (${details})`, this.renewal?.error);
   }
 
-  /** Relies on at most `lease` ms from now on, because a plain extend is about to set that. */
-  shorten(lease: number): void {
-    this.#shortened = Math.min(this.#shortened, lease);
-    this.#lease = Math.min(this.#lease, lease);
-    this.#requested = Math.min(this.#requested, lease);
-    this.deadline = earlier(this.deadline, deadline(moment(), 0, lease));
-    this.#due = earlier(this.#due, plus(moment(), periodOf(lease)));
-    if (this.renewal) this.#renew();
-    this.#tick();
-  }
-
   /** Acts on the current time, and sets the timer for the next renewal or the deadline. */
   readonly #tick = (): void => {
     this.#stopTimer?.();
@@ -111,7 +96,7 @@ export class Renewer {
 
   /** Starts a renewal, which would have `margin` ms until the loss if it were punctual. */
   #renew(margin = (this.#lease * 2) / 3): void {
-    const spec = this.#subject.request(this.#requested);
+    const spec = this.#subject.request(this.#lease);
     this.renewal?.stop();
     const deadline = monotonic() + left(this.deadline);
     this.renewal = this.#owner.transport.renew(
@@ -133,8 +118,7 @@ export class Renewer {
     if (this.#isStopped) return;
     const { expiresIn } = body as { expiresIn: number };
     this.renewal = undefined;
-    this.deadline = deadline(sent, 0, Math.min(expiresIn, this.#shortened));
-    this.#lease = this.#requested;
+    this.deadline = deadline(sent, 0, expiresIn);
     this.#due = plus(sent, periodOf(this.#lease));
     this.#subject.onRenewed(reply);
     this.#tick();

@@ -72,19 +72,19 @@ export class Requests {
    * the expiry with `noExpiry`. More than 24 h, up to 366 days, requires the permission `long_lease`.
    *
    * A shorter `lease` can take effect even if the call fails, so it overrides the `remaining()` of earlier
-   * responses at once. A lock that this client renews continues with the shorter lease.
+   * responses at once.
    *
    * @throws {@link LockNotFoundError} if the lock is free; {@link NotOwnerError} if `uuid` does not
    * hold it. With `softFail`, these failures are returned instead.
+   * @throws {@link InvalidRequestError} for `lease` if this client renews the lock.
    */
   extend(options: ExtendOptions & Hard): Promise<ExtendResponse>;
   extend(options: ExtendOptions): Promise<ExtendResponse | ExtendFailure>;
   async extend({ signal, ...body }: ExtendOptions): Promise<ExtendResponse | ExtendFailure> {
-    if (body.lease != null && body.lease >= 1) {
-      for (const lock of this.#core.holdings.keys()) {
-        const isTarget = lock.uuid === body.uuid && lock.keys.includes(firstKey(body));
-        if (isTarget && lock instanceof LeasedGrant) lock.shorten(Math.floor(body.lease));
-      }
+    if (body.lease != null && this.#core.find(body).some((lock) => lock instanceof LeasedGrant)) {
+      throw invalid(
+        'this client renews the lock, so its holder would not notice a new lease; hint: pass lease to withLock or lock',
+      );
     }
     const reply = await this.#operate('/lock/extend', body, signal);
     if (!reply.error && !hasNumbers(reply, 'expiresIn')) throw notUnderstood();
