@@ -34,7 +34,7 @@ def test_stops_when_the_lock_is_lost(evermind_cluster: DevCluster) -> None:
     def send_and_lose_lock(page: int, held: HeldLock) -> None:
         sent.append(page)
         with Client(endpoints, api_key=api_key) as operator:
-            operator.force_release(held.key, held.fencing_token)
+            operator.force_release(held.key, held.fencing_token, immediate=True)
         assert held.lost.wait(30)
 
     # Without a prefix, so that both clients have the same name for the lock.

@@ -56,7 +56,7 @@ class Holder:
     metadata: Mapping[str, Any] | None
     """The metadata of the holder's acquire."""
     released: bool
-    """True if the holder has released the lock with `after`, which has not passed yet."""
+    """True if the lock only stays closed, after a forced release or a release with `after`."""
 
 
 @dataclass(frozen=True)

@@ -104,14 +104,18 @@ def test_a_forced_release_calls_back(evermind_cluster: DevCluster, evermind_clie
     seen: Future[object] = Future()
     # The callback can use the client.
     lock = evermind_client.lock(
-        "k", lease=6, on_lost=lambda error: seen.set_result((str(error), evermind_client.get("k")))
+        "k",
+        lease=6,
+        lock_delay=60,
+        on_lost=lambda error: seen.set_result((str(error), evermind_client.get("k"))),
     )
     lock.acquire()
     held = lock.held
     with Client(
         endpoints, api_key=api_key, prefix=evermind_client._prefix, timeout=TEST_TIMEOUT
     ) as operator:
-        operator.force_release(held.key, held.fencing_token, reason="stuck")
+        assert 6 < operator.force_release("k", held.fencing_token, reason="stuck") <= 66
+        assert operator.force_release("k", held.fencing_token, immediate=True) == 0
     assert held.lost.wait(TEST_TIMEOUT)
     assert "stuck" in str(seen.result(TEST_TIMEOUT))
     with pytest.raises(evermind.LockLost):

@@ -142,7 +142,7 @@ def test_a_loss_is_raised_unless_the_task_has_its_own_error(
     def body() -> float:
         info = client.get("job")
         assert info is not None
-        client.force_release("job", info.fencing_token)
+        client.force_release("job", info.fencing_token, immediate=True)
         return 1 / divisor
 
     with pytest.raises(error):
@@ -156,7 +156,7 @@ def test_a_loss_cancels_an_async_task(evermind_cluster: DevCluster, force_key: s
     async def task() -> None:
         info = await client.get("cancelled")
         assert info is not None
-        await client.force_release("cancelled", info.fencing_token)
+        await client.force_release("cancelled", info.fencing_token, immediate=True)
         await asyncio.sleep(60)
         pytest.fail("ran on without the lock")
 

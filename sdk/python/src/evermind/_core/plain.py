@@ -54,12 +54,18 @@ async def release(core: Core, key: str, uuid: str, fields: dict[str, Any]) -> No
     core.reporter.emit("release", key)
 
 
-async def force_release(core: Core, key: str, fencing_token: int, reason: str | None) -> None:
-    """Release the grant of another client."""
+async def force_release(
+    core: Core, key: str, fencing_token: int, reason: str | None, immediate: bool
+) -> float:
+    """End the grant of another client, and return the seconds for which its lock stays closed."""
     token = whole("fencing_token", fencing_token, 2**53)
     query = urlencode({"key": full_key(core.prefix, key), "fencingToken": token})
+    if immediate:
+        query += "&immediate=true"
     body = {"reason": reason} if reason else None
-    await core.transport.call(CallSpec(f"/v1/locks?{query}", body, "DELETE"))
+    attempt = await core.transport.call(CallSpec(f"/v1/locks?{query}", body, "DELETE"))
+    (closed_ms,) = numbers(attempt.result, "closedFor")
+    return closed_ms / 1000
 
 
 async def get(core: Core, key: str, timeout: float | None = None) -> LockInfo | None:

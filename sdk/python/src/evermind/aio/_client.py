@@ -221,16 +221,24 @@ class Client(AsyncOnly):
         return await self._engine.call(plain.get, key)
 
     async def force_release(
-        self, key: str, fencing_token: int, *, reason: str | None = None
-    ) -> None:
-        """Release the grant with this token, never a later grant. Needs the permission `force`.
+        self, key: str, fencing_token: int, *, reason: str | None = None, immediate: bool = False
+    ) -> float:
+        """End the grant with this token, never a later grant. Needs the permission `force`.
 
-        The holder learns of it only at its next renewal.
+        The holder learns of it only at its next renewal, so the lock stays closed until its lease
+        and `lock_delay` would have ended. The result is that time in seconds.
+
+        Args:
+            key: The lock's key.
+            fencing_token: The token of the grant.
+            reason: Shown to the holder, and recorded in the audit log.
+            immediate: `True` opens the lock at once. Use it only if the holder has been stopped.
+                A grant with more than 24 h left needs it.
 
         Raises:
             LockNotFound: The lock is free.
         """
-        await self._engine.call(plain.force_release, key, fencing_token, reason)
+        return await self._engine.call(plain.force_release, key, fencing_token, reason, immediate)
 
     async def aclose(self) -> None:
         """Fail all calls, report all locks as lost, and wait for their holders to release them.

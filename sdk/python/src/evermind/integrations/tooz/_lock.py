@@ -90,6 +90,7 @@ class EvermindLock(locking.Lock):
     def break_(self) -> bool:
         """Force-release the holders (the oldest 100). Return `False` if there were none.
 
+        The lock is free at once, as tooz requires, although its holders may still be working.
         The API key needs the permissions `read` and `force`.
         """
         is_broken = False
@@ -98,7 +99,7 @@ class EvermindLock(locking.Lock):
             for holder in info.holders if info else ():
                 try:
                     self._client().force_release(
-                        self._key, holder.fencing_token, reason="tooz break_()"
+                        self._key, holder.fencing_token, reason="tooz break_()", immediate=True
                     )
                     is_broken = True
                 except evermind.EvermindError as error:
