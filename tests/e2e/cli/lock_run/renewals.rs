@@ -102,7 +102,7 @@ fn a_lost_lock_names_the_maximum_hold() {
 #[test]
 fn a_lock_that_is_lost_during_a_stop_names_the_stop() {
     let nodes = [Node::new(healthy)];
-    let mut running = start(&nodes, "lock run k --lease 3s -- sh -c echo;sleep${IFS}600");
+    let running = start(&nodes, "lock run k --lease 3s -- sh -c echo;sleep${IFS}600");
     running.line(EXIT_TIMEOUT);
     running.signal(Signal::SIGSTOP);
     // The stop outlasts the lease, and also the time after which the watchdog counts as stuck.
