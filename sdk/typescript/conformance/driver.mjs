@@ -47,17 +47,20 @@ function terms({ key, keys, anyOf, lease, wait, uuid, mode, limit, maxHold }, si
 }
 
 /** Starts a scoped call, and resolves when its routine starts. */
-function scoped({ id, fail }, call) {
+function scoped({ id, fail, busy }, call) {
   return new Promise((started, failed) => {
     const outcome = call(async (lock) => {
       const { key, fencingToken, fenceFrom, uuid, signal } = lock;
-      const isLost = await new Promise((finish) => {
-        const end = () => (finish(false), outcome);
+      await new Promise((finish) => {
+        let hasEnded = false;
+        const end = () => ((hasEnded = true), finish(), outcome);
         held.set(id, { handle: lock, end, inside: AsyncResource.bind((task) => task()) });
         started({ key, fencingToken, fenceFrom, uuid, remaining: lock.remaining() });
-        aborted(signal).then(() => finish(true));
+        aborted(signal).then(() => {
+          if (!hasEnded) write({ id, type: 'lost' });
+          if (!busy) finish();
+        });
       });
-      if (isLost) write({ id, type: 'lost' });
       if (fail) throw Object.assign(new Error('the routine failed'), { name: 'RoutineError' });
     });
     outcome.catch(failed);
@@ -101,8 +104,13 @@ const OPERATIONS = {
   lock(command, signal) {
     const { key, keys, anyOf, ...options } = terms(command, signal);
     const source = held.get(command.session)?.handle ?? evermind;
+    const target = keys ?? key ?? { anyOf };
     const start = () =>
-      scoped(command, (routine) => source.withLock(keys ?? key ?? { anyOf }, options, routine));
+      scoped(command, async (routine) => {
+        if (!command.explicit) return source.withLock(target, options, routine);
+        const lock = await source.lock(target, options);
+        return routine(lock).finally(() => lock.release());
+      });
     return command.inside ? held.get(command.inside).inside(start) : start();
   },
   campaign(command, signal) {

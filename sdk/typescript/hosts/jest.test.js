@@ -26,9 +26,10 @@ test('batched and contended calls need no timer', async () => {
   expect(await Promise.all(calls)).toEqual([...calls.keys()]);
 });
 
-test('closing releases locks and sessions without a timer', async () => {
-  await evermind.lock('leased');
-  await (await evermind.session()).lock('in a session');
+test('closing waits for releases and closes sessions without a timer', async () => {
+  for (const lock of [await evermind.lock('leased'), await (await evermind.session()).lock('in a session')]) {
+    lock.signal.addEventListener('abort', () => lock.release().catch(() => undefined));
+  }
   await evermind.close();
   expect((await new Evermind(server).listLocks()).locks).toEqual([]);
 });

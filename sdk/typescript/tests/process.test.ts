@@ -61,7 +61,8 @@ test('the fixture starts a server, and `await using` ends sessions and clients',
     await using session = await other.session();
     await session.lock('a');
     expect(await evermind.tryLock('a')).toBeNull();
-    expect(await evermind.tryLock('b')).toMatchObject({ key: 'b' });
+    await using lock = await evermind.tryLock('b');
+    expect(lock).toMatchObject({ key: 'b' });
   }
   expect((await other.listLocks()).locks).toEqual([]);
 });

@@ -145,7 +145,7 @@ test('a listener that close calls may close the client too', async () => {
   const calls: Promise<void>[] = [];
   signal.addEventListener('abort', () => calls.push(evermind.close()));
   calls.push(evermind.close());
-  expect(await after(100, Promise.all(calls))).toEqual([undefined, undefined]);
+  expect(await after(3_100, Promise.all(calls))).toEqual([undefined, undefined]);
 });
 
 test('every waiting request is hedged, even without a token', async () => {

@@ -83,13 +83,14 @@ test('onTrouble reports retries and losses, and its errors are ignored', async (
 });
 
 describe('close', () => {
-  test('ends every call, releases every lock, and then sends nothing', async () => {
+  test('ends every call, waits for the releases, and then sends nothing', async () => {
     const { evermind, seen, sent, troubles } = faked((asked) =>
       asked.path === '/v1/events' || (asked.fields['key'] === 'busy' && asked.path === '/lock/acquire')
         ? 'hang'
         : healthy(asked),
     );
     const [lock, session] = [await evermind.lock('held'), await evermind.session({ ttl: 9_000 })];
+    lock.signal.addEventListener('abort', () => setTimeout(() => void lock.release().catch(String), 50));
     const calls = Promise.allSettled([
       evermind.withLock('running', ({ signal }) => once(signal, 'abort')),
       evermind.elect('busy', { signal: new AbortController().signal }, () => 0),
@@ -111,15 +112,46 @@ describe('close', () => {
     expect([seen, troubles]).toEqual([[], []]);
   });
 
-  test('does not release the lock or the session of a routine that keeps running', async () => {
+  test('leaves the locks in use to expire, with their sessions, and names them', async () => {
     const { evermind, seen } = faked(healthy);
+    using warnings = vi.spyOn(process, 'emitWarning');
     const never = () => new Promise(() => undefined);
-    void evermind.withLock('a', never);
-    void (await evermind.session({ ttl: 9_000 })).withLock('b', never);
+    const session = await evermind.session({ ttl: 9_000 });
+    await evermind.lock(['a', 'b']);
+    await evermind.acquire({ key: 'c', session: session.id });
+    void evermind.withLock('d', never);
+    void session.withLock('e', never);
     await vi.advanceTimersByTimeAsync(100);
     seen.length = 0;
-    expect(await after(2_100, evermind.close())).toBeUndefined();
+    const closed = evermind.close();
+    expect(await after(2_990, closed)).toBe('pending');
+    expect(await after(20, closed)).toBeUndefined();
     await vi.advanceTimersByTimeAsync(20_000);
     expect(seen).toEqual([]);
+    expect(warnings.mock.calls).toEqual([
+      [expect.stringContaining('["a","b","c","d","e"]'), 'EvermindWarning'],
+    ]);
+  });
+
+  test('sends the release of an adopted lock, and closes a session after its last release', async () => {
+    const { evermind, sent } = faked(healthy);
+    const session = await evermind.session({ ttl: 9_000 });
+    const locks = [await evermind.lock('a', { uuid: 'own', adopt: true }), await session.lock('b')];
+    await evermind.acquire({ key: 'c', uuid: 'plain', session: session.id });
+    const closed = evermind.close();
+    await after(100, Promise.allSettled(locks.map((lock) => lock.release())));
+    expect(sent('/lock/release')).toMatchObject([{ key: 'a' }, { key: 'b' }]);
+    expect(sent('/v1/sessions/close')).toEqual([]);
+    await evermind.release({ key: 'c', uuid: 'plain' });
+    expect(await after(100, closed)).toBeUndefined();
+    expect(sent('/v1/sessions/close')).toHaveLength(1);
+  });
+
+  test('does not wait for the locks of a session that the application closes', async () => {
+    const { evermind, sent } = faked(healthy);
+    const session = await evermind.session({ ttl: 9_000 });
+    await session.lock('k');
+    expect(await after(100, Promise.all([evermind.close(), session.close()]))).toEqual([undefined, true]);
+    expect(sent('/v1/sessions/close')).toHaveLength(1);
   });
 });

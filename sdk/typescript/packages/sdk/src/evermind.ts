@@ -126,7 +126,7 @@ export class Evermind extends Requests {
     const { value, ...options }: ElectOptions = typeof second === 'function' ? {} : second;
     // The metadata tells a standby from a stuck job.
     const terms: LockTerms = { metadata: { election: true }, ...options, owner: value, wait: Infinity };
-    return hold(core, await core.persist(options.signal, () => take(core, LEASE, name, terms)), routine);
+    return hold(await core.persist(options.signal, () => take(core, LEASE, name, terms)), routine);
   }
 
   /**
@@ -180,9 +180,9 @@ export class Evermind extends Requests {
    * Closes the client, within its `timeout` even without a network. Never rejects. Pending and later
    * calls reject with the code `client_closed`, and the signals of all locks and sessions are aborted.
    *
-   * Sessions and the locks of `lock` and `withLock` are released, but never while a routine runs.
-   * Routines get 2 s to return; after that, their locks and all sessions are left to expire. Releases
-   * in progress are finished.
+   * It never frees a lock that may be in use. It waits until each routine has returned and each other
+   * holder has released its lock, and closes each session that has no lock left. A lock that is still held
+   * after `timeout` is left to expire, with its session, and a warning names it.
    */
   close(): Promise<void> {
     const { transport, drain } = this.#core;

@@ -52,8 +52,8 @@ export interface HeldLock extends Reliance {
 export interface Terms {
   /** True if the uuid was generated for this lock, so that no other grant has it. */
   readonly ours: boolean;
-  readonly signal: AbortSignal | null | undefined;
-  readonly minHold: number | undefined;
+  readonly signal?: AbortSignal | null | undefined;
+  readonly minHold?: number | undefined;
   /** The lease in ms, or Infinity for a lock without expiry or of a session. */
   readonly lease: number;
 }
@@ -66,7 +66,9 @@ export interface GrantOwner {
   readonly releases: Releases;
   readonly clockWatch: ClockWatch;
   readonly onEvent: ((event: TelemetryEvent) => void) | undefined;
-  forget(lock: HeldLock): void;
+  /** The locks that may be in use. */
+  readonly holdings: ReadonlyMap<Grant, unknown>;
+  forget(lock: Grant): void;
   report(trouble: Trouble): void;
 }
 
@@ -127,6 +129,7 @@ export abstract class Grant implements HeldLock {
   abandon(): void {
     this.#released ??= Promise.resolve(false);
     this.#finish();
+    this.#owner.forget(this);
   }
 
   /**
@@ -147,6 +150,8 @@ export abstract class Grant implements HeldLock {
       }
       this.#lost = new LockLostError(message, { code: 'lock_lost', cause, key });
       this.#finish();
+      // The lock of a closing client is still held, and its holder is still to release it.
+      if (!this.#owner.transport.isClosing) this.#owner.forget(this);
       this.#routine.abort(this.#lost);
       // A session reports its own end.
       if (!this.#session?.aborted) this.#owner.report({ type: 'lost', error: this.#lost, key });
@@ -167,7 +172,7 @@ export abstract class Grant implements HeldLock {
   protected abstract expiresBy(): number;
 
   /** @internal Returns true once the lock is lost, or its release has begun. */
-  protected hasEnded(): boolean {
+  hasEnded(): boolean {
     return (this.#lost ?? this.#released) !== undefined;
   }
 
@@ -175,9 +180,11 @@ export abstract class Grant implements HeldLock {
     // After a pause of the process this may run before the timer.
     this.check();
     const doubted = this.remaining() <= 0;
+    const isHeld = this.#owner.holdings.has(this);
     this.#finish();
+    this.#owner.forget(this);
     // The caller may have reacquired the lock under its own uuid. Do not release that grant.
-    if (this.#lost && (!this.#terms.ours || this.#session?.aborted)) throw this.#lost;
+    if (this.#lost && !isHeld && (!this.#terms.ours || this.#session?.aborted)) throw this.#lost;
     if (this.#lost && terms === SUCCESS) terms = failureOf(this.#lost);
     const delay = terms.after ?? this.#closedUntil - monotonic();
     const after = delay > 0 ? Math.min(Math.ceil(delay), LONG_LEASE_MAX) : undefined;
@@ -223,7 +230,6 @@ export abstract class Grant implements HeldLock {
   #finish(): void {
     this.stop();
     this.#unfollow?.();
-    this.#owner.forget(this);
   }
 }
 

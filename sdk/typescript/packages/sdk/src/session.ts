@@ -15,6 +15,7 @@ import type {
 } from './contract.js';
 import { disposeWith } from './disposable.js';
 import { LockLostError } from './errors.js';
+import type { Grant } from './grant.js';
 import { Lock, type SessionLock } from './handle.js';
 import type { RenewalSpec } from './http/renewal.js';
 import type { Reply } from './http/sender.js';
@@ -35,8 +36,9 @@ export class Session implements Reliance {
   forceReleased: readonly ForceReleasedLock[] = [];
   /** Calls {@link Session.close} at the end of `await using`. Missing if the runtime does not support it. */
   declare [Symbol.asyncDispose]: () => Promise<void>;
+  /** @internal */
+  readonly locks = new Set<Grant>();
   readonly #core: Core;
-  readonly #locks = new Set<SessionBoundGrant>();
   /** All reported forced releases, by fencing token. */
   readonly #forced = new Map<number, ForceReleasedLock>();
   /** The number of forced releases that keep-alives have counted, but not listed. */
@@ -95,7 +97,10 @@ export class Session implements Reliance {
    * client's `timeout`; otherwise the close is repeated in the background until the `ttl` has passed.
    */
   close(): Promise<boolean> {
-    return (this.#closed ??= this.#close());
+    this.#closed ??= this.#close();
+    // A closing client must not wait for these locks.
+    for (const lock of this.locks) this.#core.forget(lock);
+    return this.#closed;
   }
 
   /** @internal */
@@ -119,7 +124,7 @@ export class Session implements Reliance {
         return end && left(end) <= 0 ? new Error('its maxHold has passed') : undefined;
       };
       const remaining = () => (ended() ? 0 : Math.min(this.remaining(), end ? left(end) : Infinity));
-      return { session: this.signal, locks: this.#locks, end, ended, remaining };
+      return { session: this.signal, end, ended, remaining };
     };
   }
 
@@ -127,7 +132,7 @@ export class Session implements Reliance {
     this.#core.transport.throwIfEnded(this.signal);
     const granted = this.track();
     return {
-      session: this.id,
+      session: this,
       create: (core, reply, terms) => new SessionBoundGrant(core, reply, terms, granted(reply, terms.ours)),
     };
   }
@@ -160,7 +165,7 @@ export class Session implements Reliance {
     const known = this.#forced.size + this.#unlisted;
     for (const release of this.forceReleased) this.#forced.set(release.fencingToken, release);
     this.#unlisted = Math.max(this.#unlisted, forceReleaseCount - this.#forced.size);
-    if (this.#forced.size + this.#unlisted > known) for (const lock of this.#locks) lock.check();
+    if (this.#forced.size + this.#unlisted > known) for (const lock of this.locks) lock.check();
   }
 
   /** @internal */
@@ -173,7 +178,7 @@ export class Session implements Reliance {
     this.#renewer.stop();
     this.#core.sessions.delete(this.id);
     this.#end.abort(error);
-    for (const lock of this.#locks) lock.check();
+    for (const lock of this.locks) lock.check();
     return error;
   }
 }

@@ -12,13 +12,13 @@ export class WaitGroup {
     if (this.#count === 0) this.#onIdle?.();
   }
 
-  /** Resolves to true when no task runs, or to false after `ms`. Supports one caller at a time. */
-  idle(ms: number): Promise<boolean> {
+  /** Resolves when no task runs, or after `ms`. Supports one caller at a time. */
+  idle(ms: number): Promise<void> {
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, Math.max(0, ms), false);
+      const timer = setTimeout(resolve, Math.max(0, ms));
       this.#onIdle = () => {
         clearTimeout(timer);
-        resolve(true);
+        resolve();
       };
       if (this.#count === 0) this.#onIdle();
     });

@@ -1,6 +1,6 @@
-import type { CallOptions, Reliance } from '../contract.js';
+import type { CallOptions } from '../contract.js';
 import { EvermindError, InvalidRequestError } from '../errors.js';
-import type { Grant, GrantOwner, HeldLock } from '../grant.js';
+import type { Grant, GrantOwner } from '../grant.js';
 import type { CallSpec } from '../http/call-spec.js';
 import type { Reply } from '../http/sender.js';
 import { checkOptions } from '../http/options.js';
@@ -13,9 +13,8 @@ import { ClockWatch } from './clock-watch.js';
 import { defaultOwner, isWorkerd, warn } from './environment.js';
 import { CLIENT_OPTIONS, type EvermindOptions, type TelemetryEvent, type Trouble } from './options.js';
 import { Releases } from './releases.js';
+import type { SessionGrant } from './session-lock.js';
 
-/** The longest time in ms for which closing waits for routines. */
-const DRAIN_MAX = 2_000;
 /** The mean delay in ms before a candidate or watcher repeats a call that has failed. */
 const REPEAT_AFTER = 1_000;
 
@@ -23,20 +22,24 @@ type Signal = CallOptions['signal'];
 
 /** A session that the client keeps alive. */
 export interface ManagedSession {
+  readonly id: string;
   readonly signal: AbortSignal;
-  /** Called before an acquire. The result computes the remaining time of its grant. */
-  track(): (reply: Reply, ours: boolean) => Reliance;
+  /** The locks that are neither released nor lost. */
+  readonly locks: Set<Grant>;
+  /** Called before an acquire. The result computes the state of its grant. */
+  track(): (reply: Reply, ours: boolean) => SessionGrant;
   /** Stops the keep-alives and aborts all signals, without releasing anything. */
   stop(): void;
   close(): Promise<boolean>;
 }
 
-/** The client's record of a lock that is neither released nor lost. */
+/** The client's record of a lock that may be in use. */
 export interface Holding {
-  readonly lock: Grant;
   /** The lock's entry in {@link Core.adopted}, if any. */
-  readonly adopted: string | undefined;
-  hasRoutine: boolean;
+  readonly adopted?: string | undefined;
+  readonly session: ManagedSession | undefined;
+  /** True for a session's lock from the plain acquire, whose holder uses the plain release. */
+  readonly isPlain?: boolean;
 }
 
 /** The state that all calls of one client share. */
@@ -45,12 +48,12 @@ export class Core implements GrantOwner {
   readonly prefix: string;
   readonly asyncRelease: boolean;
   readonly owner: string | undefined;
-  readonly holdings = new Map<HeldLock, Holding>();
+  readonly holdings = new Map<Grant, Holding>();
   /** The keys and uuids of the locks that the client holds or is acquiring with `adopt`. */
   readonly adopted = new Set<string>();
   /** The open sessions, by id. */
   readonly sessions = new Map<string, ManagedSession>();
-  /** The running acquires and routines. Closing waits for them. */
+  /** The running acquires and the locks in use. Closing waits for them. */
   readonly tasks = new WaitGroup();
   readonly releases: Releases;
   readonly clockWatch = new ClockWatch();
@@ -85,16 +88,28 @@ export class Core implements GrantOwner {
 
   /** Returns the held locks that a request names. Its keys do not have the client's prefix yet. */
   find({ key, keys, uuid }: AcquireBody): Grant[] {
-    return [...this.holdings.values()]
-      .map(({ lock }) => lock)
-      .filter((lock) => lock.uuid === uuid && lock.keys.some((each) => each === key || keys?.includes(each)));
+    return [...this.holdings.keys()].filter(
+      (lock) => lock.uuid === uuid && lock.keys.some((each) => each === key || keys?.includes(each)),
+    );
+  }
+
+  /** Records a lock as being in use. */
+  remember(lock: Grant, holding: Holding): void {
+    this.holdings.set(lock, holding);
+    holding.session?.locks.add(lock);
+    this.tasks.add();
   }
 
   /** Forgets a lock that was released or lost. A second call has no effect. */
-  forget(lock: HeldLock): void {
-    const adopted = this.holdings.get(lock)?.adopted;
-    if (adopted !== undefined) this.adopted.delete(adopted);
+  forget(lock: Grant): void {
+    const holding = this.holdings.get(lock);
+    if (!holding) return;
+    const { adopted, session } = holding;
     this.holdings.delete(lock);
+    if (adopted !== undefined) this.adopted.delete(adopted);
+    session?.locks.delete(lock);
+    if (session && this.transport.isClosing) this.#closeIfUnused(session);
+    this.tasks.done();
   }
 
   /** Reports a retry or a loss to the hooks, and logs a loss. */
@@ -137,19 +152,25 @@ export class Core implements GrantOwner {
     }
   }
 
-  /** Ends all locks and sessions of a closing client, and releases them unless a routine still runs. */
+  /** Signals the holders of a closing client, and waits for their releases. */
   readonly drain = async (reason: EvermindError): Promise<void> => {
-    const [holdings, sessions] = [[...this.holdings.values()], [...this.sessions.values()]];
-    for (const session of sessions) session.stop();
-    for (const { lock, hasRoutine } of holdings) {
-      lock.lose(reason);
-      // A routine may still use the resource. It releases its lock when it returns.
-      if (!hasRoutine) lock.release().catch(() => undefined);
+    for (const session of this.sessions.values()) {
+      session.stop();
+      this.#closeIfUnused(session);
     }
-    if (await this.tasks.idle(Math.min(DRAIN_MAX, this.transport.timeout))) {
-      for (const session of sessions) void session.close();
+    for (const lock of this.holdings.keys()) lock.lose(reason);
+    await this.tasks.idle(this.transport.timeout);
+    const keys = [...this.holdings.keys()].flatMap((lock) => lock.keys);
+    if (keys.length > 0) {
+      warn(
+        `the client was closed, and locks that may be in use are left to expire: ${JSON.stringify(keys)}; hint: release them first`,
+      );
     }
   };
+
+  #closeIfUnused(session: ManagedSession): void {
+    if (session.locks.size === 0 && !this.transport.isClosed) void session.close();
+  }
 }
 
 /** Wraps a hook, so that it runs outside the client's own code and its errors are ignored. */

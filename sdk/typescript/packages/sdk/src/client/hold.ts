@@ -6,7 +6,7 @@ import type { Reply } from '../http/sender.js';
 import { SUCCESS, failureOf } from '../outcome.js';
 import { uuid } from '../uuid.js';
 import { type AcquireBody, acquire, qualify, windowOf } from './acquire.js';
-import type { Core } from './core.js';
+import type { Core, ManagedSession } from './core.js';
 import { allowExit, keepRunning } from './keep-running.js';
 import { RENEWAL_LEASE } from './renewer.js';
 
@@ -18,8 +18,7 @@ export type Routine<T> = (lock: HeldLock) => Promise<T> | T;
 
 /** The source of a lock's lifetime: its own lease, or a session. */
 export interface Keeper {
-  /** The id of the session, if any. */
-  readonly session?: string;
+  readonly session?: ManagedSession;
   create(core: Core, reply: Reply, terms: Terms): Grant;
 }
 
@@ -43,7 +42,7 @@ export async function take(
   }
   if (typeof target === 'string') body.key = target;
   else if (isKeys) body.keys = target;
-  if (keeper.session !== undefined) body.session = keeper.session;
+  if (keeper.session) body.session = keeper.session.id;
   else if (!body.noExpiry) body.lease ??= Math.min(RENEWAL_LEASE, body.maxHold ?? Infinity);
   if (minHold !== undefined && !(Number.isInteger(minHold) && minHold >= 0 && minHold <= LONG_LEASE_MAX)) {
     throw invalid('minHold must be a whole number of ms, from 0 to 366 days');
@@ -62,7 +61,7 @@ export async function take(
     throw error;
   }
   const lock = keeper.create(core, reply, { ours, signal, minHold, lease: body.lease ?? Infinity });
-  core.holdings.set(lock, { lock, adopted, hasRoutine: false });
+  core.remember(lock, { adopted, session: keeper.session });
   try {
     core.transport.throwIfEnded(signal);
     await lock.begin(start + (wait ?? windowOf(body)) + core.transport.timeout);
@@ -86,7 +85,7 @@ export async function withLock<T>(
 ): Promise<T> {
   const routine = routineOf(second, third);
   const options = typeof second === 'function' ? undefined : second;
-  return hold(core, await take(core, keeper, target, options), routine);
+  return hold(await take(core, keeper, target, options), routine);
 }
 
 /** Returns the routine of a call whose options are optional. Throws unless it is the last argument. */
@@ -99,39 +98,22 @@ export function routineOf<T>(second: unknown, third: Routine<T> | undefined): Ro
 }
 
 /** Runs a routine while the lock is held, and releases it. */
-export async function hold<T>(core: Core, lock: Grant, routine: Routine<T>): Promise<T> {
+export async function hold<T>(lock: Grant, routine: Routine<T>): Promise<T> {
   // The routine may only wait for its signal, and the timers of a lock do not keep a process alive.
   keepRunning();
   try {
-    const result = await run(core, lock, routine);
-    await lock.dispose();
+    lock.check();
+    // The lock was lost just now.
+    if (lock.hasEnded()) throw lock.signal.reason;
+    const result = await routine(lock);
+    await lock.dispose(SUCCESS);
     return result;
   } catch (error) {
     // The routine's own error matters more.
-    await lock.dispose().catch(() => undefined);
+    await lock.dispose(failureOf(error)).catch(() => undefined);
     throw error;
   } finally {
     allowExit();
-  }
-}
-
-/** Runs the routine, and starts the release before a closing client stops waiting for it. */
-async function run<T>(core: Core, lock: Grant, routine: Routine<T>): Promise<T> {
-  lock.check();
-  const holding = core.holdings.get(lock);
-  // The lock was lost just now.
-  if (!holding) throw lock.signal.reason;
-  holding.hasRoutine = true;
-  core.tasks.add();
-  let outcome = SUCCESS;
-  try {
-    return await routine(lock);
-  } catch (error) {
-    outcome = failureOf(error);
-    throw error;
-  } finally {
-    lock.dispose(outcome).catch(() => undefined);
-    core.tasks.done();
   }
 }
 

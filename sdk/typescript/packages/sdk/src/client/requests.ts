@@ -30,6 +30,7 @@ import { cleanMessage } from '../outcome.js';
 import { uuid } from '../uuid.js';
 import { type AcquireBody, acquire, firstKey, named, qualify } from './acquire.js';
 import { type Core, bodyOf } from './core.js';
+import { SessionBoundGrant } from './session-lock.js';
 
 /** Selects the overloads without `softFail`, in which every failure rejects the call. */
 interface Hard {
@@ -62,9 +63,16 @@ export class Requests {
     const core = this.#core;
     const ours = body.uuid == null;
     body.uuid ??= uuid();
-    const granted = core.sessions.get(body.session ?? '')?.track();
+    const session = core.sessions.get(body.session ?? '');
+    const granted = session?.track();
     const reply = await acquire(core, qualify(core, body), wait, signal, ours);
-    return withRemaining(reply, reply.error ? undefined : granted?.(reply, ours)) as AcquireResponse;
+    if (!granted || reply.error) return withRemaining(reply) as AcquireResponse;
+    // Otherwise a closing client would close the session, and so free this lock.
+    const state = granted(reply, ours);
+    const lock = new SessionBoundGrant(core, reply, { ours, lease: Infinity }, state);
+    core.remember(lock, { session, isPlain: true });
+    lock.check();
+    return withRemaining(reply, state) as AcquireResponse;
   }
 
   /**
@@ -104,7 +112,10 @@ export class Requests {
   async release({ signal, ...body }: ReleaseOptions): Promise<ReleaseResponse | ReleaseFailure> {
     const key = firstKey(body);
     body.outcomeMessage = cleanMessage(body);
-    const reply = await this.#operate('/lock/release', body, signal).catch((error: unknown) => {
+    const plain = this.#core.find(body).filter((lock) => this.#core.holdings.get(lock)?.isPlain);
+    const call = this.#operate('/lock/release', body, signal);
+    for (const lock of plain) lock.abandon();
+    const reply = await call.catch((error: unknown) => {
       this.#core.onEvent?.({ type: 'release', key, error });
       throw error;
     });

@@ -9,8 +9,6 @@ import type { Core } from './core.js';
 export interface SessionGrant extends Reliance {
   /** The session's signal. */
   readonly session: AbortSignal;
-  /** The session's held locks, which it checks when it ends or learns of a forced release. */
-  readonly locks: Set<{ check(): void }>;
   /** The deadline that `maxHold` sets, if any. */
   readonly end: Moment | undefined;
   /** Returns the reason why the grant has or may have ended, or undefined while it lasts. */
@@ -43,7 +41,6 @@ export class SessionBoundGrant extends Grant {
     super(core, reply, terms, grant.session);
     this.#core = core;
     this.#grant = grant;
-    grant.locks.add(this);
     if (grant.end) core.clockWatch.add(this.#tick);
   }
 
@@ -73,7 +70,6 @@ export class SessionBoundGrant extends Grant {
   protected stop(): void {
     this.#stopTicking?.();
     this.#core.clockWatch.delete(this.#tick);
-    this.#grant.locks.delete(this);
   }
 
   /** @internal */
