@@ -83,6 +83,29 @@ test.for([
   if (agent instanceof LibraryAgent) expect([...agent.hosts]).toEqual(['locks.test']);
 });
 
+test('a handshake that takes 8 s renews the lock, and its connection is used again', async () => {
+  const { server, cert: caFile } = await listenWithTls('IP:127.0.0.1');
+  server.removeAllListeners('request').on(
+    'request',
+    node(() => false),
+  );
+  const gate = net.createServer({ pauseOnConnect: true });
+  await once(gate.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void gate.close());
+  const endpoint = `https://127.0.0.1:${(gate.address() as net.AddressInfo).port}`;
+  gate.once('connection', (socket) => server.emit('connection', socket));
+  server.prependOnceListener('request', (_, response) => response.setHeader('Connection', 'close'));
+  const lock = await paused({ endpoint, caFile }).lock('k');
+  const connection = once(gate, 'connection');
+  await vi.advanceTimersByTimeAsync(10_000);
+  const [stalled] = (await connection) as [Socket];
+  await vi.advanceTimersByTimeAsync(8_000);
+  server.emit('connection', stalled);
+  const { socket } = await requestAfter(0, server);
+  while (lock.remaining() < 20_000) await new Promise(setImmediate);
+  expect((await requestAfter(2_100, server)).socket).toBe(socket);
+});
+
 test.for([
   // The attempts are 1 s apart, but both endpoints are skipped at the third.
   { paths: ['/a', '/b'], lease: 4_500, starts: [0, 1_000, 3_000, 4_000] },

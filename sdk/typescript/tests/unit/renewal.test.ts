@@ -1,5 +1,7 @@
 import { expect, test, vi } from 'vitest';
 
+import type { Lock } from '@evermind-sh/sdk';
+
 import { batching } from '../harness/batching.ts';
 import { type Asked, type Faked, after, faked, healthy } from '../harness/faked.ts';
 
@@ -125,4 +127,20 @@ test("a watcher obeys a proxy's Retry-After at each endpoint alone", async () =>
   await vi.advanceTimersByTimeAsync(58_000);
   expect(fetch).toHaveBeenCalledTimes(3);
   expect(await after(1_000, evermind.cluster())).toMatchObject({ name: 'RateLimitedError' });
+});
+
+test.for([1, 3])('locks with %i endpoints are kept although every response is 6 s late', async (count) => {
+  let delay = 0;
+  const { evermind } = batching(
+    (exchange) =>
+      void setTimeout(() => {
+        exchange.answer();
+      }, delay),
+    { endpoint: endpoints(count) },
+  );
+  const locks = [];
+  for (let nth = 0; nth < 20; nth++) locks.push(await after(330, evermind.lock(`k${nth}`)));
+  delay = 6_000;
+  await vi.advanceTimersByTimeAsync(120_000);
+  expect(locks.map((lock) => (lock as Lock).signal.aborted)).toEqual(Array(20).fill(false));
 });

@@ -161,7 +161,11 @@ export class Call implements QueuedCall {
     const delay = timing.hedge(this.lane, this.#route.timeout, length === 1 || this.#attempts.size === 1);
     const hedge = length === 1 ? 2 * delay : delay;
     const wait = this.#wait;
-    if (!wait || exchange.lane !== 'waits') return { overdue: hedge, limit: timing.REQUEST_MAX };
+    if (!wait || exchange.lane !== 'waits') {
+      // An extend on a dead connection must not keep renewals out of their lane.
+      const timeout = exchange.lane === 'renewals' ? 0 : this.#route.timeout;
+      return { overdue: hedge, limit: Math.max(timing.REQUEST_MAX, timeout) };
+    }
     wait.recordSent(exchange.endpoint);
     const rest = Math.max(0, wait.end - monotonic());
     return { overdue: Math.min(wait.unheardLimit(length, hedge), rest + delay), limit: TIMER_MAX };

@@ -20,6 +20,10 @@ export class Endpoint {
   isStuck = false;
   /** The monotonic time in ms since which a renewal has been opening a connection, if the sender knows. */
   handshakeSince = -Infinity;
+  /** True while a late renewal stays open outside its lane. */
+  hasLateRenewal = false;
+  /** The monotonic time in ms at which such a renewal last got its response. */
+  answeredLateAt = -Infinity;
 
   constructor(url: string, address?: string) {
     this.url = url;

@@ -18,6 +18,7 @@ import {
 } from './sender.js';
 import type { Prober } from './prober.js';
 import { isTemporary, isWrongServer, read, withFinalStatus } from './reply.js';
+import { LATE_MAX } from './timing.js';
 
 /** The time in ms for which a lane of an endpoint sends no batch after one was refused. */
 const SINGLES_FOR = 10_000;
@@ -33,7 +34,7 @@ export interface Wire {
   readonly prober: Prober;
 }
 
-/** The times in ms after which a request is overdue (may be Infinity), and is closed. */
+/** The times in ms after which a request is overdue (may be Infinity), and leaves its lane. */
 export interface Timing {
   readonly overdue: number;
   readonly limit: number;
@@ -49,6 +50,8 @@ export interface CallListener {
   /** Takes the 202 or a heartbeat. Returns the time in ms until the request is overdue, if that changes. */
   onHeard?(exchange: Exchange): number | undefined;
   onOverdue(exchange: Exchange, error: EvermindError): void;
+  /** The request has left its lane without a response, but stays open. */
+  onLeftLane?(exchange: Exchange, error: EvermindError): void;
   onOutcome(exchange: Exchange, outcome: Outcome): void;
   /** The operation failed in a batch, but may succeed as a single request. */
   onBatchRefused(exchange: Exchange, mayBeApplied: boolean): void;
@@ -84,6 +87,8 @@ export class Exchange {
   readonly #request: HttpRequest;
   readonly #onEnd: () => void;
   #isOpen = true;
+  /** True once the request has become its endpoint's late renewal. */
+  #isLate = false;
   #hasGrace = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #cancel: (() => void) | undefined;
@@ -174,7 +179,8 @@ export class Exchange {
         this.#startTimer(Infinity, limit - overdue);
         const error = unanswered();
         for (const call of this.#waiting) call.onOverdue(this, error);
-      } else if (this.#end()) {
+      } else if (this.lane === 'renewals' && !this.endpoint.hasLateRenewal) this.#keepOpen();
+      else if (this.#end()) {
         this.#cancel?.();
         this.#fail(unanswered());
       }
@@ -182,14 +188,28 @@ export class Exchange {
     this.#timer = setTimeout(onTimer, Math.min(overdue, limit));
   }
 
-  /** Frees the place in the lane. Returns false if the request had already ended. */
+  /** On a slow link every response may be late, so each endpoint keeps one renewal open. */
+  #keepOpen(): void {
+    this.#isLate = this.endpoint.hasLateRenewal = true;
+    this.#leaveLane();
+    this.#startTimer(Infinity, this.sent.monotonic + LATE_MAX - monotonic());
+    const error = unanswered();
+    for (const call of this.#waiting) call.onLeftLane?.(this, error);
+  }
+
+  #leaveLane(): void {
+    this.endpoint.inFlight[this.lane] -= 1;
+    this.#onEnd();
+  }
+
+  /** Frees the request's place. Returns false if the request had already ended. */
   #end(): boolean {
     if (!this.#isOpen) return false;
     this.#isOpen = false;
     this.ended = moment();
     clearTimeout(this.#timer);
-    this.endpoint.inFlight[this.lane] -= 1;
-    this.#onEnd();
+    if (this.#isLate) this.endpoint.hasLateRenewal = false;
+    else this.#leaveLane();
     return true;
   }
 
@@ -213,6 +233,7 @@ export class Exchange {
       this.#fail(unreachable(this.endpoint.url, cause));
       return;
     }
+    if (this.#isLate) this.endpoint.answeredLateAt = this.ended.monotonic;
     if (response.status === 202 && this.#request.onHeard) response = withFinalStatus(this.#request, response);
     if (response.status === 401) this.#wire.apiKey?.reload(this.apiKey);
     if (this.isBatch) this.#receiveBatch(response);

@@ -12,7 +12,8 @@ export interface ConnectionOptions {
   readonly endpoint?: string | readonly string[] | undefined;
   /**
    * The time in ms after which a call fails, counted from the end of its wait: 1 to 86,400,000. It
-   * includes DNS, connecting and all retries. Default: 3,000.
+   * includes DNS, connecting and all retries. One attempt may use all of it, so raise it on a slow link.
+   * Default: 5,000.
    */
   readonly timeout?: number | undefined;
   /** The CA certificates (PEM) to trust instead of Node's. Only in Node, and without `fetch`. */

@@ -124,13 +124,19 @@ export class Renewal implements QueuedCall {
   }
 
   onOverdue(exchange: Exchange, error: EvermindError): void {
-    exchange.endpoint.lateSince = Date.now();
-    if (exchange === this.#newest) delete this.#tried.get(exchange.endpoint)?.error;
+    const { endpoint, sent } = exchange;
+    // A connection that has delivered a late response since then works, and a new one would be slow.
+    if (endpoint.answeredLateAt < sent.monotonic) endpoint.lateSince = Date.now();
+    if (exchange === this.#newest) delete this.#tried.get(endpoint)?.error;
     this.error ??= error;
     // A whole fleet may be reconnecting, and more handshakes would slow down all of them.
     const isAwaited = exchange === this.#newest && exchange.isConnecting;
     if (isAwaited && monotonic() < this.#patientUntil) this.#enqueue(this.#patientUntil);
     else this.#retry(exchange, error, Infinity);
+  }
+
+  onLeftLane(exchange: Exchange, error: EvermindError): void {
+    this.#retry(exchange, error, monotonic());
   }
 
   onBatchRefused(exchange: Exchange): void {

@@ -2,8 +2,10 @@
 import type { EvermindError } from '../errors.js';
 import type { LaneName } from './endpoint.js';
 
-/** The time after which a request without a response is closed. */
+/** The time after which a request without a response leaves its lane. */
 export const REQUEST_MAX = 5_000;
+/** The age at which a late renewal is closed. */
+export const LATE_MAX = 30_000;
 /** The least time in ms between new connections to endpoints that keep failing. */
 export const RECONNECT_INTERVAL = 2_000;
 /** The longest backoff of an acquire whose position the cluster is keeping. */
