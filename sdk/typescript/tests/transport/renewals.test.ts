@@ -1,3 +1,4 @@
+import dns from 'node:dns';
 import { once } from 'node:events';
 import http from 'node:http';
 import net, { type Socket } from 'node:net';
@@ -81,6 +82,26 @@ test.for([
   expect(next.socket.localAddress).not.toBe(first.socket.localAddress);
   expect(next.headers.host).toBe(`locks.test:${port}`);
   if (agent instanceof LibraryAgent) expect([...agent.hosts]).toEqual(['locks.test']);
+});
+
+test('a holder fails over while DNS is down, even to a name whose first look-up has failed', async () => {
+  const [first, second] = [http.createServer(node(() => false)), http.createServer(node(() => false))];
+  const endpoint = [
+    (await listen(first)).endpoint.replace('127.0.0.1', 'first.test'),
+    (await listen(second)).endpoint.replace('127.0.0.1', 'second.test'),
+  ];
+  const known = new Set(['first.test']);
+  vi.spyOn(dns, 'lookup').mockImplementation((name, ...args: unknown[]) => {
+    const done = args.at(-1) as (error: Error | null, results: object[]) => void;
+    done(known.has(name) ? null : new Error('DNS is down'), [{ address: '127.0.0.1', family: 4 }]);
+  });
+  const lock = await paused({ endpoint }).lock('k');
+  known.add('second.test');
+  await requestAfter(10_100, first);
+  while (lock.remaining() < 25_000) await new Promise(setImmediate);
+  known.clear();
+  first.close().closeAllConnections();
+  expect((await requestAfter(10_100, second)).url).toBe('/lock/extend');
 });
 
 test('a handshake that takes 8 s renews the lock, and its connection is used again', async () => {

@@ -42,7 +42,11 @@ export class DnsResolver implements Resolver {
   start(): void {
     if (this.#hasStarted) return;
     this.#hasStarted = true;
-    for (const url of this.#lookUps.keys()) void this.lookUp(url);
+    this.lookUpMissing();
+  }
+
+  lookUpMissing(): void {
+    for (const { url, address } of this.#endpoints.all) if (!address) void this.lookUp(url);
   }
 
   async lookUp(url: string): Promise<void> {

@@ -8,6 +8,8 @@ const DEFAULT = ['http://127.0.0.1:7601', 'http://127.0.0.1:7602', 'http://127.0
 export interface Resolver {
   /** Starts to look up all host names, unless that was done before. */
   start(): void;
+  /** Starts to look up the host names that have no address yet. */
+  lookUpMissing(): void;
   /** Looks up the host name of an endpoint again. Never rejects. */
   lookUp(url: string): Promise<void>;
   /** Adds the names that were never resolved to the error of a call that no node has answered. */

@@ -131,6 +131,8 @@ export class Transport implements Runner {
 
   /** Starts a renewal. Its lock or session stops it, also when the client closes. */
   renew(spec: RenewalSpec, interval: number, deadline: number, onEnd: (reply: Reply) => void): Renewal {
+    // DNS may be down when this holder has to fail over.
+    this.#route.endpoints.resolver?.lookUpMissing();
     this.#prober.measure();
     return new Renewal(this.#route, spec, interval, deadline, onEnd);
   }
