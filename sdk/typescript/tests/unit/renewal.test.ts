@@ -1,9 +1,9 @@
 import { expect, test, vi } from 'vitest';
 
-import type { Lock } from '@evermind-sh/sdk';
+import type { Fetch, Lock } from '@evermind-sh/sdk';
 
 import { batching } from '../harness/batching.ts';
-import { type Asked, type Faked, after, faked, healthy } from '../harness/faked.ts';
+import { type Asked, type Faked, after, faked, healthy, withoutBatches } from '../harness/faked.ts';
 
 const endpoints = (count: number) => Array.from({ length: count }, (_, nth) => `http://n${nth}`);
 const isRenewal = ({ path }: Asked) => path === '/lock/extend';
@@ -143,4 +143,25 @@ test.for([1, 3])('locks with %i endpoints are kept although every response is 6 
   delay = 6_000;
   await vi.advanceTimersByTimeAsync(120_000);
   expect(locks.map((lock) => (lock as Lock).signal.aborted)).toEqual(Array(20).fill(false));
+});
+
+test('a loss blames a restore, unless the new cluster has confirmed the lock', async () => {
+  let headers: Record<string, string> = { 'Evermind-Cluster': 'old/1' };
+  const known = new Set(['kept', 'missing']);
+  const fetch: Fetch = (url, { body }) => {
+    const fields = JSON.parse(body ?? '') as Asked['fields'];
+    const json = known.has(fields['key'] as string)
+      ? healthy({ path: new URL(url).pathname, fields } as Asked)
+      : { status: 404, code: 'lock_not_found', message: 'it has expired' };
+    return Promise.resolve(Response.json(json, { status: Number(json['status'] ?? 200), headers }));
+  };
+  const { evermind } = faked(healthy, { endpoint: 'http://a', fetch: withoutBatches(fetch) });
+  const [kept, missing] = [await evermind.lock('kept'), await evermind.lock('missing')];
+  headers = { 'Evermind-Cluster': 'new/9', 'Evermind-Ancestors': 'old' };
+  known.delete('missing');
+  await expect(missing.release()).rejects.toThrow('the cluster was restored');
+  await vi.advanceTimersByTimeAsync(10_100);
+  known.clear();
+  await vi.advanceTimersByTimeAsync(10_100);
+  expect(String(kept.signal.reason)).toContain('it has expired');
 });

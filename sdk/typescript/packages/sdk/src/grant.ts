@@ -80,6 +80,8 @@ export abstract class Grant implements HeldLock {
   readonly fencingToken: number;
   readonly fenceFrom: number;
   abstract readonly remaining: () => number;
+  /** @internal The client's count of restores when the cluster last confirmed the lock. */
+  protected restores: number;
   /** The monotonic time in ms until which the lock stays closed after its release. */
   readonly #closedUntil: number;
   readonly #owner: GrantOwner;
@@ -99,6 +101,7 @@ export abstract class Grant implements HeldLock {
     this.fencingToken = fencingToken;
     this.fenceFrom = fenceFrom ?? (config.limit ? 0 : fencingToken);
     this.#closedUntil = terms.minHold ? reply.received.monotonic + terms.minHold : -Infinity;
+    this.restores = owner.transport.restores;
     this.#owner = owner;
     this.#terms = terms;
     this.#session = session;
@@ -143,6 +146,7 @@ export abstract class Grant implements HeldLock {
   ): LockLostError {
     if (!this.#lost) {
       const { key } = this;
+      why = this.#owner.transport.blameRestore(cause, this.restores) ?? why;
       let message = `the lock ${JSON.stringify(key)} was lost: ${why}`;
       const { lease } = this.#terms;
       if (lease < LEASE_SHORT) {

@@ -11,7 +11,7 @@ const LOSS_CODES = ['not_owner', 'lock_not_found', 'force_released', 'grant_ende
 /** A lock whose lease is renewed until it is released. */
 export class LeasedGrant extends Grant {
   readonly #renewer: Renewer;
-  readonly #prefix: string;
+  readonly #owner: GrantOwner;
   /** The lease in ms that the last renewal has asked for, and that the last response has reported. */
   #atLeast = 0;
   #expiresIn: number;
@@ -22,7 +22,7 @@ export class LeasedGrant extends Grant {
   /** @internal */
   constructor(owner: GrantOwner, reply: Reply, terms: Terms) {
     super(owner, reply, terms);
-    this.#prefix = owner.prefix;
+    this.#owner = owner;
     this.#expiresIn = (reply.body as AcquireResponse).expiresIn;
     this.#renewer = new Renewer(owner, this, reply, terms.lease);
   }
@@ -65,7 +65,7 @@ export class LeasedGrant extends Grant {
     return {
       method: 'POST',
       path: '/lock/extend',
-      body: { key: this.#prefix + key, uuid, atLeast: this.#atLeast, fencingToken },
+      body: { key: this.#owner.prefix + key, uuid, atLeast: this.#atLeast, fencingToken },
       matches: (body) => body['fencingToken'] === fencingToken,
       lossCodes: LOSS_CODES,
     };
@@ -74,6 +74,7 @@ export class LeasedGrant extends Grant {
   /** @internal */
   onRenewed({ body }: Reply): void {
     this.#expiresIn = (body as ExtendResponse).expiresIn;
+    this.restores = this.#owner.transport.restores;
     this.#hasReachedMaxHold = this.#expiresIn < Math.min(this.#atLeast, LEASE_MAX);
     this.#wake?.();
   }

@@ -46,6 +46,8 @@ export class Session implements Reliance {
   #closed: Promise<boolean> | undefined;
   readonly #end = new AbortController();
   readonly #ttl: number;
+  /** The client's count of restores when the session was opened. No session outlasts a restore. */
+  readonly #restores: number;
   readonly #renewer: Renewer;
 
   /** @internal */
@@ -54,6 +56,7 @@ export class Session implements Reliance {
     this.id = id;
     this.name = name;
     this.#ttl = ttl;
+    this.#restores = core.transport.restores;
     this.#core = core;
     core.sessions.set(id, this);
     this.#renewer = new Renewer(core, this, reply, ttl);
@@ -170,6 +173,7 @@ export class Session implements Reliance {
 
   /** @internal */
   onLost(why: string, cause: unknown): void {
+    why = this.#core.transport.blameRestore(cause, this.#restores) ?? why;
     this.#core.report({ type: 'lost', error: this.#finish(why, cause) });
   }
 

@@ -7,9 +7,10 @@ export function clusterOf(response: ResponseHead): string | undefined {
 
 /**
  * Makes every request name the first cluster that did not reject the credentials, or its latest
- * successor, so that other clusters refuse it. See "Cluster identity" in `docs/reference/clients.md`.
+ * successor, so that other clusters refuse it. Calls `onMove` when it moves to a successor.
+ * See "Cluster identity" in `docs/reference/clients.md`.
  */
-export function inOneCluster(sender: Sender): Sender {
+export function inOneCluster(sender: Sender, onMove: () => void): Sender {
   let known: string | undefined;
   return {
     ...sender,
@@ -26,7 +27,10 @@ export function inOneCluster(sender: Sender): Sender {
           // All ids have the same length, so only a whole id can match.
           if (!known || response?.header('evermind-ancestors')?.includes(known)) {
             // Any cluster answers a health check, even one that would reject the credentials.
-            if (status !== 401 && request.path !== '/readyz' && (known || Number(token))) known = id;
+            if (status !== 401 && request.path !== '/readyz' && (known || Number(token))) {
+              if (known) onMove();
+              known = id;
+            }
           } else if (status !== 421) {
             // The request was sent before the client moved to its cluster. A grant may have a lower token.
             done(undefined, 'the response is from another cluster');

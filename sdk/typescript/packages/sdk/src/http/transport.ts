@@ -2,7 +2,7 @@
 // sends it in an `Exchange`, alone or in a batch, through a `Sender` to the best of the `Endpoints`.
 import { variable } from '../client/environment.js';
 import { monotonic } from '../clock.js';
-import { type EvermindError, errorOf } from '../errors.js';
+import { EvermindError, errorOf } from '../errors.js';
 import { overHttp } from '../runtime.js';
 import type { Setting } from '../setting.js';
 import { onAbort, reasonOf, timeLimit } from '../timers.js';
@@ -27,6 +27,8 @@ const TIMEOUT = 5_000;
 const TIMEOUT_MAX = 86_400_000;
 /** The minimum interval in ms between two switches from a busy node to the next endpoint. */
 const MOVE_INTERVAL = 60_000;
+/** The codes of a cluster that does not know a grant or a session. */
+const UNKNOWN_CODES = ['not_owner', 'lock_not_found', 'grant_ended', 'session_not_found'];
 /** W3C Trace Context, section 3.2. */
 const TRACEPARENT = /^[\da-f]{2}-[\da-f]{32}-[\da-f]{16}-[\da-f]{2}$/;
 
@@ -50,6 +52,8 @@ export class Transport implements Runner {
   /** True once {@link close} has been called, and once it has finished. */
   isClosing = false;
   isClosed = false;
+  /** The number of times that the client has moved to a successor of its cluster. */
+  restores = 0;
   readonly #route: Route;
   readonly #needsGlobalFetch: boolean;
   readonly #prober: Prober;
@@ -66,7 +70,7 @@ export class Transport implements Runner {
     if (typeof timeout !== 'number' || !(timeout >= 1 && timeout <= TIMEOUT_MAX)) {
       throw new TypeError(`timeout must be a number of ms, from 1 to ${TIMEOUT_MAX}`);
     }
-    const sender = inOneCluster(senderFor(options));
+    const sender = inOneCluster(senderFor(options), () => (this.restores += 1));
     const urls = options.endpoint ?? variable('EVERMIND_BASE_URL')?.match(/[^\s,]+/g) ?? undefined;
     const endpoints = new Endpoints(urls, sender.resolverFor, () => {
       for (const lane of Object.values(this.#route.lanes)) lane.wake();
@@ -135,6 +139,15 @@ export class Transport implements Runner {
     this.#route.endpoints.resolver?.lookUpMissing();
     this.#prober.measure();
     return new Renewal(this.#route, spec, interval, deadline, onEnd);
+  }
+
+  /**
+   * Returns the reason for a loss if a restore explains it. The cluster itself would blame an expiry or
+   * another holder. `restores` is the value of {@link restores} at the last confirmation.
+   */
+  blameRestore(cause: unknown, restores: number): string | undefined {
+    const isUnknown = EvermindError.is(cause) && UNKNOWN_CODES.includes(cause.code);
+    return isUnknown && restores < this.restores ? 'the cluster was restored without it' : undefined;
   }
 
   /** Resolves after `ms`, or earlier after an abort, a close, or a call of `waker.wake`. */
