@@ -53,6 +53,14 @@ test('a refusal has the key of the lock that is held', async () => {
   await expect(evermind.lock(['a', 'b'])).rejects.toMatchObject({ key: 'b' });
 });
 
+test('tryLock warns once about each freeze, but not about a holder', async () => {
+  const freezes = [undefined, { id: 'frz_1' }, { id: 'frz_1' }, { id: 'frz_2' }];
+  const { evermind } = faked(() => ({ status: 423, code: 'lock_held', freeze: freezes.shift() }));
+  using warnings = vi.spyOn(process, 'emitWarning');
+  for (const key of ['a', 'b', 'c', 'd']) expect(await evermind.tryLock(key)).toBeNull();
+  expect(warnings.mock.calls.map(([text]) => /frozen.*"(.)"/.exec(String(text))?.[1])).toEqual(['b', 'd']);
+});
+
 test('a call without a routine acquires nothing', async () => {
   const { evermind, seen } = faked(healthy);
   await expect(evermind.withLock('k', {} as () => 0)).rejects.toThrow(/must be the function/);

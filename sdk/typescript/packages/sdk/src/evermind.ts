@@ -1,5 +1,6 @@
 import { sendable } from './checked.js';
 import { Core } from './client/core.js';
+import { warn } from './client/environment.js';
 import { type Keeper, type Routine, hold, routineOf, take, withLock } from './client/hold.js';
 import type { EvermindOptions } from './client/options.js';
 import { RENEWAL_LEASE } from './client/renewer.js';
@@ -17,7 +18,7 @@ import type {
   WatchOptions,
 } from './contract.js';
 import { disposeWith } from './disposable.js';
-import { EvermindError } from './errors.js';
+import { LockNotAcquiredError } from './errors.js';
 import { leaders, watch } from './events.js';
 import { Lock } from './handle.js';
 import { hasNumbers, notUnderstood } from './http/sender.js';
@@ -39,6 +40,8 @@ export class Evermind extends Requests {
   declare [Symbol.asyncDispose]: () => Promise<void>;
   readonly #core: Core;
   #closed: Promise<void> | undefined;
+  /** The id of the last freeze that {@link Evermind.tryLock} has warned about. */
+  #lastFreeze: string | undefined;
 
   /**
    * Creates a client, without connecting. The API key and the endpoints default to the variables
@@ -97,7 +100,7 @@ export class Evermind extends Requests {
 
   /**
    * Acquires a lock like {@link Evermind.lock}, but resolves to null if it is held. It waits only if
-   * the option `wait` is set.
+   * the option `wait` is set. A frozen lock is null too, and logs a warning.
    *
    * @throws the other errors of {@link Evermind.acquire}. An outage is an error, never null.
    */
@@ -105,8 +108,13 @@ export class Evermind extends Requests {
     try {
       return await this.lock(key, { ...options, wait: options?.wait ?? 0 });
     } catch (error) {
-      if (EvermindError.is(error) && error.code === 'lock_held') return null;
-      throw error;
+      if (!LockNotAcquiredError.is(error) || error.code !== 'lock_held') throw error;
+      // Under a freeze, no other process does the work that the caller now skips.
+      if (error.freeze && error.freeze.id !== this.#lastFreeze) {
+        this.#lastFreeze = error.freeze.id;
+        warn(`tryLock returns null for a frozen lock: ${error.message}`);
+      }
+      return null;
     }
   }
 
