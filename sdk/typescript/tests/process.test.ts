@@ -66,3 +66,18 @@ test('the fixture starts a server, and `await using` ends sessions and clients',
   }
   expect((await other.listLocks()).locks).toEqual([]);
 });
+
+test('the fixture and the client work without the symbols of `using`, as in Jest 29', async () => {
+  const setup = `
+    const { dispose, asyncDispose, ...properties } = Object.getOwnPropertyDescriptors(Symbol);
+    globalThis.Symbol = Object.defineProperties(Symbol.bind(), properties);`;
+  const script = `
+    const server = await require('@evermind-sh/sdk/testing').startServer({ binary: ${JSON.stringify(binary())} });
+    const client = new evermind.constructor({ ...server, timeout: ${TIMEOUT} });
+    const session = await client.session();
+    const all = [server, client, session, await session.lock('k')];
+    console.log(Symbol.asyncDispose, all.some((each) => 'undefined' in each));
+    await session.close();
+    await server.stop();`;
+  expect(await run(setup, script)).toBe('undefined false');
+});

@@ -55,7 +55,9 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
     kill();
     return closed;
   };
-  const started = { endpoint: endpoints, apiKey, stop, [Symbol.asyncDispose]: stop };
+  // Without the symbol, as in Jest 29, the method would have the name "undefined".
+  const { asyncDispose } = Symbol as { asyncDispose?: symbol };
+  const started = { endpoint: endpoints, apiKey, stop, ...(asyncDispose && { [asyncDispose]: stop }) };
   // A client would reject `stop` as an unknown option.
-  return Object.defineProperty(started, 'stop', { enumerable: false });
+  return Object.defineProperty(started, 'stop', { enumerable: false }) as typeof started & AsyncDisposable;
 }
