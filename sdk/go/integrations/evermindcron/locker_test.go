@@ -103,7 +103,8 @@ func TestUnresponsiveClusterSkipsTheTick(t *testing.T) {
 	client, err := evermind.New(evermind.Config{APIKey: "key", Timeout: 30 * time.Second, Endpoints: []string{"http://" + silent.Addr().String()}})
 	must(t, err)
 	defer client.Close()
-	locker, err := evermindcron.NewLocker(client, time.Second)
+	// Closing the client waits for the clean-up of the acquire, which lasts as long as the lease.
+	locker, err := evermindcron.NewLocker(client, time.Second, evermind.WithLease(time.Second))
 	must(t, err)
 	// The client alone would retry for 30 s.
 	before := time.Now()
