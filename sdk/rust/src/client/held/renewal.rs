@@ -19,8 +19,6 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
 const ATTEMPT_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// A lease below this length that is lost at once was probably meant in another unit.
 const LENGTH_SHORT: Duration = Duration::from_secs(1);
-/// The minimum time that the renewal of a late grant may take.
-const FIRST_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// The request that renews a lease: an extend, or a keep-alive.
 pub(super) trait Renew {
@@ -64,13 +62,16 @@ impl<R: Renew> Renewer<R> {
     /// after a long wait, until the call's `limit`. Fails if the deadline has passed.
     pub(super) async fn confirm(&mut self, key: &str, limit: Moment) -> Result<Moment, Error> {
         let length = self.request.length();
+        // A later renewal would not prove that nobody else has had the lock meanwhile: a restore
+        // revives the grants of its backup.
+        let first_deadline = self.deadline;
         let mut loss = Loss {
             key: Some(key.to_owned()),
             code: None,
             reason: "it expired before the response arrived".to_owned(),
         };
-        if Moment::now() >= self.due {
-            let timeout = length.max(FIRST_TIMEOUT_MIN).min(limit.left());
+        if (self.due..first_deadline).contains(&Moment::now()) {
+            let timeout = first_deadline.left().min(limit.left());
             let closed = self.client.until_closed();
             let mut cause = String::new();
             let renewal = self.renew(Duration::ZERO, |latest, _| cause = latest);
@@ -84,7 +85,7 @@ impl<R: Renew> Renewer<R> {
                 Err(_) => loss.reason = cause,
             }
         }
-        if loss.code.is_none() && Moment::now() < self.deadline {
+        if loss.code.is_none() && Moment::now() < first_deadline {
             return Ok(self.deadline);
         }
         if length < LENGTH_SHORT {
