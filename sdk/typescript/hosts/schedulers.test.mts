@@ -38,6 +38,16 @@ test.for(['node-cron', 'nestjs'])(
   },
 );
 
+test('NestJS releases the lock of a running job at SIGTERM', async () => {
+  const cluster = await startCluster();
+  const app = start(cluster, ['node', '--import=tsx', 'schedulers/nestjs-shutdown.mts']);
+  await until('the job runs', () => app.lines.includes('running'));
+  app.child.kill('SIGTERM');
+  await app.exitCode;
+  // A lock that is left to expire gets no outcome.
+  await expect.poll(() => outcomes(cluster, 'endless')).toEqual([expect.stringMatching(/^failure/)]);
+});
+
 test('node-cron releases the lock of a run that crashes, or is stopped during its random delay', async () => {
   const cluster = await startCluster();
   const options = {
