@@ -61,7 +61,11 @@ fn keys(request: &Request<'_>) -> Result<LockKeys, Problem> {
 fn lease_or_session(request: &Request<'_>) -> Result<(u64, Option<SessionId>), Problem> {
     let lease_ms = lease::read(request.lease_ms, request.no_expiry)?;
     match (lease_ms, &request.session) {
-        (_, None) => Ok((lease_ms.unwrap_or(LEASE_MS_DEFAULT), None)),
+        (Some(lease_ms), None) => Ok((lease_ms, None)),
+        (None, None) => {
+            let max_hold_ms = request.max_hold_ms.unwrap_or(u64::MAX);
+            Ok((LEASE_MS_DEFAULT.min(max_hold_ms), None))
+        }
         (None, Some(session)) => parse_session(session)
             .map(|id| (LEASE_MS_DEFAULT, Some(id)))
             .ok_or_else(|| Problem::invalid("session must be a session id (evs_…)")),

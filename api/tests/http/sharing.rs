@@ -59,6 +59,7 @@ async fn terms_that_contradict_each_other_are_refused() {
         r#""limit":0"#,
         r#""limit":1000001"#,
         r#""lease":1000,"maxHold":999"#,
+        r#""maxHold":0"#,
         r#""lockDelay":60001"#,
         r#""lockDelay":1,"mode":"shared""#,
         r#""lockDelay":1,"limit":3"#,
@@ -67,6 +68,14 @@ async fn terms_that_contradict_each_other_are_refused() {
         let reply = server.post("/lock/acquire", &body).await;
         assert_eq!(reply.error(), (400, "invalid_request"), "{wrong}");
     }
+}
+
+#[tokio::test]
+async fn the_default_lease_is_at_most_the_maximum_hold() {
+    let server = Server::start(Answer::Apply).await;
+    let body = r#"{"key":"k","maxHold":3000}"#;
+    let reply = server.post("/lock/acquire", body).await;
+    assert_eq!(reply.json()["config"]["lease"], 3_000);
 }
 
 #[tokio::test]
