@@ -91,7 +91,10 @@ enum Command {
     },
     /// List open sessions
     List(admin::List),
-    /// Force-close the sessions of other clients, with their locks
+    /// Force-close the sessions of other clients
+    ///
+    /// Their waits end at once. Their locks stay held until the sessions would have expired, unless you
+    /// pass --now.
     Break(admin::Break),
 }
 

@@ -217,6 +217,7 @@ fn force(tenant: &Tenant, key: Key, fencing_token: u64) -> Action {
         resource: tenant.resource(key),
         fencing_token,
         reason: Reason::new(&text(0, REASON_BYTES_MAX)).unwrap(),
+        is_immediate: true,
     })
 }
 
@@ -311,6 +312,7 @@ pub(crate) fn force_close_hands_over_64_keys(w: &mut World) -> Action {
         caller: Some(tenant.key),
         tenant: tenant.id,
         number: w.table.session_report(id).unwrap().number,
+        is_immediate: true,
     })
 }
 

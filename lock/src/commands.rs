@@ -97,7 +97,7 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
             return Ok(Outcome::Audited(state.audit_log.add(entry, state.wall_ms)));
         }
         Action::JoinMember(join) => return state.cluster.join(join).map(Outcome::MemberAdded),
-        Action::CloseSession(close) => session::force_close(t, close)?,
+        Action::CloseSession(close) => return session::force_close(t, close),
         Action::EvictWaiter(evict) => force::evict(t, evict)?,
         Action::AddApiKey { hash, tenant } => accounts::add_api_key(t, hash, &tenant)?,
         Action::UpdateLicence(update) => accounts::update_licence(t, update)?,

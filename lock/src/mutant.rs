@@ -214,6 +214,9 @@ mutants! {
     LateOpening = "late-opening": "a client's first request is applied no matter how long ago it arrived";
     OutcomeOfAnother = "outcome-of-another": "a request gets the stored outcome of the same client's previous operation";
     ForceReleasesNext = "force-releases-next": "a forced release ignores the fencing token, and so can release a later grant";
+    ForcedReleaseOpensEarly = "forced-release-opens-early": "a forced release opens the lock halfway through the old lease";
+    ForcedCloseOpensEarly = "forced-close-opens-early": "a forced close frees the locks of the session at once";
+    ForcedReleaseKeepsValue = "forced-release-keeps-value": "a grant keeps its value after a forced release, so a Redis client renews it without effect";
     ReaderPassesWriter = "reader-passes-writer": "a shared request is granted ahead of earlier waiters";
     ReaderFencesReaders = "reader-fences-readers": "a shared holder's `fenceFrom` (lowest valid token) is its own token, which fences off the other shared holders";
     WriterNotFenced = "writer-not-fenced": "a shared holder's `fenceFrom` (lowest valid token) is 1, so earlier exclusive holders are not fenced off";

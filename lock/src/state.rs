@@ -319,8 +319,11 @@ impl State {
         let lock = self.locks.get(resource)?;
         let grant = lock.grants.with_token(fencing_token)?;
         let end_ms = self.end_ms(lock, grant);
-        (end_ms >= self.now_ms && !grant.holder.is_released())
-            .then(|| remaining_ms(end_ms, self.now_ms))
+        let session = lock.grants.options_of(fencing_token).session;
+        let is_held = end_ms >= self.now_ms
+            && !grant.holder.is_released()
+            && session.is_none_or(|id| self.sessions.waits_over_ms(id) > self.now_ms);
+        is_held.then(|| remaining_ms(end_ms, self.now_ms))
     }
 
     /// Returns the fencing token of the oldest unexpired grant, and the grant's remaining time in

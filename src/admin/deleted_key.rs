@@ -11,7 +11,7 @@ use crate::lock::show;
 pub(super) fn output(mut json: Value, mut text: String, deleted: &DeletedApiKey) -> Output {
     if !deleted.long_locks.is_empty() {
         json["longLocks"] = json!(deleted.long_locks);
-        text += "\nIts long locks stay held; `evermind lock break` ends one:\n";
+        text += "\nIts long locks stay held; `evermind lock break --now` ends one:\n";
         text += &show::table(&deleted.long_locks);
     }
     if !deleted.complete {

@@ -147,7 +147,7 @@ pub(crate) fn to_failure_of_force(error: Error) -> Failure {
 /// The hint shown when it is unknown whether an API key or a licence was created.
 const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
 
-const MAY_BE_GRANTED: &str = "the lock may be granted even after this error, and then stays held until its lease ends: when the cluster is available, check with `evermind lock show`, and free it with `evermind lock break`, or with `evermind lock release` if you have its uuid";
+const MAY_BE_GRANTED: &str = "the lock may be granted even after this error, and then stays held until its lease ends: when the cluster is available, check with `evermind lock show`, and free it with `evermind lock break --now`, or with `evermind lock release` if you have its uuid";
 
 const TOKEN_REFUSED: &str = "use a current token that matches a trust rule of the cluster at --url (EVERMIND_BASE_URL); `evermind licences show ID` lists the trust rules of a licence";
 

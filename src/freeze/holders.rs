@@ -179,11 +179,9 @@ impl Holders<'_> {
 }
 
 /// Returns `false` if every holder has finished, and only `--after` or `--min-hold` keeps the lock.
-/// During a lock delay, the former holder may still be working.
+/// During a lock delay, and after a forced release, the former holder may still be working.
 fn is_running(lock: &LockInfo) -> bool {
-    let finished = lock.holders.iter().filter(|holder| holder.released).count();
-    match lock.holder_count {
-        Some(count) => count > finished as u64,
-        None => !lock.released,
-    }
+    let holders = crate::lock::show::holders(lock).into_iter();
+    let finished = holders.filter(|holder| holder.released && !holder.forced);
+    lock.holder_count.unwrap_or(1) > finished.count() as u64
 }

@@ -4,18 +4,22 @@ use std::io::{IsTerminal as _, Write as _, stderr, stdin};
 use std::process::ExitCode;
 
 use evermind_client::LockInfo;
+use evermind_lock::limits::LEASE_MS_MAX;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
 use super::admin::{Target, is_forbidden};
-use super::show::shown;
+use super::show::{self, shown};
 use crate::cli::client_error::to_failure_of_force;
 use crate::cli::duration;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
 /// Force-release a lock held by another client, for example a hung one
+///
+/// The holder learns of its loss at its next renewal. The lock therefore stays closed until its lease
+/// and lock delay would have ended, unless you pass --now.
 ///
 /// At a terminal, shows the holder and asks for confirmation. Otherwise --token or --yes is
 /// required.
@@ -39,6 +43,11 @@ pub(super) struct Args {
     #[arg(long, value_name = "TEXT")]
     #[arg(help = "Reason, for the holder and the audit log", long_help)]
     reason: String,
+    /// Open the lock at once, although the holder may still be working; for a holder that you have
+    /// stopped. Required if the lock has more than 24h left
+    #[arg(long)]
+    #[arg(help = "Open the lock at once", long_help)]
+    now: bool,
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
@@ -71,7 +80,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 (Err(error), _) => return print(Err(error)),
             };
             if asks {
-                say!("{}", describe(&target.key, token, lock.as_ref()));
+                say!("{}", describe(&target.key, token, lock.as_ref(), args.now));
                 confirm()?;
             }
             token
@@ -79,18 +88,27 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     };
     let client = target.scope.client()?.fail_fast();
     let release = target.force(&client, async |client, lock| {
-        client.force_release(lock, token, &args.reason).await
+        client
+            .force_release(lock, token, &args.reason, args.now)
+            .await
     });
     let release = progress::wait_for(&client, NO_RESPONSE_YET, release);
     print(runtime.block_on(release).map(|response| {
-        say!(
-            "hint: stop the former holder: it can still use the protected resource unless the resource checks fencing tokens"
-        );
+        let closed_ms = response.value.closed_for_ms;
+        let opens = match closed_ms {
+            0 => "now".to_owned(),
+            _ => format!("in {}", duration::show(closed_ms)),
+        };
+        if closed_ms > 0 {
+            say!(
+                "hint: the former holder may still be working; if you have stopped it, repeat the command with --now"
+            );
+        }
         let key = &target.key;
         let owner = shown(response.value.owner.as_deref());
         Output {
             json: response.body,
-            text: format!("released {key}\ntoken  {token}\nowner  {owner}\n"),
+            text: format!("released {key}\ntoken  {token}\nowner  {owner}\nopens  {opens}\n"),
         }.into()
     }))
 }
@@ -103,23 +121,31 @@ fn only_token(lock: &LockInfo) -> Result<u64, Failure> {
     }
 }
 
-/// Describes the grant with this fencing token. `lock` is `None` if it could not be read.
-fn describe(key: &str, token: u64, lock: Option<&LockInfo>) -> String {
+/// Describes the grant with this fencing token, and when a forced release opens its lock. `lock` is
+/// `None` if it could not be read.
+fn describe(key: &str, token: u64, lock: Option<&LockInfo>, is_immediate: bool) -> String {
     let grant = lock.and_then(|lock| {
-        let holder = lock
-            .holders
-            .iter()
-            .find(|holder| holder.fencing_token == token);
-        let holder = holder.map(|holder| (&holder.owner, holder.held_for_ms));
-        let oldest = (lock.fencing_token == token).then_some((&lock.owner, lock.held_for_ms));
-        Some((holder.or(oldest)?, lock.waiting))
+        let mut holders = show::holders(lock).into_iter();
+        let holder = holders.find(|holder| holder.fencing_token == token)?;
+        Some((holder, lock.waiting))
     });
-    let Some(((owner, held_ms), waiting)) = grant else {
+    let Some((holder, waiting)) = grant else {
         return format!("no holder of {key} with fencing token {token} could be read");
     };
-    let owner = owner.as_deref().unwrap_or("an unnamed client");
-    let time = held_ms.map_or_else(String::new, |ms| format!(" for {}", duration::show(ms)));
-    format!("{owner} has held {key}{time}, with fencing token {token}; {waiting} waiting")
+    let owner = holder.owner.as_deref().unwrap_or("an unnamed client");
+    let held = holder.held_for_ms;
+    let time = held.map_or_else(String::new, |ms| format!(" for {}", duration::show(ms)));
+    let opens = if is_immediate || holder.released && !holder.forced {
+        "the lock will open at once".to_owned()
+    } else if holder.expires_in_ms > LEASE_MS_MAX {
+        "its lease has more than 24h left, so the release needs --now".to_owned()
+    } else {
+        let left = duration::show(holder.expires_in_ms);
+        format!(
+            "the lock will stay closed for the rest of its lease, now {left}, and for its lock delay if it has one"
+        )
+    };
+    format!("{owner} has held {key}{time}, with fencing token {token}; {waiting} waiting\n{opens}")
 }
 
 fn confirm() -> Result<(), Failure> {
@@ -140,16 +166,17 @@ mod tests {
 
     #[test]
     fn one_of_several_holders_must_be_chosen() {
-        let holder = |token: u64, owner| json!({ "fencingToken": token, "owner": owner, "expiresIn": 1, "heldFor": 2_000 });
+        let holder = |token: u64, owner| json!({ "fencingToken": token, "owner": owner, "expiresIn": 9_000, "heldFor": 2_000 });
         let lock = json!({ "key": "k", "fencingToken": 4, "owner": "ann", "expiresIn": 1,
             "waiting": 3, "fifo": false, "holderCount": 2,
             "holders": [holder(4, "ann"), holder(6, "bob")] });
         let lock: LockInfo = from_value(lock).unwrap();
         assert_eq!(only_token(&lock).unwrap_err().message, "k has 2 holders");
         assert_eq!(
-            describe("k", 6, Some(&lock)),
-            "bob has held k for 2.0s, with fencing token 6; 3 waiting"
+            describe("k", 6, Some(&lock), true),
+            "bob has held k for 2.0s, with fencing token 6; 3 waiting\nthe lock will open at once"
         );
-        assert!(describe("k", 5, Some(&lock)).starts_with("no holder"));
+        assert!(describe("k", 6, Some(&lock), false).contains("its lease, now 9.0s"));
+        assert!(describe("k", 5, Some(&lock), false).starts_with("no holder"));
     }
 }

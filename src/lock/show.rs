@@ -9,12 +9,12 @@ pub(super) fn one(lock: &LockInfo) -> String {
     if lock.holders.is_empty() {
         table(std::slice::from_ref(lock))
     } else {
-        holders(lock)
+        holder_table(lock)
     }
 }
 
 /// Formats a shared lock or semaphore, with one row per holder.
-fn holders(lock: &LockInfo) -> String {
+fn holder_table(lock: &LockInfo) -> String {
     let row = |holder: &SharedHolder| {
         vec![
             holder.fencing_token.to_string(),
@@ -22,7 +22,7 @@ fn holders(lock: &LockInfo) -> String {
             held_for(holder.held_for_ms),
             holder.permits.unwrap_or(1).to_string(),
             shown(holder.api_key.as_deref()),
-            owner(holder.owner.as_deref(), holder.released),
+            owner(holder.owner.as_deref(), holder.released, holder.forced),
         ]
     };
     let rows: Vec<_> = lock.holders.iter().map(row).collect();
@@ -50,9 +50,32 @@ fn held_for(ms: Option<u64>) -> String {
     ms.map_or_else(|| shown(None), duration::show)
 }
 
-/// Returns a holder's owner label, and marks a holder that has released the lock with `--after`.
-fn owner(label: Option<&str>, is_released: bool) -> String {
-    shown(label) + if is_released { " (cooling down)" } else { "" }
+/// Returns a holder's owner label, and marks a grant that was released with `--after` or by force.
+fn owner(label: Option<&str>, is_released: bool, is_forced: bool) -> String {
+    let mark = match (is_released, is_forced) {
+        (_, true) => " (broken)",
+        (true, false) => " (cooling down)",
+        (false, false) => "",
+    };
+    shown(label) + mark
+}
+
+/// Returns the holders that a read lists, also for an exclusive lock.
+pub(crate) fn holders(lock: &LockInfo) -> Vec<SharedHolder> {
+    if !lock.holders.is_empty() {
+        return lock.holders.clone();
+    }
+    vec![SharedHolder {
+        fencing_token: lock.fencing_token,
+        expires_in_ms: lock.expires_in_ms,
+        held_for_ms: lock.held_for_ms,
+        api_key: lock.api_key.clone(),
+        released: lock.released,
+        forced: lock.forced,
+        permits: None,
+        owner: lock.owner.clone(),
+        metadata: lock.metadata.clone(),
+    }]
 }
 
 fn share(lock: &LockInfo) -> String {
@@ -70,7 +93,7 @@ fn share(lock: &LockInfo) -> String {
 
 /// Returns the oldest holder's owner label, followed by the number of other holders or its reason.
 pub(crate) fn owners(lock: &LockInfo) -> String {
-    let owner = owner(lock.owner.as_deref(), lock.released);
+    let owner = owner(lock.owner.as_deref(), lock.released, lock.forced);
     match lock.holder_count {
         _ if lock.delay_ms.is_some() => "(expired; lock delay)".to_owned(),
         Some(count @ 2..) => format!("{owner} +{}", count - 1),

@@ -177,6 +177,7 @@ fn held_by(lock: &LockInfo) -> String {
     match lock.holder_count {
         _ if lock.delay_ms.is_some() => "closed by the lock delay of an expired lease".to_owned(),
         Some(count @ 2..) => format!("held by {owner} and {} more", count - 1),
+        _ if lock.forced => format!("closed until the lease of {owner} runs out"),
         _ if lock.released => format!("closed for a time after its release by {owner}"),
         _ => format!("held by {owner}, with fencing token {token}"),
     }

@@ -112,6 +112,11 @@ pub(crate) struct Break {
     /// Name of the session, as printed by `session list`
     #[arg(required_unless_present = "api_key_id", conflicts_with = "api_key_id")]
     name: Option<String>,
+    /// Free the locks at once, although their holder may still be working; for a holder that you have
+    /// stopped
+    #[arg(long)]
+    #[arg(help = "Free the locks at once", long_help)]
+    now: bool,
     #[command(flatten)]
     scope: Scope,
 }
@@ -136,7 +141,8 @@ async fn read_table(client: &Client, args: &List) -> Result<Found, Error> {
     let sessions = args.scope.read(client, of).await?;
     let shown = |text: &Option<String>| text.as_deref().unwrap_or("-").to_owned();
     let row = |session: &SessionInfo| {
-        let mut row = vec![session.name.clone()];
+        let mark = if session.forced { " (broken)" } else { "" };
+        let mut row = vec![format!("{}{mark}", session.name)];
         row.extend(args.all_tenants.then(|| shown(&session.identity)));
         row.extend([
             duration::show(session.ttl_ms),
@@ -193,17 +199,20 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
             .code(NO_SUCH);
         return Err(runtime.block_on(search.explain(failure)));
     }
-    let found = closed.map(|names| {
+    let found = closed.map(|closed| {
+        let (names, times_ms): (Vec<_>, Vec<_>) = closed.into_iter().unzip();
+        let closed_ms = times_ms.into_iter().max().unwrap_or(0);
         let text = match names.as_slice() {
             [name] => format!("closed {name}\n"),
             _ => format!("closed {} sessions\n", names.len()),
         };
-        if !names.is_empty() {
+        if closed_ms > 0 {
+            let time = duration::show(closed_ms);
             say!(
-                "hint: stop the former holders: they can still use the protected resources unless those check fencing tokens"
+                "hint: the former holders may still be working, so their locks stay held for up to {time}; if you have stopped them, repeat the command with --now"
             );
         }
-        let json = json!({ "closed": names }).to_string();
+        let json = json!({ "closed": names, "closedFor": closed_ms }).to_string();
         let nothing = names.is_empty().then_some("no such sessions");
         let output = Output { json, text };
         Found {
@@ -215,8 +224,12 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
     runtime.block_on(search.print(args.scope.json, found, to_failure_of_force))
 }
 
-/// Force-closes the selected sessions. Returns the names of those that were still open.
-async fn force_close(client: &Client, Break { name, scope }: &Break) -> Result<Vec<String>, Error> {
+/// Force-closes the selected sessions. Returns the name of each that had not ended, and the time in ms
+/// for which its locks stay held.
+async fn force_close(
+    client: &Client,
+    Break { name, now, scope }: &Break,
+) -> Result<Vec<(String, u64)>, Error> {
     let names = if let Some(name) = name {
         vec![name.clone()]
     } else {
@@ -225,9 +238,9 @@ async fn force_close(client: &Client, Break { name, scope }: &Break) -> Result<V
     };
     let mut closed = Vec::new();
     for name in names {
-        let closing = client.force_close_session(scope.tenant.as_deref(), &name);
-        if progress::wait_for(client, NO_RESPONSE_YET, closing).await? {
-            closed.push(name);
+        let closing = client.force_close_session(scope.tenant.as_deref(), &name, *now);
+        if let Some(session) = progress::wait_for(client, NO_RESPONSE_YET, closing).await? {
+            closed.push((name, session.closed_for_ms));
         }
     }
     Ok(closed)

@@ -11,8 +11,9 @@ import (
 type history struct {
 	Records []record
 	Forced  []struct {
-		Token uint64
-		At    time.Duration
+		Token       uint64
+		At          time.Duration
+		IsImmediate bool `json:"is_immediate"`
 	}
 }
 
@@ -56,6 +57,7 @@ type variant struct {
 		ExpiresInMs int64  `json:"expires_in_ms"`
 		WaitedMs    int64  `json:"waited_ms"`
 		LeaseMs     uint64 `json:"lease_ms"`
+		IsImmediate bool   `json:"is_immediate"`
 	}
 }
 

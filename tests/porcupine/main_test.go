@@ -30,10 +30,11 @@ func read(atMs, token int) string {
 	return request(atMs, "", `"Read"`, fmt.Sprintf(`{"Held":{"token":%d}}`, token))
 }
 
-// parse returns a history in which the grant with token 50 is force-released after 100 ms.
+// parse returns a history in which the grant with token 50 is force-released immediately after
+// 100 ms. The forced release of token 60 is not immediate.
 func parse(t *testing.T, records ...string) history {
 	t.Helper()
-	text := `{"forced":[{"token":50,"at":100000000}],"records":[` + strings.Join(records, ",") + `]}`
+	text := `{"forced":[{"token":50,"at":100000000,"is_immediate":true},{"token":60,"at":100000000}],"records":[` + strings.Join(records, ",") + `]}`
 	var h history
 	if err := json.Unmarshal([]byte(text), &h); err != nil {
 		t.Fatal(err)
@@ -92,6 +93,7 @@ func TestWrongHistoriesAreRejected(t *testing.T) {
 		"release by a waiter":         {first, lostAcquire, unlock(40, "b"), readFree},
 		"before a lost release":       {first, grant(50, "b", 2), lostRelease},
 		"before a session closes":     {inSession, grant(50, "b", 2), closeSession},
+		"a forced release that waits": {grant(0, "a", 60), grant(200, "b", 61)},
 		"before a forced release":     {grant(0, "a", 50), grant(50, "b", 51)},
 		"second key":                  {grant(0, "a", 1, `"keys":["i","l"]`), grant(50, "b", 2, `"keys":["j","l"]`)},
 	})

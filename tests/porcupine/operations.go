@@ -59,7 +59,9 @@ func newIndex(h history, driftPerMille int64) index {
 		notExclusive:  map[string]bool{},
 	}
 	for _, forced := range h.Forced {
-		x.forced.add(forced.Token, forced.At)
+		if forced.IsImmediate {
+			x.forced.add(forced.Token, forced.At)
+		}
 	}
 	for _, r := range h.Records {
 		for _, key := range r.locks() {
@@ -90,7 +92,9 @@ func (x index) add(r record, c claim) {
 			x.lostReleases.add(c, x.deadline(r, int64(leaseMs)))
 		}
 	case "Close", "ForceClose":
-		x.sessionCloses.add(r.UUID, r.Invoked)
+		if r.Op.name == "Close" || r.Op.grant.IsImmediate {
+			x.sessionCloses.add(r.UUID, r.Invoked)
+		}
 	}
 }
 

@@ -96,7 +96,7 @@ fn every_kind_of_release_wakes_a_subscriber(cluster: &TestCluster) {
     }
     assert_eq!(redis.call("PEXPIRE expired 1"), Reply::Integer(1));
     assert_woken(subscriber, "expired");
-    cluster.succeeds("lock break forced --yes --tenant default --reason test");
+    cluster.succeeds("lock break forced --yes --now --tenant default --reason test");
     assert_woken(subscriber, "forced");
 
     // The first message makes the waiter poll, as it does for any frozen lock.

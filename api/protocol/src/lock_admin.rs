@@ -193,6 +193,20 @@ pub struct ForceReleased {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub owner: Option<String>,
+    /// The time for which the grant's keys or permits stay closed to other clients, in ms. It is 0 if
+    /// they are open.
+    #[serde(rename = "closedFor")]
+    pub closed_for_ms: u64,
+}
+
+/// The response to the forced close of a session.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = ForceCloseResponse))]
+pub struct ForceClosed {
+    /// The time for which the session's locks stay held, in ms. A lock's `lockDelay` follows it. It is 0
+    /// if they are free.
+    #[serde(rename = "closedFor")]
+    pub closed_for_ms: u64,
 }
 
 /// A request to change the limit of a semaphore.

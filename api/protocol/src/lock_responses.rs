@@ -186,10 +186,13 @@ pub struct LockInfo<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub api_key: Option<String>,
-    /// True if the holder has released the lock with a delay (the `after` field of the release). No
-    /// client can acquire the lock for another `expiresIn` ms.
+    /// True if the grant was released with a delay (the `after` field of the release), or by force.
+    /// It keeps other clients out for another `expiresIn` ms.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub released: bool,
+    /// True if the grant was released by force. Its former holder may still be working.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forced: bool,
     /// The number of requests waiting for the lock.
     pub waiting: u64,
     /// True if the holder's request required FIFO order.
@@ -258,10 +261,13 @@ pub struct SharedHolder<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub api_key: Option<String>,
-    /// True if the holder has released the lock with a delay (the `after` field of the release). No
-    /// client can acquire the lock for another `expiresIn` ms.
+    /// True if the grant was released with a delay (the `after` field of the release), or by force.
+    /// It keeps other clients out for another `expiresIn` ms.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub released: bool,
+    /// True if the grant was released by force. Its former holder may still be working.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forced: bool,
     /// Set for a semaphore: the number of permits held.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u32))]

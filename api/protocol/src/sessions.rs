@@ -125,6 +125,9 @@ pub struct SessionInfo<S = String, M = Metadata> {
     /// The time since the session was opened, in ms.
     #[serde(rename = "openFor")]
     pub open_for_ms: u64,
+    /// True if the session was closed by force. Its locks stay held until it expires.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forced: bool,
     /// The number of locks that the session holds or waits for. A multi-key lock counts once.
     pub locks: u64,
     /// The session's owner label, if it has one.

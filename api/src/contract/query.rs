@@ -154,6 +154,16 @@ pub(crate) struct ForceQuery {
     _key: Option<IgnoredAny>,
     pub(crate) fencing_token: u64,
     reason: Option<String>,
+    #[serde(default)]
+    pub(crate) immediate: bool,
+}
+
+/// The query of `DELETE /v1/sessions/{name}`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ForceCloseQuery {
+    #[serde(default)]
+    pub(crate) immediate: bool,
 }
 
 impl ForceQuery {

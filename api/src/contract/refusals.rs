@@ -169,6 +169,9 @@ impl From<Refusal> for Problem {
             Refusal::AfterPastLimit => Problem::invalid(
                 "after can exceed 24 h only for an exclusive lock without a session; the lock was not released",
             ),
+            Refusal::NeedsImmediate => Problem::invalid(
+                "the lock would stay closed for more than 24 h, so it was not released: stop its holder, and then send immediate=true (`evermind lock break --now`)",
+            ),
             Refusal::KindMismatch => Problem::new(Code::KindMismatch, KIND_MISMATCH),
             Refusal::LimitMismatch { limit, attempts } => {
                 other_limit(limit).attempts(attempts)

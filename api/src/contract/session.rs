@@ -67,6 +67,7 @@ pub(crate) fn page<'a>(
         ttl_ms: session.ttl_ms,
         expires_in_ms: session.expires_in_ms,
         open_for_ms: session.open_ms,
+        forced: session.is_forced,
         locks: session.claims,
         owner: lock_replies::owner(&session.description),
         metadata: lock_replies::metadata(&session.description),

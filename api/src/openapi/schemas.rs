@@ -77,6 +77,7 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::Blockers>(),
         of::<protocol::DeadlocksPage>(),
         of::<protocol::ForceReleased>(),
+        of::<protocol::ForceClosed>(),
         of::<protocol::FreezeRequest>(),
         of::<protocol::Freeze>(),
         of::<protocol::FreezeList>(),

@@ -111,6 +111,11 @@ parameters! {
         query("reason", name(
             "The reason shown to the former holder, up to 256 bytes. It can also be sent as the \
             field `reason` of a JSON body.", REASON_BYTES_MAX, PRINTABLE));
+    Immediate = query("immediate", text(
+        "Let other clients in at once, although the former holder may still be working. Use it only \
+        if you have stopped that holder.")
+        .schema_type(Type::Boolean)
+        .default(Some(Value::Bool(false))));
     Watch =
         query("types", text(&format!(
             "A comma-separated list of the event types to send: {}. By default, all types except \

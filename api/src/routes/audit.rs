@@ -162,7 +162,8 @@ impl Record {
                 .with("tenant", &force.resource.tenant)
                 .with("lock", &quoted(&force.resource.key))
                 .with("token", &force.fencing_token)
-                .with("reason", &quoted(&force.reason)),
+                .with("reason", &quoted(&force.reason))
+                .with_any("immediate", force.is_immediate.then_some(true)),
             Action::EvictWaiter(evict) => record
                 .with("tenant", &evict.resource.tenant)
                 .with("lock", &quoted(&evict.resource.key))
@@ -173,7 +174,8 @@ impl Record {
                 .with("limit", &set.limit),
             Action::CloseSession(close) => record
                 .with("tenant", &close.tenant)
-                .with("session", &session_name(close.number)),
+                .with("session", &session_name(close.number))
+                .with_any("immediate", close.is_immediate.then_some(true)),
             Action::AddFreeze(add) => record
                 .with_freeze(&add.key)
                 .with_target(Some(&add.target))

@@ -196,14 +196,15 @@ pub(crate) async fn waiters<B: Backend>(
 /// Force the release of a lock
 ///
 /// Releases the grant with this fencing token, never a later grant, so the request is safe to
-/// repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
-/// extend or release, which returns 409 `force_released` with the reason, or at its session's next
-/// keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-/// with the `force` permission, or the admin token.
+/// repeat. The former holder only finds out at its next extend or release, which returns 409
+/// `force_released` with the reason, or at its session's next keep-alive. So the lock stays closed
+/// until the grant's lease and `lockDelay` would have ended, unless `immediate` is set. A lock that
+/// would stay closed for more than 24 h needs `immediate`. Requires an API key with the `force`
+/// permission, or the admin token.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/locks", operation_id = "forceReleaseLock", tag = "lock-admin",
-    params(param::KeyQuery, param::ForceRelease),
-    responses((status = 200, description = "The lock is released",
+    params(param::KeyQuery, param::ForceRelease, param::Immediate),
+    responses((status = 200, description = "The grant has ended",
         body = ref("#/components/schemas/ForceReleaseResponse"))),
     extensions(("x-errors" = json!("InvalidRequest LockNotFound TokenMismatch ClusterConflict
         NotReady OutcomeUnknown"))),
@@ -222,18 +223,21 @@ pub(crate) async fn release<B: Backend>(
         body::take(request, state.limits.body_timeout).await?
     };
     let fencing_token = query.fencing_token;
+    let is_immediate = query.immediate;
     let reason = query.reason(&bytes)?;
     let action = Action::ForceRelease(ForceRelease {
         caller: who.key(),
         resource,
         fencing_token,
         reason,
+        is_immediate,
     });
     let reply = move |outcome| match outcome {
-        Outcome::ForceReleased(owner) => Ok(json(&ForceReleased {
+        Outcome::ForceReleased { owner, closed_ms } => Ok(json(&ForceReleased {
             released: true,
             fencing_token,
             owner: owner.as_ref().map(Owner::to_string),
+            closed_for_ms: closed_ms,
         })),
         other => Err(other),
     };

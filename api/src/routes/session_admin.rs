@@ -7,15 +7,17 @@ use axum::extract::State;
 use evermind_lock::command::{Action, CloseSession};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::TenantId;
+use evermind_lock::outcome::Outcome;
 use evermind_lock::table::LockTable;
+use evermind_protocol::ForceClosed;
 use http::Response;
 
 use super::audit::{Record, Sender};
 use super::read::check_terms;
 use crate::backend::Backend;
-use crate::contract::encode::{json_bytes, ok};
+use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::problem::Problem;
-use crate::contract::query::SessionsQuery;
+use crate::contract::query::{ForceCloseQuery, SessionsQuery};
 use crate::contract::session;
 use crate::request::extract::{Operator, Principal, Query, Reader, SessionNamePath, TenantPath};
 #[cfg(test)]
@@ -88,13 +90,15 @@ pub(crate) async fn list_all<B: Backend>(
 
 /// Close a session by its name
 ///
-/// Closes any session of the caller's tenant by force, and force-releases its locks. The change is
-/// recorded in the audit log. Requires an API key that has the `force` permission and is not
-/// restricted to a prefix.
+/// Closes any session of the caller's tenant by force. Its waiting acquires and its next keep-alive
+/// return 404 `session_not_found`. Its locks stay held until it would have expired, unless `immediate`
+/// is set. The change is recorded in the audit log. Requires an API key that has the `force` permission
+/// and is not restricted to a prefix.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/sessions/{name}", operation_id = "forceCloseSession", tag = "sessions",
-    params(param::SessionName),
-    responses((status = 204, description = "The session is closed")),
+    params(param::SessionName, param::Immediate),
+    responses((status = 200, description = "The session is closed",
+        body = ref("#/components/schemas/ForceCloseResponse"))),
     extensions(("x-errors" = json!("InvalidRequest SessionNotFound ClusterConflict NotReady
         OutcomeUnknown"))),
 ))]
@@ -103,6 +107,7 @@ pub(crate) async fn close_own<B: Backend>(
     name: Result<SessionNamePath, Problem>,
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
+    Query(query): Query<ForceCloseQuery>,
 ) -> Result<Response<Body>, Problem> {
     // A 404 would tell a client that sends a session's id that the session is closed.
     let Ok(SessionNamePath(number)) = name else {
@@ -112,18 +117,19 @@ pub(crate) async fn close_own<B: Backend>(
     };
     let tenant = admitted.caller.tenant.clone();
     let who = Principal::Key(Box::new(admitted));
-    force_close(&state, &who, sender, tenant, number).await
+    force_close(&state, &who, sender, tenant, number, query).await
 }
 
 /// Close a session by force
 ///
-/// Force-releases all locks of the session. Its waiting acquires and its next keep-alive return 404
-/// `session_not_found`. Until then the client may still use the locks, so the protected resource
-/// should check fencing tokens.
+/// The session's waiting acquires and its next keep-alive return 404 `session_not_found`. Until then
+/// its client may still use its locks, so they stay held until the session would have expired, unless
+/// `immediate` is set.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/admin/sessions/{identity}/{name}", operation_id = "closeSessionAsOperator",
-    params(param::Tenant, param::SessionName),
-    responses((status = 204, description = "The session is closed")),
+    params(param::Tenant, param::SessionName, param::Immediate),
+    responses((status = 200, description = "The session is closed",
+        body = ref("#/components/schemas/ForceCloseResponse"))),
     extensions(("x-errors" = json!("InvalidRequest SessionNotFound ClusterConflict NotReady
         OutcomeUnknown"))),
 ))]
@@ -133,8 +139,17 @@ pub(crate) async fn close<B: Backend>(
     SessionNamePath(number): SessionNamePath,
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
+    Query(query): Query<ForceCloseQuery>,
 ) -> Result<Response<Body>, Problem> {
-    force_close(&state, &Principal::Operator(name), sender, tenant, number).await
+    force_close(
+        &state,
+        &Principal::Operator(name),
+        sender,
+        tenant,
+        number,
+        query,
+    )
+    .await
 }
 
 /// Closes a session by force, and records that in the audit log. `number` is the number in the
@@ -145,13 +160,21 @@ async fn force_close<B: Backend>(
     sender: Sender,
     tenant: TenantId,
     number: u64,
+    query: ForceCloseQuery,
 ) -> Result<Response<Body>, Problem> {
     who.may_force(state, ALL_LOCKS)?;
     let action = Action::CloseSession(CloseSession {
         caller: who.key(),
         tenant,
         number,
+        is_immediate: query.immediate,
     });
+    let reply = |outcome| match outcome {
+        Outcome::ForceClosed { closed_ms } => Ok(json(&ForceClosed {
+            closed_for_ms: closed_ms,
+        })),
+        other => Err(other),
+    };
     let record = Record::new(sender, who.actor(), &action);
-    record.decide(state, action, respond::done).await
+    record.decide(state, action, reply).await
 }

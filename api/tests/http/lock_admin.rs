@@ -79,7 +79,7 @@ async fn the_operator_reads_and_releases_the_locks_of_every_tenant() {
         .await;
     assert_eq!(
         released.body,
-        r#"{"released":true,"fencingToken":42,"owner":"bob"}"#
+        r#"{"released":true,"fencingToken":42,"owner":"bob","closedFor":7000}"#
     );
     let evicted = server
         .admin("DELETE", "/admin/waiters/acme/8?key=a%2Fb", None)

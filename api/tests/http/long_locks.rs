@@ -114,8 +114,14 @@ async fn a_long_lock_explains_itself_and_only_force_ends_it() {
         "{refused:?}"
     );
     let path = format!("/v1/locks?key=a&fencingToken={token}");
-    for (bearer, status) in [(key, 403), (server.acme_key(None).await, 200)] {
-        let reply = server.call("DELETE", &path, &bearer, None).await;
+    let operator = server.acme_key(None).await;
+    for (bearer, query, status) in [
+        (&key, "&immediate=true", 403),
+        (&operator, "", 400),
+        (&operator, "&immediate=true", 200),
+    ] {
+        let path = format!("{path}{query}");
+        let reply = server.call("DELETE", &path, bearer, None).await;
         assert_eq!(reply.status, status);
     }
 }

@@ -215,6 +215,12 @@ async fn successful_responses_have_every_documented_property() {
             "",
             "ForceReleaseResponse",
         ),
+        ("GET /v1/locks/lost", "", "LockView"),
+        (
+            "DELETE /admin/sessions/tests/ses_1",
+            "",
+            "ForceCloseResponse",
+        ),
         ("GET /v1/cluster", "", "ClusterStatus"),
         ("GET /v1/cluster?commit=true", "", "ClusterStatus"),
         ("GET /v1/optimize", "", "RetryCosts"),

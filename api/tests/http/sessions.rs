@@ -187,27 +187,25 @@ async fn a_session_is_closed_by_force_under_its_name() {
     lock(&server, &ci, &sessions[0], "ci/job").await;
     // No session can end at cluster time 0.
     server.fake.advance(1);
-    for (api_key, name, status) in [
-        (API_KEY, other, 403),
-        (&ci, name, 403),
-        (&acme, other, 404),
-        (&acme, name, 204),
-        (&acme, name, 404),
-    ] {
+    for (api_key, name, status) in [(API_KEY, other, 403), (&ci, name, 403), (&acme, other, 404)] {
         let path = format!("/v1/sessions/{name}");
         let reply = server.call("DELETE", &path, api_key, None).await;
         assert_eq!(reply.status, status, "{name}: {reply:?}");
     }
-    let free = server
-        .admin("GET", "/admin/locks/acme?key=ci%2Fjob", None)
-        .await;
-    assert_eq!(free.status, 404);
+    for (query, closed_ms, lock_status) in [("", 4_999, 200), ("?immediate=true", 0, 404)] {
+        let path = format!("/v1/sessions/{name}{query}");
+        let reply = server.call("DELETE", &path, &acme, None).await;
+        assert_eq!(reply.json(), json!({ "closedFor": closed_ms }));
+        let read = server.admin("GET", "/admin/locks/acme?key=ci%2Fjob", None);
+        assert_eq!(read.await.status, lock_status);
+    }
     for (tenant, name, status) in [
         ("acme", other, 404),
         ("tests", "7", 404),
-        ("tests", other, 204),
+        ("acme", name, 404),
+        ("tests", other, 200),
     ] {
-        let path = format!("/admin/sessions/{tenant}/{name}");
+        let path = format!("/admin/sessions/{tenant}/{name}?immediate=true");
         assert_eq!(
             server.admin("DELETE", &path, None).await.status,
             status,
@@ -223,7 +221,7 @@ async fn a_session_is_closed_by_force_under_its_name() {
     assert_eq!(audited.action.as_str(), "close-session");
     assert_eq!(
         audited.details.as_str(),
-        format!("tenant=tests session={other}")
+        format!("tenant=tests session={other} immediate=true")
     );
 }
 

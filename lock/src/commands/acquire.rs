@@ -169,6 +169,9 @@ fn confirm(
     let member = t.state.granted_member(&request.resource, &granted.holder);
     let resource = member.as_ref().unwrap_or(&request.resource);
     let acquire = request.acquire;
+    if let Some(id) = acquire.claim.options.session {
+        t.state.sessions.usable(id, &resource.tenant, t.now_ms())?;
+    }
     t.state
         .accounts
         .check_quota(request.bill, t.state.wall_ms)?;

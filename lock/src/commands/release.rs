@@ -115,11 +115,7 @@ fn release_lock(
                 ..Subject::holder(holder, options.mode, options.keys.all())
             };
             t.state.note(&lead, subject, change);
-            let descriptions = &mut t.state.descriptions;
-            if let Some(description) = descriptions.get(&lead, holder).cloned() {
-                descriptions.remove(&lead, holder);
-                descriptions.add(&lead, &anonymous, &description);
-            }
+            t.state.descriptions.pass_to(&lead, holder, &anonymous);
             t.state.locks.release_after(&lead, holder, until_ms, now_ms);
             (change, Some(until_ms))
         }

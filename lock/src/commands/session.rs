@@ -72,7 +72,10 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
                 .sessions
                 .live(id, &caller.tenant, now_ms)
                 .ok_or(NOT_FOUND)?;
-            close(t, id, false);
+            let closed_ms = Some(close_ms(t));
+            t.state
+                .sessions
+                .change(id, |session| session.closed_ms = closed_ms);
             Ok(Outcome::Done)
         }
     }
@@ -80,7 +83,13 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
 
 /// Closes a session, identified by its public number. The caller must be an operator or an API key
 /// with the `force` permission.
-pub(super) fn force_close(t: &mut Transition<'_>, command: CloseSession) -> Result<(), Refusal> {
+///
+/// The session's client learns of this only at its next keep-alive. So unless the close is immediate,
+/// the session runs out with its grants.
+pub(super) fn force_close(
+    t: &mut Transition<'_>,
+    command: CloseSession,
+) -> Result<Outcome, Refusal> {
     let mut tenant = command.tenant;
     if let Some(key) = command.caller {
         let accounts = &mut t.state.accounts;
@@ -94,19 +103,25 @@ pub(super) fn force_close(t: &mut Transition<'_>, command: CloseSession) -> Resu
     }
     let sessions = &t.state.sessions;
     let id = sessions.with_number(tenant.clone(), command.number);
-    let id = id.filter(|id| sessions.live(*id, &tenant, t.now_ms()).is_some());
-    close(t, id.ok_or(NOT_FOUND)?, true);
-    Ok(())
+    let id = id.ok_or(NOT_FOUND)?;
+    let session = sessions.live(id, &tenant, t.now_ms()).ok_or(NOT_FOUND)?;
+    let is_immediate = command.is_immediate || crate::mutant!(ForcedCloseOpensEarly);
+    let left_ms = session.ends_ms - t.now_ms();
+    let at_ms = close_ms(t);
+    t.state.sessions.change(id, |session| {
+        session.runs_out = true;
+        session.forced_ms.get_or_insert(at_ms);
+        session.closed_ms = is_immediate.then_some(at_ms);
+    });
+    let closed_ms = if command.is_immediate { 0 } else { left_ms };
+    Ok(Outcome::ForceClosed { closed_ms })
 }
 
-/// Closes a session. Its locks count as free at once, although removing its grants may take several
-/// log entries.
-fn close(t: &mut Transition<'_>, id: SessionId, is_forced: bool) {
+/// Returns the cluster time of a close in this log entry. What it ends counts as ended at once, although
+/// the removal may take several entries.
+fn close_ms(t: &Transition<'_>) -> u64 {
     // A session's last ms precedes its end, so it cannot end at cluster time 0.
-    let closed = Some((t.now_ms().max(1), is_forced));
-    t.state
-        .sessions
-        .change(id, |session| session.closed = closed);
+    t.now_ms().max(1)
 }
 
 fn open(

@@ -386,6 +386,9 @@ pub struct ForceRelease {
     pub fencing_token: u64,
     /// The reason reported to the former holder.
     pub reason: Reason,
+    /// True to open the lock at once. Otherwise it stays closed until the grant's lease and lock delay
+    /// would have ended.
+    pub is_immediate: bool,
 }
 
 /// A request to remove another client's waiter.

@@ -124,7 +124,8 @@ pub enum LockChange {
     Extended(u64),
     /// A session expired or was closed. Emitted after the events for all its locks and waits.
     SessionEnded(SessionEnd),
-    /// A lock delay has ended. Contains the fencing token of the expired grant that caused it.
+    /// A lock delay, or the closed time after a forced release, has ended. Contains the fencing token of
+    /// the grant that caused it.
     DelayEnded(u64),
     /// The exclusive grant with this fencing token became a shared one.
     Downgraded(u64),

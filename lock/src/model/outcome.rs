@@ -63,8 +63,13 @@ pub enum Outcome {
     MemberAdded(NodeId),
     /// The audit event was recorded under this id.
     Audited(AuditId),
-    /// The lock was force-released. Contains the former holder's owner label.
-    ForceReleased(Option<Owner>),
+    /// The grant was force-released.
+    ForceReleased {
+        /// The former holder's owner label.
+        owner: Option<Owner>,
+        /// The time for which the grant's keys or permits stay closed, in ms.
+        closed_ms: u64,
+    },
     /// The session is open.
     SessionOpen {
         /// The session's remaining time to live as of this log entry, in ms.
@@ -102,6 +107,11 @@ pub enum Outcome {
         fencing_token: u64,
         /// The holder's owner label.
         owner: Option<Owner>,
+    },
+    /// The session was closed by force.
+    ForceClosed {
+        /// The time for which the session's grants still last, in ms.
+        closed_ms: u64,
     },
 }
 
@@ -267,6 +277,9 @@ pub enum Refusal {
     /// A release would keep a lock closed for more than [`crate::limits::LEASE_MS_MAX`], but the lock
     /// is shared, a semaphore, or part of a session.
     AfterPastLimit,
+    /// A forced release that is not immediate would keep a lock closed for more than
+    /// [`crate::limits::LEASE_MS_MAX`].
+    NeedsImmediate,
 }
 
 /// The access right that an API key lacks.

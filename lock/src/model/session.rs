@@ -48,6 +48,8 @@ pub struct CloseSession {
     pub tenant: TenantId,
     /// The session's public number: see [`crate::view::SessionView::number`].
     pub number: u64,
+    /// True to end the session's grants at once. Otherwise they last until it would have expired.
+    pub is_immediate: bool,
 }
 
 /// The replicated state of a client session.
@@ -61,10 +63,12 @@ pub struct Session {
     pub(crate) ttl_ms: u64,
     /// The session expires once cluster time exceeds this.
     pub(crate) ends_ms: u64,
-    /// If the session is closed: the cluster time of the close in ms, and `true` if it was forced.
-    pub(crate) closed: Option<(u64, bool)>,
+    /// The cluster time in ms of the close that ended the session's grants, if there was one.
+    pub(crate) closed_ms: Option<u64>,
+    /// The cluster time in ms of the first forced close, if there was one. It ends the session's waits.
+    pub(crate) forced_ms: Option<u64>,
     pub(crate) description: Description,
-    /// True if the session was restored from a backup, so that keep-alives are refused.
+    /// True if keep-alives and acquires are refused, after a restore from a backup or a forced close.
     pub(crate) runs_out: bool,
     pub(crate) forced_count: u64,
 }
@@ -86,7 +90,8 @@ impl Session {
             opened_ms: now_ms,
             ttl_ms,
             ends_ms: now_ms.saturating_add(ttl_ms),
-            closed: None,
+            closed_ms: None,
+            forced_ms: None,
             description,
             runs_out: false,
             forced_count: 0,
@@ -108,17 +113,21 @@ impl Session {
 
     /// Returns the cluster time from which the session counts as closed or expired, in ms.
     pub(crate) fn over_ms(&self) -> u64 {
-        crate::mutant!(SessionExpiresEarly: if self.closed.is_none() { return self.ends_ms - self.ttl_ms / 2 });
-        self.closed
-            .map_or(self.ends_ms.saturating_add(1), |(closed_ms, _)| closed_ms)
+        crate::mutant!(SessionExpiresEarly: if self.closed_ms.is_none() { return self.ends_ms - self.ttl_ms / 2 });
+        self.closed_ms.unwrap_or(self.ends_ms.saturating_add(1))
+    }
+
+    /// Returns the cluster time from which the session's waits count as ended, in ms.
+    pub(crate) fn waits_over_ms(&self) -> u64 {
+        self.forced_ms.unwrap_or_else(|| self.over_ms())
     }
 
     /// Returns the reason why the session ends at [`Self::over_ms`].
     pub(crate) fn end(&self) -> SessionEnd {
-        match self.closed {
-            None => SessionEnd::Expired,
-            Some((_, false)) => SessionEnd::Closed,
-            Some((_, true)) => SessionEnd::ForceClosed,
+        match (self.forced_ms, self.closed_ms) {
+            (Some(_), _) => SessionEnd::ForceClosed,
+            (None, Some(_)) => SessionEnd::Closed,
+            (None, None) => SessionEnd::Expired,
         }
     }
 }

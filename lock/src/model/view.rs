@@ -94,9 +94,11 @@ pub struct GrantView {
     pub held_ms: Option<u64>,
     /// The API key that acquired the lock; `None` during a lock delay.
     pub api_key: Option<KeyId>,
-    /// True if the holder has released the lock with a delay. The lock becomes free after
+    /// True if the grant was released with a delay, or by force. The lock becomes free after
     /// `expires_in_ms`.
     pub is_released: bool,
+    /// True if the grant was released by force.
+    pub is_forced: bool,
 }
 
 /// A client that waits for a lock, as shown in listings. Omits its uuid.
@@ -164,6 +166,8 @@ pub struct SessionView {
     pub expires_in_ms: u64,
     /// The time since the session was opened, in ms.
     pub open_ms: u64,
+    /// True if the session was closed by force, and only its grants last until it expires.
+    pub is_forced: bool,
     /// The number of the session's grants and waits. A multi-key grant or wait counts once.
     pub claims: u64,
     /// The owner label and metadata.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use self::grant::{Grant, Origin};
+use self::grant::{Grant, Origin, length};
 use self::lock::{Lock, SharedLock};
 use self::waiter::Waiter;
 use super::changed::Changed;
@@ -173,11 +173,28 @@ impl Locks {
         now_ms: u64,
     ) {
         self.change_grant(resource, holder, |grant| {
-            grant.holder = Holder::released(grant.fencing_token);
-            grant.expires_at_ms = until_ms;
-            grant.length_ms = length(until_ms - now_ms);
-            grant.release_on_disconnect = None;
+            grant.pass_to(Holder::released(grant.fencing_token), until_ms, now_ms);
         });
+    }
+
+    /// Force-releases a grant without opening its lock: transfers it to a placeholder holder, whose lease
+    /// ends at the cluster time `until_ms`, and on which no session, value or other time has an effect.
+    pub(crate) fn release_by_force(
+        &mut self,
+        resource: &Resource,
+        holder: &Holder,
+        until_ms: u64,
+        now_ms: u64,
+    ) {
+        let keys = self.keys_of_holder(resource, holder);
+        for resource in resource.each(keys.as_ref()) {
+            self.change(&resource, |lock| {
+                lock.grants.keep_only_keys_and_mode(holder);
+                lock.grants.change(holder, |grant| {
+                    grant.pass_to(Holder::forced(grant.fencing_token), until_ms, now_ms);
+                });
+            });
+        }
     }
 
     /// Ends the lock delay that followed the expiry of the grant with `fencing_token`. Returns
@@ -385,10 +402,6 @@ impl Locks {
                 }));
         }
     }
-}
-
-pub(crate) fn length(lease_ms: u64) -> u32 {
-    u32::try_from(lease_ms).unwrap_or(u32::MAX)
 }
 
 #[cfg(evermind_mutants)]

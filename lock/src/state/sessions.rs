@@ -34,7 +34,7 @@ pub(crate) struct Sessions {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
-    /// All sessions, ordered by the last cluster time (in ms) at which each is still open.
+    /// All sessions, ordered by the last cluster time (in ms) at which each has nothing to clean up.
     pub(crate) ends: FairQueue<TenantId, SessionId>,
     /// The sessions in `ends` whose cleanup may unblock a waiting client.
     pub(crate) urgent: FairQueue<TenantId, SessionId>,
@@ -45,11 +45,21 @@ pub(crate) struct Index {
     text_bytes: TenantUsage,
 }
 
-fn last_ms(session: &Session) -> u64 {
-    session.over_ms().saturating_sub(1)
-}
-
 impl Index {
+    /// Returns `true` if a session was closed by force, and its waits are not all removed yet.
+    fn has_forced_waits(&self, id: SessionId, session: &Session) -> bool {
+        session.forced_ms.is_some() && self.claims.get(&id).is_some_and(Claims::has_waits)
+    }
+
+    fn last_ms(&self, id: SessionId, session: &Session) -> u64 {
+        let over_ms = if self.has_forced_waits(id, session) {
+            session.waits_over_ms()
+        } else {
+            session.over_ms()
+        };
+        over_ms.saturating_sub(1)
+    }
+
     fn add(&mut self, id: SessionId, session: &Session) {
         self.count(session, 0, 1);
         self.by_number
@@ -58,15 +68,17 @@ impl Index {
     }
 
     fn schedule(&mut self, id: SessionId, session: &Session) {
-        self.ends.insert(&session.tenant, last_ms(session), id);
+        let last_ms = self.last_ms(id, session);
+        self.ends.insert(&session.tenant, last_ms, id);
         if self.claims.get(&id).is_some_and(Claims::are_urgent) {
-            self.urgent.insert(&session.tenant, last_ms(session), id);
+            self.urgent.insert(&session.tenant, last_ms, id);
         }
     }
 
     fn unschedule(&mut self, id: SessionId, session: &Session) {
-        self.ends.remove(&session.tenant, last_ms(session), id);
-        self.urgent.remove(&session.tenant, last_ms(session), id);
+        let last_ms = self.last_ms(id, session);
+        self.ends.remove(&session.tenant, last_ms, id);
+        self.urgent.remove(&session.tenant, last_ms, id);
     }
 
     fn count(&mut self, session: &Session, removed: usize, added: usize) {
@@ -149,6 +161,11 @@ impl Sessions {
         over_ms(&self.records, id)
     }
 
+    /// Returns the cluster time from which the waits of a session count as ended, in ms.
+    pub(crate) fn waits_over_ms(&self, id: SessionId) -> u64 {
+        self.records.get(&id).map_or(0, Session::waits_over_ms)
+    }
+
     pub(crate) fn end_ms(&self, grants: &Grants, grant: &Grant) -> u64 {
         if self.is_empty() {
             grant.expires_at_ms
@@ -207,9 +224,14 @@ impl Sessions {
     }
 
     /// Returns the next grant or wait to remove from an expired or closed session; `None` if none
-    /// is left.
+    /// is left. The order is: grants that have waiters, waits, semaphore grants, and all other grants.
     pub(crate) fn next_claim(&self, id: SessionId) -> Option<Due> {
-        self.index.claims.get(&id)?.next()
+        let claims = self.index.claims.get(&id)?;
+        // After a forced close, the grants may outlast the waits.
+        if self.index.has_forced_waits(id, self.records.get(&id)?) {
+            return claims.first();
+        }
+        claims.first_contended().or_else(|| claims.first())
     }
 
     /// Returns a session's claims of the same kind as `from`, starting there. Each is its first lock
@@ -258,6 +280,12 @@ impl Sessions {
     }
 
     fn change_claims(&mut self, id: SessionId, change: impl FnOnce(&mut Claims) -> bool) {
+        // The waits of a session that was closed by force determine its place in the schedule.
+        let session = self.records.get(&id);
+        let is_forced = session.is_some_and(|session| session.forced_ms.is_some());
+        if let Some(session) = session.filter(|_| is_forced) {
+            self.index.unschedule(id, session);
+        }
         let claims = self.index.claims.entry(id).or_default();
         let was_urgent = claims.are_urgent();
         change(claims);
@@ -265,9 +293,7 @@ impl Sessions {
         if claims.is_empty() {
             self.index.claims.remove(&id);
         }
-        if was_urgent != is_urgent
-            && let Some(session) = self.records.get(&id)
-        {
+        if let Some(session) = session.filter(|_| is_forced || was_urgent != is_urgent) {
             self.index.unschedule(id, session);
             self.index.schedule(id, session);
         }

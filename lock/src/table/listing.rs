@@ -33,6 +33,7 @@ pub(super) fn view(
         held_ms: Some(grant.origin.held_ms(now_ms)),
         api_key: Some(grant.origin.api_key),
         is_released: grant.holder.is_released(),
+        is_forced: grant.holder.is_forced(),
     };
     let (mut grants, mut holders, mut permits) = (Vec::new(), 0, 0);
     for grant in lock.grants.iter().filter(|grant| end_ms(grant) >= now_ms) {
@@ -55,6 +56,7 @@ pub(super) fn view(
             held_ms: None,
             api_key: None,
             is_released: false,
+            is_forced: false,
         });
     }
     (!grants.is_empty()).then(|| LockView {

@@ -223,7 +223,7 @@ impl LockTable {
         let is_over = |waiter: &Waiter| {
             waiter
                 .session()
-                .is_some_and(|id| sessions.over_ms(id) <= now_ms)
+                .is_some_and(|id| sessions.waits_over_ms(id) <= now_ms)
         };
         let mut waiting = queue.filter(|waiter| waiter.ends_ms() >= now_ms && !is_over(waiter));
         let view = |waiter| self.waiter_view(resource, waiter);

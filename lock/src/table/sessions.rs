@@ -40,6 +40,7 @@ impl LockTable {
                     ttl_ms: session.ttl_ms,
                     expires_in_ms: session.ends_ms - now_ms,
                     open_ms: now_ms.saturating_sub(session.opened_ms),
+                    is_forced: session.forced_ms.is_some(),
                     claims: claims as u64,
                     description: session.description.clone(),
                 });

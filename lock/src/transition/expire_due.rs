@@ -7,6 +7,7 @@ use crate::limits::EXPIRED_KEYS_PER_UNIT;
 use crate::lock_event::{LockChange, SessionEnd};
 use crate::names::{Holder, Key, Resource};
 use crate::outcome::{Limit, Refusal, RevokeReason};
+use crate::session::Session;
 use crate::state::State;
 use crate::state::accounts::revocations::Revocation;
 
@@ -173,20 +174,23 @@ impl Transition<'_> {
         let session = lock.zip(grant).and_then(|(lock, grant)| {
             let id = lock.grants.options_of(fencing_token).session?;
             let session = self.state.sessions.records().get(&id)?;
-            (session.over_ms() <= grant.expires_at_ms).then(|| (session.end(), session.ends_ms))
+            (session.over_ms() <= grant.expires_at_ms).then_some(session)
         });
-        let ended = match session {
-            _ if grant.is_some_and(|grant| grant.holder.is_released()) => LockChange::Released,
-            Some((SessionEnd::Closed, _)) => LockChange::Released,
-            Some((SessionEnd::ForceClosed, _)) => LockChange::ForceReleased,
-            Some((SessionEnd::Expired, end_ms)) => {
-                // A lock delay counts from the end of the session.
-                self.state.locks.end_by(resource, fencing_token, end_ms);
-                LockChange::Expired
-            }
-            None => LockChange::Expired,
+        let is_released = grant.is_some_and(|grant| grant.holder.is_released());
+        let is_closed = session.is_some_and(|session| session.closed_ms.is_some());
+        let change = match session.map(Session::end) {
+            _ if is_released => LockChange::Released,
+            Some(SessionEnd::Closed) => LockChange::Released,
+            Some(SessionEnd::ForceClosed) => LockChange::ForceReleased,
+            Some(SessionEnd::Expired) | None => LockChange::Expired,
         };
-        self.end_grant(resource, fencing_token, ended);
+        let has_run_out = !is_released && !is_closed;
+        if let Some(session) = session.filter(|_| has_run_out) {
+            // A lock delay counts from the end of the session.
+            let end_ms = session.ends_ms;
+            self.state.locks.end_by(resource, fencing_token, end_ms);
+        }
+        self.remove_grant(resource, fencing_token, change(fencing_token), has_run_out);
     }
 
     /// Cancels the waiting requests of expired API keys, and of all API keys of expired licences.

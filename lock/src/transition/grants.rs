@@ -12,8 +12,7 @@ use crate::names::Resource;
 use crate::outcome::{Granted, HeldReason, Outcome};
 use crate::state::Subject;
 use crate::state::dedup::record::Answer;
-use crate::state::locks::grant::{Grant, Origin, SoleRequest};
-use crate::state::locks::length;
+use crate::state::locks::grant::{Grant, Origin, SoleRequest, length};
 use crate::state::locks::lock::Lock;
 use crate::state::locks::waiter::{Waiter, WaitingRequest};
 use crate::state::sessions::SessionClaim;
@@ -26,19 +25,30 @@ pub(crate) struct NewGrant {
 }
 
 impl Transition<'_> {
-    /// Removes a grant, and passes the lock to the next waiter. `ended` builds the event to emit.
+    /// Ends a grant before its time, and passes the lock to the next waiter. `ended` builds the event to
+    /// emit.
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
         fencing_token: u64,
         ended: fn(u64) -> LockChange,
     ) {
+        self.remove_grant(resource, fencing_token, ended(fencing_token), false);
+    }
+
+    /// Removes a grant, emits `change`, and passes the lock to the next waiter. If the grant has expired,
+    /// its lock delay comes first.
+    pub(super) fn remove_grant(
+        &mut self,
+        resource: &Resource,
+        fencing_token: u64,
+        change: LockChange,
+        is_expired: bool,
+    ) {
         let keys = self.state.locks.keys_of_grant(resource, fencing_token);
         let keys = keys.as_ref();
         let resource = &*resource.lead(keys);
         self.spend_keys(keys.map_or(1, KeySet::count));
-        let change = ended(fencing_token);
-        let is_expired = matches!(change, LockChange::Expired(_));
         let pool_size = self.state.locks.pool_size(resource);
         let session = self.session_of(resource, fencing_token);
         let locks = &mut self.state.locks;
@@ -48,11 +58,16 @@ impl Transition<'_> {
                 let claim = SessionClaim::grant(resource, fencing_token, mode);
                 self.state.sessions.end(session, &claim);
             }
-            let subject = Subject {
-                held_ms: Some(origin.held_ms(self.now_ms())),
-                ..Subject::holder(&holder, mode, keys)
-            };
-            self.state.note(resource, subject, change);
+            let subject = Subject::holder(&holder, mode, keys);
+            if holder.is_forced() {
+                // The forced release has already reported the end of the grant.
+                let change = LockChange::DelayEnded(fencing_token);
+                self.state.note(resource, subject, change);
+            } else {
+                let held_ms = Some(origin.held_ms(self.now_ms()));
+                let subject = Subject { held_ms, ..subject };
+                self.state.note(resource, subject, change);
+            }
             self.state.descriptions.remove(resource, &holder);
             match keys {
                 None => drop(self.grant_next(resource, None)),

@@ -51,7 +51,7 @@ impl Transition<'_> {
         (waiter.ends_ms() >= state.now_ms || !waiter.mode().is_above_limit())
             && waiter
                 .session()
-                .is_none_or(|id| state.sessions.over_ms(id) > state.now_ms)
+                .is_none_or(|id| state.sessions.waits_over_ms(id) > state.now_ms)
             && !(state.attachments.has_stale()
                 && waiter.attached.iter().any(|a| !state.is_connected(a)))
             && (state.revocations.is_empty()
@@ -166,7 +166,9 @@ impl Transition<'_> {
         let ticket_ms = waiter.ticket_expires_ms.unwrap_or(u64::MAX);
         // Only the first of these events counts: the same history must give the same outcome, no
         // matter when an entry removes the wait.
-        let over_ms = waiter.session().map(|id| self.state.sessions.over_ms(id));
+        let over_ms = waiter
+            .session()
+            .map(|id| self.state.sessions.waits_over_ms(id));
         let session_ms = over_ms.map_or(u64::MAX, |over_ms| over_ms.saturating_sub(1));
         let first_ms = window_ms.min(ticket_ms).min(session_ms);
         if first_ms >= self.now_ms() || revoked_ms.is_some_and(|ms| ms <= first_ms) {

@@ -226,7 +226,10 @@ fn run_to_the_end(log: &mut Log) -> BTreeSet<&'static str> {
                 let is_lease = owner.as_ref().unwrap().as_str() == "x";
                 is_lease || grant.fencing_token >= first_new || !waiting.contains(owner)
             });
-            Some(format!("force-release {key} {} done", grant?.fencing_token))
+            Some(format!(
+                "force-release {key} {} done immediate=1",
+                grant?.fencing_token
+            ))
         });
         match releasable {
             Some(command) => drop(log.run(&command)),

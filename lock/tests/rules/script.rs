@@ -332,6 +332,7 @@ fn lock_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
         ", keys: One",
         ", held_ms: None, api_key: None",
         ", is_released: false",
+        ", is_forced: false",
         ", fence_from: None",
         ", holders: 1, permits: 0",
     ];

@@ -43,6 +43,10 @@ pub(crate) fn outcome_text(outcome: &Outcome) -> String {
             expires_in_ms,
         } => format!("extended, token {fencing_token}, {expires_in_ms} ms left"),
         Outcome::Compared(compared) => crate::support::values::compared_text(compared),
+        Outcome::ForceReleased { owner, closed_ms } => {
+            format!("force-released from {owner:?}, closed for {closed_ms} ms")
+        }
+        Outcome::ForceClosed { closed_ms } => format!("force-closed, held for {closed_ms} ms"),
         Outcome::ReleaseDeferred { closed_ms } => format!("released, closed for {closed_ms} ms"),
         Outcome::Frozen(freeze) => format!("frozen {}", crate::support::freezes::text(freeze)),
         Outcome::Unfrozen(_) => "unfrozen".to_owned(),

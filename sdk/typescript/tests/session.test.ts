@@ -102,6 +102,8 @@ describe.concurrent('a session', () => {
     await expect(operator.forceCloseSession(id)).rejects.toMatchObject({ code: 'invalid_request' });
     await expect(evermind.forceCloseSession(name)).rejects.toMatchObject({ code: 'forbidden' });
     await operator.forceCloseSession(name);
+    expect(await evermind.getLock('session/listed')).not.toBeNull();
+    await operator.forceCloseSession(name, { immediate: true });
     expect(await evermind.getLock('session/listed')).toBeNull();
     expect(await operator.forceCloseSession(name)).toBe(false);
     await session.close();

@@ -66,24 +66,11 @@ fn first(mut rows: Vec<Cells<5>>, total: u64, lines: u64) -> Vec<Cells<5>> {
 }
 
 fn holders(lock: &LockInfo) -> Vec<Cells<5>> {
-    let only = [SharedHolder {
-        fencing_token: lock.fencing_token,
-        expires_in_ms: lock.expires_in_ms,
-        held_for_ms: lock.held_for_ms,
-        api_key: None,
-        released: lock.released,
-        permits: None,
-        owner: lock.owner.clone(),
-        metadata: lock.metadata.clone(),
-    }];
-    let holders = if lock.holders.is_empty() {
-        &only
-    } else {
-        lock.holders.as_slice()
-    };
+    let holders = crate::lock::show::holders(lock);
     let row = |holder: &SharedHolder| {
         let state = match (lock.delay_ms, holder.released) {
             (Some(_), _) => "expired",
+            (None, true) if holder.forced => "broken",
             (None, true) => "released",
             (None, false) => "holds",
         };

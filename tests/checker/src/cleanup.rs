@@ -96,7 +96,7 @@ fn backlogs(table: &LockTable) -> Backlogs {
                 add(&id.tenant, "sweep", true, &freeze.sweep);
             }
             (K::Sweep(tenant), R::Sweep(sweep)) => add(tenant, "sweep", true, sweep),
-            (_, R::Session(session)) if session.ends_ms < now_ms || session.closed.is_some() => {
+            (_, R::Session(session)) if session.ends_ms < now_ms || session.closed_ms.is_some() => {
                 add(&session.tenant, "expiries", true, &());
             }
             (K::Lock(id), R::Lock(lock)) => {

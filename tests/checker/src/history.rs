@@ -320,8 +320,10 @@ pub struct HolderView {
     pub held_ms: Option<u64>,
     /// The id of the API key that acquired the lock.
     pub api_key: Option<String>,
-    /// True if the holder has released the lock with `after`.
+    /// True if the grant was released with `after`, or by force.
     pub is_released: bool,
+    /// True if the grant was released by force.
+    pub is_forced: bool,
     /// True if the lease has expired, and the lock is in its lock delay.
     pub is_delayed: bool,
 }
@@ -333,6 +335,7 @@ impl HolderView {
             held_ms: body["heldFor"].as_u64(),
             api_key: body["apiKey"].as_str().map(str::to_owned),
             is_released: body["released"] == true,
+            is_forced: body["forced"] == true,
             is_delayed: body["delay"].is_u64(),
         }
     }
@@ -446,6 +449,8 @@ pub struct Forced {
     pub key: String,
     /// The fencing token of the grant.
     pub token: u64,
+    /// True if it asked to open the lock at once.
+    pub is_immediate: bool,
     /// Time just before the forced release was sent.
     pub at: Moment,
     /// Time at which the reply confirmed the forced release, if it did.

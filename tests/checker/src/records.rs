@@ -110,11 +110,13 @@ pub struct SessionRecord {
     pub ttl_ms: u64,
     /// The last ms of cluster time in which the session is valid.
     pub ends_ms: u64,
-    /// Cluster time at which the session was closed, in ms, and whether by force.
-    pub closed: Option<(u64, bool)>,
+    /// Cluster time of the close that freed the session's locks, in ms.
+    pub closed_ms: Option<u64>,
+    /// Cluster time of the first forced close, in ms.
+    pub forced_ms: Option<u64>,
     /// The description that other clients see on the session's locks.
     pub description: Description,
-    /// True if the session was restored from a backup and can no longer be kept alive.
+    /// True if the session was restored from a backup or closed by force, and can no longer be kept alive.
     pub runs_out: bool,
     /// Number of the session's grants that were force-released.
     pub forced_count: u64,

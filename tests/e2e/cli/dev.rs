@@ -51,7 +51,8 @@ fn slow_the_demo_has_a_queue_and_a_deadlock_and_outlasts_a_killed_node() {
     let token = until("the partition is held", READY_TIMEOUT, || {
         read("queue/partition-0")["fencingToken"].as_u64()
     });
-    let path = format!("/admin/locks/default?key=queue/partition-0&fencingToken={token}&reason=r");
+    let path =
+        format!("/admin/locks/default?key=queue/partition-0&fencingToken={token}&immediate=true");
     let release = Request::new("DELETE", path).bearer(&dev.secret("adminToken"));
     assert_eq!(dev.client(1).send(&release).status, 200);
     kill_nine(dev.pids()[0]);

@@ -132,7 +132,7 @@ fn slow_a_lock_with_many_waiters_is_released_by_force() {
     leaves_others_alone(&cluster, 50, || {
         let force = Request::new(
             "DELETE",
-            format!("/admin/locks/default?key=hot&fencingToken={token}&reason=hung"),
+            format!("/admin/locks/default?key=hot&fencingToken={token}&reason=hung&immediate=true"),
         );
         let forced = client.send(&force.bearer(&cluster.admin_token));
         assert_eq!(forced.status, 200, "{forced}");

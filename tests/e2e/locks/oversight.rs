@@ -113,16 +113,21 @@ fn break_asks_at_a_terminal_and_falls_back_to_the_admin_token() {
         assert_eq!(run(command, SOON).status.code(), Some(expected));
     }
 
-    for (answer, is_confirmed) in [("\r", false), ("y\r", true)] {
+    for (flags, effect, answer, is_confirmed) in [
+        (&[][..], "the rest of its lease, now 9m", "\r", false),
+        (&[], "the rest of its lease, now 9m", "y\r", true),
+        (&["--now"], "the lock will open at once", "y\r", true),
+    ] {
         assert!(is_held());
-        let screen = Screen::start(&breaks(&[]), 200, 24);
+        let screen = Screen::start(&breaks(flags), 200, 24);
         screen.see("[y/N]", SOON);
         screen.see("ann has held k for ", SOON);
+        screen.see(effect, SOON);
         assert_eq!(screen.end(answer, SOON).unwrap().success(), is_confirmed);
     }
     assert!(!is_held());
     take();
-    let status = Screen::start(&breaks(&["--yes"]), 200, 24).end("", SOON);
+    let status = Screen::start(&breaks(&["--yes", "--now"]), 200, 24).end("", SOON);
     assert!(status.unwrap().success() && !is_held());
 }
 

@@ -76,15 +76,30 @@ fn an_operator_lists_sessions_and_closes_those_of_a_deleted_key() {
     assert!(!listed.stdout.contains("evs_"), "{listed:?}");
     let sessions = listed.json()["sessions"].take();
     let key_id = sessions[0]["apiKey"].as_str().unwrap();
-    let closed = session(&["break", "--api-key-id", key_id, "--tenant", "default"]);
-    assert_eq!(closed.stdout, "closed 2 sessions\n", "{closed:?}");
+    let of_key = ["break", "--api-key-id", key_id, "--tenant", "default"];
+    for flags in [&[][..], &["--now"]] {
+        let closed = session(&[&of_key, flags].concat());
+        assert_eq!(closed.stdout, "closed 2 sessions\n", "{closed:?}");
+    }
     let name = sessions[2]["name"].as_str().unwrap();
     let left = session(&["list"]).stdout;
     assert!(left.lines().count() == 2 && left.contains(name), "{left}");
 
     session(&["break", name]).failed(77, "force");
     let as_operator = ["break", name, "--tenant", "default"];
-    assert!(session(&as_operator).status.success());
+    let closed = session(&as_operator);
+    assert!(
+        closed.stderr.contains("stay held for up to 9m"),
+        "{closed:?}"
+    );
+    assert!(session(&["list"]).stdout.contains("(broken)"));
+    let rival = json!({ "key": "a", "retryAttempts": 0 });
+    assert_eq!(cluster.client(1).acquire(&rival).status, 423);
+    assert!(
+        session(&[&as_operator[..], &["--now"]].concat())
+            .status
+            .success()
+    );
     session(&as_operator).failed(3, "no open session");
     let late = cluster.command(&["lock", "acquire", "b", "--session", id]);
     run(late, 2 * SOON).failed(3, "session open");

@@ -75,7 +75,8 @@ async def large_sessions(connection, tenant, number):
 @dialogue(Http, 3, "DELETE /v1/sessions/{name}", pause_s=FORCED_PAUSE_S)
 async def forced_closes(connection, tenant, number):
     if session := await fill_session(connection, tenant, 4**number):
-        await connection.send(http("DELETE /v1/sessions/{name}", parameter=session["name"], tolerated="404"))
+        for query in ("immediate=false", "immediate=true"):
+            await connection.send(http("DELETE /v1/sessions/{name}", query, parameter=session["name"], tolerated="404"))
 
 
 @dialogue(Http, 3, "DELETE /v1/locks", pause_s=FORCED_PAUSE_S)
@@ -83,7 +84,8 @@ async def forced_releases(connection, _, number):
     lock = {"keys": keys(f"forced{number}"), "uuid": "u", "lease": 60_000, **LABELS}
     grant = await connection.fetch(http(ACQUIRE, body=lock))
     query = f"key={lock['keys'][0]}&fencingToken={grant.get('fencingToken', 1)}&reason={REASON}"
-    await connection.send(http("DELETE /v1/locks", query, tolerated="404|409"))
+    for immediate in ("false", "true"):
+        await connection.send(http("DELETE /v1/locks", f"{query}&immediate={immediate}", tolerated="404|409"))
 
 
 @dialogue(Http, 3, "DELETE /v1/waiters/{ticket}", pause_s=FORCED_PAUSE_S)

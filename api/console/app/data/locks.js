@@ -55,7 +55,8 @@ export async function listLocks(path, prefix, signal) {
     for (const view of page.locks) {
       const lock = { ...freeLock(view.key), mode: view.mode, limit: view.limit, moreWaiters: view.waiting };
       const holders = view.delay === undefined ? (view.holders ?? [view]) : [];
-      for (const holder of holders) {
+      // No later event ends a grant that was released by force.
+      for (const holder of holders.filter(({ forced }) => !forced)) {
         lock.holders.set(holder.fencingToken, party(holder, holder.heldFor === undefined ? undefined : now - holder.heldFor));
       }
       lock.moreHolders = Math.max(0, (view.holderCount ?? 0) - holders.length);

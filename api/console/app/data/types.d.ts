@@ -45,6 +45,7 @@ export interface LockState {
   holders: number;
   waiters: number;
   isReleased?: boolean;
+  isForced?: boolean;
   isElection?: boolean;
   isDeadlocked?: boolean;
 }

@@ -21,10 +21,11 @@ const PAGE_SIZE = 50;
 const REFRESH_MS = 2000;
 
 /** Clients renew after a third of the time to live, so a session with less left has missed a turn. */
-const isLate = (/** @type {Row} */ row) => row.left < row.ttl / 3;
+const isLate = (/** @type {Row} */ row) => !row.forced && row.left < row.ttl / 3;
 
 /** @param {{ row: Row }} props */
 function Status({ row }) {
+  if (row.forced) return html`<${Badge} tone="warn">Force closed<//>`;
   if (row.wait) return html`<${Badge} tone="danger">Deadlocked<//>`;
   return isLate(row) ? html`<${Badge} tone="warn">Late<//>` : html`<${Badge} tone="ok">Alive<//>`;
 }
@@ -53,17 +54,18 @@ const Details = ({ row }) => html`
 
 /** @param {{ row: Row, path: string, onClosed: () => void, onClose: () => void }} props */
 function ForceClose({ row, path, onClosed, onClose }) {
-  const submit = async () => {
-    await call('DELETE', `${path}/${row.name}`);
+  const submit = async (/** @type {FormData} */ form) => {
+    await call('DELETE', `${path}/${row.name}${query({ immediate: form.has('immediate') })}`);
     toast(`Closed session ${row.name}`);
     onClosed();
   };
   return html`
     <${FormDialog} title=${`Force-close session ${row.name}`} submit="Close session" danger onSubmit=${submit} onClose=${onClose}>
       <${Details} row=${row} />
-      <${Alert} tone="warn" title="Stop the client first">
-        The session's locks are released at once. Its client may keep working until its next keep-alive.
+      <${Alert} tone="warn">
+        The client may keep working until its next keep-alive. Its locks stay held for the rest of the session's time, now ${duration(row.left)}.
       <//>
+      <label><input type="checkbox" name="immediate" /> I have stopped the client: free its locks at once</label>
     <//>
   `;
 }

@@ -64,10 +64,11 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     pub(super) fn new(locks: Vec<LockView>, permit: Permit) -> Self {
-        // Skip locks in a lock delay: their `expired` event has already been emitted.
+        // In a lock delay and after a forced release, an event has already reported the grant's end.
         let held = locks.into_iter().filter(|lock| lock.holders > 0);
         let holders = held.flat_map(|LockView { key, grants, .. }| {
-            grants.into_iter().map(move |grant| (key.clone(), grant))
+            let grants = grants.into_iter().filter(|grant| !grant.is_forced);
+            grants.map(move |grant| (key.clone(), grant))
         });
         Self {
             holders: Box::new(holders),

@@ -192,7 +192,13 @@ fn success(action: &Action) -> Outcome {
         Action::Release(_) => Outcome::Released,
         Action::CreateLicence(_) => Outcome::LicenceCreated(LicenceId(7)),
         Action::CreateApiKey { .. } => Outcome::ApiKeyCreated(KeyId(12)),
-        Action::ForceRelease(_) => Outcome::ForceReleased(Owner::new("bob").ok()),
+        Action::ForceRelease(force) => Outcome::ForceReleased {
+            owner: Owner::new("bob").ok(),
+            closed_ms: if force.is_immediate { 0 } else { 7_000 },
+        },
+        Action::CloseSession(close) => Outcome::ForceClosed {
+            closed_ms: if close.is_immediate { 0 } else { 5_000 },
+        },
         Action::SetLimit(_) => Outcome::LimitSet { permits: 5 },
         Action::Session(command) if command.step != SessionStep::Close => Outcome::SessionOpen {
             expires_in_ms: 5_000,

@@ -29,6 +29,8 @@ const UUID_CHARS: usize = 36;
 /// The prefix of the placeholder id that holds a lock during a delayed release. The prefix contains
 /// a space, which is invalid in a holder id, so no client can send such an id.
 const RELEASED: &str = "released ";
+/// The prefix of the placeholder id that keeps a lock closed after a forced release.
+const FORCED: &str = "forced ";
 /// The prefix of the placeholder id that holds a grant with a value.
 const VALUE: &str = "value ";
 
@@ -58,15 +60,27 @@ impl Holder {
         Self(Form::Text(format!("{RELEASED}{fencing_token}").into()))
     }
 
+    /// Returns the placeholder id that replaces the holder of the grant with `fencing_token` after a
+    /// forced release. The placeholder keeps the lock closed while the former holder may rely on it.
+    pub fn forced(fencing_token: u64) -> Self {
+        Self(Form::Text(format!("{FORCED}{fencing_token}").into()))
+    }
+
     /// Returns the placeholder id that holds the grant with `fencing_token` if it has a value. No
     /// client can send this id, so only a conditional action can extend or release the grant.
     pub fn of_value(fencing_token: u64) -> Self {
         Self(Form::Text(format!("{VALUE}{fencing_token}").into()))
     }
 
-    /// Returns `true` for an id from [`Holder::released`].
+    /// Returns `true` for an id from [`Holder::released`] or [`Holder::forced`]: no client holds the
+    /// grant any more, but its lock is still closed.
     pub fn is_released(&self) -> bool {
-        matches!(&self.0, Form::Text(text) if text.starts_with(RELEASED))
+        self.is_forced() || matches!(&self.0, Form::Text(text) if text.starts_with(RELEASED))
+    }
+
+    /// Returns `true` for an id from [`Holder::forced`].
+    pub fn is_forced(&self) -> bool {
+        matches!(&self.0, Form::Text(text) if text.starts_with(FORCED))
     }
 
     /// Returns the bytes of text that this id allocates: 0 for a UUID.
@@ -161,6 +175,8 @@ impl<'de> Deserialize<'de> for Holder {
             fn visit_str<E: Error>(self, text: &str) -> Result<Holder, E> {
                 if let Some(token) = text.strip_prefix(RELEASED) {
                     token.parse().map(Holder::released).map_err(E::custom)
+                } else if let Some(token) = text.strip_prefix(FORCED) {
+                    token.parse().map(Holder::forced).map_err(E::custom)
                 } else if let Some(token) = text.strip_prefix(VALUE) {
                     token.parse().map(Holder::of_value).map_err(E::custom)
                 } else {

@@ -98,6 +98,14 @@ impl Descriptions {
         }
     }
 
+    /// Gives the description of `holder`, if it has one, to the placeholder that replaces it.
+    pub(crate) fn pass_to(&mut self, lead: &Resource, holder: &Holder, placeholder: &Holder) {
+        if let Some(description) = self.get(lead, holder).cloned() {
+            self.remove(lead, holder);
+            self.add(lead, placeholder, &description);
+        }
+    }
+
     pub(crate) fn is_index_consistent(&self) -> bool {
         bytes(&self.records) == self.bytes
     }

@@ -128,7 +128,20 @@ pub(crate) fn remaining_ms(end_ms: u64, now_ms: u64) -> u64 {
     }
 }
 
+/// Returns a lease duration as [`Grant::length_ms`] stores it.
+pub(crate) fn length(lease_ms: u64) -> u32 {
+    u32::try_from(lease_ms).unwrap_or(u32::MAX)
+}
+
 impl Grant {
+    /// Transfers the grant to a placeholder holder, whose lease ends at the cluster time `until_ms`.
+    pub(super) fn pass_to(&mut self, placeholder: Holder, until_ms: u64, now_ms: u64) {
+        self.holder = placeholder;
+        self.expires_at_ms = until_ms;
+        self.length_ms = length(until_ms - now_ms);
+        self.release_on_disconnect = None;
+    }
+
     /// Returns `true` if the grant or its last extension left more than [`LEASE_MS_MAX`].
     pub(crate) fn is_long(&self) -> bool {
         u64::from(self.length_ms) > LEASE_MS_MAX

@@ -338,6 +338,23 @@ impl Grants {
         }
     }
 
+    /// Removes the options of a holder's grant, except for those that say what it occupies.
+    pub(super) fn keep_only_keys_and_mode(&mut self, holder: &Holder) {
+        if let Self::Many(holders) = self {
+            Arc::make_mut(holders).change(holder, |held| {
+                crate::mutant!(ForcedReleaseKeepsValue: if held.options.value().is_some() { return });
+                held.options = ClaimOptions {
+                    mode: held.options.mode,
+                    keys: held.options.keys.clone(),
+                    ..ClaimOptions::default()
+                };
+            });
+        }
+        if let Some(only) = self.first().filter(|held| held.options == NO_OPTIONS) {
+            *self = Self::One(only.grant.clone());
+        }
+    }
+
     pub(super) fn set_limit(&mut self, limit: u32) {
         if let Self::Many(holders) = self {
             Arc::make_mut(holders).set_limit(limit);

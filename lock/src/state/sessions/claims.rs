@@ -77,12 +77,18 @@ impl Claims {
             || (self.all.first()).is_some_and(|first| !matches!(first, SessionClaim::Lock(..)))
     }
 
-    /// Returns the next grant or wait to remove. The order is: grants that have waiters, waits,
-    /// semaphore grants, and all other grants.
-    pub(super) fn next(&self) -> Option<Due> {
-        if let Some((token, resource)) = self.contended.first() {
-            return Some(Due::Lease(resource.clone(), *token));
-        }
+    pub(super) fn has_waits(&self) -> bool {
+        matches!(self.all.first(), Some(SessionClaim::Wait(..)))
+    }
+
+    /// Returns the first grant that has waiters.
+    pub(super) fn first_contended(&self) -> Option<Due> {
+        let (token, resource) = self.contended.first()?;
+        Some(Due::Lease(resource.clone(), *token))
+    }
+
+    /// Returns the first wait, or else the first semaphore grant, or else the first other grant.
+    pub(super) fn first(&self) -> Option<Due> {
         Some(match self.all.first()?.clone() {
             SessionClaim::Wait(resource, ticket) => Due::Wait(resource, ticket),
             SessionClaim::Permits(resource, token) | SessionClaim::Lock(resource, token) => {

@@ -172,7 +172,7 @@ impl<'a> Reader<'a> {
         let cost = |wait: &Wait<'_>| WAIT_STEPS * wait.waiter.key_count() as usize;
         let paid = waits.take_while(move |wait| self.spend(cost(wait)));
         paid.filter(move |Wait { waiter, .. }| {
-            let is_open = |id| state.sessions.over_ms(id) > state.now_ms;
+            let is_open = |id| state.sessions.waits_over_ms(id) > state.now_ms;
             waiter.ends_ms() >= state.now_ms
                 && waiter.session().is_none_or(is_open)
                 && waiter

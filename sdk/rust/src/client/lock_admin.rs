@@ -91,27 +91,29 @@ impl Client {
             .await
     }
 
-    /// Force-releases the lock if it is still held with this fencing token. The next waiter is
-    /// granted the lock immediately.
+    /// Force-releases the lock if it is still held with this fencing token.
     ///
     /// The former holder's next extend or release fails with an error that includes `reason`. Until
-    /// then it may keep using the resource, unless that checks fencing tokens. The call is
-    /// idempotent.
+    /// then it may keep working, so the lock stays closed until its lease and lock delay would have
+    /// ended. `is_immediate` opens it at once. The call is idempotent.
     ///
     /// # Errors
     ///
     /// [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the permission
     /// `force`, [`Code::TokenMismatch`](crate::Code::TokenMismatch) if the lock is held with
-    /// another token, and [`Code::LockNotFound`](crate::Code::LockNotFound) if it is free.
+    /// another token, [`Code::LockNotFound`](crate::Code::LockNotFound) if it is free, and
+    /// [`Code::InvalidRequest`](crate::Code::InvalidRequest) if it would stay closed for more than 24 h.
     pub async fn force_release(
         &self,
         lock: LockOf<'_>,
         fencing_token: u64,
         reason: &str,
+        is_immediate: bool,
     ) -> Result<Response<ForceReleased>, Error> {
         let path = lock.target(&self.prefix, "locks", "");
         let reason = encode(reason);
-        let path = format!("{path}&fencingToken={fencing_token}&reason={reason}");
+        let path =
+            format!("{path}&fencingToken={fencing_token}&reason={reason}&immediate={is_immediate}");
         parse(self.send(CallSpec::new(Method::DELETE, path)).await?)
             .map_err(|error| error.about(&[lock.key]))
     }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use evermind_protocol::{BatchOp, Code, Session, SessionIdRequest, SessionRequest, SessionsPage};
+use evermind_protocol::{
+    BatchOp, Code, ForceClosed, Session, SessionIdRequest, SessionRequest, SessionsPage,
+};
 use http::Method;
 
 use super::{CallSpec, Client, encode, parse};
@@ -98,7 +100,8 @@ impl Client {
             lane: LaneKind::Releases,
             ..CallSpec::new(Method::POST, "/v1/sessions/close")
         };
-        self.send_close(session_call(spec, id)).await
+        let closed = self.execute(session_call(spec, id)).await;
+        Ok(unless_ended(closed)?.is_some())
     }
 
     /// Returns a page of up to 1000 open sessions. `cursor` comes from the previous page.
@@ -120,9 +123,10 @@ impl Client {
         self.read(format!("{path}limit=1000{cursor}")).await
     }
 
-    /// Closes a session by its public name, such as `ses_7`, and force-releases its locks. An
-    /// [admin client](Client::admin) must give the session's `identity`. Returns `false` if there
-    /// is no such session, including when an earlier attempt of this call closed it.
+    /// Closes a session by its public name, such as `ses_7`. Its locks stay held until it would have
+    /// expired, unless `is_immediate` is set. An [admin client](Client::admin) must give the session's
+    /// `identity`. Returns `None` if there is no such session, including when an earlier attempt of
+    /// an immediate call closed it.
     ///
     /// # Errors
     ///
@@ -131,19 +135,22 @@ impl Client {
         &self,
         identity: Option<&str>,
         name: &str,
-    ) -> Result<bool, Error> {
+        is_immediate: bool,
+    ) -> Result<Option<ForceClosed>, Error> {
         let path = match identity {
             Some(identity) => format!("/admin/sessions/{}/{}", encode(identity), encode(name)),
             None => format!("/v1/sessions/{}", encode(name)),
         };
-        self.send_close(CallSpec::new(Method::DELETE, path)).await
+        let spec = CallSpec::new(Method::DELETE, format!("{path}?immediate={is_immediate}"));
+        let closed = self.send(spec).await.and_then(parse);
+        Ok(unless_ended(closed)?.map(|response| response.value))
     }
+}
 
-    async fn send_close(&self, spec: CallSpec) -> Result<bool, Error> {
-        match self.execute(spec).await {
-            Err(error) if error.code() == Some(&Code::SessionNotFound) => Ok(false),
-            outcome => outcome.map(|()| true),
-        }
+fn unless_ended<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
+    match outcome {
+        Err(error) if error.code() == Some(&Code::SessionNotFound) => Ok(None),
+        outcome => outcome.map(Some),
     }
 }
 

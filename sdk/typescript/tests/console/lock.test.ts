@@ -49,7 +49,8 @@ describe("the console's page of a lock", () => {
     await lane(page, 'cat@build-9', 'evicted').waitFor();
 
     // Nothing is released without a reason.
-    const dialog = await startRelease(page, 'ann@build-7', '');
+    const dialog = await startRelease(page, 'ann@build-7', '', false);
+    await dialog.getByText('The lock stays closed for the rest of its lease').waitFor();
     await button(dialog, 'Release lock').click();
     expect(await tenant.client.getLock(KEY)).toMatchObject({ owner: 'ann@build-7' });
 
@@ -62,6 +63,11 @@ describe("the console's page of a lock", () => {
     await dialog.getByRole('alert').filter({ hasText: '502' }).waitFor();
     expect(await dialog.getByLabel('Reason').inputValue()).toBe('it hangs');
     await button(dialog, 'Release lock').click();
+    await rows(page, 'Holders', 'ann@build-7').getByText('Force released').waitFor();
+    expect(await tenant.client.getLock(KEY)).toMatchObject({ owner: 'ann@build-7', forced: true });
+
+    // The operator has stopped the holder, and opens the lock.
+    await button(await startRelease(page, 'ann@build-7', 'it is stopped'), 'Release lock').click();
     const granted = (await ben.outcome) as typeof ann;
     expect(granted).toMatchObject({ acquired: true });
     const extended = tenant.client.extend({ key: KEY, uuid: ann.config.uuid, extendBy: 1 });

@@ -147,7 +147,7 @@ fn descriptions() -> usize {
 fn sessions() -> usize {
     let tenant = text(TENANT_BYTES_MAX);
     let texts = description(OWNER_BYTES_MAX, Some(METADATA_BYTES_MAX));
-    let session = (12_u8, tenant, [N; 5], Some((N, true)), texts, true, N);
+    let session = (12_u8, tenant, [N; 5], [Some(N); 2], texts, true, N);
     let without_texts = record((12_u8, ID), session) - OWNER_BYTES_MAX - METADATA_BYTES_MAX;
     SESSIONS_MAX * without_texts + SESSION_TEXT_BYTES_MAX
 }

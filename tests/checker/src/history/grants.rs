@@ -4,6 +4,9 @@
 //! the latest deadline that a reply gave it. The deadline of a session's lock follows the session's
 //! keep-alives, up to `maxHold`. Every bound favours the server, so a correct server is never
 //! reported.
+//!
+//! A forced release or close ends a grant without its holder's knowledge. Unless it is immediate, it
+//! therefore does not end that belief.
 
 mod requests;
 
@@ -15,8 +18,8 @@ use self::requests::Requests;
 use crate::history::clocks::ClockBound;
 use crate::history::mode::Mode;
 use crate::history::options::Options;
-use crate::history::sessions::{Session, sessions};
-use crate::history::{Forced, History, Moment, Record, Reply};
+use crate::history::sessions::{Session, SessionOp, sessions};
+use crate::history::{Forced, History, Moment, Op, Record, Reply};
 
 const NEVER: Moment = Moment(u64::MAX);
 
@@ -42,9 +45,12 @@ pub struct Grant<'a> {
     pub acked: Moment,
     /// The latest deadline that a reply gave, regardless of later releases.
     pub deadline: Moment,
-    /// End of the interval in which the client may rely on the grant; at most `acked` if it is
-    /// empty.
+    /// End of the interval in which the cluster must treat the client as the holder; at most `acked` if
+    /// it is empty.
     pub until: Moment,
+    /// End of the interval in which the client may rely on the grant: later than `until` after a forced
+    /// release or close that was not immediate.
+    pub believed_until: Moment,
     /// The value that `until` would have without forced releases.
     pub own_until: Moment,
     /// End of the interval in which the lock stays closed to others: later than `until` after a
@@ -55,7 +61,7 @@ pub struct Grant<'a> {
 impl Grant<'_> {
     /// Returns `true` if the client could rely on the grant at any time.
     pub fn was_believed(&self) -> bool {
-        self.acked < self.until
+        self.acked < self.believed_until
     }
 
     /// Derives the grant's intervals from the requests that may have begun, renewed or ended it.
@@ -63,14 +69,19 @@ impl Grant<'_> {
         &mut self,
         requests: &Requests,
         session: Option<&Session<'_>>,
-        forced: Option<Moment>,
+        forced: ForcedAt,
+        history: &History,
         clocks: ClockBound<'_>,
     ) {
         self.asked = requests.asked(self.token);
         let max_hold_ms = self.options.max_hold_ms;
         let capped = max_hold_ms.map_or(NEVER, |ms| clocks.deadline(self.asked, ms));
         if let Some(session) = session {
-            self.deadline = self.deadline.max(session.deadline.min(capped));
+            let kept = match forced.any {
+                Some(at) => kept_before(session, at, history, clocks),
+                None => session.deadline,
+            };
+            self.deadline = self.deadline.max(kept.min(capped));
         }
         let is_exclusive = self.mode == Mode::Exclusive;
         let downgraded = requests.downgraded(self.asked).filter(|_| is_exclusive);
@@ -78,10 +89,13 @@ impl Grant<'_> {
             self.mode = Mode::Downgraded;
         }
         let closed = session.and_then(|session| session.closed);
-        let ended = [closed, downgraded].into_iter().flatten();
+        let freed = session.and_then(|session| session.freed);
         let released = requests.releases(self.asked).map(|release| release.sent);
-        self.own_until = released.chain(ended.clone()).fold(self.deadline, Ord::min);
-        self.until = forced.into_iter().fold(self.own_until, Ord::min);
+        let given_up = released.chain(downgraded).fold(self.deadline, Ord::min);
+        self.own_until = closed.into_iter().fold(given_up, Ord::min);
+        self.until = forced.any.into_iter().fold(self.own_until, Ord::min);
+        let ended = [freed, downgraded, forced.immediate].into_iter().flatten();
+        self.believed_until = ended.clone().fold(given_up, Ord::min);
         // The time of `after` replaces the lease and the lock delay, but not `maxHold` or a session.
         let latest = match self.options.session {
             Some(_) => self.deadline,
@@ -90,17 +104,47 @@ impl Grant<'_> {
         let effective = || requests.releases(self.asked).filter(|r| !r.is_refused);
         let opened = effective().map(|release| {
             let end = clocks.deadline(release.sent, release.after_ms);
+            // Every forced release ends the time of `after`.
+            let latest = forced.any.into_iter().fold(latest, Ord::min);
             end.min(latest.max(release.sent))
         });
         let may_expire = !effective().any(|release| release.is_within(self.acked, self.deadline));
         let delayed =
             may_expire.then(|| clocks.deadline(self.deadline, self.options.lock_delay_ms));
-        self.closed_until = opened
-            .chain(ended)
-            .chain(forced)
-            .chain(delayed)
-            .fold(NEVER, Ord::min);
+        self.closed_until = opened.chain(ended).chain(delayed).fold(NEVER, Ord::min);
     }
+}
+
+/// The send times of a grant's first forced release, and of its first immediate one.
+#[derive(Clone, Copy)]
+struct ForcedAt {
+    any: Option<Moment>,
+    immediate: Option<Moment>,
+}
+
+/// Returns the latest deadline that a session gave to a lock whose forced release was sent at `forced`.
+/// A later keep-alive renews the lock only if it reports no forced release.
+fn kept_before(
+    session: &Session<'_>,
+    forced: Moment,
+    history: &History,
+    clocks: ClockBound<'_>,
+) -> Moment {
+    let own = history
+        .records
+        .iter()
+        .filter(|r| r.uuid == session.opened.uuid);
+    let deadlines = own.filter_map(|record| {
+        let Reply::SessionOpen(open) = &record.reply else {
+            return None;
+        };
+        // The reply has no report if the session ended before it was written.
+        let is_keep_alive = record.op == Op::Session(SessionOp::KeepAlive);
+        let reports_none = is_keep_alive && open.forced_count == 0 && !open.name.is_empty();
+        (record.returned < forced || reports_none)
+            .then(|| clocks.deadline(record.invoked, open.expires_in_ms))
+    });
+    deadlines.max().unwrap_or_default()
 }
 
 /// Returns `true` if an acquire may have made a grant that its reply does not show.
@@ -161,6 +205,7 @@ pub fn grants<'a>(history: &'a History, clocks: ClockBound<'_>) -> Vec<Grant<'a>
                 acked: record.returned,
                 deadline,
                 until: deadline,
+                believed_until: deadline,
                 own_until: deadline,
                 closed_until: deadline,
             });
@@ -170,13 +215,18 @@ pub fn grants<'a>(history: &'a History, clocks: ClockBound<'_>) -> Vec<Grant<'a>
     }
     requests.values_mut().for_each(Requests::sort);
     let forced = Forced::first(history.forced.iter());
+    let immediate = Forced::first(history.forced.iter().filter(|one| one.is_immediate));
     let sessions = sessions(&history.records, clocks);
     let mut grants: Vec<_> = grants.into_values().collect();
     for grant in &mut grants {
         let session = grant.options.session.as_deref();
         let session = session.and_then(|id| sessions.get(id));
-        let forced = forced.get(&grant.token).copied();
-        grant.bound(&requests[&(grant.key, grant.uuid)], session, forced, clocks);
+        let forced = ForcedAt {
+            any: forced.get(&grant.token).copied(),
+            immediate: immediate.get(&grant.token).copied(),
+        };
+        let requests = &requests[&(grant.key, grant.uuid)];
+        grant.bound(requests, session, forced, history, clocks);
     }
     grants.sort_unstable_by_key(|grant| (grant.key, grant.acked, grant.token, grant.uuid));
     grants

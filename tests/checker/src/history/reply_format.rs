@@ -33,11 +33,7 @@ pub struct Sent<'a> {
 /// # Errors
 /// The first difference from the contract.
 pub fn check(sent: &Sent<'_>, status: u16, body: &Value) -> Result<u16, String> {
-    let closes = matches!(
-        sent.op,
-        Op::Session(SessionOp::Close | SessionOp::ForceClose { .. })
-    );
-    if closes && status == 204 {
+    if *sent.op == Op::Session(SessionOp::Close) && status == 204 {
         return Ok(status);
     }
     if status == 200 && body["status"].is_null() {
@@ -101,7 +97,11 @@ fn check_session(op: &SessionOp, id: Option<&str>, body: &Value) -> Result<(), S
         SessionOp::Open { .. } => is_open,
         SessionOp::KeepAlive => is_open && body["id"].as_str() == id,
         SessionOp::List => body["sessions"].is_array() && !body.to_string().contains("evs_"),
-        SessionOp::Close | SessionOp::ForceClose { .. } => false,
+        SessionOp::ForceClose { is_immediate, .. } => {
+            let closed_ms = body["closedFor"].as_u64();
+            closed_ms.is_some_and(|ms| ms == 0 || !is_immediate)
+        }
+        SessionOp::Close => false,
     };
     is_valid
         .then_some(())

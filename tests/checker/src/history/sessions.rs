@@ -25,6 +25,8 @@ pub enum SessionOp {
     ForceClose {
         /// The public name of the session.
         name: String,
+        /// True if it frees the session's locks at once.
+        is_immediate: bool,
     },
     /// `GET /v1/sessions`.
     List,
@@ -78,6 +80,8 @@ pub(crate) struct Session<'a> {
     pub(crate) deadline: Moment,
     /// Send time of the first close that may have taken effect.
     pub(crate) closed: Option<Moment>,
+    /// Send time of the first close that may have freed the session's locks.
+    pub(crate) freed: Option<Moment>,
     /// The first reply that reported the session as closed or expired.
     pub(crate) ended: Option<&'a Record>,
 }
@@ -115,6 +119,7 @@ pub(crate) fn sessions<'a>(
                 ttl_ms: *ttl_ms,
                 deadline: Moment::default(),
                 closed: None,
+                freed: None,
                 ended: None,
             });
         }
@@ -129,11 +134,21 @@ pub(crate) fn sessions<'a>(
                 session.deadline = session.deadline.max(deadline);
             }
             (
-                Op::Session(SessionOp::Close | SessionOp::ForceClose { .. }),
+                Op::Session(close @ (SessionOp::Close | SessionOp::ForceClose { .. })),
                 Reply::SessionClosed | Reply::Unknown,
             ) => {
                 let first = session.closed.get_or_insert(record.invoked);
                 *first = record.invoked.min(*first);
+                if !matches!(
+                    close,
+                    SessionOp::ForceClose {
+                        is_immediate: false,
+                        ..
+                    }
+                ) {
+                    let first = session.freed.get_or_insert(record.invoked);
+                    *first = record.invoked.min(*first);
+                }
             }
             _ => {}
         }

@@ -121,7 +121,7 @@ pub(super) struct Observations<'a> {
     pub(super) operations: Vec<Observed<'a>>,
     pub(super) unknown: UnknownOutcomes,
     /// True if a refusal implies nothing about the holder: the lock may be reserved for a multi-key
-    /// waiter, or due to a pool, or in a lock delay, or released with `after`.
+    /// waiter, or due to a pool, or in a lock delay, or released with `after` or by force.
     has_closed_states: bool,
 }
 
@@ -136,7 +136,7 @@ impl<'a> Observations<'a> {
     /// All `records` must belong to one lock.
     pub(super) fn of(
         records: &[&'a Record],
-        forced: impl Iterator<Item = &'a Forced>,
+        forced: impl Iterator<Item = &'a Forced> + Clone,
         sessions: &HashMap<&str, Session<'_>>,
         clocks: ClockBound<'_>,
     ) -> Self {
@@ -164,9 +164,14 @@ impl<'a> Observations<'a> {
                 || !options.any_of.is_empty()
                 || options.lock_delay_ms > 0
                 || options.after_ms > 0
+                || record
+                    .session()
+                    .and_then(|id| sessions.get(id))
+                    .is_some_and(|s| s.closed != s.freed)
         };
         let mut observations = Self {
-            has_closed_states: records.iter().any(closes),
+            has_closed_states: records.iter().any(closes)
+                || forced.clone().any(|one| !one.is_immediate),
             ..Self::default()
         };
         for record in records {

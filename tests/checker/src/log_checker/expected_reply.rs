@@ -77,7 +77,9 @@ fn refused(refusal: &Refusal) -> Reply {
         Refusal::FreezeNotFound => (404, "freeze_not_found", 0),
         Refusal::NotOwner => (409, "not_owner", 0),
         Refusal::LockNotFound => (404, "lock_not_found", 0),
-        Refusal::ExtendPastLimit { .. } | Refusal::AfterPastLimit => (400, "invalid_request", 0),
+        Refusal::ExtendPastLimit { .. } | Refusal::AfterPastLimit | Refusal::NeedsImmediate => {
+            (400, "invalid_request", 0)
+        }
         Refusal::Unauthorized | Refusal::KeyExpired => (401, "unauthorized", 0),
         Refusal::LimitReached(Limit::OpenOperations) => (429, "rate_limited", 0),
         Refusal::LimitReached(_) => (429, "limit_reached", 0),

@@ -126,7 +126,7 @@ impl Replay<'_> {
     fn apply(&mut self, entry: CommittedEntry, verdict: &mut Verdict) -> Vec<Candidate> {
         let CommittedEntry { at, command } = entry;
         let stamp = at.stamp.filter(|stamp| stamp.term == at.term);
-        self.count_faults_under_freeze(at, command.as_ref(), verdict);
+        self.count_faults_under_closed_locks(at, command.as_ref(), verdict);
         self.stamped.push(stamp.is_some());
         self.terms.push(at.term);
         if let Some(command) = &command {
@@ -200,24 +200,27 @@ impl Replay<'_> {
         candidates
     }
 
-    /// Counts the first entry of a new leader or of a restarted node, if a freeze is in force.
-    fn count_faults_under_freeze(
+    /// Counts the first entry of a new leader or of a restarted node, if a freeze or a forced release
+    /// keeps a lock closed.
+    fn count_faults_under_closed_locks(
         &self,
         at: EntryContext,
         command: Option<&Command>,
         verdict: &mut Verdict,
     ) {
-        if !self.freezes.has_active() {
-            return;
-        }
-        if self.terms.last() != Some(&at.term) {
-            verdict.count_reached("freeze outlasts a leader");
-        }
-        if let Some(operation) = command.and_then(|command| command.operation)
-            && let Some(known) = self.model.incarnation_of(operation.id.node)
-            && known < operation.id.incarnation
-        {
-            verdict.count_reached("freeze outlasts a restart");
+        let is_new_term = self.terms.last() != Some(&at.term);
+        let operation = command.and_then(|command| command.operation);
+        let is_restart = operation.is_some_and(|operation| {
+            let known = self.model.incarnation_of(operation.id.node);
+            known.is_some_and(|known| known < operation.id.incarnation)
+        });
+        for (is_first, fault) in [(is_new_term, "leader"), (is_restart, "restart")] {
+            if is_first && self.freezes.has_active() {
+                verdict.count_reached(&format!("freeze outlasts a {fault}"));
+            }
+            if is_first && self.model.has_forced_grant() {
+                verdict.count_reached(&format!("forced release outlasts a {fault}"));
+            }
         }
     }
 

@@ -60,7 +60,8 @@ pub(super) fn of(action: &Action, outcome: &Outcome) -> Option<Vec<Decided>> {
         }
         (Action::CloseSession(close), _) => {
             let name = format!("ses_{}", close.number);
-            one(SessionOp::ForceClose { name }, String::new())
+            let is_immediate = close.is_immediate;
+            one(SessionOp::ForceClose { name, is_immediate }, String::new())
         }
         _ => None,
     }
@@ -81,7 +82,7 @@ impl Decided {
                 | Outcome::SessionOpenedBefore { expires_in_ms, .. },
                 Reply::SessionOpen(open),
             ) => open.expires_in_ms == *expires_in_ms,
-            (Outcome::Done, Reply::SessionClosed) => true,
+            (Outcome::Done | Outcome::ForceClosed { .. }, Reply::SessionClosed) => true,
             (outcome, reply) => expected_reply::reply(outcome)
                 .is_some_and(|expected| expected_reply::is_same(&record.op, reply, &expected)),
         }

@@ -11,14 +11,14 @@ pub(super) fn check(grants: &[Grant<'_>]) -> Vec<Violation> {
     by_token.sort_unstable_by_key(|grant| (grant.key, grant.token));
     let mut violations = Vec::new();
     for (at, grant) in by_token.iter().enumerate() {
-        if grant.closed_until <= grant.until {
+        if grant.closed_until <= grant.believed_until {
             continue;
         }
         let mut later = by_token[at + 1..].iter().take_while(|g| g.key == grant.key);
         let excludes = |next: &&&Grant<'_>| [grant.mode, next.mode].contains(&Mode::Exclusive);
         let next = later.find(excludes);
         // Rule M reports an overlap with the holder's own interval.
-        let closed = grant.until..grant.closed_until;
+        let closed = grant.believed_until..grant.closed_until;
         if let Some(next) = next.filter(|next| closed.contains(&next.acked)) {
             let check = if next.acked < grant.deadline || grant.options.lock_delay_ms == 0 {
                 Check::ReleaseAfter

@@ -20,7 +20,7 @@ pub(crate) fn grant(grant: &Grant<'_>) -> String {
         grant.mode,
         at(grant.asked),
         at(grant.acked),
-        at(grant.until),
+        at(grant.believed_until),
     )
 }
 

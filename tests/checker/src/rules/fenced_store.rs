@@ -18,7 +18,8 @@ pub(super) fn check(grants: &[Grant<'_>], writes: &[Write]) -> Vec<Violation> {
     }
     for write in writes.iter().filter(|write| !write.accepted) {
         let modes = held.get(&(write.key.as_str(), write.uuid.as_str(), write.token));
-        let was_held = |grant: &&&Grant<'_>| grant.acked < write.at && write.at < grant.until;
+        let was_held =
+            |grant: &&&Grant<'_>| grant.acked < write.at && write.at < grant.believed_until;
         if let Some(grant) = modes.into_iter().flatten().find(was_held) {
             let what = format!(
                 "the store rejected the current holder: {}; {}",

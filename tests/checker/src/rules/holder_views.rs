@@ -33,6 +33,7 @@ pub(super) fn check(
         let has_passed = |held_ms| clocks.deadline(grant.asked, held_ms) <= record.returned;
         let is_right = holder.held_ms.is_some_and(has_passed)
             && used.contains(&(grant.uuid, holder.api_key.as_deref()))
+            && (!holder.is_forced || history.forced.iter().any(|one| one.token == view.token))
             && !(holder.is_released && record.returned < grant.until);
         if !is_right {
             let what = format!(

@@ -14,7 +14,7 @@ pub(super) fn check(grants: &[Grant<'_>]) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut holders: Vec<&Grant<'_>> = Vec::new();
     for grant in grants.iter().filter(|grant| grant.was_believed()) {
-        holders.retain(|holder| holder.key == grant.key && grant.acked < holder.until);
+        holders.retain(|holder| holder.key == grant.key && grant.acked < holder.believed_until);
         if let Some(last) = conflict(&holders, grant) {
             let what = format!(
                 "two clients hold one lock: {}; {}",

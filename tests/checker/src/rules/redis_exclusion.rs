@@ -34,7 +34,7 @@ pub(super) fn check(
             key == belief.key && belief.acquire.returned.max(from) < until.min(belief.until)
         };
         let mut native = grants.iter();
-        let native = native.find(|grant| overlaps(grant.key, grant.acked, grant.until));
+        let native = native.find(|grant| overlaps(grant.key, grant.acked, grant.believed_until));
         let redis = beliefs[..at].iter().find(|other| {
             overlaps(other.key, other.acquire.returned, other.until) && !belief.is_reentry_of(other)
         });
@@ -56,10 +56,12 @@ impl<'a> Belief<'a> {
     ) -> Option<Self> {
         let (value, mut lease_ms) = acquire.op.tried().filter(|_| acquire.is_acquired())?;
         let mut renewed = Moment::default();
-        // An operator names a token, so a forced release cannot end a grant that is requested later.
-        // It can end a grant that the client has only entered again.
+        // An operator names a token, so an immediate forced release cannot end a grant that is
+        // requested later. It can end a grant that the client has only entered again.
         let forced = history.forced.iter().filter(|one| one.key == key);
-        let forced = forced.map(|forced| forced.at);
+        let forced = forced
+            .filter(|one| one.is_immediate)
+            .map(|forced| forced.at);
         let may_end = |at: &Moment| *at >= acquire.invoked || !acquire.is_new_grant();
         let mut ends: Vec<_> = forced.filter(may_end).collect();
         let calls = history.redis.iter().flatten();

@@ -211,7 +211,10 @@ impl Model {
     pub(super) fn left_ms(&self, resource: &Resource, token: u64) -> Option<u64> {
         let held = self.holding(resource)?.held.get(&token)?;
         let last_ms = self.last_ms(held);
-        (last_ms >= self.now_ms && !held.grant.holder.is_released()).then(|| self.until(last_ms))
+        let is_usable =
+            (held.terms.session).is_none_or(|id| self.unusable_since_ms(id) > self.now_ms);
+        (last_ms >= self.now_ms && is_usable && !held.grant.holder.is_released())
+            .then(|| self.until(last_ms))
     }
 
     /// More than one request was answered with the grant, so that no single disconnect may release
@@ -363,6 +366,9 @@ impl Model {
         };
         if !is_allowed {
             return no(Refusal::UuidInUse);
+        }
+        if (held.terms.session).is_some_and(|id| !self.is_open(id, &resource.tenant)) {
+            return no(Refusal::SessionNotFound { attempts: 0 });
         }
         let licence = attempt.caller.licence;
         let key_count = held.terms.key_count();

@@ -243,7 +243,7 @@ impl Model {
             ) {
                 event.held_ms = held_ms;
             }
-            self.release_later(resource, holder, until_ms);
+            self.release_later(resource, holder, Holder::released, until_ms);
             KeptAnswer::ReleaseDeferred { until_ms }
         };
         for event in &mut self.lock_events[first_event..][..locks.len()] {
@@ -253,12 +253,18 @@ impl Model {
     }
 
     /// Passes a grant to an anonymous holder, whose lease ends at `until_ms`.
-    fn release_later(&mut self, resource: &Resource, holder: &Holder, until_ms: u64) {
+    pub(super) fn release_later(
+        &mut self,
+        resource: &Resource,
+        holder: &Holder,
+        anonymous: fn(u64) -> Holder,
+        until_ms: u64,
+    ) {
         let (first, now_ms) = (self.kept_under(resource), self.now_ms);
         let Some(grant) = self.grant_mut(resource, holder) else {
             return;
         };
-        let anonymous = Holder::released(grant.token);
+        let anonymous = anonymous(grant.token);
         grant.holder = anonymous.clone();
         grant.expires_ms = until_ms;
         grant.length_ms = length(grant.expires_ms - now_ms);

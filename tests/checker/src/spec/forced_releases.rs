@@ -3,7 +3,7 @@
 use evermind_lock::command::{Description, EvictWaiter, ForceRelease, KeyId};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockChange;
-use evermind_lock::names::{Holder, Resource};
+use evermind_lock::names::{Holder, Owner, Reason, Resource};
 use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
 use evermind_lock::record::{ClaimId, RecordKey};
 
@@ -11,11 +11,11 @@ use super::licences::Caller;
 use super::limits::shares::has_room;
 use super::limits::{
     FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_LOCK_MAX,
-    FORCED_RELEASES_PER_TENANT_MAX,
+    FORCED_RELEASES_PER_TENANT_MAX, LEASE_MS_MAX,
 };
 use super::multi_key::locks_of;
 use super::{Ends, Model, Subject, no};
-use crate::records::{ForcedReleaseRecord, HeldRecord, TableRecord};
+use crate::records::{ForcedReleaseRecord, HeldRecord, OptionsRecord, TableRecord};
 
 type Claim = (Resource, Holder);
 
@@ -104,24 +104,82 @@ impl Model {
             .holding(&resource)
             .and_then(|holding| holding.held.get(&token));
         let live = held.filter(|held| self.last_ms(held) >= self.now_ms);
-        let Some(HeldRecord { grant, terms, .. }) = live.cloned() else {
+        let released = |owner, closed_ms| Outcome::ForceReleased { owner, closed_ms };
+        let Some(held) = live.cloned() else {
             let mut known = self.forced.iter().filter(|((of, _), _)| *of == resource);
             let same = known.find(|(_, known)| known.token == token);
             let same = same.filter(|(_, known)| known.until_ms >= self.now_ms);
             return match (same, self.named_in_refusals(&resource)) {
-                (Some((_, known)), _) => Outcome::ForceReleased(known.owner.clone()),
+                (Some((_, known)), _) => released(known.owner.clone(), 0),
                 // The lock is in the lock delay that followed this lease.
-                (None, Some((other, _))) if other == token => {
+                (None, Some((other, _))) if other == token && force.is_immediate => {
                     self.end_grant(&resource, token, LockChange::ForceReleased);
-                    Outcome::ForceReleased(None)
+                    released(None, 0)
+                }
+                (None, Some((other, until_ms))) if other == token => {
+                    released(None, until_ms - self.now_ms)
                 }
                 (None, Some((other, _))) => no(Refusal::TokenMismatch(other)),
                 (None, None) => no(Refusal::LockNotFound),
             };
         };
-        if let Some(Err(refusal)) = caller.map(|caller| caller.check_prefix(terms.keys.as_ref())) {
+        let keys = held.terms.keys.as_ref();
+        if let Some(Err(refusal)) = caller.map(|caller| caller.check_prefix(keys)) {
             return no(refusal);
         }
+        let first = self.kept_under(&resource);
+        let holder = &held.grant.holder;
+        let says = self.descriptions.get(&(first.clone(), holder.clone()));
+        let owner = says.and_then(|says| says.owner.clone());
+        let closed_ms =
+            (self.last_ms(&held) - self.now_ms).saturating_add(held.terms.lock_delay_ms);
+        // The time after a release with `after` has no holder.
+        let opens = force.is_immediate || *holder == Holder::released(token);
+        if !opens && closed_ms > LEASE_MS_MAX {
+            return no(Refusal::NeedsImmediate);
+        }
+        if !holder.is_forced() {
+            self.keep_notice(&first, &held, owner.clone(), &force.reason);
+        }
+        if opens {
+            self.end_grant(&resource, token, LockChange::ForceReleased);
+            return released(owner, 0);
+        }
+        if !holder.is_forced() {
+            self.close_for(&first, &held, closed_ms);
+        }
+        released(owner, closed_ms)
+    }
+
+    /// Ends a grant for its client. Its keys or permits stay taken for `closed_ms`.
+    fn close_for(&mut self, first: &Resource, held: &HeldRecord, closed_ms: u64) {
+        let HeldRecord { grant, terms } = held;
+        let held_ms = Some(self.now_ms - grant.origin.granted_ms);
+        let change = LockChange::ForceReleased(grant.token);
+        for event in self.tell(&locks_of(first, terms), &grant.holder, terms.mode, change) {
+            event.held_ms = held_ms;
+        }
+        let holding = self.holdings.get_mut(first).expect("the lock is held");
+        let held = holding.held.get_mut(&grant.token).expect("it is granted");
+        held.terms = OptionsRecord {
+            mode: terms.mode,
+            keys: terms.keys.clone(),
+            pool: terms.pool.clone(),
+            ..OptionsRecord::default()
+        };
+        let until_ms = self.now_ms + closed_ms;
+        self.release_later(first, &grant.holder, Holder::forced, until_ms);
+    }
+
+    /// Keeps the notice of a forced release for the former holder.
+    fn keep_notice(
+        &mut self,
+        first: &Resource,
+        HeldRecord { grant, terms }: &HeldRecord,
+        owner: Option<Owner>,
+        reason: &Reason,
+    ) {
+        let token = grant.token;
         // A session is not told about a lock that it has released.
         let session = terms.session.filter(|_| !grant.holder.is_released());
         let mut kept_ms = FORCED_RELEASE_MS;
@@ -129,20 +187,15 @@ impl Model {
             session.forced_count += 1;
             kept_ms = kept_ms.max(session.ttl_ms);
         }
-        let claim = (self.kept_under(&resource), grant.holder);
-        let owner = self
-            .descriptions
-            .get(&claim)
-            .and_then(|says| says.owner.clone());
         let mut forced = ForcedReleaseRecord {
             token,
-            owner: owner.clone(),
-            reason: force.reason.clone(),
+            owner,
+            reason: reason.clone(),
             until_ms: grant.expires_ms.min(self.now_ms + kept_ms),
             session,
         };
-        for lock in locks_of(&self.kept_under(&resource), &terms) {
-            let claim = (lock, claim.1.clone());
+        for lock in locks_of(first, terms) {
+            let claim = (lock, grant.holder.clone());
             self.forget_forced(&claim);
             if let Some(first) = self.displaced_by(&claim.0) {
                 self.forget_forced(&first);
@@ -153,8 +206,29 @@ impl Model {
             self.forced.insert(claim, forced.clone());
             forced.session = None;
         }
-        self.end_grant(&resource, token, LockChange::ForceReleased);
-        Outcome::ForceReleased(owner)
+    }
+
+    /// The kinds of a grant that has just been force-released, and whose lock is still closed.
+    pub(crate) fn kinds_of_forced(&self, token: u64) -> Vec<&'static str> {
+        let mut kinds = self.kinds_of_grant(token);
+        let mut notices = self
+            .forced
+            .iter()
+            .filter(|(_, forced)| forced.token == token);
+        let has_session = notices.clone().any(|(_, forced)| forced.session.is_some());
+        let has_value = notices.any(|((_, holder), _)| *holder == Holder::of_value(token));
+        kinds.extend(has_session.then_some("in a session"));
+        kinds.extend(has_value.then_some("of a Redis lock"));
+        kinds
+    }
+
+    /// Returns `true` if a forced release keeps a lock closed.
+    pub(crate) fn has_forced_grant(&self) -> bool {
+        let mut grants = self
+            .holdings
+            .values()
+            .flat_map(|holding| holding.held.values());
+        grants.any(|held| held.grant.holder.is_forced())
     }
 
     fn displaced_by(&self, new: &Resource) -> Option<Claim> {

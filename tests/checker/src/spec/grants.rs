@@ -173,15 +173,24 @@ impl Model {
             .any(|lock| self.named_in_refusals(lock).is_some())
     }
 
-    /// Ends the grant with this token. `how` is the event: expired, released or force-released.
+    /// Ends the grant with this token. `how` is the event: released or force-released.
     pub(super) fn end_grant(
         &mut self,
         resource: &Resource,
         token: u64,
         how: fn(u64) -> LockChange,
     ) {
-        let change = how(token);
-        let is_expired = matches!(change, LockChange::Expired(_));
+        self.remove_grant(resource, token, how(token), false);
+    }
+
+    /// Removes the grant with this token. Only an expiry begins its lock delay.
+    pub(super) fn remove_grant(
+        &mut self,
+        resource: &Resource,
+        token: u64,
+        change: LockChange,
+        is_expired: bool,
+    ) {
         let resource = &self.kept_under(resource);
         let now_ms = self.now_ms;
         let mut locks = vec![resource.clone()];
@@ -228,8 +237,13 @@ impl Model {
             {
                 members = pool.count();
             }
+            let (change, held_ms) = if held.grant.holder.is_forced() {
+                (LockChange::DelayEnded(token), None)
+            } else {
+                (change, Some(now_ms - held.grant.origin.granted_ms))
+            };
             for event in self.tell(&locks, &held.grant.holder, held.terms.mode, change) {
-                event.held_ms = Some(now_ms - held.grant.origin.granted_ms);
+                event.held_ms = held_ms;
             }
             self.descriptions
                 .remove(&(resource.clone(), held.grant.holder));

@@ -24,8 +24,12 @@ const NOT_FOUND: Refusal = Refusal::SessionNotFound { attempts: 0 };
 impl SessionRecord {
     /// The first ms in which the session is expired or closed.
     pub(super) fn over_since_ms(&self) -> u64 {
-        self.closed
-            .map_or(self.ends_ms + 1, |(closed_ms, _)| closed_ms)
+        self.closed_ms.unwrap_or(self.ends_ms + 1)
+    }
+
+    /// The first ms in which the session's client can no longer use it.
+    pub(super) fn unusable_since_ms(&self) -> u64 {
+        self.over_since_ms().min(self.forced_ms.unwrap_or(u64::MAX))
     }
 }
 
@@ -77,7 +81,10 @@ impl Model {
                 let session = self.open_mut(id, &caller.tenant)?;
                 session.ends_ms = now_ms + session.ttl_ms;
             }
-            SessionStep::Close => return self.close(id, &caller.tenant, false),
+            SessionStep::Close => {
+                self.lasting_mut(id, &caller.tenant)?.closed_ms = Some(now_ms.max(1));
+                return Ok(Outcome::Done);
+            }
         }
         let expires_in_ms = self.sessions[&id].ends_ms - now_ms;
         self.note_lease(expires_in_ms);
@@ -92,7 +99,7 @@ impl Model {
         description: &Description,
     ) -> Result<(), Refusal> {
         if self.sessions.contains_key(&id) {
-            return self.open_mut(id, &caller.tenant).map(drop);
+            return self.lasting_mut(id, &caller.tenant).map(drop);
         }
         let own = self.sessions.values().filter(|s| s.tenant == caller.tenant);
         let left = SESSIONS_PER_TENANT_MAX - own.clone().count();
@@ -117,24 +124,14 @@ impl Model {
             opened_ms: self.now_ms,
             ttl_ms,
             ends_ms: self.now_ms + ttl_ms,
-            closed: None,
+            closed_ms: None,
+            forced_ms: None,
             description: description.clone(),
             runs_out: false,
             forced_count: 0,
         };
         self.sessions.insert(id, session);
         Ok(())
-    }
-
-    fn close(
-        &mut self,
-        id: SessionId,
-        tenant: &TenantId,
-        is_forced: bool,
-    ) -> Result<Outcome, Refusal> {
-        let closed = Some((self.now_ms.max(1), is_forced));
-        self.open_mut(id, tenant)?.closed = closed;
-        Ok(Outcome::Done)
     }
 
     /// Closes the session with a public number. An API key with a prefix may not.
@@ -153,11 +150,34 @@ impl Model {
         }
         let named = self.sessions.iter().find(|(_, s)| s.number == close.number);
         let id = named.map(|(id, _)| *id).ok_or(NOT_FOUND);
-        id.and_then(|id| self.close(id, &tenant, true))
-            .unwrap_or_else(no)
+        let now_ms = self.now_ms;
+        let session = match id.and_then(|id| self.lasting_mut(id, &tenant)) {
+            Ok(session) => session,
+            Err(refusal) => return no(refusal),
+        };
+        session.runs_out = true;
+        session.forced_ms = session.forced_ms.or(Some(now_ms.max(1)));
+        let mut closed_ms = session.ends_ms - now_ms;
+        if close.is_immediate {
+            session.closed_ms = Some(now_ms.max(1));
+            closed_ms = 0;
+        }
+        Outcome::ForceClosed { closed_ms }
     }
 
-    /// A session of this tenant that has neither expired nor been closed.
+    /// A session of this tenant whose grants still last.
+    fn lasting_mut(
+        &mut self,
+        id: SessionId,
+        tenant: &TenantId,
+    ) -> Result<&mut SessionRecord, Refusal> {
+        let session = self.sessions.get_mut(&id);
+        session
+            .filter(|session| session.tenant == *tenant && session.over_since_ms() > self.now_ms)
+            .ok_or(NOT_FOUND)
+    }
+
+    /// A session of this tenant that its client can use.
     fn open_mut(
         &mut self,
         id: SessionId,
@@ -170,9 +190,9 @@ impl Model {
             .ok_or(NOT_FOUND)
     }
 
-    fn is_open(&self, id: SessionId, tenant: &TenantId) -> bool {
+    pub(super) fn is_open(&self, id: SessionId, tenant: &TenantId) -> bool {
         let session = self.sessions.get(&id);
-        session.is_some_and(|session| session.tenant == *tenant)
+        session.is_some_and(|session| session.tenant == *tenant && !session.runs_out)
             && self.over_since_ms(id) > self.now_ms
     }
 
@@ -181,6 +201,13 @@ impl Model {
         self.sessions
             .get(&id)
             .map_or(0, SessionRecord::over_since_ms)
+    }
+
+    /// The first ms in which the waits of a session have ended.
+    pub(super) fn unusable_since_ms(&self, id: SessionId) -> u64 {
+        self.sessions
+            .get(&id)
+            .map_or(0, SessionRecord::unusable_since_ms)
     }
 
     /// The last ms of a grant.
@@ -231,22 +258,25 @@ impl Model {
         let holding = self.holdings.get_mut(resource);
         let held = holding.and_then(|holding| holding.held.get_mut(&token));
         let mut how: fn(u64) -> LockChange = LockChange::Expired;
+        let mut is_expired = true;
         if held
             .as_ref()
             .is_some_and(|held| held.grant.holder.is_released())
         {
-            how = LockChange::Released;
+            (how, is_expired) = (LockChange::Released, false);
         } else if let Some(held) = held
             && let Some(session) = held.terms.session.and_then(|id| self.sessions.get(&id))
             && session.over_since_ms() <= held.grant.expires_ms
         {
-            match session.closed {
-                Some((_, true)) => how = LockChange::ForceReleased,
-                Some((_, false)) => how = LockChange::Released,
+            match session.closed_ms {
+                Some(_) => (how, is_expired) = (LockChange::Released, false),
                 None => held.grant.expires_ms = session.ends_ms,
             }
+            if session.forced_ms.is_some() {
+                how = LockChange::ForceReleased;
+            }
         }
-        self.end_grant(resource, token, how);
+        self.remove_grant(resource, token, how(token), is_expired);
     }
 
     /// Ends a wait whose session has expired or was closed.

@@ -24,6 +24,7 @@ pub(crate) fn release(step: &mut Step<'_>) -> Action {
         resource: resource(step),
         fencing_token: step.choices.distort(token),
         reason: Reason::new("it hangs").expect("a reason"),
+        is_immediate: step.choices.percent(40),
     })
 }
 
@@ -64,5 +65,6 @@ pub(crate) fn close_session(step: &mut Step<'_>) -> Action {
         caller: step.forcing_caller(),
         tenant,
         number: step.choices.distort(number),
+        is_immediate: step.choices.percent(40),
     })
 }

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use self::connection::Connection;
 pub use self::scripts::survive;
 use super::Clients;
+use super::operator::Operator;
 use super::workload::LONG_TIMEOUT;
 use crate::net::HostId;
 use crate::rng::Rng;
@@ -30,7 +31,8 @@ const DELETED: &str = "shared-3";
 /// The value that all clients use for locks that they never renew or release.
 const CONSTANT: &str = "1";
 
-struct Client {
+struct Client<'a> {
+    operator: Operator<'a>,
     connection: Connection,
     /// A second connection, for commands that race with those of the first.
     twin: Connection,
@@ -44,6 +46,7 @@ pub async fn work(clients: Clients, number: u64) {
     let name = format!("redis-{number}");
     let rng = clients.rng.named(&name);
     let mut client = Client {
+        operator: Operator::new(&clients, number, rng.named("operator")),
         twin: Connection::new(&clients, format!("{name}-twin"), clients.net.nodes()),
         connection: Connection::new(&clients, name, clients.net.nodes()),
         rng,
@@ -64,7 +67,7 @@ pub async fn try_once(clients: Clients, host: HostId) {
     connection.send(commands, LONG_TIMEOUT).await;
 }
 
-impl Client {
+impl Client<'_> {
     async fn pause(&self, most_ms: u64) {
         sleep(Duration::from_millis(self.rng.between(0, most_ms))).await;
     }
@@ -146,8 +149,23 @@ impl Client {
         }
     }
 
+    /// Keeps renewing a lock that an operator breaks, for longer than its lease if that succeeds.
+    async fn renew_after_break(&mut self, key: &str, value: String, lease_ms: u64) {
+        self.operator.break_lock(false, key).await;
+        for _ in 0..3 {
+            sleep(Duration::from_millis(lease_ms / 3)).await;
+            let renewal = RedisOp::Renew(value.clone(), lease_ms);
+            if self.send(vec![(key, renewal)]).await != Some(RedisReply::Ok) {
+                return;
+            }
+        }
+    }
+
     /// Holds a lock, sometimes for longer than its lease.
     async fn hold(&mut self, key: &str, value: String, lease_ms: u64) {
+        if self.rng.chance(150) {
+            return self.renew_after_break(key, value, lease_ms).await;
+        }
         for _ in 0..self.rng.between(0, 3) {
             self.pause(250).await;
             let op = match self.rng.between(0, 3) {

@@ -76,8 +76,9 @@ impl ClientRequest {
         }
         let key = &self.key;
         let path = match &self.op {
-            Op::Session(SessionOp::ForceClose { name }) => {
-                let path = format!("/admin/sessions/{}/{name}", tenant_id(self.tenant));
+            Op::Session(SessionOp::ForceClose { name, is_immediate }) => {
+                let tenant = tenant_id(self.tenant);
+                let path = format!("/admin/sessions/{tenant}/{name}?immediate={is_immediate}");
                 return (Method::DELETE, path, None);
             }
             Op::Session(_) => "/v1/sessions?limit=1000".to_owned(),

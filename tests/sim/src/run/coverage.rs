@@ -97,6 +97,8 @@ const SITUATIONS: &[&str] = &[
     "events session_ended",
     "events unfrozen",
     "events with heldMs",
+    "forced release outlasts a leader",
+    "forced release outlasts a restart",
     "freeze added in the hold-off",
     "freeze changed",
     "freeze delays a grant",

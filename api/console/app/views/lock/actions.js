@@ -4,6 +4,7 @@
 import { call, query } from '../../data/api.js';
 import { live } from '../../data/live.js';
 import { Field, FormDialog, toast } from '../../ui/dialog.js';
+import { duration } from '../../ui/format.js';
 import { FreezeList } from '../../ui/freeze.js';
 import { html, useState } from '../../ui/html.js';
 import { Alert, Metadata, Owner } from '../../ui/parts.js';
@@ -11,19 +12,31 @@ import { mayChange } from '../freezes/index.js';
 
 /** @import { Schemas } from '../../data/types.js' */
 
-/** @param {{ name: string, owner?: string, fencingToken: number, isCurrent: boolean, onClose: () => void }} props */
-export function ForceRelease({ name, owner, fencingToken, isCurrent, onClose }) {
+/** The longest time for which the server keeps a lock closed after a forced release. */
+const CLOSED_MS_MAX = 24 * 60 * 60 * 1000;
+
+/** @param {Partial<Schemas['LockView']> & { name: string, fencingToken: number, isCurrent: boolean, onClose: () => void }} props */
+export function ForceRelease({ name, owner, fencingToken, expiresIn, noExpiry, released, forced, isCurrent, onClose }) {
   const release = async (/** @type {FormData} */ form) => {
-    await call('DELETE', live.path('locks') + query({ key: name, fencingToken, reason: `${form.get('reason')}` }));
-    toast('The lock was released.');
+    const params = { key: name, fencingToken, reason: `${form.get('reason')}`, immediate: form.has('immediate') };
+    const { closedFor } = await call('DELETE', live.path('locks') + query(params));
+    toast(closedFor > 0 ? `The lock was released, and opens in ${duration(closedFor)}.` : 'The lock was released.');
   };
+  const hasFinished = released && !forced;
+  const left = expiresIn === undefined ? '' : `, now ${duration(expiresIn)},`;
+  const effect = noExpiry || (expiresIn ?? 0) > CLOSED_MS_MAX
+    ? 'Its lease has more than 24 h left, so stop the holder, and open the lock at once.'
+    : `The lock stays closed for the rest of its lease${left} and for its lock delay if it has one.`;
   return html`<${FormDialog} title="Force release" submit="Release lock" danger onSubmit=${release} onClose=${onClose}>
     <p>Take <bdi class="mono">${name}</bdi> from <strong><${Owner} name=${owner} /></strong>?</p>
     <small class="muted">Only the grant with the fencing token ${fencingToken} is released.</small>
     <${Alert} tone="warn">
-      ${isCurrent ? 'The holder may keep working until it detects the release. Stop the holder first.' : 'This grant has ended in the meantime.'}
+      ${!isCurrent ? 'This grant has ended in the meantime.'
+        : hasFinished ? 'The job has finished, so the lock opens at once.'
+        : `The holder may keep working until it detects the release. ${effect}`}
     <//>
     <${Field} label="Reason" hint="The holder and the audit log get this text."><input name="reason" required maxlength="200" autocomplete="off" /><//>
+    ${!hasFinished && html`<label><input type="checkbox" name="immediate" /> I have stopped the holder: open the lock at once</label>`}
   <//>`;
 }
 

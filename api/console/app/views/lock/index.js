@@ -111,7 +111,7 @@ export function Lock({ params }) {
   const kind = lock && `${kindOf(lock)}${lock.limit === undefined ? ' lock' : holding > (holders?.length ?? 0)
     ? ` with ${plural(lock.limit, 'permit')}` : `, ${count(permits)} of ${plural(lock.limit, 'permit')} in use`}`;
   const badge = holders && html`<${Status} name=${name} holders=${holding} waiters=${waiting}
-    isReleased=${isReleased} isElection=${isElection} isDeadlocked=${blockers?.deadlocked} />`;
+    isReleased=${isReleased} isForced=${lock?.forced} isElection=${isElection} isDeadlocked=${blockers?.deadlocked} />`;
   const actions = html`
     <${TimeRange} ...${range} />
     ${canForce && lock?.limit !== undefined && html`<button onClick=${() => setDialog({ limit: lock.limit })}>Set limit</button>`}
@@ -120,7 +120,7 @@ export function Lock({ params }) {
   const stats = html`
     <div class="stats">
       ${isReleased
-        ? html`<${Stat} label="Free in" value=${duration(lock.expiresIn + readAt - now)} note="The job has finished" />`
+        ? html`<${Stat} label="Free in" value=${duration(lock.expiresIn + readAt - now)} note=${lock.forced ? 'The holder may still be working' : 'The job has finished'} />`
         : html`<${Stat} label="Held for" value=${duration(first?.heldFor === undefined ? null : first.heldFor + now - readAt)}
             note=${first ? html`by <${Owner} name=${first.owner} />${holding > 1 && ` and ${count(holding - 1)} more`}` : holders && 'No holder'} />`}
       <${Stat} label=${isElection ? 'Standing by' : 'Waiting'} value=${count(waiters && waiting)} note=${waiters?.[0] ? `longest ${duration(waiters[0].waited + now - queue.at)}` : waiters && 'The queue is empty'} />

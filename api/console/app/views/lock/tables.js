@@ -39,7 +39,7 @@ const ACTIONS = /** @type {const} */ ({ name: 'Actions', actions: true, width: '
 export function Holders({ rows, total, age, onRelease }) {
   /** @type {Column<Holder>[]} */
   const columns = [
-    { name: 'Owner', cell: (holder) => html`${holder.released && html`<${Badge}>Finished<//> `}${client(holder)}` },
+    { name: 'Owner', cell: (holder) => html`${holder.released && html`<${Badge}>${holder.forced ? 'Force released' : 'Finished'}<//> `}${client(holder)}` },
     { name: 'API key', width: 's', cell: ({ apiKey }) => apiKey ?? '–' },
     { name: 'Token', numeric: true, width: 's', cell: ({ fencingToken }) => html`<${Token} value=${fencingToken} />` },
     ...(rows?.[0]?.permits ? [{ name: 'Permits', numeric: true, cell: (/** @type {Holder} */ { permits }) => count(permits) }] : []),

@@ -36,7 +36,7 @@ pub fn coverage_names() -> Vec<&'static str> {
             RemoveFreeze RemoveMember Resume RevokeLicence RewindDate Session SetLimit UpdateLicence
             #[cfg(feature = "next-version")] SkipToken),
         names!("outcome", Outcome:
-            Admitted ApiKeyCreated Audited Compared Done Extended ForceReleased Frozen Granted
+            Admitted ApiKeyCreated Audited Compared Done Extended ForceClosed ForceReleased Frozen Granted
             LicenceCreated LimitSet
             MemberAdded Queued ReleaseDeferred Released SessionOpen SessionOpenedBefore SessionsKept
             Stale Unfrozen; Refused),
@@ -45,7 +45,8 @@ pub fn coverage_names() -> Vec<&'static str> {
             AfterPastLimit ApiKeyNotFound ClientExpired ExtendPastLimit ForceReleased FreezeConflict
             FreezeEnded FreezeIdInUse FreezeNotFound GrantEnded
             IdempotencyMismatch KeyExpired KindMismatch LicenceInactive LicenceNotFound
-            LicenceUnknown LimitMismatch LockNotFound MaxHold NotOwner OperationStale QuotaExceeded
+            LicenceUnknown LimitMismatch LockNotFound MaxHold NeedsImmediate NotOwner OperationStale
+            QuotaExceeded
             Restoring SessionLock SessionNotFound TokenMismatch TrustRuleConflict Unauthorized
             UuidInUse WaiterNotFound WouldDeadlock;
             Forbidden KeyRevoked LimitReached LockHeld Member NotAdmissible),

@@ -1,5 +1,5 @@
-//! The coverage names of admissions, adoptions, releases with `after`, and repeated changes of
-//! freezes.
+//! The coverage names of admissions, adoptions, releases with `after` or by force, and repeated
+//! changes of freezes.
 
 use evermind_lock::command::Action;
 use evermind_lock::limits::LONG_LEASE_MS_MAX;
@@ -22,6 +22,16 @@ pub const SITUATIONS: &[&str] = &[
     "adoption refused",
     "after in full",
     "after ends with maxHold",
+    "forced close of a session that runs out",
+    "forced release of an exclusive lock",
+    "forced release of a shared lock",
+    "forced release of permits",
+    "forced release of several keys",
+    "forced release of a pool",
+    "forced release in a session",
+    "forced release of a Redis lock",
+    "forced release repeated",
+    "forced release repeated at once",
     "freeze added again",
     "freeze removed again",
     "release of another grant refused",
@@ -53,6 +63,21 @@ pub fn situations(action: &Action, step: &Step, model: &Model) -> Vec<String> {
                 "after ends with maxHold"
             } else {
                 "after in full"
+            }
+        }
+        (_, Outcome::ForceClosed { closed_ms: 1.. }) => "forced close of a session that runs out",
+        (Action::ForceRelease(force), Outcome::ForceReleased { closed_ms, .. }) => {
+            let token = force.fencing_token;
+            match (has(LockChange::ForceReleased(token)), closed_ms) {
+                (true, 1..) => {
+                    let kinds = model.kinds_of_forced(token).into_iter();
+                    return kinds.map(|kind| format!("forced release {kind}")).collect();
+                }
+                (false, 1..) => "forced release repeated",
+                (false, 0) if has(LockChange::DelayEnded(token)) => {
+                    "forced release repeated at once"
+                }
+                (_, 0) => return Vec::new(),
             }
         }
         (Action::AddFreeze(_), Outcome::Frozen(_)) if !has(LockChange::Frozen) => {

@@ -78,6 +78,7 @@ fn a_keep_alive_reports_exactly_the_forced_releases() {
         script.history.forced.push(Forced {
             key: "k".to_owned(),
             token: 1,
+            is_immediate: false,
             at: ms(60),
             confirmed: Some(ms(confirmed_ms)),
         });
@@ -87,4 +88,31 @@ fn a_keep_alive_reports_exactly_the_forced_releases() {
     assert_eq!(reports(70, &[]), []);
     assert_eq!(reports(69, &[]), [Check::ForcedReleaseReport]);
     assert_eq!(reports(69, &[1, 2]), [Check::ForcedReleaseReport]);
+}
+
+#[test]
+fn only_an_immediate_forced_release_or_close_excuses_an_overlap() {
+    let rival = |script: Script, at_ms| script.grant("b", (at_ms, at_ms + 1), 2, 100);
+    let released = |is_immediate| {
+        // The keep-alive reports the forced release, and so does not renew the lock.
+        let mut script = ask(kept(None), SessionOp::KeepAlive, (70, 71), open(&[1]));
+        script.history.forced.push(Forced {
+            key: "k".to_owned(),
+            token: 1,
+            is_immediate,
+            at: ms(60),
+            confirmed: Some(ms(61)),
+        });
+        script
+    };
+    let closed = |is_immediate| {
+        let name = "ses_1".to_owned();
+        let close = SessionOp::ForceClose { name, is_immediate };
+        ask(kept(None), close, (60, 61), Reply::SessionClosed)
+    };
+    for forced in [&released as &dyn Fn(bool) -> Script, &closed] {
+        passes(&rival(forced(true), 80));
+        passes(&rival(forced(false), 155));
+        assert!(broken(&rival(forced(false), 140)).contains(&Check::MutualExclusion));
+    }
 }

@@ -180,10 +180,24 @@ impl Model {
         due.collect()
     }
 
-    /// The sessions that have expired or were closed, each with its last ms, earliest first.
+    /// Returns `true` if a session was closed by force, and still has a wait.
+    fn has_forced_wait(&self, id: SessionId) -> bool {
+        let mut waiters = self.queues.values().flat_map(|queue| queue.values());
+        self.sessions[&id].forced_ms.is_some()
+            && waiters.any(|waiter| waiter.terms.session == Some(id))
+    }
+
+    /// The sessions that have expired, were closed, or have waits that a forced close has ended. Each
+    /// has its last ms, and the earliest is first.
     pub(super) fn sessions_over(&self) -> BTreeSet<(u64, SessionId)> {
         let all = self.sessions.iter();
-        let all = all.map(|(id, session)| (session.over_since_ms() - 1, *id));
+        let all = all.map(|(id, session)| {
+            if self.has_forced_wait(*id) {
+                (session.unusable_since_ms() - 1, *id)
+            } else {
+                (session.over_since_ms() - 1, *id)
+            }
+        });
         all.filter(|(last_ms, _)| *last_ms < self.now_ms).collect()
     }
 
@@ -205,7 +219,8 @@ impl Model {
         for (lock, holding) in &self.holdings {
             for (age, (token, held)) in holding.held.iter().enumerate() {
                 let is_awaited = |lock: &Resource| self.connected.contains_key(lock);
-                add(held.terms.session, &|| match held.terms.mode {
+                let session = held.terms.session.filter(|id| !self.has_forced_wait(*id));
+                add(session, &|| match held.terms.mode {
                     _ if age == 0 && locks_of(lock, &held.terms).iter().any(is_awaited) => {
                         Work::Contended(*token, lock.clone())
                     }

@@ -27,7 +27,7 @@ impl Model {
         let is_revoked = |request: &WaitingRequest| self.revoked.contains_key(&request.caller);
         let session = waiter.terms.session;
         (waiter.ends_ms() >= self.now_ms || !waiter.wants_too_much())
-            && session.is_none_or(|id| self.over_since_ms(id) > self.now_ms)
+            && session.is_none_or(|id| self.unusable_since_ms(id) > self.now_ms)
             && waiter.attached.iter().all(|r| self.is_connected(r))
             && !waiter.requests().any(is_revoked)
     }
@@ -127,7 +127,7 @@ impl Model {
         let position_ms = waiter.position_ends_ms.unwrap_or(u64::MAX);
         let window_ms = waiter.ends_ms();
         let session = waiter.terms.session;
-        let over_ms = session.map_or(u64::MAX, |id| self.over_since_ms(id));
+        let over_ms = session.map_or(u64::MAX, |id| self.unusable_since_ms(id));
         let first_ms = position_ms.min(window_ms).min(over_ms.saturating_sub(1));
         if first_ms >= self.now_ms || revoked_ms.is_some_and(|ms| ms <= first_ms) {
             return false;

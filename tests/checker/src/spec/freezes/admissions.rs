@@ -89,7 +89,7 @@ impl Model {
     fn admitted_grant(&self, lock: &Resource, ticket: u64) -> Option<&HeldRecord> {
         let mut all = self.holding(lock)?.held.values();
         all.find(|held| held.terms.admitted_ticket == Some(ticket))
-            .filter(|held| self.left_ms(lock, held.grant.token).is_some())
+            .filter(|held| self.last_ms(held) >= self.now_ms && !held.grant.holder.is_released())
     }
 
     fn admitted(&self, lock: &Resource, held: &HeldRecord) -> Outcome {

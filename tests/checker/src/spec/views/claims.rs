@@ -66,7 +66,8 @@ impl Model {
 
     fn wait(&self, lock: &Resource, waiter: &WaiterRecord) -> Wait {
         let ticket = waiter.ticket;
-        let is_open = (waiter.terms.session).is_none_or(|id| self.over_since_ms(id) > self.now_ms);
+        let is_open =
+            (waiter.terms.session).is_none_or(|id| self.unusable_since_ms(id) > self.now_ms);
         let is_active = !waiter.attached.is_empty() && !waiter.is_suspended;
         Wait {
             party: Party {

@@ -76,10 +76,10 @@ impl Model {
     }
 
     pub(in crate::spec) fn tell_end(&mut self, session: SessionRecord) {
-        let change = LockChange::SessionEnded(match session.closed {
+        let change = LockChange::SessionEnded(match session.closed_ms {
+            _ if session.forced_ms.is_some() => SessionEnd::ForceClosed,
+            Some(_) => SessionEnd::Closed,
             None => SessionEnd::Expired,
-            Some((_, false)) => SessionEnd::Closed,
-            Some((_, true)) => SessionEnd::ForceClosed,
         });
         let details = Box::new(EventDetails::Client(
             session.description,

@@ -19,7 +19,6 @@ fn lock(tenant: bool, key: &str) -> (String, String) {
 impl Operator<'_> {
     /// Force-releases a grant or evicts a waiter, as an operator does when a client hangs.
     pub(in crate::clients) async fn intervene(&mut self, tenant: bool, key: &str) {
-        let (lock, name) = lock(tenant, key);
         if self.rng.chance(300) {
             let queue = format!("/admin/waiters/{}", tenant_id(tenant));
             let waiters = self
@@ -30,8 +29,14 @@ impl Operator<'_> {
                 let path = format!("{queue}/{ticket}?key={key}");
                 self.call(Method::DELETE, &path, None).await;
             }
-            return;
+        } else {
+            self.break_lock(tenant, key).await;
         }
+    }
+
+    /// Reads a lock, and force-releases its grant.
+    pub(in crate::clients) async fn break_lock(&mut self, tenant: bool, key: &str) {
+        let (lock, name) = lock(tenant, key);
         let view = self.call(Method::GET, &lock, None).await;
         let token = view.and_then(|view| view["fencingToken"].as_u64());
         // Use a stale token: the lock may now belong to another client, which must keep it.
@@ -41,11 +46,30 @@ impl Operator<'_> {
         }
     }
 
+    /// Force-releases a grant. Sometimes a second operator does the same, or loses patience.
     pub(in crate::clients) async fn force_release(&mut self, tenant: bool, key: &str, token: u64) {
+        let is_immediate = self.rng.chance(300);
+        let is_done = self.force_once(tenant, key, token, is_immediate).await;
+        // A long lock is refused unless the release is immediate.
+        if !is_done || self.rng.chance(300) {
+            let is_immediate = !is_done || self.rng.chance(400);
+            self.force_once(tenant, key, token, is_immediate).await;
+        }
+    }
+
+    /// Returns `true` if the forced release was confirmed.
+    async fn force_once(
+        &mut self,
+        tenant: bool,
+        key: &str,
+        token: u64,
+        is_immediate: bool,
+    ) -> bool {
         let ((lock, key), clients) = (lock(tenant, key), self.clients);
         let forced = Forced {
             key,
             token,
+            is_immediate,
             at: clients.now(),
             confirmed: None,
         };
@@ -53,15 +77,13 @@ impl Operator<'_> {
             history.forced.push(forced);
             history.forced.len() - 1
         });
-        let path = format!("{lock}&fencingToken={token}&reason=it+hangs");
+        let path = format!("{lock}&fencingToken={token}&reason=it+hangs&immediate={is_immediate}");
         let confirmed = self.call(Method::DELETE, &path, None).await;
         let confirmed = confirmed.map(|_| clients.now());
         clients
             .recorder
             .with(|history| history.forced[slot].confirmed = confirmed);
-        if self.rng.chance(300) {
-            self.call(Method::DELETE, &path, None).await;
-        }
+        confirmed.is_some()
     }
 
     pub(in crate::clients) async fn set_limit(&mut self, tenant: bool, key: &str, limit: u32) {

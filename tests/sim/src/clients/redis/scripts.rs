@@ -39,7 +39,7 @@ pub async fn survive(clients: Clients, number: u64) {
     }
 }
 
-impl Client {
+impl Client<'_> {
     /// The value that this client uses for all its re-entrant locks.
     fn constant(&self) -> String {
         format!("client-{}", self.number)

@@ -27,9 +27,12 @@ impl Client<'_> {
         match self.rng.between(0, 9) {
             0..3 => self.invoke_session(&id, SessionOp::Close).await,
             3..5 if !opened.name.is_empty() => {
-                let name = opened.name;
-                self.invoke_session(&id, SessionOp::ForceClose { name })
-                    .await;
+                for _ in 0..self.rng.between(1, 2) {
+                    let name = opened.name.clone();
+                    let is_immediate = self.rng.chance(300);
+                    self.invoke_session(&id, SessionOp::ForceClose { name, is_immediate })
+                        .await;
+                }
             }
             5..8 => {
                 // The next keep-alive arrives around the moment at which the session expires.

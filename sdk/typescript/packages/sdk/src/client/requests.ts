@@ -150,18 +150,23 @@ export class Requests {
   }
 
   /**
-   * Closes any session of the tenant by its public `name`, such as `ses_7`, and force-releases its
-   * locks. Requires an API key with the permission `force` and without a prefix. Resolves to false
-   * if the session had already ended, possibly through an earlier attempt of this call.
+   * Closes any session of the tenant by its public `name`, such as `ses_7`. Its locks stay held until
+   * it would have expired. `immediate` frees them at once; use it only if the holder has been stopped.
+   *
+   * Requires an API key with the permission `force` and without a prefix. Resolves to false if the
+   * session had already ended, possibly through an earlier attempt of this call.
    *
    * @throws an {@link EvermindError} if the request fails.
    */
-  async forceCloseSession(name: string, { signal }: CallOptions = {}): Promise<boolean> {
+  async forceCloseSession(
+    name: string,
+    { signal, immediate }: CallOptions & { readonly immediate?: boolean | undefined } = {},
+  ): Promise<boolean> {
     // A session's secret id must not appear in a path, because proxies log paths.
     if (!/^ses_\d+$/.test(name)) throw invalid('name must be the public name of a session, such as ses_7');
     const { error } = await this.#core.transport.call({
       method: 'DELETE',
-      path: `/v1/sessions/${name}`,
+      path: `/v1/sessions/${name}${immediate === true ? '?immediate=true' : ''}`,
       signal,
     });
     if (error && error.code !== 'session_not_found') throw error;

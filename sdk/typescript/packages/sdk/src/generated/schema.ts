@@ -146,10 +146,11 @@ export interface paths {
         /**
          * Force the release of a lock
          * @description Releases the grant with this fencing token, never a later grant, so the request is safe to
-         *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
-         *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
-         *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-         *     with the `force` permission, or the admin token.
+         *     repeat. The former holder only finds out at its next extend or release, which returns 409
+         *     `force_released` with the reason, or at its session's next keep-alive. So the lock stays closed
+         *     until the grant's lease and `lockDelay` would have ended, unless `immediate` is set. A lock that
+         *     would stay closed for more than 24 h needs `immediate`. Requires an API key with the `force`
+         *     permission, or the admin token.
          */
         delete: operations["forceReleaseLock"];
         options?: never;
@@ -182,10 +183,11 @@ export interface paths {
         /**
          * Force the release of a lock
          * @description Releases the grant with this fencing token, never a later grant, so the request is safe to
-         *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
-         *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
-         *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-         *     with the `force` permission, or the admin token.
+         *     repeat. The former holder only finds out at its next extend or release, which returns 409
+         *     `force_released` with the reason, or at its session's next keep-alive. So the lock stays closed
+         *     until the grant's lease and `lockDelay` would have ended, unless `immediate` is set. A lock that
+         *     would stay closed for more than 24 h needs `immediate`. Requires an API key with the `force`
+         *     permission, or the admin token.
          */
         delete: operations["forceReleaseLockAsOperator"];
         options?: never;
@@ -592,9 +594,10 @@ export interface paths {
         post?: never;
         /**
          * Close a session by its name
-         * @description Closes any session of the caller's tenant by force, and force-releases its locks. The change is
-         *     recorded in the audit log. Requires an API key that has the `force` permission and is not
-         *     restricted to a prefix.
+         * @description Closes any session of the caller's tenant by force. Its waiting acquires and its next keep-alive
+         *     return 404 `session_not_found`. Its locks stay held until it would have expired, unless `immediate`
+         *     is set. The change is recorded in the audit log. Requires an API key that has the `force` permission
+         *     and is not restricted to a prefix.
          */
         delete: operations["forceCloseSession"];
         options?: never;
@@ -979,9 +982,9 @@ export interface paths {
         post?: never;
         /**
          * Close a session by force
-         * @description Force-releases all locks of the session. Its waiting acquires and its next keep-alive return 404
-         *     `session_not_found`. Until then the client may still use the locks, so the protected resource
-         *     should check fencing tokens.
+         * @description The session's waiting acquires and its next keep-alive return 404 `session_not_found`. Until then
+         *     its client may still use its locks, so they stay held until the session would have expired, unless
+         *     `immediate` is set.
          */
         delete: operations["closeSessionAsOperator"];
         options?: never;
@@ -2205,6 +2208,15 @@ export interface components {
             /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504. */
             softFail?: boolean | null;
         };
+        /** @description The response to the forced close of a session. */
+        ForceCloseResponse: {
+            /**
+             * Format: int64
+             * @description The time for which the session's locks stay held, in ms. A lock's `lockDelay` follows it. It is 0
+             *     if they are free.
+             */
+            closedFor: number;
+        };
         /** @description The response to a successful force-release. */
         ForceReleaseResponse: {
             /**
@@ -2219,6 +2231,12 @@ export interface components {
             fencingToken: number;
             /** @description The former holder's owner label, if it sent one. */
             owner?: string;
+            /**
+             * Format: int64
+             * @description The time for which the grant's keys or permits stay closed to other clients, in ms. It is 0 if
+             *     they are open.
+             */
+            closedFor: number;
         };
         /** @description A lock that a session has lost, because another client or an operator force-released it. */
         ForceReleasedLock: {
@@ -3019,10 +3037,12 @@ export interface components {
              */
             apiKey?: string;
             /**
-             * @description True if the holder has released the lock with a delay (the `after` field of the release). No
-             *     client can acquire the lock for another `expiresIn` ms.
+             * @description True if the grant was released with a delay (the `after` field of the release), or by force.
+             *     It keeps other clients out for another `expiresIn` ms.
              */
             released?: boolean;
+            /** @description True if the grant was released by force. Its former holder may still be working. */
+            forced?: boolean;
             /**
              * Format: int64
              * @description The number of requests waiting for the lock.
@@ -3563,6 +3583,8 @@ export interface components {
              * @description The time since the session was opened, in ms.
              */
             openFor: number;
+            /** @description True if the session was closed by force. Its locks stay held until it expires. */
+            forced?: boolean;
             /**
              * Format: int64
              * @description The number of locks that the session holds or waits for. A multi-key lock counts once.
@@ -3642,10 +3664,12 @@ export interface components {
              */
             apiKey?: string;
             /**
-             * @description True if the holder has released the lock with a delay (the `after` field of the release). No
-             *     client can acquire the lock for another `expiresIn` ms.
+             * @description True if the grant was released with a delay (the `after` field of the release), or by force.
+             *     It keeps other clients out for another `expiresIn` ms.
              */
             released?: boolean;
+            /** @description True if the grant was released by force. Its former holder may still be working. */
+            forced?: boolean;
             /**
              * Format: int32
              * @description Set for a semaphore: the number of permits held.
@@ -5572,6 +5596,8 @@ export interface operations {
                 fencingToken: number;
                 /** @description The reason shown to the former holder, up to 256 bytes. It can also be sent as the field `reason` of a JSON body. */
                 reason?: string;
+                /** @description Let other clients in at once, although the former holder may still be working. Use it only if you have stopped that holder. */
+                immediate?: boolean;
             };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
@@ -5584,7 +5610,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The lock is released */
+            /** @description The grant has ended */
             200: {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
@@ -5719,6 +5745,8 @@ export interface operations {
                 fencingToken: number;
                 /** @description The reason shown to the former holder, up to 256 bytes. It can also be sent as the field `reason` of a JSON body. */
                 reason?: string;
+                /** @description Let other clients in at once, although the former holder may still be working. Use it only if you have stopped that holder. */
+                immediate?: boolean;
             };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
@@ -5734,7 +5762,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The lock is released */
+            /** @description The grant has ended */
             200: {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
@@ -6794,7 +6822,10 @@ export interface operations {
     };
     forceCloseSession: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Let other clients in at once, although the former holder may still be working. Use it only if you have stopped that holder. */
+                immediate?: boolean;
+            };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
@@ -6810,7 +6841,7 @@ export interface operations {
         requestBody?: never;
         responses: {
             /** @description The session is closed */
-            204: {
+            200: {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
@@ -6820,7 +6851,9 @@ export interface operations {
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
-                content?: never;
+                content: {
+                    "application/json": components["schemas"]["ForceCloseResponse"];
+                };
             };
             400: components["responses"]["InvalidRequestLogged"];
             401: components["responses"]["UnauthorizedLogged"];
@@ -7813,7 +7846,10 @@ export interface operations {
     };
     closeSessionAsOperator: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Let other clients in at once, although the former holder may still be working. Use it only if you have stopped that holder. */
+                immediate?: boolean;
+            };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
@@ -7831,7 +7867,7 @@ export interface operations {
         requestBody?: never;
         responses: {
             /** @description The session is closed */
-            204: {
+            200: {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
@@ -7841,7 +7877,9 @@ export interface operations {
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
-                content?: never;
+                content: {
+                    "application/json": components["schemas"]["ForceCloseResponse"];
+                };
             };
             400: components["responses"]["InvalidRequestLogged"];
             401: components["responses"]["UnauthorizedLogged"];
