@@ -1,5 +1,6 @@
 //! W4, from replies alone: a lease never exceeds its acquire plus its extensions, each counted
-//! once. A released lock stays for no longer than its `after`.
+//! once. A released lock stays for no longer than its `after`, and a force-released lock for no
+//! longer than its lease and its lock delay.
 
 use std::collections::HashMap;
 
@@ -21,6 +22,8 @@ struct Requested {
     lease_ms: Option<u64>,
     /// The longest `after` of a release.
     after_ms: u64,
+    /// The longest lock delay of an acquire.
+    lock_delay_ms: u64,
     /// Extensions that may have taken effect: the first send time, and the running total.
     extensions: Vec<(Moment, u64)>,
 }
@@ -57,6 +60,10 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
         let longest_ms = requested
             .get(&(record.key.as_str(), uuid))
             .and_then(|requested| match holder {
+                Some(holder) if holder.is_forced => {
+                    let longest_ms = requested.longest_ms(record.returned)?;
+                    Some(longest_ms.saturating_add(requested.lock_delay_ms))
+                }
                 Some(holder) if holder.is_released => Some(requested.after_ms),
                 _ => requested.longest_ms(record.returned),
             });
@@ -91,8 +98,9 @@ fn requested(records: &[Record]) -> HashMap<(&str, &str), Requested> {
                     None => lease_ms.max(options.lock_delay_ms),
                     Some(_) => u64::MAX,
                 };
-                let longest = &mut requested.entry((key, uuid)).or_default().lease_ms;
-                *longest = (*longest).max(Some(lease_ms));
+                let longest = requested.entry((key, uuid)).or_default();
+                longest.lease_ms = longest.lease_ms.max(Some(lease_ms));
+                longest.lock_delay_ms = longest.lock_delay_ms.max(options.lock_delay_ms);
             }
             Op::Extend { extend_by_ms } if may_have_extended(&record.reply) => {
                 let scoped = |name| match numbered(name) {

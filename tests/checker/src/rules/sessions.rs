@@ -88,7 +88,9 @@ fn listing(
     let is_open = session.opened.returned < record.invoked && record.returned < session.until();
     let is_right = match listed.get(session.name) {
         Some(ttl_ms) => {
-            is_own && *ttl_ms == session.ttl_ms && ended_before(record, session).is_none()
+            // A session that was closed by force is listed for as long as its locks last.
+            let lasts = session.closed != session.freed || ended_before(record, session).is_none();
+            is_own && *ttl_ms == session.ttl_ms && lasts
         }
         None => !(is_own && is_open),
     };
