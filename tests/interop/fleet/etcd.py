@@ -10,17 +10,18 @@ from ..support.process import free_port, log_directory, run, start, until
 
 # The same kind of key as in `evermind dev --tls`.
 NEW_CERTIFICATE = """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=etcd
-    -addext subjectAltName=IP:127.0.0.1 -keyout node.key -out node.crt"""
+    -keyout node.key -out node.crt"""
 
 
 class Etcd:
-    """Has the attributes of `Cluster` that a run without faults needs. `ETCD_BIN` names the server."""
+    """Has the attributes of `Cluster` that the comparisons need. `ETCD_BIN` names the server."""
 
-    def __init__(self, stack):
+    def __init__(self, stack, tls_names=()):
         directory = log_directory(stack, "etcd")
-        run(*NEW_CERTIFICATE.split(), cwd=directory)
+        names = ",".join(["IP:127.0.0.1", *(f"DNS:{name}" for name in tls_names)])
+        run(*NEW_CERTIFICATE.split(), "-addext", f"subjectAltName={names}", cwd=directory)
         log = stack.enter_context(open(directory / "nodes.log", "ab"))
-        urls = [f"https://127.0.0.1:{free_port()}" for _ in range(3)]
+        self.urls = urls = [f"https://127.0.0.1:{free_port()}" for _ in range(3)]
         peers = {f"n{number}": f"https://127.0.0.1:{free_port()}" for number in range(3)}
         self.nodes = []
         for url, (name, peer) in zip(urls, peers.items()):
@@ -34,6 +35,15 @@ class Etcd:
         until("etcd is healthy", lambda: all(map(self._is_healthy, urls)))
         self.environment = clean_environment(directory)
         self.environment.update(ETCD_ENDPOINTS=",".join(urls), SSL_CERT_FILE=str(directory / "node.crt"))
+
+    def leader(self):
+        """Waits until there is a leader, and returns its element of `nodes`."""
+        url = until("etcd has a leader", lambda: next(filter(self._leads, self.urls), None))
+        return self.nodes[self.urls.index(url)]
+
+    def _leads(self, url):
+        with send(f"{url}/metrics", "", tls=self._tls) as response:
+            return b"\netcd_server_is_leader 1\n" in response.read()
 
     def _is_healthy(self, url):
         try:

@@ -1,10 +1,9 @@
-"""Checks that holders survive an interruption of 10 s, and stop in time if it does not end."""
+"""Checks that holders survive a pause or an interruption of 10 s, and stop in time if it does not end."""
 
-import threading
+import signal
 import time
-import traceback
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import contextmanager
+from functools import partial
 
 from ..proxies.proxy import Proxy
 from ..support.cluster import Cluster
@@ -12,16 +11,14 @@ from ..support.holders import LEASE_S, losses, sleep_until, start_holders
 from ..support.http_calls import send
 from ..support.process import log_directory
 from .clients import connect
+from .parallel import STARTING, failures
 from .route import DROP, REFUSE, Route
 
 INTERRUPTION_S = 10
-# The interruption begins at about 13 s. That is just before a renewal for the first lock of a
-# library, and for the second session or `lock run`.
-OFFSETS_S = (0, 3.5, 5.5, 7.5)
+# The interruption begins with the last grant. The first two locks are then about to be renewed.
+OFFSETS_S = (0, 1, 5, 9)
 SYMPTOMS = {"endless": "timed out", "dropped": "timed out", "refused": "refused", "proxy": "502", "restart": "refused"}
-
-# The clients of all faults would overload a debug build if they started at once.
-_starting = threading.Lock()
+FAULTS = (*SYMPTOMS, "paused")
 
 
 def assert_fails(url, symptom):
@@ -47,6 +44,17 @@ def overlaps(holders, rivals):
     return errors
 
 
+@contextmanager
+def paused(clients):
+    for client in clients:
+        client.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for client in clients:
+            client.send_signal(signal.SIGCONT)
+
+
 def prepare(stack, fault):
     """Starts a cluster. Returns it with the URLs for the holders, and a context manager that cuts them off."""
     cluster = Cluster(stack, uses_tls=fault == "dropped")
@@ -59,7 +67,7 @@ def prepare(stack, fault):
 
 def check_fault(stack, fault, drivers):
     """Returns the errors of the holders."""
-    with _starting:
+    with STARTING:
         cluster, urls, interruption = prepare(stack, fault)
         clients = {
             f"{fault}.{name}.{count}-endpoints": connect(stack, driver, cluster.environment, urls[:count])
@@ -69,9 +77,10 @@ def check_fault(stack, fault, drivers):
         holders = start_holders(clients, OFFSETS_S)
     if early := [f"before the fault: {holder.loss()}" for holder in holders if holder.loss()]:
         return early
-    with interruption:
+    with paused(clients.values()) if fault == "paused" else interruption:
         began = time.monotonic()
-        assert_fails(urls[0], SYMPTOMS[fault])
+        if fault in SYMPTOMS:
+            assert_fails(urls[0], SYMPTOMS[fault])
         if fault == "endless":
             # A library needs no process for each lock.
             rival = connect(stack, next(filter(None, drivers.values()), None), cluster.environment, cluster.urls)
@@ -85,19 +94,12 @@ def check_fault(stack, fault, drivers):
     # By then, every lease from before the interruption has ended.
     sleep_until(began + LEASE_S)
     lost = losses(holders, cluster)
-    print(f"{fault} for {lasted_s:.1f} s: {len(lost)} of {len(holders)} holders lost their lock")
+    ages_s = [began - holder.granted_at for holder in holders]
+    moment = f"{min(ages_s):.1f} to {max(ages_s):.1f} s after the grants"
+    print(f"{fault} for {lasted_s:.1f} s, {moment}: {len(lost)} of {len(holders)} holders lost their lock")
     return lost
 
 
 def check(drivers, faults):
     """Checks the faults in parallel. Returns the errors."""
-
-    def run(fault):
-        with ExitStack() as stack:
-            errors = check_fault(stack, fault, drivers)
-            # The exception keeps the logs.
-            assert not errors, "\n".join(errors)
-
-    with ThreadPoolExecutor(len(faults)) as pool:
-        tasks = [pool.submit(run, fault) for fault in faults]
-    return ["".join(traceback.format_exception(task.exception())) for task in tasks if task.exception()]
+    return failures(partial(check_fault, drivers=drivers), faults)

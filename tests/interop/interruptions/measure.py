@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -18,12 +19,12 @@ from .route import DROP, REFUSE, Route
 
 class Timing(NamedTuple):
     lease_s: int
-    # The time from the grant until a renewal of the full lease is due.
+    # The time from the grant until a renewal is due.
     renewal_s: float
     interruptions_s: range
 
 
-LIBRARY = Timing(30, 13.3, range(16, 21))
+LIBRARY = Timing(30, 19.7, range(16, 21))
 TIMINGS = {
     "lock-run": Timing(30, 19.7, range(10, 16)),
     "etcd": Timing(60, 20.5, range(20, 42)),
@@ -39,8 +40,8 @@ EARLY_S = 2
 def server(stack, client):
     """Starts the server for a client, and returns the environment and the URLs for the client."""
     if client == "etcd":
-        environment = Etcd(stack).environment
-        return environment, environment["ETCD_ENDPOINTS"].split(",")
+        etcd = Etcd(stack)
+        return etcd.environment, etcd.urls
     if client == "redisson":
         return os.environ, [Redis(stack).url]
     cluster = Cluster(stack, uses_tls=True)
@@ -75,7 +76,7 @@ class Trial:
         sleep_until(renewal + offset_s)
         # As in the crash of a machine, no surviving process can release the lock.
         with self._route.cut(DROP):
-            self._client.kill()
+            self._client.send_signal(signal.SIGKILL)
             killed_at = time.monotonic()
             return rival.await_grant() - killed_at
 

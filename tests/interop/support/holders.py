@@ -14,8 +14,6 @@ from .http_calls import call
 from .process import BINARY, TIMEOUT_S, start, until
 
 LEASE_S = 30
-# A library's first lease is 10 s. Its first renewal is due after 3.3 s, and is done by this time.
-FIRST_RENEWAL_S = 5
 # A holder with less time left is late with its renewal.
 PUNCTUAL_MS = 19_000
 # The wait for a grant has no effect on the renewals.
@@ -86,9 +84,9 @@ class LockRun:
     def hold_each_kind(self, key):
         return [self.hold(key)]
 
-    def kill(self):
+    def send_signal(self, number):
         for process in self._processes:
-            process.kill()
+            process.send_signal(number)
 
 
 class DriverError(Exception):
@@ -138,8 +136,8 @@ class Library:
         for name in (grant["id"], end["id"]):
             del self._results[name], self._losses[name]
 
-    def kill(self):
-        self._process.kill()
+    def send_signal(self, number):
+        self._process.send_signal(number)
 
     def _call(self, **command):
         name = str(next(self._ids))
@@ -168,7 +166,7 @@ def sleep_until(moment):
 
 
 def start_holders(clients, offsets_s):
-    """Starts holders of each named client at each offset, and returns them once all have renewed their first lease."""
+    """Starts holders of each named client at each offset, and returns them once all are granted."""
     began = time.monotonic()
     holders = []
     for phase, offset_s in enumerate(offsets_s):
@@ -176,19 +174,24 @@ def start_holders(clients, offsets_s):
         for name, client in clients.items():
             holders += client.hold_each_kind(f"{name}.{phase}")
             time.sleep(0.03)
-    sleep_until(max(holder.await_grant() for holder in holders) + FIRST_RENEWAL_S)
+    for holder in holders:
+        holder.await_grant()
     return holders
 
 
-def losses(holders, cluster):
-    """Returns an error for each holder that no longer has its first grant. Waits for renewals that are overdue."""
+def losses(holders, cluster, url=None):
+    """Returns an error for each holder that no longer has its first grant. Waits for renewals that are overdue.
+
+    `url` is the node to ask, by default the first.
+    """
+    url = url or cluster.urls[0]
 
     def judge(holder):
         lock = {}
 
         def is_decided():
             nonlocal lock
-            status, lock = call(f"{cluster.urls[0]}/v1/locks/{holder.key}", cluster.api_key, tls=cluster.tls)
+            status, lock = call(f"{url}/v1/locks/{holder.key}", cluster.api_key, tls=cluster.tls)
             # Redisson does not report a loss.
             is_gone = status in (200, 404) and lock.get("fencingToken") != holder.token
             return holder.loss() or is_gone or lock.get("expiresIn", 0) > PUNCTUAL_MS
