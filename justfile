@@ -225,7 +225,7 @@ conformance:
 counter: _debug
     {{ with_debug }} python3 -m tests.interop.counter --seconds 25
 
-# Every client keeps its lock through an interruption of 10 s (root)
+# Every client keeps its lock through an interruption of 10 s, and through a fault on a slow link (root)
 [group("full")]
 interruptions: _debug
     {{ with_debug }} python3 -m tests.interop.interruptions
@@ -261,6 +261,11 @@ sim:
 [group("full")]
 loom:
     cargo test --locked --manifest-path raft/loom/Cargo.toml --target-dir {{ quote(target / "loom") }}
+
+# Every state of the model of time, and a counterexample for each of its precautions
+[group("full")]
+model:
+    tests/model/run.sh
 
 # The statistics of the advice
 [group("full")]
