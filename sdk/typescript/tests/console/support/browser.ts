@@ -89,7 +89,12 @@ export async function show(page: Page, view: string, heading: string): Promise<v
 }
 
 /** Opens the dialog that force-releases the grant of `owner`, and types a reason. */
-export async function startRelease(page: Page, owner: string, reason: string, immediate = true): Promise<Locator> {
+export async function startRelease(
+  page: Page,
+  owner: string,
+  reason: string,
+  immediate = true,
+): Promise<Locator> {
   await button(rows(page, 'Holders', owner), 'Force release').click();
   const dialog = page.getByRole('dialog', { name: 'Force release' });
   await dialog.getByLabel('Reason').fill(reason);
