@@ -14,8 +14,9 @@ import (
 const (
 	// A request leaves its lane after this time. Outside the renewals' lane, a longer timeout replaces it.
 	requestMax = 5 * time.Second
-	// The age at which the request that a node has kept is closed too. See [exchange.keep].
-	keptMax = 30 * time.Second
+	// The number of late renewals that a node keeps open, and the age at which they are closed too.
+	keptMax    = 8
+	keptAgeMax = 30 * time.Second
 	// The time for the response to a long poll after its window.
 	pollGrace = 1500 * time.Millisecond
 )
@@ -133,21 +134,15 @@ func (e *exchange) overdue() {
 }
 
 // keep takes a request out of the renewals' lane instead of closing it, and returns false if it may not.
-// On a slow link every response comes too late, so each node keeps its oldest such request. One that no
-// call awaits gives way, because its connection may be dead.
+// On a slow link every renewal is late, and looks like one whose connection is dead.
 func (e *exchange) keep() bool {
 	l, n := e.lane, e.lane.node
-	if l.kind != renewals || e.isKept {
+	if l.kind != renewals || e.isKept || n.kept >= keptMax {
 		return false
 	}
-	if n.kept != nil {
-		if n.kept.isAwaited() || !e.isAwaited() {
-			return false
-		}
-		n.kept.cancel()
-	}
-	n.kept, e.isKept = e, true
-	e.closesAt += keptMax - requestMax
+	n.kept++
+	e.isKept = true
+	e.closesAt += keptAgeMax - requestMax
 	e.lateAt = e.closesAt
 	l.exchanges--
 	for _, a := range e.attempts {
@@ -196,10 +191,10 @@ func (e *exchange) run() {
 	defer t.mu.Unlock()
 	e.ended = true
 	e.timer.Stop()
-	if !e.isKept {
+	if e.isKept {
+		e.lane.node.kept--
+	} else {
 		e.lane.exchanges--
-	} else if e.lane.node.kept == e {
-		e.lane.node.kept = nil
 	}
 	e.judgeNode(replies)
 	if response != nil && !e.isAccepted && e.attempts[0].call.Path == Acquire {

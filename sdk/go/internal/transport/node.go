@@ -30,13 +30,13 @@ type node struct {
 
 	markedAt    time.Duration // The monotonic time at which it was last marked as slow, or 0.
 	reconnectAt time.Duration // The monotonic time from which a failing call may set needsNewConn.
-	kept        *exchange     // See [exchange.keep].
+	kept        int           // The number of late renewals that stay open. See [exchange.keep].
 	isRemoved   bool
 }
 
 func (t *Transport) newNode(e *endpoint, address netip.Addr) *node {
 	n := &node{endpoint: e, address: address, spareDials: make(chan struct{}, spareDialsMax)}
-	n.dialMax = max(keptMax, t.config.Timeout)
+	n.dialMax = max(keptAgeMax, t.config.Timeout)
 	n.pool = n.newPool(&t.config)
 	for kind := range laneCount {
 		n.lanes[kind] = &lane{t: t, node: n, kind: kind}

@@ -191,7 +191,7 @@ func TestLateHandshakeRenewsAndIsReused(t *testing.T) {
 	}
 }
 
-func TestNodeKeepsItsOldestAwaitedRenewalOutsideTheLane(t *testing.T) {
+func TestNodeKeepsItsOldestLateRenewalsOutsideTheLane(t *testing.T) {
 	transport := threeNodes(t, make(silent))
 	lane := transport.current.lanes[renewals]
 	overdue := func() *exchange {
@@ -204,20 +204,17 @@ func TestNodeKeepsItsOldestAwaitedRenewalOutsideTheLane(t *testing.T) {
 		e.overdue()
 		return e
 	}
-	oldest := overdue()
-	if oldest.ctx.Err() != nil || lane.exchanges != 0 {
-		t.Fatal("the oldest request must stay open, and leave its lane")
+	var kept *exchange
+	for range keptMax {
+		if kept = overdue(); kept.ctx.Err() != nil || lane.exchanges != 0 {
+			t.Fatal("a late request must stay open, and leave its lane")
+		}
 	}
 	if overdue().ctx.Err() == nil {
-		t.Fatal("a second late request stays open")
+		t.Fatal("too many late requests stay open")
 	}
-	oldest.attempts[0].detach() // Another request has ended its call.
-	next := overdue()
-	if oldest.ctx.Err() == nil || next.ctx.Err() != nil {
-		t.Fatal("a request that no call awaits has kept its place")
-	}
-	next.closesAt -= keptMax
-	if next.overdue(); next.ctx.Err() == nil {
+	kept.closesAt -= keptAgeMax
+	if kept.overdue(); kept.ctx.Err() == nil {
 		t.Fatal("the request stays open for ever")
 	}
 }

@@ -21,7 +21,7 @@ const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(3);
 /// The time before the deadline in which a slow handshake no longer delays the next attempt.
 const RESERVE: Duration = Duration::from_secs(10);
 
-/// The age until which the late request that a node keeps stays open.
+/// The age until which a late request stays open.
 const LATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A renewal in progress. Unlike a call, it has no number, no backoff and no time limit: the holder

@@ -20,7 +20,7 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(70);
 /// The number of handshakes that may outlive their requests. More could fill a lane if they hang.
 const ABANDONED_MAX: usize = 1;
 /// The number of late renewals that stay open.
-const LATE_MAX: usize = 1;
+const LATE_MAX: usize = 8;
 
 type Connected = Result<(Connection, Duration), TransportError>;
 /// A place in a lane, for a request that can be cancelled.
@@ -123,7 +123,7 @@ impl Pool {
     }
 
     /// Runs a request of the renewals' lane, which has `place` only until it is late. A slow link
-    /// looks like a dead connection then, so the oldest late request stays open, and the others end.
+    /// looks like a dead connection then, so the oldest late requests stay open.
     pub(super) async fn renew(
         &self,
         place: Place,

@@ -19,7 +19,7 @@ from evermind._time import now
 # A request that cannot be waiting at its node is late after this many seconds.
 _SILENCE_MAX = 5.0
 # The age at which a late request is closed, even if its lane has kept it.
-_LATE_MAX = 30.0
+_LATE_AGE_MAX = 30.0
 
 _is_repeat = attrgetter("is_repeat")
 
@@ -138,7 +138,7 @@ class Exchange:
     def _time_out(self) -> None:
         if self._is_renewal and self._lane.keep_late(self):
             timers = self._lane.cluster.runtime.timers
-            self._timer = timers.call_at(self.sent + _LATE_MAX, self._expire)
+            self._timer = timers.call_at(self.sent + _LATE_AGE_MAX, self._expire)
             return
         self._connection.close()
         self._receive(TimeoutError("timed out"))

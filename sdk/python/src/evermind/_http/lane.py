@@ -20,6 +20,8 @@ _SINGLES_FOR = 10.0
 _DIRECT_MAX = 4
 # An older request is waiting for its lock or has stalled, and is no sign of load.
 _OVERLAP_MAX = 0.1
+# The number of late renewals that stay open.
+_LATE_MAX = 8
 # A handshake is not repeated for this long, because its node may be busy with those of a fleet.
 _HANDSHAKE_PATIENCE = 3.0
 
@@ -45,7 +47,7 @@ class Lane:
         self._node = pool.node
         self._width = width
         self._in_flight: set[Exchange] = set()
-        self._late: Exchange | None = None
+        self._late: set[Exchange] = set()
         self._recent: deque[Exchange] = deque(maxlen=_DIRECT_MAX)
         self._queues: dict[_Kind, dict[Attempt, None]] = {}
         self._singles_until = 0.0
@@ -82,20 +84,19 @@ class Lane:
     def finish(self, exchange: Exchange) -> None:
         """Free the place of a request."""
         self._in_flight.discard(exchange)
-        if exchange is self._late:
-            self._late = None
+        self._late.discard(exchange)
         if self._queues:
             self.cluster.runtime.call_soon(self._flush)
 
     def keep_late(self, exchange: Exchange) -> bool:
-        """Free the place of a late request, and return `True`, unless one is kept already.
+        """Free the place of a late request, and return `True`, unless too many are kept.
 
-        On a slow link every request is late, so one has to stay open for its response.
+        On a slow link every request is late, and looks like one whose connection is dead.
         """
-        if self._late:
+        if len(self._late) >= _LATE_MAX:
             return False
         self.finish(exchange)
-        self._late = exchange
+        self._late.add(exchange)
         return True
 
     def _is_quiet(self) -> bool:

@@ -90,7 +90,7 @@ async fn the_default_lease_of_a_lock_or_an_election_fits_its_maximum_hold() {
 }
 
 #[tokio::test]
-async fn only_the_oldest_late_handshake_stays_open_and_it_holds_up_no_attempt() {
+async fn late_handshakes_stay_open_and_hold_up_no_attempt() {
     let hanging = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", hanging.local_addr().unwrap());
     let client = Client::new([&url], "k").unwrap();
@@ -104,7 +104,8 @@ async fn only_the_oldest_late_handshake_stays_open_and_it_holds_up_no_attempt() 
         tokio::select! {
             biased;
             () = is_closed(streams.remove(0)) => panic!("the oldest handshake was closed"),
-            () = is_closed(streams.remove(0)) => {}
+            () = is_closed(streams.remove(0)) => panic!("the second handshake was closed"),
+            _ = hanging.accept() => {}
         }
     };
     tokio::select! {

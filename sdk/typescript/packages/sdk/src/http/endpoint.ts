@@ -20,8 +20,8 @@ export class Endpoint {
   isStuck = false;
   /** The monotonic time in ms since which a renewal has been opening a connection, if the sender knows. */
   handshakeSince = -Infinity;
-  /** True while a late renewal stays open outside its lane. */
-  hasLateRenewal = false;
+  /** The number of late renewals that stay open outside their lane. */
+  lateRenewals = 0;
   /** The monotonic time in ms at which such a renewal last got its response. */
   answeredLateAt = -Infinity;
 

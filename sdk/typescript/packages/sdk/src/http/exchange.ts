@@ -18,10 +18,12 @@ import {
 } from './sender.js';
 import type { Prober } from './prober.js';
 import { isTemporary, isWrongServer, read, withFinalStatus } from './reply.js';
-import { LATE_MAX } from './timing.js';
+import { LATE_AGE_MAX } from './timing.js';
 
 /** The time in ms for which a lane of an endpoint sends no batch after one was refused. */
 const SINGLES_FOR = 10_000;
+/** The number of late renewals that an endpoint keeps open. */
+const LATE_MAX = 8;
 /** The time in ms to read a body that has arrived while the process was blocked or frozen. */
 const READ_GRACE = 20;
 
@@ -87,7 +89,7 @@ export class Exchange {
   readonly #request: HttpRequest;
   readonly #onEnd: () => void;
   #isOpen = true;
-  /** True once the request has become its endpoint's late renewal. */
+  /** True once the request has left its lane as a late renewal. */
   #isLate = false;
   #hasGrace = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
@@ -179,8 +181,9 @@ export class Exchange {
         this.#startTimer(Infinity, limit - overdue);
         const error = unanswered();
         for (const call of this.#waiting) call.onOverdue(this, error);
-      } else if (this.lane === 'renewals' && !this.endpoint.hasLateRenewal) this.#keepOpen();
-      else if (this.#end()) {
+      } else if (this.lane === 'renewals' && !this.#isLate && this.endpoint.lateRenewals < LATE_MAX) {
+        this.#keepOpen();
+      } else if (this.#end()) {
         this.#cancel?.();
         this.#fail(unanswered());
       }
@@ -188,11 +191,12 @@ export class Exchange {
     this.#timer = setTimeout(onTimer, Math.min(overdue, limit));
   }
 
-  /** On a slow link every response may be late, so each endpoint keeps one renewal open. */
+  /** On a slow link every renewal is late, and looks like one whose connection is dead. */
   #keepOpen(): void {
-    this.#isLate = this.endpoint.hasLateRenewal = true;
+    this.#isLate = true;
+    this.endpoint.lateRenewals += 1;
     this.#leaveLane();
-    this.#startTimer(Infinity, this.sent.monotonic + LATE_MAX - monotonic());
+    this.#startTimer(Infinity, this.sent.monotonic + LATE_AGE_MAX - monotonic());
     const error = unanswered();
     for (const call of this.#waiting) call.onLeftLane?.(this, error);
   }
@@ -208,7 +212,7 @@ export class Exchange {
     this.#isOpen = false;
     this.ended = moment();
     clearTimeout(this.#timer);
-    if (this.#isLate) this.endpoint.hasLateRenewal = false;
+    if (this.#isLate) this.endpoint.lateRenewals -= 1;
     else this.#leaveLane();
     return true;
   }

@@ -5,7 +5,7 @@ import type { LaneName } from './endpoint.js';
 /** The time after which a request without a response leaves its lane. */
 export const REQUEST_MAX = 5_000;
 /** The age at which a late renewal is closed. */
-export const LATE_MAX = 30_000;
+export const LATE_AGE_MAX = 30_000;
 /** The least time in ms between new connections to endpoints that keep failing. */
 export const RECONNECT_INTERVAL = 2_000;
 /** The longest backoff of an acquire whose position the cluster is keeping. */

@@ -25,8 +25,8 @@ final class Endpoint {
 
   boolean isSlow;
 
-  /** The last late request that was kept open, or null. */
-  Exchange late;
+  /** The late requests that were kept open. Some may have ended since. */
+  final Deque<Exchange> late = new ArrayDeque<>();
 
   private final Map<Lane.Kind, Lane> lanes = new EnumMap<>(Lane.Kind.class);
   private final Deque<Connection> idle = new ArrayDeque<>();

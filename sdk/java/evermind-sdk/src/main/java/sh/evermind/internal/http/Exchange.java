@@ -18,7 +18,10 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
   private static final Duration RESPONSE_MAX = Duration.ofSeconds(5);
 
   /** The age at which a late request is closed, because its connection is probably dead. */
-  private static final Duration LATE_MAX = Duration.ofSeconds(30);
+  private static final Duration LATE_AGE_MAX = Duration.ofSeconds(30);
+
+  /** The number of late requests that an endpoint keeps open. */
+  private static final int LATE_MAX = 8;
 
   /** The least time between new connections to endpoints that keep failing. */
   private static final Duration RECONNECT_INTERVAL = Duration.ofSeconds(2);
@@ -164,8 +167,7 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
   }
 
   /**
-   * On a slow link every renewal is late, but on a broken link the connections would pile up. So an
-   * endpoint keeps one late request: the oldest, unless only a newer one can still renew a lease.
+   * On a slow link every renewal is late, and looks like one whose connection is dead.
    *
    * @return true if this request stays open
    */
@@ -173,16 +175,13 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     if (isLate || lane.kind != Lane.Kind.RENEWALS) {
       return false;
     }
-    Exchange older = lane.endpoint.late;
-    if (transport.exchanges.contains(older)) {
-      if (older.isWanted() || !isWanted()) {
-        return false;
-      }
-      older.close();
+    lane.endpoint.late.removeIf(older -> !transport.exchanges.contains(older));
+    if (lane.endpoint.late.size() >= LATE_MAX) {
+      return false;
     }
-    lane.endpoint.late = this;
+    lane.endpoint.late.add(this);
     isLate = true;
-    expiry = sent.plus(LATE_MAX);
+    expiry = sent.plus(LATE_AGE_MAX);
     return true;
   }
 
