@@ -115,6 +115,7 @@ impl Model {
                 .holding(&resource)
                 .iter()
                 .flat_map(|holding| holding.held.values())
+                .filter(|held| !held.grant.holder.is_forced())
             {
                 let left_ms = self.last_ms(held).checked_sub(self.now_ms);
                 let left_ms = left_ms.map(|ms| ms.min(LONG_LEASE_MS_MAX));
