@@ -68,9 +68,11 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
             Ok(opened(t, ends_ms - now_ms))
         }
         SessionStep::Close => {
-            t.state
-                .sessions
-                .live(id, &caller.tenant, now_ms)
+            // After a forced close, the session's owner cleans up as soon as it notices. Other
+            // processes may still be using the session's locks.
+            let session = t.state.sessions.live(id, &caller.tenant, now_ms);
+            session
+                .filter(|session| session.forced_ms.is_none())
                 .ok_or(NOT_FOUND)?;
             let closed_ms = Some(close_ms(t));
             t.state

@@ -99,11 +99,15 @@ impl Session {
     }
 
     /// Returns the session as restored from a backup, or `None` if it had expired or been closed.
-    /// The session gets a full TTL, because its client may have renewed it after the backup.
+    /// The session gets a full TTL, because its client may have renewed it after the backup, unless it
+    /// was closed by force.
     /// Further keep-alives are refused: this tells the client that any locks that it acquired after
     /// the backup are lost.
     pub(crate) fn restored(self, now_ms: u64) -> Option<Self> {
-        let ends_ms = now_ms.saturating_add(self.ttl_ms);
+        let ends_ms = match self.forced_ms {
+            Some(_) => self.ends_ms,
+            None => now_ms.saturating_add(self.ttl_ms),
+        };
         (self.over_ms() > now_ms).then_some(Self {
             ends_ms,
             runs_out: true,

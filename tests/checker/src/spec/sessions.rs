@@ -82,7 +82,11 @@ impl Model {
                 session.ends_ms = now_ms + session.ttl_ms;
             }
             SessionStep::Close => {
-                self.lasting_mut(id, &caller.tenant)?.closed_ms = Some(now_ms.max(1));
+                let session = self.lasting_mut(id, &caller.tenant)?;
+                if session.forced_ms.is_some() {
+                    return Err(NOT_FOUND);
+                }
+                session.closed_ms = Some(now_ms.max(1));
                 return Ok(Outcome::Done);
             }
         }
