@@ -238,6 +238,6 @@ fn missing_argument_tip(missing: &str) -> Option<&'static str> {
         return Some("'evermind lock waiters KEY' shows the ticket of each waiting request");
     }
     missing.contains("--uuid").then_some(
-        "'evermind lock acquire' prints the uuid; without it, 'evermind lock break KEY' frees the lock",
+        "'evermind lock acquire' prints the uuid; without it, 'evermind lock break KEY --now' frees the lock",
     )
 }

@@ -95,20 +95,19 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let release = progress::wait_for(&client, NO_RESPONSE_YET, release);
     print(runtime.block_on(release).map(|response| {
         let closed_ms = response.value.closed_for_ms;
-        let opens = match closed_ms {
-            0 => "now".to_owned(),
-            _ => format!("in {}", duration::show(closed_ms)),
-        };
+        let mut closed = String::new();
         if closed_ms > 0 {
+            closed = format!("; it stays closed for {}", duration::show(closed_ms));
+            // Without the token, a later repetition would hit the next holder.
             say!(
-                "hint: the former holder may still be working; if you have stopped it, repeat the command with --now"
+                "hint: the former holder may still be working; if you have stopped it, repeat the command with --now --token {token}"
             );
         }
         let key = &target.key;
         let owner = shown(response.value.owner.as_deref());
         Output {
             json: response.body,
-            text: format!("released {key}\ntoken  {token}\nowner  {owner}\nopens  {opens}\n"),
+            text: format!("released {key}{closed}\ntoken  {token}\nowner  {owner}\n"),
         }.into()
     }))
 }
@@ -127,25 +126,37 @@ fn describe(key: &str, token: u64, lock: Option<&LockInfo>, is_immediate: bool) 
     let grant = lock.and_then(|lock| {
         let mut holders = show::holders(lock).into_iter();
         let holder = holders.find(|holder| holder.fencing_token == token)?;
-        Some((holder, lock.waiting))
+        Some((holder, lock))
     });
-    let Some((holder, waiting)) = grant else {
+    let Some((holder, lock)) = grant else {
         return format!("no holder of {key} with fencing token {token} could be read");
     };
     let owner = holder.owner.as_deref().unwrap_or("an unnamed client");
     let held = holder.held_for_ms;
     let time = held.map_or_else(String::new, |ms| format!(" for {}", duration::show(ms)));
-    let opens = if is_immediate || holder.released && !holder.forced {
-        "the lock will open at once".to_owned()
+    let left = duration::show(holder.expires_in_ms);
+    let has_ended = holder.forced || lock.delay_ms.is_some();
+    let effect = if is_immediate || holder.released && !holder.forced {
+        "a waiter can take its place at once".to_owned()
+    } else if has_ended {
+        "without --now, nothing will change".to_owned()
     } else if holder.expires_in_ms > LEASE_MS_MAX {
         "its lease has more than 24h left, so the release needs --now".to_owned()
     } else {
-        let left = duration::show(holder.expires_in_ms);
         format!(
             "the lock will stay closed for the rest of its lease, now {left}, and for its lock delay if it has one"
         )
     };
-    format!("{owner} has held {key}{time}, with fencing token {token}; {waiting} waiting\n{opens}")
+    let state = if has_ended {
+        format!("the grant with fencing token {token} has ended, and keeps {key} closed for {left}")
+    } else {
+        format!("{owner} has held {key}{time}, with fencing token {token}")
+    };
+    format!(
+        "{state}; {} waiting
+{effect}",
+        lock.waiting
+    )
 }
 
 fn confirm() -> Result<(), Failure> {
@@ -174,9 +185,19 @@ mod tests {
         assert_eq!(only_token(&lock).unwrap_err().message, "k has 2 holders");
         assert_eq!(
             describe("k", 6, Some(&lock), true),
-            "bob has held k for 2.0s, with fencing token 6; 3 waiting\nthe lock will open at once"
+            "bob has held k for 2.0s, with fencing token 6; 3 waiting\na waiter can take its place at once"
         );
         assert!(describe("k", 6, Some(&lock), false).contains("its lease, now 9.0s"));
         assert!(describe("k", 5, Some(&lock), false).starts_with("no holder"));
+    }
+
+    #[test]
+    fn a_grant_that_has_ended_is_not_described_as_held() {
+        for (name, value) in [("forced", json!(true)), ("delay", json!(9_000))] {
+            let lock = json!({ "key": "k", "fencingToken": 4, "expiresIn": 9_000, "waiting": 0,
+                "fifo": false, name: value });
+            let text = describe("k", 4, Some(&from_value(lock).unwrap()), false);
+            assert!(text.contains("keeps k closed for 9.0s"), "{text}");
+        }
     }
 }

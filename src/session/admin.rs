@@ -56,6 +56,12 @@ impl Scope {
         }
     }
 
+    /// Returns the flag that selects the same tenant in a hint, with a leading space, or "".
+    fn tenant_flag(&self) -> String {
+        let flag = |id: &String| format!(" --tenant {}", shell::quote(id));
+        self.tenant.as_ref().map(flag).unwrap_or_default()
+    }
+
     fn search(&self) -> Search<'_> {
         Search {
             tenant: self.tenant.as_deref(),
@@ -188,10 +194,7 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
     let search = args.scope.search();
     let closed = runtime.block_on(force_close(&client, args));
     if let (Some(name), Ok([])) = (&args.name, closed.as_deref()) {
-        let tenant = args.scope.tenant.as_ref();
-        let flag = tenant.map_or(String::new(), |id| {
-            format!(" --tenant {}", shell::quote(id))
-        });
+        let flag = args.scope.tenant_flag();
         let failure = Failure::new(format!("no open session is named {name}"))
             .hint(format!(
                 "`evermind session list{flag}` shows the open sessions"
@@ -202,14 +205,23 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
     let found = closed.map(|closed| {
         let (names, times_ms): (Vec<_>, Vec<_>) = closed.into_iter().unzip();
         let closed_ms = times_ms.into_iter().max().unwrap_or(0);
-        let text = match names.as_slice() {
-            [name] => format!("closed {name}\n"),
-            _ => format!("closed {} sessions\n", names.len()),
-        };
+        let lines = names.iter().map(|name| format!("closed {name}
+"));
+        let text = if names.is_empty() {
+ "closed 0 sessions\n".to_owned()
+ } else {
+ lines.collect()
+ };
         if closed_ms > 0 {
             let time = duration::show(closed_ms);
+            // A repetition with --api-key-id would also hit the sessions of restarted clients.
+            let name = match names.as_slice() {
+                [name] => name,
+                _ => "NAME",
+            };
+            let flag = args.scope.tenant_flag();
             say!(
-                "hint: the former holders may still be working, so their locks stay held for up to {time}; if you have stopped them, repeat the command with --now"
+                "hint: the former holders may still be working, so their locks stay closed for up to {time}, and then for any lock delay; if you have stopped a holder, run `evermind session break {name}{flag} --now`"
             );
         }
         let json = json!({ "closed": names, "closedFor": closed_ms }).to_string();

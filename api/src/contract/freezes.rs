@@ -172,7 +172,7 @@ pub(super) fn not_admissible(obstacle: Obstacle) -> Problem {
             refusal(&why).freeze(freeze_info(&other))
         }
         Obstacle::Holder(key) => refusal(&format!(
-            "the lock {:?} is held, or still closed by a release with `after`; hint: admit it once the lock has room, or force-release the lock first",
+            "the lock {:?} is held, or still closed after its release; hint: admit it once the lock has room, or stop the holder and force-release the lock with `immediate` (--now)",
             key.as_str()
         )),
         Obstacle::LockDelay(key) => refusal(&format!(

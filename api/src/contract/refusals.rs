@@ -201,7 +201,7 @@ impl From<Refusal> for Problem {
 const KIND_MISMATCH: &str = "a key with holders or waiters cannot switch between a lock and a semaphore (`limit`): use another key";
 
 const SESSION_NOT_FOUND: &str =
-    "the session has expired, was closed, or never existed, and holds no locks: open a new session";
+    "the session has expired, was closed, or never existed: open a new session";
 
 const UUID_IN_USE: &str = "this uuid already holds or waits for the lock with different `keys`, `anyOf`, `session`, `mode`, `limit`, `permits`, `maxHold` or `lockDelay`: repeat the options of its first request, or use a new uuid";
 

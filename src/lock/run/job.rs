@@ -186,7 +186,7 @@ fn report_refused_hold(refusal: &Error, is_closed: bool) {
 
 fn warn_still_held() {
     say!("warning: the release was not confirmed, so the session may still hold the lock");
-    say!("hint: close the session, or force-release the lock with `evermind lock break`");
+    say!("hint: close the session, or force-release the lock with `evermind lock break --now`");
 }
 
 /// Converts an error that kept the command from starting. The exit code 75 is reserved for a held

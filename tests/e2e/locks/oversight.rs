@@ -116,7 +116,7 @@ fn break_asks_at_a_terminal_and_falls_back_to_the_admin_token() {
     for (flags, effect, answer, is_confirmed) in [
         (&[][..], "the rest of its lease, now 9m", "\r", false),
         (&[], "the rest of its lease, now 9m", "y\r", true),
-        (&["--now"], "the lock will open at once", "y\r", true),
+        (&["--now"], "take its place at once", "y\r", true),
     ] {
         assert!(is_held());
         let screen = Screen::start(&breaks(flags), 200, 24);

@@ -79,7 +79,11 @@ fn an_operator_lists_sessions_and_closes_those_of_a_deleted_key() {
     let of_key = ["break", "--api-key-id", key_id, "--tenant", "default"];
     for flags in [&[][..], &["--now"]] {
         let closed = session(&[&of_key, flags].concat());
-        assert_eq!(closed.stdout, "closed 2 sessions\n", "{closed:?}");
+        assert_eq!(
+            closed.stdout.matches("closed ses_").count(),
+            2,
+            "{closed:?}"
+        );
     }
     let name = sessions[2]["name"].as_str().unwrap();
     let left = session(&["list"]).stdout;

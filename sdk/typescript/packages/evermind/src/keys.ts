@@ -45,7 +45,7 @@ export async function remove(words: readonly string[]): Promise<void> {
       const keys = deleted.longLocks.map(({ key }) => escape(key)).join(', ');
       process.stderr.write(
         `warning: these long locks of the API key stay held: ${keys}${deleted.complete ? '' : ', and possibly more'}\n` +
-          'hint: `evermind lock break KEY --reason TEXT` releases one\n',
+          'hint: `evermind lock break KEY --now --reason TEXT` releases one\n',
       );
     }
     await (args.flag('json')
