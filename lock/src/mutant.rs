@@ -67,6 +67,10 @@
 //! | `outcome-of-another` | the second operation of a client | W3 W4 |
 //! | `removed-node-served` | an operation that reaches the log after its node was removed | W3 W4 W5 |
 //! | `force-releases-next` | a forced release of a lock that was granted to someone else meanwhile | W3 |
+//! | `forced-release-opens-early` | a forced release that is not immediate | W2 W3 |
+//! | `forced-close-opens-early` | a forced close that is not immediate, of a session that holds a lock | M W2 W3 |
+//! | `forced-release-keeps-value` | a forced release of a Redis lock | a panic |
+//! | `forced-release-lost-over-snapshot` | a node that restarts or installs a snapshot while a forced release keeps a lock closed | W5 |
 //! | `reader-passes-writer` | a shared request while a writer waits | W3 |
 //! | `reader-fences-readers` | two readers that use a fenced store | X |
 //! | `writer-not-fenced` | a reader after a writer | F2 |
@@ -217,6 +221,7 @@ mutants! {
     ForcedReleaseOpensEarly = "forced-release-opens-early": "a forced release opens the lock halfway through the old lease";
     ForcedCloseOpensEarly = "forced-close-opens-early": "a forced close frees the locks of the session at once";
     ForcedReleaseKeepsValue = "forced-release-keeps-value": "a grant keeps its value after a forced release, so a Redis client renews it without effect";
+    ForcedReleaseLostOverSnapshot = "forced-release-lost-over-snapshot": "loading a snapshot opens a lock that a forced release keeps closed";
     ReaderPassesWriter = "reader-passes-writer": "a shared request is granted ahead of earlier waiters";
     ReaderFencesReaders = "reader-fences-readers": "a shared holder's `fenceFrom` (lowest valid token) is its own token, which fences off the other shared holders";
     WriterNotFenced = "writer-not-fenced": "a shared holder's `fenceFrom` (lowest valid token) is 1, so earlier exclusive holders are not fenced off";

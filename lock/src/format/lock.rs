@@ -33,6 +33,7 @@ impl<'de> Deserialize<'de> for Lock {
         let (grants, waiters, is_parked): (Grants, Vec<Waiter>, bool) =
             Deserialize::deserialize(deserializer)?;
         crate::mutant!(DelayLostOverSnapshot: let grants = grants.delay().map_or(grants, |_| Grants::None));
+        crate::mutant!(ForcedReleaseLostOverSnapshot: let grants = if grants.iter().any(|grant| grant.holder.is_forced()) { Grants::None } else { grants });
         let mut queue = Queue::from(waiters);
         queue.set_parked(is_parked);
         Ok(Self { grants, queue })
