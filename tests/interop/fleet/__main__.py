@@ -6,7 +6,6 @@ import resource
 import signal
 import subprocess
 import sys
-import time
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -22,9 +21,8 @@ WORKERS = Path(__file__).parent / "workers"
 OPEN_FILES = 20_000
 # A client may have a connection to each of three nodes, and further handshakes in progress.
 CLIENTS_PER_WORKER = OPEN_FILES // 5
-# The lease that each library renews by default, and the time until every default lock of Evermind has it.
+# The lease that each library renews by default.
 DEFAULT_LEASE_S = {"evermind": 30, "etcd": 60}
-FIRST_RENEWAL_S = 4
 
 
 class Fleet:
@@ -75,7 +73,6 @@ def measure(stack, program, arguments):
     fleet = Fleet(stack, program, cluster.environment, arguments)
     start_s = TIMEOUT_S + arguments.clients / arguments.rate
     until("every client has started", fleet.has_started, start_s, interval_s=1)
-    time.sleep(FIRST_RENEWAL_S)
     lease_s = arguments.lease or DEFAULT_LEASE_S[arguments.system]
     holders = fleet.report()["held"]
     resources = usage.measure([node["pid"] for node in cluster.nodes], fleet.pids, holders, lease_s)
