@@ -31,7 +31,7 @@ test('an adoption that is aborted after its response neither releases nor renews
   const { evermind, seen } = faked((asked) => {
     // So little of the lease is left that the call waits for a renewal.
     if (asked.path === '/lock/extend') controller.abort();
-    return healthy(asked);
+    return { ...healthy(asked), expiresIn: 9_000 };
   });
   const call = evermind.lock('k', { ...ADOPTION, lease: 60_000, signal: controller.signal });
   expect(await after(120_000, call)).toMatchObject({ name: 'AbortError' });

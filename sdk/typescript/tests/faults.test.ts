@@ -278,7 +278,7 @@ describe('the deadline of a lock', () => {
     const evermind = new Evermind({ apiKey, endpoint: node.url });
     // 10 s less 1%, and less the time of the request.
     expect((await evermind.acquire({ key: 'k' })).remaining()).toBeLessThan(9_410);
-    await evermind.withLock({ key: 'k' }, ({ remaining }) => {
+    await evermind.withLock({ key: 'k', lease: 10_000 }, ({ remaining }) => {
       expect(remaining()).toBeLessThan(9_410);
     });
   });
@@ -326,7 +326,7 @@ describe('the deadline of a lock', () => {
     });
     const real = Date.now;
     const call = new Evermind({ apiKey, endpoint: node.url }).withLock(
-      { key: 'k' },
+      { key: 'k', lease: 10_000 },
       async ({ signal, remaining }) => {
         vi.spyOn(Date, 'now').mockImplementation(() => real() + 15_000);
         expect(remaining()).toBeLessThan(0);
@@ -347,7 +347,7 @@ describe('the deadline of a lock', () => {
       const node = await scripted((seen) => (seen.path === '/lock/acquire' ? granted(seen) : answer));
       const real = Date.now;
       const call = new Evermind({ apiKey, endpoint: node.url }).withLock({ key: 'k' }, () => {
-        vi.spyOn(Date, 'now').mockImplementation(() => real() + 15_000);
+        vi.spyOn(Date, 'now').mockImplementation(() => real() + 45_000);
         return 'kept';
       });
       if (kept) expect(await call).toBe('kept');

@@ -250,7 +250,7 @@ describe('an operation of an expired client', () => {
 
   test('a lock is lost only if its lease may have expired before the release', async () => {
     const real = Date.now;
-    for (const slept of [0, 15_000]) {
+    for (const slept of [0, 45_000]) {
       const script: Answer[] = ['cut', expired, free];
       const node = await scripted((seen) =>
         seen.path === '/lock/release' ? (script.shift() ?? released) : willing(seen),

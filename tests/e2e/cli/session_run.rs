@@ -82,7 +82,8 @@ fn a_forced_release_fails_the_command() {
     for (ttl, is_finished) in [("9s", false), ("10m", true)] {
         let running = script(&cluster, ttl, &wait);
         let token = cluster.client(1).get("/v1/locks/k").token();
-        let path = format!("/admin/locks/default?key=k&fencingToken={token}&reason=stuck");
+        let path =
+            format!("/admin/locks/default?key=k&fencingToken={token}&reason=stuck&immediate=true");
         assert_eq!(cluster.admin(1, "DELETE", &path, &Value::Null).status, 200);
         if is_finished {
             std::fs::write(&go, "").unwrap();

@@ -113,15 +113,17 @@ fn break_asks_at_a_terminal_and_falls_back_to_the_admin_token() {
         assert_eq!(run(command, SOON).status.code(), Some(expected));
     }
 
-    for (flags, effect, answer, is_confirmed) in [
-        (&[][..], "the rest of its lease, now 9m", "\r", false),
-        (&[], "the rest of its lease, now 9m", "y\r", true),
-        (&["--now"], "take its place at once", "y\r", true),
+    let held = ["ann has held k for ", "the rest of its lease, now 9m"];
+    let closed = ["keeps k closed for 9m", "take its place at once"];
+    for (flags, [state, effect], answer, is_confirmed) in [
+        (&[][..], held, "\r", false),
+        (&[], held, "y\r", true),
+        (&["--now"], closed, "y\r", true),
     ] {
         assert!(is_held());
         let screen = Screen::start(&breaks(flags), 200, 24);
         screen.see("[y/N]", SOON);
-        screen.see("ann has held k for ", SOON);
+        screen.see(state, SOON);
         screen.see(effect, SOON);
         assert_eq!(screen.end(answer, SOON).unwrap().success(), is_confirmed);
     }

@@ -93,7 +93,7 @@ fn an_operator_lists_sessions_and_closes_those_of_a_deleted_key() {
     let as_operator = ["break", name, "--tenant", "default"];
     let closed = session(&as_operator);
     assert!(
-        closed.stderr.contains("stay held for up to 9m"),
+        closed.stderr.contains("stay closed for up to 9m"),
         "{closed:?}"
     );
     assert!(session(&["list"]).stdout.contains("(broken)"));

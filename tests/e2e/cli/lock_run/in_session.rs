@@ -81,7 +81,8 @@ fn it_terminates_its_command_when_the_lock_ends() {
 
     let (running, _) = start(9_000, &[]);
     let token = client.get("/v1/locks/k").token();
-    let path = format!("/admin/locks/default?key=k&fencingToken={token}&reason=stuck");
+    let path =
+        format!("/admin/locks/default?key=k&fencingToken={token}&reason=stuck&immediate=true");
     assert_eq!(cluster.admin(1, "DELETE", &path, &Value::Null).status, 200);
     running.end(SOON).failed(LOST, "force-released: stuck");
 

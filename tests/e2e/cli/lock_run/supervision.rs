@@ -27,10 +27,10 @@ pub(super) fn never_extends(path: &str, body: &Value) -> Option<(u16, Value)> {
     obliging(path, body).filter(|_| path != "/lock/extend")
 }
 
-/// Makes the first renewal due at once, and leaves a minute after each, for a busy machine.
+/// Makes the first renewal of a lease of 6 s due at once, and leaves a minute after each, for a busy machine.
 fn renews_generously(path: &str, body: &Value) -> Option<(u16, Value)> {
     match path {
-        "/lock/acquire" => Some(granted(&json!({ "uuid": body["uuid"], "lease": 1 }))),
+        "/lock/acquire" => Some(granted(&json!({ "uuid": body["uuid"], "lease": 4_000 }))),
         "/lock/extend" => Some(extended(60_000)),
         _ => obliging(path, body),
     }
