@@ -163,6 +163,7 @@ pub struct Released<Keys = Vec<String>> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = LockView, bound = ""))]
 #[serde(rename_all = "camelCase")]
+#[allow(clippy::struct_excessive_bools, reason = "the fields of the JSON")]
 pub struct LockInfo<S = String, M = Metadata> {
     /// The lock key.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]

@@ -12,7 +12,7 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
     let limit = |grant: &Grant<'_>| Some((grant.token, grant.options.max_hold_ms?));
     let limits: HashMap<u64, u64> = grants.iter().filter_map(limit).collect();
     let delay = |grant: &Grant<'_>| (grant.token, grant.options.lock_delay_ms);
-    let delays_ms: HashMap<u64, u64> = grants.iter().map(delay).collect();
+    let lock_delays: HashMap<u64, u64> = grants.iter().map(delay).collect();
     let mut shortest_ms: HashMap<&str, u64> = HashMap::new();
     for record in records {
         if let Op::Acquire { lease_ms, .. } = record.op {
@@ -60,7 +60,7 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
             (_, Reply::Held(view), Some(holder)) if !holder.is_delayed => {
                 let closed_ms = holder.held_ms.unwrap_or_default() + view.expires_in_ms;
                 // The closed time of a forced release includes the lock delay.
-                let delay_ms = delays_ms.get(&view.token).filter(|_| holder.is_forced);
+                let delay_ms = lock_delays.get(&view.token).filter(|_| holder.is_forced);
                 let delay_ms = delay_ms.copied().unwrap_or_default();
                 (view.token, closed_ms.saturating_sub(delay_ms))
             }

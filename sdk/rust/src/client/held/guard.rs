@@ -156,17 +156,18 @@ impl LockGuard {
         // On the heap, because each future that passes it on would have room for a copy.
         let upkeep = Box::pin(upkeep);
         let task = tokio::spawn(async move {
-            let plan = match monitor.run(upkeep, &mut released, closed).await {
-                Some(plan) => plan,
+            let plan = if let Some(plan) = monitor.run(upkeep, &mut released, closed).await {
+                plan
+            } else {
                 // The holder may still be at work, so only its own release frees the lock.
-                None => tokio::select! {
+                tokio::select! {
                     biased;
                     () = close_ends => {
                         holder.forget();
                         return Err(Error::Closed);
                     }
                     plan = released => plan,
-                },
+                }
             };
             let mut plan: ReleasePlan = plan.unwrap_or_default();
             if uuid == Uuid::Adopted {
