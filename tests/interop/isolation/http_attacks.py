@@ -4,6 +4,7 @@ A dialogue continues with a made-up id after a refusal, so that a read-only key 
 """
 
 import asyncio
+import os
 import re
 from contextlib import suppress
 
@@ -80,8 +81,9 @@ async def forced_closes(connection, tenant, number):
 
 
 @dialogue(Http, 3, "DELETE /v1/locks", pause_s=FORCED_PAUSE_S)
-async def forced_releases(connection, _, number):
-    lock = {"keys": keys(f"forced{number}"), "uuid": "u", "lease": 60_000, **LABELS}
+async def forced_releases(connection, *_):
+    # The keys of an earlier round are still closed if its immediate release was shed.
+    lock = {"keys": keys(f"forced{os.urandom(4).hex()}"), "uuid": "u", "lease": 60_000, **LABELS}
     grant = await connection.fetch(http(ACQUIRE, body=lock))
     query = f"key={lock['keys'][0]}&fencingToken={grant.get('fencingToken', 1)}&reason={REASON}"
     for immediate in ("false", "true"):
