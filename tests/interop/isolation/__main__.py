@@ -17,7 +17,7 @@ from ..support.process import ROOT, read_line, start
 from . import resources
 from .attack import SANDBOX
 from .cluster import Target
-from .mix import ATTACKERS, ATTACKS, BACKGROUND, CROWD_SIZE, PHASES, omitted_names, weight
+from .mix import ATTACKERS, ATTACKS, BACKGROUND, CONNECTIONS_MAX, CROWD_SIZE, PHASES, omitted_names, weight
 from .report import latencies, load_problems, verdicts
 from .victim import LEASE_S, REDISSON, Holders, Probes
 
@@ -54,7 +54,9 @@ class Run:
         # Starting a JVM takes seconds of CPU time, so the nodes take turns.
         newcomers.append((self._holders.add_redisson, phase, nodes[index % len(nodes)]))
         self._arrivals += [self._pool.submit(self._arrive, phase, seconds / 3, *newcomer) for newcomer in newcomers]
-        (times_s, refusals), (usage, excesses) = asyncio.run(self._observe(seconds))
+        # A crowd has more callers than the nodes have places, and a busy node takes minutes to admit them.
+        is_crowded = sum(attack.connections for attack in PHASES[phase]) >= CROWD_SIZE
+        (times_s, refusals), (usage, excesses) = asyncio.run(self._observe(seconds, CONNECTIONS_MAX * is_crowded))
         rows = json.loads(read_line("the generator", self._generator))
         print(f"{phase}, {seconds:.0f} s: {latencies(times_s)}; hostile outcomes: {verdicts(rows)}\n  {usage}")
         for attack, request, verdict, outcome, count in sorted(rows) if self._arguments.verbose else []:
@@ -98,8 +100,8 @@ class Run:
         self._tell({"nodes": cluster.addresses, "attacker": attacker, **credentials})
         read_line("the generator", self._generator)
 
-    async def _observe(self, seconds):
-        return await asyncio.gather(self._probes.measure(seconds), resources.watch(self._cluster, seconds))
+    async def _observe(self, seconds, connections):
+        return await asyncio.gather(self._probes.measure(seconds), resources.watch(self._cluster, seconds, connections))
 
     def _tell(self, message):
         self._generator.stdin.write(json.dumps(message).encode() + b"\n")

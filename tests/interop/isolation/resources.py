@@ -26,8 +26,11 @@ def growth(name, values):
     return None
 
 
-async def watch(cluster, seconds):
-    """Returns a summary of the nodes' use in the next `seconds`, and the problems."""
+async def watch(cluster, seconds, connections):
+    """Returns a summary of the nodes' use in the next `seconds`, and the problems.
+
+    Descriptors count as growth only above `connections`, the number that the attack keeps open at each node.
+    """
     began, log_bytes = time.monotonic(), cluster.log_bytes()
     samples = []
     while len(samples) < 4 or time.monotonic() < began + seconds:
@@ -38,7 +41,8 @@ async def watch(cluster, seconds):
     for node, of_node in zip(cluster.nodes, zip(*samples)):
         for name, values in zip(RISE_MAX, zip(*of_node)):
             peaks[name] = max(peaks[name], *values)
-            if problem := growth(name, values):
+            expected = connections if name == "descriptors" else 0
+            if problem := growth(name, [max(value, expected) for value in values]):
                 problems.append(f"node {node['id']} {problem}")
     if log_rate > LOG_BYTES_PER_S_MAX:
         problems.append(f"each node logs {log_rate / 1024:.0f} KiB a second")
