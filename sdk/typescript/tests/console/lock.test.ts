@@ -124,8 +124,8 @@ describe("the console's page of a lock", () => {
     await page.locator('dialog').waitFor({ state: 'detached' });
     await use(release);
     await use(page.getByLabel('Reason'), 'it hangs');
-    await page.getByText('Free', { exact: true }).waitFor();
-    expect(await tenant.client.getLock(KEY)).toBeNull();
+    await rows(page, 'Holders', 'Force released').waitFor();
+    expect(await tenant.client.getLock(KEY)).toMatchObject({ forced: true });
   });
 
   test("a blocker's age advances between two reads", async () => {
