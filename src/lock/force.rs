@@ -152,11 +152,7 @@ fn describe(key: &str, token: u64, lock: Option<&LockInfo>, is_immediate: bool) 
     } else {
         format!("{owner} has held {key}{time}, with fencing token {token}")
     };
-    format!(
-        "{state}; {} waiting
-{effect}",
-        lock.waiting
-    )
+    format!("{state}; {} waiting\n{effect}", lock.waiting)
 }
 
 fn confirm() -> Result<(), Failure> {

@@ -46,7 +46,7 @@ impl Operator<'_> {
         }
     }
 
-    /// Force-releases a grant. Sometimes a second operator does the same, or loses patience.
+    /// Force-releases a grant. Sometimes a second request repeats it, possibly with `immediate`.
     pub(in crate::clients) async fn force_release(&mut self, tenant: bool, key: &str, token: u64) {
         let is_immediate = self.rng.chance(300);
         let is_done = self.force_once(tenant, key, token, is_immediate).await;
