@@ -27,9 +27,6 @@ const RERUN_SEED_INTERVAL: u64 = 10;
 /// Seeds for one worker process.
 const BATCH: u64 = 10;
 
-/// Seeds without `--from` begin at a multiple of this, so that two runs on one day do not overlap.
-const FRESH_STEP: u64 = 100_000;
-
 /// While required coverage is missing, this many more seeds run, up to [`MORE_MAX`] in all. So
 /// a run does not fail merely because a rare event did not occur.
 const MORE: u64 = 50;
@@ -91,10 +88,13 @@ pub(crate) fn cargo(workspace: &Workspace, verb: &str) -> Result<Command> {
     Ok(cargo)
 }
 
-/// A first seed that differs from run to run: a new one each minute.
+/// Returns the microseconds since 1970. Parallel jobs of 1,000 seeds each then share a seed only if
+/// they start in the same millisecond.
 fn fresh_seed() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.map_or(1, |now| now.as_secs() / 60 * FRESH_STEP)
+    now.map_or(1, |now| {
+        now.as_secs() * 1_000_000 + u64::from(now.subsec_micros())
+    })
 }
 
 impl Sim {
