@@ -61,7 +61,7 @@ case "${1:-}" in
     for module in "${modules[@]}"; do go -C "$module" vet -race ./...; done
     ;;
   test)
-    echo "not run: ${nightly_modules[*]} integrations/evermindk8s (slow to compile); run sdk/go/tasks.sh nightly"
+    echo "not run: ${nightly_modules[*]} integrations/evermindk8s (slow to compile); run .ci/run go-nightly"
     run_tests "${modules[@]}"
     ;;
   nightly)
