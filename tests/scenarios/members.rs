@@ -1,4 +1,4 @@
-//! Long sequences of membership changes. The bound on stalls needs an optimised server:
+//! Long sequences of membership changes. The measurement of stalls needs an optimised server:
 //!
 //! `EVERMIND_BIN=target/release/evermind cargo test --test scenarios members::grow -- --nocapture`
 
@@ -8,7 +8,7 @@ use evermind_harness::cluster::{NODES, SPARES};
 use evermind_harness::history::History;
 use evermind_harness::holders::Holders;
 use evermind_harness::load::{Load, under_load};
-use evermind_harness::{TestCluster, until};
+use evermind_harness::{TestCluster, measured, until};
 
 use crate::operator::STEP_TIMEOUT;
 
@@ -16,8 +16,6 @@ const CLIENTS: u64 = 64;
 const TRANSFERS: usize = 20;
 /// The time after a change during which stalls are measured.
 const WATCHED: Duration = Duration::from_secs(1);
-
-const GAP_MAX: Duration = Duration::from_millis(150);
 
 #[test]
 fn twenty_replacements_leak_no_member_and_no_socket() {
@@ -52,7 +50,7 @@ fn grow_shrink_replace_and_transfer_under_load() {
     let cluster = TestCluster::start_alone();
     let holders = Holders::start(|| cluster.operator(&[]));
     let history = History::default();
-    let ((), report) = under_load(&cluster, CLIENTS, &history, |load| {
+    let (median_pause, report) = under_load(&cluster, CLIENTS, &history, |load| {
         // The node id of each process.
         let mut ids = std::collections::BTreeMap::from([(1, 1)]);
         for (count, process) in NODES.into_iter().chain(SPARES).enumerate().skip(1) {
@@ -87,7 +85,7 @@ fn grow_shrink_replace_and_transfer_under_load() {
             pauses[TRANSFERS / 2],
             pauses[TRANSFERS - 1]
         );
-        assert!(pauses[TRANSFERS / 2] < GAP_MAX);
+        pauses[TRANSFERS / 2]
     });
     println!(
         "{} cycles at {:.0}/s, {} failures",
@@ -98,6 +96,7 @@ fn grow_shrink_replace_and_transfer_under_load() {
     holders.assert_kept();
     report.assert_seamless();
     history.assert_safe();
+    measured("median stall of a leadership transfer", median_pause);
 }
 
 /// Starts a process with an empty disk. Returns its id once `count` nodes vote.

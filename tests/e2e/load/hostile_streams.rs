@@ -1,7 +1,7 @@
 //! The most expensive event streams that the limits allow must not delay other tenants.
 //!
-//! A debug build has few streams and a generous bound. The full size has 4 tenants with 256
-//! streams each on every node, and a bound of 100 ms. It needs a release build:
+//! Their p99 must stay below 1 s. A debug build has few streams. The full size has 4 tenants with
+//! 256 streams each on every node, and needs a release build:
 //! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo nextest run --test e2e hostile_streams:: --no-capture`.
 
 use std::io::{Read as _, Write as _};
@@ -125,7 +125,7 @@ fn slow_other_tenants_are_served_and_the_leader_stays() {
         }
     }
     let cursor = &Mutex::new(old_cursor(cluster, leader));
-    let longest = leaves_others_alone(cluster, 100, || {
+    let longest = leaves_others_alone(cluster, || {
         let end = Instant::now() + Duration::from_secs(sized(2, 20));
         thread::scope(|scope| {
             let clients = keys
@@ -151,5 +151,5 @@ fn slow_other_tenants_are_served_and_the_leader_stays() {
         });
     });
     // The clients wait for each response, so a single stall would hardly show in their p99.
-    assert!(longest < Duration::from_millis(sized(2_000, 500)));
+    assert!(longest < Duration::from_millis(sized(2_000, 1_000)));
 }

@@ -24,6 +24,7 @@ pub mod load;
 pub mod lock_command;
 #[cfg(target_os = "linux")]
 pub mod machine_faults;
+mod measured;
 pub mod ports;
 pub mod process;
 pub mod redis;
@@ -40,4 +41,5 @@ pub mod worker_threads;
 
 pub use caller::Caller;
 pub use cluster::TestCluster;
+pub use measured::measured;
 pub use until::until;
