@@ -69,10 +69,10 @@ async fn a_call_to_an_unreachable_peer_fails_at_once() {
     let first = network.vote(request.clone(), option()).await;
     assert!(matches!(first, Err(RPCError::Unreachable(_))), "{first:?}");
     let started = Instant::now();
-    for _ in 0..100 {
+    for _ in 0..500 {
         assert!(network.vote(request.clone(), option()).await.is_err());
     }
-    assert!(started.elapsed() < Duration::from_millis(200));
+    assert!(started.elapsed() < Duration::from_secs(1));
     assert!(one.client.last_contact(2).is_none());
 }
 

@@ -66,7 +66,8 @@ fn an_expiry_grants_the_next_waiter() {
         after < Duration::from_millis(2800),
         "granted late, after {after:?}"
     );
-    assert!(granted.number("waited") <= 800, "{granted}");
+    // `waited` includes the time by which the leader is late with the expiry.
+    assert!(granted.number("waited") < 800 + 1_000, "{granted}");
     assert_eq!(cluster.client(3).extend("k", "holder", 1000).status, 409);
 }
 
