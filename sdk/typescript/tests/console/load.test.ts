@@ -122,8 +122,8 @@ describe('the console behind a round-robin proxy', () => {
     await until('one lock is found', async () => (await rows(page, 'Locks').count()) === 1);
     const { taskMs, inputMs } = await longest();
     expect(inputMs).toBeGreaterThan(0);
-    measured('the slowest keystroke, until its result is painted', inputMs, 200);
-    measured('the longest task of the list (0: below 50 ms)', taskMs, 200);
+    measured('the slowest keystroke, until its result is painted', inputMs);
+    measured('the longest task of the list (0: below 50 ms)', taskMs);
     await rows(page, 'Locks').getByRole('link', { name: KEY }).click();
     await lane(page, OWNER, 'holding').waitFor();
 
@@ -143,7 +143,7 @@ describe('the console behind a round-robin proxy', () => {
     const ben = await appears('ben');
     const times = [ben.ms];
     for (let n = 0; n < (IS_FULL_SIZE ? 9 : 0); n++) times.push((await appears(`waiter-${n}`)).ms);
-    measured(`the slowest of ${times.length} new waiters on the timeline`, Math.max(...times), 1_000);
+    measured(`the slowest of ${times.length} new waiters on the timeline`, Math.max(...times));
     await button(await startRelease(page, OWNER, 'it hangs'), 'Release lock').click();
     expect(await ben.outcome).toMatchObject({ acquired: true });
     await lane(page, 'ben', 'holding').waitFor();

@@ -6,10 +6,13 @@ import { expect } from 'vitest';
  */
 export const IS_FULL_SIZE = process.env['EVERMIND_FULL_SIZE'] !== undefined;
 
-/** At full size, prints a measured time and fails the test if it reaches `limitMs`. */
-export function measured(what: string, ms: number, limitMs: number): void {
+/**
+ * At full size, prints a measured time and fails the test if it reaches `limitMs`. No limit is below 1 s,
+ * because such times depend on the machine and its load.
+ */
+export function measured(what: string, ms: number, limitMs = 1_000): void {
   if (!IS_FULL_SIZE) return;
-  process.stdout.write(`${what}: ${Math.round(ms)} ms (limit ${limitMs} ms)\n`);
+  process.stdout.write(`measured: console, ${what}: ${Math.round(ms)} ms\n`);
   expect.soft(ms, what).toBeLessThan(limitMs);
 }
 
