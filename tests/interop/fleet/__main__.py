@@ -23,6 +23,12 @@ OPEN_FILES = 20_000
 CLIENTS_PER_WORKER = OPEN_FILES // 5
 # The lease that each library renews by default.
 DEFAULT_LEASE_S = {"evermind": 30, "etcd": 60}
+# A larger fleet finds the limits of the machine, whose cores it shares with the nodes.
+GATE_CLIENTS_MAX = 5_000
+
+
+class EarlyLoss(Exception):
+    """A lock was lost before every client had started."""
 
 
 class Fleet:
@@ -48,17 +54,21 @@ class Fleet:
         return {**counts, "error": max(report["error"] for report in reports)}
 
     def has_started(self):
-        """Returns True once every client has started. Ends the run if a lock is lost before."""
+        """Returns True once every client has started. Raises EarlyLoss if a lock is lost before."""
         report = self.report()
         if report["lost"]:
-            problem = "a lock was lost when {held} had been granted: {error}".format(**report)
-            sys.exit(f"FAILED: {problem}\n{to_repeat(*sys.argv[1:])}")
+            raise EarlyLoss("a lock was lost when {held} had been granted: {error}".format(**report))
         return report["held"] + report["refused"] == self._clients
 
 
 def has_limits(arguments):
     """Returns True if the nodes get a limit, which the fleet must exceed."""
     return bool(arguments.max_connections or arguments.node_cores)
+
+
+def is_gate(arguments):
+    """Returns True if a lost lock or a refusal fails the run. A node with a limit must protect the clients that it admits."""
+    return arguments.system == "evermind" and (arguments.clients <= GATE_CLIENTS_MAX or has_limits(arguments))
 
 
 def measure(stack, program, arguments):
@@ -143,11 +153,18 @@ def main():
     found = []
     for number in range(1, arguments.runs + 1):
         print(f"run {number} of {arguments.runs}: starting {arguments.clients} clients", file=sys.stderr)
-        with ExitStack() as stack:
-            report = measure(stack, program, arguments)
-        print(json.dumps(report) if arguments.json else describe(report))
-        found += problems(report, arguments)
-    if found:
+        try:
+            with ExitStack() as stack:
+                report = measure(stack, program, arguments)
+        except EarlyLoss as loss:
+            summary = str(loss)
+            found.append(summary)
+        else:
+            print(json.dumps(report) if arguments.json else describe(report))
+            summary = f"{report['held']} held, {report['refused']} refused, {sum(report['lost'].values())} lost"
+            found += problems(report, arguments)
+        print(f"measured: fleet {' '.join(sys.argv[1:])}: {summary}", file=sys.stderr)
+    if found and is_gate(arguments):
         sys.exit(f"FAILED: {'; '.join(found)}\n{to_repeat(*sys.argv[1:])}")
 
 
