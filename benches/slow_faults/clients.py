@@ -9,7 +9,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from load import TRIAL_S_MAX, until
+from load import SHORT_LEASE_DELAY_S, TRIAL_S_MAX, until
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT))
@@ -39,29 +39,35 @@ class Clients:
 
     def __init__(self, system):
         self._system = system
-        self._holders = start_jobs(system.machines, {"short": LEASE_S})
+        self._holders = start_jobs(system.machines, {"short": LEASE_S, "default": None})
         self._call_counts = [0] * CALLERS
         self._failed_calls = []
         self._losses = {}
+        # The gap of the failover in which each short lease was lost.
+        self._gaps_s = {}
         for caller in range(CALLERS):
             threading.Thread(target=self._repeat_calls, args=[caller], daemon=True).start()
 
-    def await_recovery(self, machine, resumed_at):
-        """Waits until the running calls have ended, and each job has renewed or lost its lock."""
+    def await_recovery(self, machine, resumed_at, gap_s):
+        """Waits until the running calls have ended, and each short lease is renewed or lost."""
         counts = list(self._call_counts)
-        for holder in self._holders:
+        for holder in (holder for holder in self._holders if holder.key.startswith("short")):
             if not until(lambda: self._is_decided(holder, machine, resumed_at), HANG_S, 0.1):
                 self._losses[holder.key] = f"{holder.key}: runs without renewing its lock"
+            elif holder.loss():
+                self._gaps_s.setdefault(holder.key, gap_s)
         have_ended = until(lambda: all(now > then for now, then in zip(self._call_counts, counts)), 2 * HANG_S, 0.1)
         assert have_ended, "a caller has stopped"
 
     def result(self):
         losses = [holder.loss() or self._losses.get(holder.key) for holder in self._holders]
+        excused = [key for key, gap_s in self._gaps_s.items() if gap_s > SHORT_LEASE_DELAY_S and key not in self._losses]
         return {
             "calls": sum(self._call_counts),
             "failed_calls": list(self._failed_calls),
             "holders": len(self._holders),
             "losses": list(filter(None, losses)),
+            "losses_beyond_guarantee": len(excused),
         }
 
     def _is_decided(self, holder, machine, resumed_at):

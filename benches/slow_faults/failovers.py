@@ -93,7 +93,7 @@ def run_failovers(system, name, kind, count):
             if clients:
                 resumed_at = time.monotonic()
                 queue_errors.append(queue.drain(leader.peers[0]))
-                clients.await_recovery(leader.peers[0], resumed_at)
+                clients.await_recovery(leader.peers[0], resumed_at, gap_s)
         print(f"{name} {kind} {number} of {count}: {gap_s:.2f} s\n", end="", file=sys.stderr)
         await_calm(system)
     checks = {**clients.result(), "queue_errors": list(filter(None, queue_errors))} if clients else {}

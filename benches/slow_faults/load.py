@@ -8,6 +8,9 @@ import time
 TRIAL_S_MAX = 3600
 # A cluster with a longer gap between two grants counts as stopped.
 GAP_S_MAX = 15
+# The delay that the guarantee covers for `lock run` with a lease of 10 s:
+# 0.65 × the lease, less 2 s between two attempts and 2.5 s to stop the command.
+SHORT_LEASE_DELAY_S = 2
 
 
 def until(find, limit_s, interval_s=0.5):

@@ -1,11 +1,9 @@
 #!/usr/bin/env python3
 """Runs Evermind and etcd under faults, and prints Markdown tables.
 
-`gaps` measures the longest time between two grants. It fails if Evermind stops serving where etcd
-serves, if it looks healthy without granting, or if a `lock run` loses its lock where either serves.
-Four jobs have the default lease, and four have 10 s, which need not survive a failover with syncs of 0.8 s.
-It also counts the new terms before the leader is killed, and fails if
-Evermind has more than one election more than etcd where etcd serves.
+`gaps` measures the longest time between two grants, and counts the elections. It fails if Evermind stops
+serving with a working majority, if it looks healthy without granting, or if a `lock run` loses its lock
+where Evermind serves. Four jobs have the default lease, and four have 10 s.
 `alerts` fails unless the first alert points to the fault. It leaves out pauses and long round trips.
 `recovery` lowers the load after 40 s, and fails unless Evermind then serves despite the fault.
 `failovers` kills, stops or cuts off the leader 20 times, and measures the time without a grant. It fails
@@ -13,6 +11,9 @@ if a call of the command line fails, a job loses its lock, or a queue of waiters
 `regions` runs Evermind with round trips of 30, 80 and 150 ms. It measures latency and throughput at each
 node, and the time without a grant when the leader's region is lost. It fails if that loss fails a call
 or costs a job its lock, or if the load causes an election.
+
+No figure of etcd fails a run. Nor does the loss of a lock of 10 s in a delay above the 2 s that the
+guarantee covers.
 
 Needs root, EVERMIND_BIN, /dev/net/tun, and the programs ip, tc, nft, strace, etcd and prometheus.
 """

@@ -110,7 +110,7 @@ def run_regions(system, relay):
         make_leader(system, machine)
         with failover(system, machine, partial(lost, relay, machines)) as gap_s:
             gaps_s.append(gap_s)
-            clients.await_recovery(machine.peers[0], time.monotonic())
+            clients.await_recovery(machine.peers[0], time.monotonic(), gap_s)
         print(f"{machine.name} lost: {gap_s:.2f} s", file=sys.stderr)
         await_calm(system)
     # The batches overload the tenant on purpose, so the calls are judged before them.

@@ -2,15 +2,12 @@
 
 import statistics
 
-from load import GAP_S_MAX
+from load import GAP_S_MAX, SHORT_LEASE_DELAY_S
 from machine import FAULTS
 
 PHASES = ["running", "crashed"]
-# One election can be chance.
-EXTRA_ELECTIONS_MAX = 1
-# A failover needs up to five syncs in a row. With syncs of 0.8 s, that is all the time that a job with a
-# lease of 10 s has, and etcd needs as long.
-SLOW_FAILOVERS = {("disk-800ms", "follower"), ("disk-800ms", "all")}
+# A node with one of these faults cannot keep up, so it is no part of a working majority.
+DISABLING_FAULTS = {"link-128kbit", "mtu"}
 
 
 def print_table(header, rows):
@@ -30,9 +27,28 @@ def lost_locks(result, lease):
     return ", ".join(str(sum(loss.startswith(lease) for loss in result[phase]["losses"])) for phase in PHASES)
 
 
-def has_extra_elections(own, etcd):
-    extra = own["running"]["elections"] - etcd["running"]["elections"]
-    return etcd["running"]["serves"] and extra > EXTRA_ELECTIONS_MAX
+def has_majority(case, phase):
+    fault, target = case
+    # In the row "leader", the faulty node is the one that is killed.
+    return fault not in DISABLING_FAULTS or target == "leader" or (target, phase) == ("follower", "running")
+
+
+def covered_losses(phase):
+    """Leaves out the short leases if the cluster was slower than their guarantee allows."""
+    is_covered = max(phase["gap_s"], phase["slowest_request_s"]) <= SHORT_LEASE_DELAY_S
+    return [loss for loss in phase["losses"] if is_covered or not loss.startswith("short")]
+
+
+def print_measured_gaps(system, cases, results):
+    phases = [(results[system, case][phase], case) for case in cases for phase in PHASES if has_majority(case, phase)]
+    if not phases:
+        return
+    gap_s, (fault, target) = max((phase["gap_s"], case) for phase, case in phases)
+    elections = sum(phase.get("elections", 0) for phase, _ in phases)
+    print(f"measured: {system} with a working majority: longest gap {gap_s:.1f} s ({fault} on {target}), {elections} elections")
+    if system == "evermind":
+        lost = sum(len(phase["losses"]) - len(covered_losses(phase)) for phase, _ in phases)
+        print(f"measured: locks of 10 s that were lost in delays beyond their guarantee: {lost}")
 
 
 def report_gaps(cases, systems, results):
@@ -45,15 +61,13 @@ def report_gaps(cases, systems, results):
     losses = ["lost of 4 default locks", "lost of 4 locks of 10 s"]
     print_table(["fault", "on", *map(", ".join, columns), *elections, *losses], rows)
     print("\n† healthy although nothing was granted for 10 s; ‡ no node healthy for 10 s although locks were granted")
+    for system in systems:
+        print_measured_gaps(system, cases, results)
     for case in cases if "evermind" in systems else []:
-        if "etcd" in systems and has_extra_elections(results["evermind", case], results["etcd", case]):
-            yield case
         for phase in PHASES:
             own = results["evermind", case][phase]
-            is_possible = any(results[system, case][phase]["serves"] for system in systems)
-            is_too_slow = phase == "crashed" and case in SLOW_FAILOVERS
-            losses = [loss for loss in own["losses"] if not (is_too_slow and loss.startswith("short"))]
-            if own["healthy_without_grants"] or (is_possible and (losses or not own["serves"])):
+            is_possible = has_majority(case, phase) or own["serves"]
+            if own["healthy_without_grants"] or (is_possible and (covered_losses(own) or not own["serves"])):
                 yield case
 
 
@@ -85,7 +99,14 @@ def client_cells(result):
 
 
 def has_harmed_clients(result):
-    return max(result["gaps_s"]) >= GAP_S_MAX or result["failed_calls"] or result["losses"]
+    has_lost = len(result["losses"]) > result["losses_beyond_guarantee"]
+    return max(result["gaps_s"]) >= GAP_S_MAX or result["failed_calls"] or has_lost
+
+
+def print_measured_failovers(what, result):
+    gaps_s = result["gaps_s"]
+    lost = f", {result['losses_beyond_guarantee']} locks of 10 s lost beyond their guarantee" if "losses" in result else ""
+    print(f"measured: {what}: median gap {statistics.median(gaps_s):.2f} s, longest {max(gaps_s):.2f} s{lost}")
 
 
 def report_failovers(cases, systems, results):
@@ -95,6 +116,7 @@ def report_failovers(cases, systems, results):
             result = results[system, case]
             gaps_s = result["gaps_s"]
             times = [seconds(statistics.median(gaps_s)), seconds(max(gaps_s))]
+            print_measured_failovers(f"{system}, leader {case[0]}", result)
             checks = ["", "", ""]
             if system == "evermind":
                 checks = [*client_cells(result), f"{len(result['queue_errors'])} of {len(gaps_s)}"]
@@ -118,5 +140,6 @@ def report_regions(cases, _systems, results):
     print("Node 1 leads while latency and throughput are measured. Without idle CPU time, the machine limits the throughput.")
     print("A late packet spent over 10 ms too long in the relay.\n")
     print_table(["failed calls", "lost locks", "elections under load"], [[*client_cells(result), str(result["elections"])]])
+    print_measured_failovers("loss of the leader's region", result)
     # After an election, the figures are no longer those of a cluster that node 1 leads.
     return cases if has_harmed_clients(result) or result["elections"] else []

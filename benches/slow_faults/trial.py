@@ -27,7 +27,7 @@ OVERLOAD_S = 40
 RECOVERY_TIMEOUT_S = 150
 
 
-def observe(grants, healthy, holders, duration_s):
+def observe(grants, requests, healthy, holders, duration_s):
     """Removes the holders that lost their lock from `holders`, so that each loss counts in one phase."""
     began = time.monotonic()
     time.sleep(duration_s)
@@ -44,6 +44,7 @@ def observe(grants, healthy, holders, duration_s):
     holders[:] = [holder for holder in holders if holder not in lost]
     return {
         "gap_s": round(max(lengths), 2),
+        "slowest_request_s": round(max((end - start for start, end in requests if end > began), default=0), 2),
         "grants": len(lengths) - 1,
         "serves": max(lengths) < GAP_S_MAX,
         "healthy_without_grants": contradicts(grants, healthy),
@@ -122,7 +123,15 @@ def main(mode, name, case, options):
     holders = start_jobs(machines, {"short": LEASE_S, "default": None}) if (mode, name) == ("gaps", "evermind") else []
     is_loaded = threading.Event()
     is_loaded.set()
-    grants = sample(machines, 0.1, lambda machine: is_loaded.is_set() and system.acquire(machine, secrets.token_hex(250)))
+    requests = []
+
+    def acquire(machine):
+        sent = time.monotonic()
+        is_granted = is_loaded.is_set() and system.acquire(machine, secrets.token_hex(250))
+        requests.append((sent, time.monotonic()))
+        return is_granted
+
+    grants = sample(machines, 0.1, acquire)
     healthy = sample(machines, 0.33, system.is_healthy)
     assert until(lambda: len(grants) > 20, 30), "the cluster grants nothing before the fault"
     leader = system.leader()
@@ -134,13 +143,13 @@ def main(mode, name, case, options):
         return first_alerts(system)
     if mode == "recovery":
         return recovery(system, machines, is_loaded)
-    running = observe(grants, healthy, holders, options["running_s"])
+    running = observe(grants, requests, healthy, holders, options["running_s"])
     running["elections"] = system.highest_term(machines) - term
     # If the faulty leader was replaced, a crash of its successor would repeat the row "follower".
     if target != "leader":
         leader = next(filter(system.is_leader, machines), leader)
     leader.process.kill()
-    return {"running": running, "crashed": observe(grants, healthy, holders, CRASHED_S)}
+    return {"running": running, "crashed": observe(grants, requests, healthy, holders, CRASHED_S)}
 
 
 if __name__ == "__main__":
