@@ -1,9 +1,14 @@
 # Every check of the project. `just` lists them, and `just fmt clippy` runs two of them.
 #
 # `.ci/run` installs their tools, and runs them by group. Its default run has the groups lints,
-# server, client-lints and clients; `--full` and `--nightly` add the groups of those names.
+# server, client-lints and clients; `--full` and `--nightly` add the groups of those names. These
+# checks are the gates of a release. The group `measurements` only reports figures.
 #
-# A check that leaves something out prints a line that starts with "not run: ".
+# A check that leaves something out prints a line that starts with "not run: ". The release record
+# keeps such lines, and those that start with "measured: " or "to replay: ".
+#
+# A long check has parts, which are the alternatives of its parameter's pattern. Each part has its own
+# result in the record, and its own job in the workflow.
 
 set shell := ["bash", "-euo", "pipefail", "-c"]
 set script-interpreter := ["bash", "-euo", "pipefail"]
@@ -32,8 +37,16 @@ _release:
 _dist:
     cargo build --locked --profile dist -p evermind
 
+# Each build of the packages trains another server, so the gates of one commit share the first build.
+[script]
 _packaged:
+    built() { .ci/record.py commit && cat {{ quote(target) }}/{packages/SHA256SUMS,pgo/evermind} | sha256sum; }
+    stamp={{ quote(target / "packages.stamp") }}
+    if now=$(built 2>/dev/null) && [[ $now == "$(cat "$stamp" 2>/dev/null)" ]]; then exit; fi
+    rm -f "$stamp"
+    commit=$(.ci/record.py commit 2>/dev/null) || true
     cargo xtask dist
+    if [[ -n $commit ]] && now=$(built 2>/dev/null) && [[ $now == "$commit"* ]]; then echo "$now" >"$stamp"; fi
 
 # The format of the Rust code
 [group("lints")]
@@ -95,6 +108,12 @@ systemd:
 alerts:
     promtool check rules deploy/observe/alerts.yaml
     promtool test rules deploy/observe/alerts.test.yaml
+
+# The workflows, and the record of `.ci/run --release`
+[group("lints")]
+release-tools:
+    actionlint .github/workflows/*.yml
+    python3 -m unittest --quiet tests/release/test_record.py
 
 # The licences, sources and duplicates of the dependencies
 [group("lints")]
@@ -300,8 +319,6 @@ advisories:
     echo "$output" >&2
     [[ $output == *"failed to fetch advisory database"* ]] || exit "$status"
     echo "not run: advisories (the database could not be reached)"
-    # GitHub would show the job as passed, and let a release proceed.
-    [[ -z ${GITHUB_ACTIONS:-} ]]
 
 # The instruction counts of the hot paths
 [group("nightly")]
@@ -314,16 +331,21 @@ other-workspaces:
     cargo check --locked --all-targets --manifest-path tests/fuzz/Cargo.toml --target-dir {{ quote(target) }}
     cargo check --locked --all-targets --manifest-path benches/compare/Cargo.toml --target-dir {{ quote(target) }}
 
-# Every fuzz target, for its minimum of executions and at least ten minutes
+# One fuzz target, for its minimum of executions and at least ten minutes
+[arg("target", pattern="peer_frames|log_records|snapshots|request_bodies|nested_bodies|lock_table|handshakes|certificates|redis_commands|redis_scripts|tokens")]
 [group("nightly")]
-fuzz:
-    cargo xtask fuzz --minutes 10
+fuzz target:
+    cargo xtask fuzz --minutes 10 {{ target }}
 
-# 1,000 fresh seeds, and 200 with regions
-[group("nightly"), script]
-sim-nightly:
-    {{ keep_going }}
-    cargo xtask sim --seeds 1000
+# 1,000 fresh seeds, in five ranges
+[arg("range", pattern="1|2|3|4|5")]
+[group("nightly")]
+sim-nightly range:
+    cargo xtask sim --seeds 200
+
+# 200 fresh seeds with regions
+[group("nightly")]
+sim-regions:
     cargo xtask sim --regions --seeds 200
 
 # The statistics of the advice, with 1,000 seeds
@@ -507,11 +529,15 @@ redis-comparison: _debug
 
 # Every package, built, installed and run, and a type check for macOS (root)
 [group("nightly"), script]
-packages:
+packages: _packaged
     {{ keep_going }}
-    cargo xtask dist
     bash deploy/packages/smoke.sh {{ quote(target / "packages") }}
     cargo-zigbuild check --locked --package evermind --target aarch64-apple-darwin
+
+# The README's two commands in a clean clone, as an ordinary user (root)
+[group("nightly")]
+clean-clone:
+    tests/release/clean-clone.sh
 
 # Two hours of operations and faults around holders, with the packaged server
 [group("nightly")]
@@ -530,3 +556,8 @@ kubernetes: _debug
 [group("nightly")]
 tokens: _debug
     {{ with_debug }} python3 -m tests.interop.tokens
+
+# The comparison with other systems (an idle machine)
+[group("measurements")]
+figures:
+    cargo xtask bench --compare

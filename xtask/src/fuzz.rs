@@ -125,4 +125,13 @@ mod tests {
         let names: Vec<&str> = names.filter(|name| *name != "seeds").collect();
         assert_eq!(names, TARGETS.map(|(name, _)| name));
     }
+
+    #[test]
+    fn every_target_is_a_gate() {
+        let justfile = Path::new(env!("CARGO_MANIFEST_DIR")).join("../justfile");
+        let justfile = fs::read_to_string(justfile).expect("the justfile exists");
+        let names = TARGETS.map(|(name, _)| name).join("|");
+        let pattern = format!("pattern=\"{names}\"");
+        assert!(justfile.contains(&pattern), "`fuzz` needs {pattern}");
+    }
 }
