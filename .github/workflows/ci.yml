@@ -9,12 +9,15 @@ on:
   workflow_call:
     inputs:
       release:
-        description: Also run the nightly checks, except for `packages`, which the release runs itself.
+        description: Run every gate, as the nightly run does, and upload the artifacts `packages` and `release-record`.
         type: boolean
         default: false
 
 permissions:
   contents: read
+
+env:
+  ALL_GATES: ${{ github.event_name == 'schedule' || inputs.release == true }}
 
 concurrency:
   group: ci-${{ github.workflow }}-${{ github.ref }}
@@ -36,18 +39,17 @@ jobs:
       - id: list
         shell: bash
         env:
-          FURTHER: ${{ (github.event_name == 'schedule' || inputs.release) && 'nightly' || 'counts' }}
-          EXCLUDED: ${{ inputs.release && 'packages' || '' }}
+          FURTHER: ${{ env.ALL_GATES == 'true' && 'nightly' || 'counts' }}
         run: |
-          checks=$(.ci/run --list full "$FURTHER" |
-            jq -Rcn '["lints", "server", "client-lints", "clients", inputs] - [env.EXCLUDED]')
+          checks=$(.ci/run --list full "$FURTHER" | jq -Rcn '["lints", "server", "client-lints", "clients", inputs]')
           echo "checks=$checks" >> "$GITHUB_OUTPUT"
 
   ci:
     name: ${{ matrix.check }}
     needs: plan
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ (github.event_name == 'schedule' || inputs.release) && 240 || 60 }}
+    # The longest job builds the packages, and then runs the rehearsal for two hours.
+    timeout-minutes: ${{ (github.event_name == 'schedule' || inputs.release) && 300 || 60 }}
     strategy:
       fail-fast: false
       matrix:
@@ -66,26 +68,73 @@ jobs:
         with:
           # The upgrade test builds the last release from the history.
           fetch-depth: 0
+          persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # Every job starts with the dependencies that `server` has compiled. A cache for each job
-      # would exceed the repository's quota.
+      # would exceed the repository's quota. The packages are published, so their job trusts no cache.
       - id: cache
+        if: matrix.check != 'packages'
         uses: actions/cache/restore@v4
         with:
           path: ${{ env.CACHED_PATHS }}
           key: ci-${{ hashFiles('.ci/run', 'rust-toolchain.toml', '**/Cargo.lock', 'Cargo.toml') }}
           restore-keys: ci-
       # For the programs that .ci/run installs from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - if: matrix.check != 'packages'
+        uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run ${{ matrix.check }}
+      - if: env.ALL_GATES == 'false'
+        run: .ci/run ${{ matrix.check }}
+      # No result of the committed record may get into the record of this run.
+      - if: env.ALL_GATES == 'true'
+        run: rm -f .ci/release-record.md && .ci/run --release ${{ matrix.check }}
+        id: gates
+      - if: ${{ !cancelled() && steps.gates.outcome != 'skipped' }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: results-${{ strategy.job-index }}
+          path: .ci/release-record.md
+          include-hidden-files: true
+          overwrite: true
+      - if: matrix.check == 'packages' && inputs.release
+        uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: ${{ env.EVERMIND_CI_CACHE }}/target-tests/packages
+          if-no-files-found: error
       - if: matrix.check == 'server' && steps.cache.outputs.cache-hit != 'true'
         uses: actions/cache/save@v4
         with:
           path: ${{ env.CACHED_PATHS }}
           key: ${{ steps.cache.outputs.cache-primary-key }}
+
+  # Fails unless every gate has passed in this run.
+  record:
+    needs: ci
+    if: ${{ !cancelled() && (github.event_name == 'schedule' || inputs.release) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The last commit may have changed only the record.
+          fetch-depth: 0
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: results-*
+          path: ${{ runner.temp }}/results
+      - run: |
+          trap 'cat .ci/release-record.md >> "$GITHUB_STEP_SUMMARY"' EXIT
+          rm -f .ci/release-record.md
+          .ci/record.py merge "$RUNNER_TEMP"/results/*/release-record.md
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-record
+          path: .ci/release-record.md
+          include-hidden-files: true
+          if-no-files-found: error
 
   # The commands at the top of docker-compose.yml, with a real engine.
   compose:

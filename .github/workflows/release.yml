@@ -1,5 +1,5 @@
 # A tag vVERSION builds the packages, installs and tests each one, and publishes those same files.
-# Nothing is published unless CI passes on the tagged commit, and every registry accepts its credentials.
+# Nothing is published unless every gate passes on the tagged commit, and every registry accepts its credentials.
 # A manual run is a dry run: each job that publishes checks its files instead, and needs no secret.
 #
 # The project does not own all of these names: read docs/internals/releasing.md first.
@@ -65,25 +65,21 @@ jobs:
           MAVEN_GPG_KEY: ${{ secrets.MAVEN_GPG_KEY }}
           MAVEN_GPG_PASSPHRASE: ${{ secrets.MAVEN_GPG_PASSPHRASE }}
 
+  # Runs every gate. The gate `packages` builds the files that are published.
   test:
     uses: ./.github/workflows/ci.yml
     with:
       release: true
 
-  build:
+  version:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 10
     outputs:
       version: ${{ steps.version.outputs.version }}
-    container:
-      image: rust:1.95-bookworm
-      # The smoke test needs namespaces and mounts.
-      options: --privileged
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag and all packages have one version
         id: version
         run: |
@@ -99,19 +95,11 @@ jobs:
           for file in sdk/go/integrations/*/go.mod; do
             grep "evermind.sh/evermind v$version\$" "$file"
           done
-      - run: .ci/run packages
-        env:
-          EVERMIND_CI_CACHE: /var/cache/evermind-ci
-      - uses: actions/upload-artifact@v4
-        with:
-          name: packages
-          path: /var/cache/evermind-ci/target-tests/packages
-          if-no-files-found: error
 
   # One job for each registry, so that a failed one can be run again alone.
   publish:
     name: publish (${{ matrix.to }})
-    needs: [credentials, maven-credentials, test, build]
+    needs: [credentials, maven-credentials, test, version]
     runs-on: ubuntu-latest
     timeout-minutes: 20
     environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
@@ -125,13 +113,17 @@ jobs:
       id-token: write
       packages: write
     env:
-      VERSION: ${{ needs.build.outputs.version }}
+      VERSION: ${{ needs.version.outputs.version }}
     steps:
       - uses: actions/download-artifact@v5
         with:
           name: packages
       - run: sha256sum --check --strict SHA256SUMS
 
+      - if: matrix.to == 'github'
+        uses: actions/download-artifact@v5
+        with:
+          name: release-record
       - if: matrix.to == 'github' && env.DRY_RUN == 'false'
         uses: actions/attest-build-provenance@v3
         with:
@@ -181,7 +173,7 @@ jobs:
   # The rest is published from the tagged sources.
   python:
     name: publish (python client)
-    needs: [credentials, maven-credentials, test, build]
+    needs: [credentials, maven-credentials, test, version]
     runs-on: ubuntu-latest
     timeout-minutes: 20
     environment: ${{ github.event_name == 'push' && 'release-python' || 'dry-run' }}
@@ -210,7 +202,7 @@ jobs:
   chart:
     name: publish (chart)
     # The chart names the image.
-    needs: [build, publish]
+    needs: [version, publish]
     runs-on: ubuntu-latest
     timeout-minutes: 20
     environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
@@ -218,7 +210,7 @@ jobs:
       contents: read
       packages: write
     env:
-      VERSION: ${{ needs.build.outputs.version }}
+      VERSION: ${{ needs.version.outputs.version }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -239,7 +231,7 @@ jobs:
 
   maven:
     name: publish (maven)
-    needs: [credentials, maven-credentials, test, build]
+    needs: [credentials, maven-credentials, test, version]
     runs-on: ubuntu-latest
     timeout-minutes: 45
     environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
@@ -268,14 +260,14 @@ jobs:
 
   go:
     name: publish (go)
-    needs: [credentials, maven-credentials, test, build]
+    needs: [credentials, maven-credentials, test, version]
     runs-on: ubuntu-latest
     timeout-minutes: 20
     environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
     permissions:
       contents: write
     env:
-      VERSION: ${{ needs.build.outputs.version }}
+      VERSION: ${{ needs.version.outputs.version }}
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
