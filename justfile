@@ -420,14 +420,14 @@ load: _dist
 soak: _dist
     {{ at_full_size }} cargo test --locked --test e2e soak:: -- --nocapture
 
-# Slow disks, links and CPUs, failovers and regions: the gaps beside etcd, and the first alert (root)
+# Slow disks, links and CPUs, failovers and regions, and the first alert (root)
 [group("nightly"), script]
 slow-faults: _release
     {{ keep_going }}
-    {{ with_release }} benches/slow_faults/main.py gaps
-    {{ with_release }} benches/slow_faults/main.py recovery --faults link-128kbit
+    {{ with_release }} benches/slow_faults/main.py gaps --systems evermind
+    {{ with_release }} benches/slow_faults/main.py recovery --systems evermind --faults link-128kbit
     {{ with_release }} benches/slow_faults/main.py alerts
-    {{ with_release }} benches/slow_faults/main.py failovers
+    {{ with_release }} benches/slow_faults/main.py failovers --systems evermind
     {{ with_release }} benches/slow_faults/main.py regions
 
 # The Rust client with OpenTelemetry
@@ -483,7 +483,7 @@ openapi: _debug
 # Every row of the real faults, with all clients (root)
 [group("nightly")]
 faults-nightly:
-    # Row 40 compares latencies, so the server is optimised. It keeps its assertions.
+    # Row 40 measures latencies, so the server is optimised. It keeps its assertions.
     env CARGO_PROFILE_RELEASE_{DEBUG_ASSERTIONS,OVERFLOW_CHECKS}=true cargo xtask faults --minutes 60 --clients --release
 
 # The seeded bugs in the lock rules and in the clients
@@ -498,7 +498,6 @@ mutants-nightly: _debug
 [group("nightly"), script]
 fleet: _release
     {{ keep_going }}
-    {{ with_release }} python3 -m tests.interop.fleet --clients 8000 --lease 10
     {{ with_release }} python3 -m tests.interop.fleet --clients 5000 --fault kill stop restart
     {{ with_release }} python3 -m tests.interop.fleet --clients 2000 --lease 10 --fault kill stop restart
     {{ with_release }} python3 -m tests.interop.fleet --clients 4000 --lease 10 --max-connections 1500 --fault kill
@@ -561,3 +560,13 @@ tokens: _debug
 [group("measurements")]
 figures:
     cargo xtask bench --compare
+
+# A fleet of more than 5,000 clients
+[group("measurements")]
+large-fleet: _release
+    {{ with_release }} python3 -m tests.interop.fleet --clients 8000 --lease 10
+
+# The gaps with slow disks, links and CPUs, beside those of etcd (root)
+[group("measurements")]
+gaps: _release
+    {{ with_release }} benches/slow_faults/main.py gaps
