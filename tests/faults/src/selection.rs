@@ -37,19 +37,10 @@ impl FromStr for Shard {
     }
 }
 
-/// The rows to run. Notes in the report which rows of the matrix a full run leaves out.
+/// The rows to run. Notes in the report which of them belong to another shard.
 pub(crate) fn rows(cli: &Cli, report: &mut Report) -> Result<Vec<Row>, String> {
     if let Some(unknown) = cli.row.iter().find(|n| !is_row(**n)) {
         return Err(unknown_row(*unknown));
-    }
-    if cli.row.is_empty() && !cli.ci {
-        for row in ELSEWHERE {
-            report.omit(
-                row.number,
-                row.fault,
-                format!("is run by `{}`", row.command),
-            );
-        }
     }
     let mut rows = Vec::new();
     for (position, row) in ROWS.iter().enumerate() {
