@@ -23,6 +23,13 @@ const UNAVAILABLE: i32 = 69;
 const NOT_ACQUIRED: i32 = 75;
 const LOST: i32 = 76;
 
+/// Reports why a test cannot run. Panics in CI, where the test would look as if it had passed.
+#[cfg(target_os = "linux")]
+fn skip(reason: &str) {
+    assert!(std::env::var_os("CI").is_none(), "{reason}");
+    eprintln!("not run: {reason}");
+}
+
 #[test]
 fn the_command_gets_the_lock_and_its_exit_code_is_returned() {
     let node = Node::new(obliging);

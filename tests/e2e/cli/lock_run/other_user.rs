@@ -117,7 +117,7 @@ fn mode(path: &Path, mode: u32) {
 fn is_root() -> bool {
     let is_root = fs::metadata("/proc/self").unwrap().uid() == 0;
     if !is_root {
-        eprintln!("NOT SHOWN: only root can create a setuid binary");
+        super::skip("only root can create a setuid binary");
     }
     is_root
 }

@@ -38,7 +38,7 @@ fn start(answers: Answers) -> Option<(Job, Running)> {
     };
     let probe = unshare().arg("mount --bind /bin/sh /bin/ps").status();
     if !probe.is_ok_and(|status| status.success()) {
-        eprintln!("NOT SHOWN: replacing ps needs a mount namespace");
+        super::skip("replacing ps needs a mount namespace");
         return None;
     }
     let mut command = unshare();
