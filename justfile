@@ -371,7 +371,7 @@ s3-nightly:
 scenarios: _release
     {{ keep_going }}
     cargo test --locked --test scenarios -- --nocapture --test-threads=1 \
-        --skip=upgrade:: --skip=members:: --skip=file_accidents:: --skip=procedures::a_rolling_upgrade
+        --skip=upgrade:: --skip=members::grow --skip=file_accidents:: --skip=procedures::a_rolling_upgrade
     cargo xtask upgrade --procedure
     {{ with_release }} cargo test --locked --test scenarios members::grow -- --nocapture
 
@@ -486,11 +486,12 @@ faults-nightly:
     # Row 40 measures latencies, so the server is optimised. It keeps its assertions.
     env CARGO_PROFILE_RELEASE_{DEBUG_ASSERTIONS,OVERFLOW_CHECKS}=true cargo xtask faults --minutes 60 --clients --release
 
-# The seeded bugs in the lock rules and in the clients
+# The seeded bugs in the lock rules, the log and the clients
 [group("nightly"), script]
 mutants-nightly: _debug
     {{ keep_going }}
     RUSTFLAGS='--cfg evermind_mutants' cargo test --locked -p evermind-lock --test mutants
+    RUSTFLAGS='--cfg evermind_mutants' cargo test --locked -p evermind-storage --test on_disk log::mutants
     sdk/typescript/tasks.sh install
     {{ with_debug }} cargo xtask mutants --clients
 
