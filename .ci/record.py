@@ -7,10 +7,8 @@ record is a Markdown page, and also the only state of a run, so a run can contin
 
 import argparse
 import collections
-import contextlib
 import dataclasses
 import datetime
-import fcntl
 import os
 import platform
 import re
@@ -158,26 +156,16 @@ def write(gates, commit):
     temporary.replace(RECORD)
 
 
-@contextlib.contextmanager
-def editing(commit):
-    """Yields the gates of the record, and then writes them. Simultaneous runs take turns."""
-    with open(__file__) as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        gates = read(RECORD)
-        yield gates
-        write(gates, commit)
-
-
 def start(arguments):
     """Lists the gates in the record, drops the results of those to repeat, and prints those to run."""
-    with editing(current_commit()) as gates:
-        known = dict(gates)
-        gates.clear()
-        gates.update((name, known.get(name, Gate())) for name in arguments.gates)
-        for name in arguments.repeat:
-            if name not in gates:
-                raise Error(f"{name} is not a gate\nhint: run `.ci/run {name}`")
-            gates[name] = Gate(failures=gates[name].failures)
+    commit = current_commit()
+    known = read(RECORD)
+    gates = {name: known.get(name, Gate()) for name in arguments.gates}
+    for name in arguments.repeat:
+        if name not in gates:
+            raise Error(f"{name} is not a gate\nhint: run `.ci/run {name}`")
+        gates[name] = Gate(failures=gates[name].failures)
+    write(gates, commit)
     for name in arguments.repeat or gates:
         if gates[name].result == PENDING:
             print(name)
@@ -188,19 +176,22 @@ def add(arguments):
     # A failed test may have written a file, such as its smallest input. Its failure still counts.
     if arguments.result != FAILED and current_commit() != arguments.commit:
         raise Error(f"the commit changed while {arguments.gate} ran\nhint: run `.ci/run --release` again")
+    gates = read(RECORD)
+    if arguments.gate not in gates:
+        raise Error(f"the record was removed while {arguments.gate} ran\nhint: restore it, and run `.ci/run --release`")
     notes = list(dict.fromkeys(NOTE.findall(arguments.output.read_text(errors="replace"))))
     if len(notes) > NOTES_MAX:
         notes[NOTES_MAX:] = [f"{len(notes) - NOTES_MAX} more lines"]
-    with editing(arguments.commit) as gates:
-        gates[arguments.gate] = Gate(
-            result=arguments.result,
-            time=f"{arguments.seconds // 3600}:{arguments.seconds // 60 % 60:02}:{arguments.seconds % 60:02}",
-            date=datetime.datetime.now(datetime.timezone.utc).date().isoformat(),
-            commit=arguments.commit,
-            machine=this_machine(),
-            failures=gates.get(arguments.gate, Gate()).failures + (arguments.result == FAILED),
-            notes=[" ".join(note.split()) for note in notes],
-        )
+    gates[arguments.gate] = Gate(
+        result=arguments.result,
+        time=f"{arguments.seconds // 3600}:{arguments.seconds // 60 % 60:02}:{arguments.seconds % 60:02}",
+        date=datetime.datetime.now(datetime.timezone.utc).date().isoformat(),
+        commit=arguments.commit,
+        machine=this_machine(),
+        failures=gates[arguments.gate].failures + (arguments.result == FAILED),
+        notes=[" ".join(note.split()) for note in notes],
+    )
+    write(gates, arguments.commit)
 
 
 def status(arguments):

@@ -144,9 +144,9 @@ class Record(unittest.TestCase):
     def test_a_gate_that_leaves_something_out_has_not_passed(self):
         self.pass_all_except("fmt", "tidy", "counts", "shell")
         self.program("fmt", "echo 'not run: fmt (no tool)'")
-        self.program("tidy", "echo 'not run: row 3'")
+        self.program("tidy", "echo 'test rows ... not run: row 3; run .ci/run figures'")
         self.program("counts", "echo 'NOT COMPARED: another compiler'")
-        self.program("shell", "echo 'not run: a slow part; run .ci/run loom'")
+        self.program("shell", "echo 'not run: a slow part; run .ci/run go-nightly'")
         self.release(status=1)
         results = [self.row(gate).split(" | ")[1] for gate in ("fmt", "tidy", "counts", "shell")]
         self.assertEqual(results, ["**not run**", "**partly run**", "**not run**", "passed"])
@@ -170,6 +170,15 @@ class Record(unittest.TestCase):
         self.environment.update(EVERMIND_BIN="old", PROPTEST_CASES="1", UPDATE_GOLDEN="1", JUST_DRY_RUN="true")
         self.program("fmt", "[[ -z $EVERMIND_BIN$PROPTEST_CASES$UPDATE_GOLDEN$JUST_DRY_RUN ]]")
         self.release("fmt")
+
+    def test_a_record_that_was_removed_is_not_replaced_by_one_result(self):
+        self.program("fmt", f"rm {RECORD}")
+        self.release("fmt", status=1)
+        self.assertFalse((self.repository / RECORD).exists())
+
+    def test_a_second_run_is_refused(self):
+        self.program("fmt", f'EVERMIND_CI_CACHE="{self.home}/cache" .ci/run tidy; (($? == 2))')
+        self.assertEqual(self.release("fmt"), ["fmt"])
 
     def test_a_damaged_record_is_kept(self):
         self.release("fmt")

@@ -25,7 +25,7 @@ def main():
         parser.error("redisson needs --measure")
     if DRIVERS not in os.environ:
         if run("unshare", "--net", "nft", "list", "ruleset", check=False).returncode:
-            print("not run: the interruptions (they need root, network namespaces and nftables)")
+            print("not run: interruptions (they need root, network namespaces and nftables)")
             return
         os.environ[DRIVERS] = json.dumps({name: build_driver(name) for name in arguments.clients}, default=str)
         os.execvp("unshare", ["unshare", "--net", "--mount", sys.executable, "-B", "-m", __package__, *sys.argv[1:]])
