@@ -14,7 +14,6 @@ use crate::workspace::Workspace;
 Modes:
   --compare  Compare Evermind with a baseline and with other lock services
   --own      Measure Evermind alone: many leases, many keys, backups, subscribers, sessions
-  --redraw   Draw the chart of the last comparison again, without measuring
 
 Common arguments: --only NAME,…  --rounds N  --duration TIME  --evermind FILE  --json
 `MODE --help` builds the benchmark and lists all of them. See also docs/concepts/performance.md.")]
@@ -30,8 +29,7 @@ pub(crate) fn run(workspace: &Workspace, bench: &Bench) -> Result<bool> {
     let subcommand = match mode {
         "--compare" => None,
         "--own" => Some("own"),
-        "--redraw" => Some("draw"),
-        _ => bail!("{mode} is not a mode\nhint: start with --compare, --own or --redraw"),
+        _ => bail!("{mode} is not a mode\nhint: start with --compare or --own"),
     };
     let target_dir = workspace.target_dir()?;
     let compare = target_dir.join("compare");
@@ -48,7 +46,7 @@ pub(crate) fn run(workspace: &Workspace, bench: &Bench) -> Result<bool> {
             .iter()
             .any(|word| word.split('=').next() == Some(flag))
     };
-    if mode != "--redraw" && !has("--evermind") && !has("--help") {
+    if !has("--evermind") && !has("--help") {
         process::run(workspace.cargo(&["build", "--locked", "--profile=dist", "-p", "evermind"]))?;
         command
             .arg("--evermind")

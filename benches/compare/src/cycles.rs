@@ -23,11 +23,9 @@ pub(crate) async fn measure(
     report: &mut Report,
 ) -> Result<()> {
     match group.servers {
-        Kind::Evermind
-        | Kind::EvermindLeader
-        | Kind::EvermindRaw
-        | Kind::EvermindShared
-        | Kind::EvermindUnbatched => on::<Evermind>(plan, round, group, setup, report).await,
+        Kind::Evermind | Kind::EvermindRaw | Kind::EvermindShared | Kind::EvermindUnbatched => {
+            on::<Evermind>(plan, round, group, setup, report).await
+        }
         Kind::Consul => on::<Consul>(plan, round, group, setup, report).await,
         Kind::Postgres => on::<Postgres>(plan, round, group, setup, report).await,
         Kind::Limit => on::<Limit>(plan, round, group, setup, report).await,

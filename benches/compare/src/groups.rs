@@ -80,7 +80,6 @@ mod tests {
         assert!(left_out.is_empty());
         let evermind = [
             Kind::Evermind,
-            Kind::EvermindLeader,
             Kind::EvermindRaw,
             Kind::EvermindShared,
             Kind::EvermindUnbatched,

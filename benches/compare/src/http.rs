@@ -26,7 +26,7 @@ impl Connection {
             bearer: bearer.to_owned(),
             open: None,
         };
-        connection.ready().await?;
+        connection.open = Some(connection.ready().await?);
         Ok(connection)
     }
 

@@ -16,11 +16,16 @@ use tokio::task::JoinSet;
 const KEYS: u64 = 10_000;
 /// The lease of every lock: longer than it takes to acquire all locks of any part.
 pub(crate) const LEASE_MS: u64 = 600_000;
-/// The time between opening the connections and measuring, so that queues reach their usual length.
+/// The time between every client's first cycle and the measurement, so that queues reach their
+/// usual length.
 const SETTLE: Duration = Duration::from_millis(300);
+/// With thousands of clients, a cycle can take longer than a second. The measurement then continues
+/// until the average client has completed this many.
+const CYCLES_MIN: u64 = 3;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The pause after a failure, to avoid flooding a system that is down.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The time after the end at which open operations are abandoned.
+/// The longest wait for the first cycles, for the minimum of cycles, and for the last responses.
 const OVERTIME_MAX: Duration = Duration::from_secs(20);
 /// Responses that take longer than a minute are counted as one minute.
 const MICROS_MAX: u64 = 60_000_000;
@@ -82,6 +87,8 @@ impl Done {
 struct Board {
     /// Makes the owners unique across runs.
     run: u64,
+    /// The number of clients whose first cycle has ended.
+    started: Cell<u64>,
     is_over: Cell<bool>,
     is_measured: Cell<bool>,
     done: RefCell<Done>,
@@ -100,7 +107,7 @@ impl Board {
     }
 }
 
-/// Runs the clients for `duration` and reads the meter at the start and at the end.
+/// Runs the clients for at least `duration`, and reads the meter at the start and at the end.
 pub(crate) async fn closed_loop<C: Client + 'static, M>(
     clients: Vec<C>,
     duration: Duration,
@@ -110,6 +117,7 @@ pub(crate) async fn closed_loop<C: Client + 'static, M>(
     let histogram = || Histogram::new_with_bounds(1, MICROS_MAX, 3).context("creating a histogram");
     let board = Rc::new(Board {
         run: RUNS.fetch_add(1, Ordering::Relaxed),
+        started: Cell::new(0),
         is_over: Cell::new(false),
         is_measured: Cell::new(false),
         done: RefCell::new(Done {
@@ -125,11 +133,13 @@ pub(crate) async fn closed_loop<C: Client + 'static, M>(
     for (number, client) in (0..).zip(clients) {
         working.spawn_local(work(client, number, count, Rc::clone(&board)));
     }
+    wait_for(|| board.started.get() == count).await;
     tokio::time::sleep(SETTLE).await;
     let before = meter()?;
     let start = Instant::now();
     board.is_measured.set(true);
     tokio::time::sleep(duration).await;
+    wait_for(|| board.done.borrow().releases.len() >= CYCLES_MIN * count).await;
     board.is_measured.set(false);
     let elapsed = start.elapsed();
     let after = meter()?;
@@ -144,7 +154,18 @@ pub(crate) async fn closed_loop<C: Client + 'static, M>(
     };
     let mut done = board.done.into_inner();
     done.elapsed = elapsed;
+    // Many clients move in step: all acquire, and then all release. A count of the releases alone
+    // would depend on the phase in which the measurement ends.
+    done.cycles = done.acquires.len().midpoint(done.releases.len());
     Ok((done, before, after))
+}
+
+/// Returns when the condition holds, or after `OVERTIME_MAX`.
+async fn wait_for(condition: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !condition() && start.elapsed() < OVERTIME_MAX {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 async fn work(mut client: impl Client, number: u64, clients: u64, board: Rc<Board>) {
@@ -158,6 +179,9 @@ async fn work(mut client: impl Client, number: u64, clients: u64, board: Rc<Boar
             board.failed(format!("{error:#}"));
             tokio::time::sleep(PAUSE).await;
         }
+        if cycle == 0 {
+            board.started.set(board.started.get() + 1);
+        }
     }
 }
 
@@ -168,9 +192,6 @@ async fn one_cycle(client: &mut impl Client, turn: &Turn, board: &Board) -> Resu
     let start = Instant::now();
     client.release(turn).await.context("release")?;
     board.record(|done| &mut done.releases, start);
-    if board.is_measured.get() {
-        board.done.borrow_mut().cycles += 1;
-    }
     Ok(())
 }
 
@@ -227,5 +248,12 @@ mod tests {
         assert!(done.acquires.min() >= 1000, "{}", done.acquires.min());
         assert!(done.releases.len().abs_diff(done.cycles) <= 2);
         assert!(done.failures["acquire: no"] >= 2);
+    }
+
+    #[tokio::test]
+    async fn a_measurement_that_is_shorter_than_a_cycle_is_extended() {
+        let run = closed_loop(vec![Slow(0), Slow(1)], Duration::ZERO, || Ok(()));
+        let (done, (), ()) = tokio::task::LocalSet::new().run_until(run).await.unwrap();
+        assert!(done.releases.len() >= 2 * CYCLES_MIN);
     }
 }

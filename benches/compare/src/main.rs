@@ -50,9 +50,9 @@ struct Cli {
 struct Plan {
     #[command(flatten)]
     bench: Bench,
-    /// Numbers of concurrent clients; each needs a file descriptor here and in a server
+    /// Numbers of concurrent clients; each needs up to three file descriptors, so see `ulimit -n`
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "1,8,64,256",
-          value_parser = clap::value_parser!(u32).range(1..=512))]
+          value_parser = clap::value_parser!(u32).range(1..=4096))]
     clients: Vec<u32>,
     /// Measure only these systems
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_enum)]
@@ -79,12 +79,6 @@ struct Plan {
 enum Command {
     /// Measure Evermind alone: many leases, many keys, backups, subscribers, sessions
     Own(own::Plan),
-    /// Draw the chart of the last comparison again
-    Draw {
-        /// Directory that contains compare.json
-        #[arg(long, value_name = "DIR", default_value = "target/bench")]
-        dir: PathBuf,
-    },
     /// The limit's leader
     #[command(hide = true)]
     LimitLeader(limit::LeaderArgs),
@@ -107,7 +101,6 @@ fn start(cli: Cli) -> Result<()> {
     match cli.command {
         Some(Command::LimitLeader(args)) => limit::lead(&args),
         Some(Command::LimitFollower(args)) => limit::follow(&args),
-        Some(Command::Draw { dir }) => report::plot::again(&dir),
         Some(Command::Own(plan)) => measure(own::all(&plan)),
         None => measure(run::all(&cli.plan)),
     }

@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 use crate::Plan;
 use crate::report::Report;
 use crate::results::{Measured, Part};
+use crate::server::Server;
 use crate::systems::{
     Consul, Etcd, Evermind, Kind, LockService, Postgres, Redlock, Replicated, Setup, System,
     Zookeeper,
@@ -85,11 +86,13 @@ async fn of_replicated<S: LockService + Replicated>(
     setup: &Setup,
     report: &mut Report,
 ) -> Result<Option<Vec<f64>>> {
-    if part != Part::Failover {
-        return of_service::<S>(part, plan, setup, report).await;
-    }
+    let fault = match part {
+        Part::Failover => Server::kill,
+        Part::Hang => Server::stop,
+        _ => return of_service::<S>(part, plan, setup, report).await,
+    };
     let system = S::start(setup).await.context("starting")?;
-    Ok(Some(vec![failover::first_grant_ms(system).await?]))
+    Ok(Some(vec![failover::first_grant_ms(system, fault).await?]))
 }
 
 async fn of_service<S: LockService>(
@@ -113,7 +116,7 @@ async fn of_service<S: LockService>(
             let system = S::start(setup).await.context("starting")?;
             Some(vec![idle::percent_of_a_core(system.servers()).await?])
         }
-        Part::Cycles | Part::Failover => None,
+        Part::Cycles | Part::Failover | Part::Hang => None,
     })
 }
 

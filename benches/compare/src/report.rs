@@ -1,6 +1,5 @@
 //! The report of a comparison.
 
-pub(crate) mod plot;
 pub(crate) mod table;
 pub(crate) mod versions;
 

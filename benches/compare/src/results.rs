@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::load::Done;
 use crate::systems::Kind;
 
 /// One system with one number of clients in one round.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Sample {
     pub(crate) system: Kind,
@@ -76,6 +76,8 @@ pub(crate) enum Part {
     Held,
     /// kill -9 of the leader under 16 clients
     Failover,
+    /// SIGSTOP of the leader under 16 clients
+    Hang,
     /// The servers have no clients
     Idle,
 }
@@ -92,11 +94,12 @@ const fn row(title: &'static str, digits: usize) -> Row {
 }
 
 impl Part {
-    pub(crate) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::Cycles,
         Self::HandOff,
         Self::Held,
         Self::Failover,
+        Self::Hang,
         Self::Idle,
     ];
 
@@ -108,19 +111,25 @@ impl Part {
             row("leader's peak memory with them, MB", 0),
         ];
         const FAILOVER: [Row; 1] = [row("first grant after kill -9 of the leader, ms", 0)];
+        const HANG: [Row; 1] = [row("first grant after SIGSTOP of the leader, ms", 0)];
         const IDLE: [Row; 1] = [row("CPU of three idle servers, % of a core", 2)];
         match self {
             Self::Cycles => &[],
             Self::HandOff => &HAND_OFF,
             Self::Held => &HELD,
             Self::Failover => &FAILOVER,
+            Self::Hang => &HANG,
             Self::Idle => &IDLE,
         }
     }
 
     /// Returns how often each round measures it. Election timeouts are random.
     pub(crate) fn times(self) -> u32 {
-        if self == Self::Failover { 3 } else { 1 }
+        if matches!(self, Self::Failover | Self::Hang) {
+            3
+        } else {
+            1
+        }
     }
 }
 

@@ -6,7 +6,6 @@ use anyhow::{Context as _, Result};
 
 use crate::groups::{groups, order};
 use crate::report::Report;
-use crate::report::plot;
 use crate::report::versions;
 use crate::results::Part;
 use crate::systems::{Kind, Setup};
@@ -49,7 +48,6 @@ pub(crate) async fn all(plan: &Plan) -> Result<()> {
     let values = serde_json::to_string_pretty(&report).context("writing JSON")?;
     let rows: Vec<Kind> = groups.into_iter().flat_map(|group| group.rows).collect();
     let tables = report.text(&rows, &plan.clients);
-    plot::write(&dir, &report.samples)?;
     plan.bench
         .report(&dir.join("compare.json"), &values, &tables)
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{self, Signal};
+use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::time::{ClockId, clock_getcpuclockid};
 use nix::unistd::Pid;
 
@@ -111,8 +112,20 @@ impl Server {
 
     /// Sends SIGKILL. The kernel closes the process's connections.
     pub(crate) fn kill(&self) -> Result<()> {
-        let process = Pid::from_raw(self.child.id().try_into().context("a process id")?);
-        signal::kill(process, Signal::SIGKILL).context("killing a server")
+        signal::kill(self.pid()?, Signal::SIGKILL).context("killing a server")
+    }
+
+    /// Sends SIGSTOP. The process's connections stay open, and are silent.
+    pub(crate) fn stop(&self) -> Result<()> {
+        signal::kill(self.pid()?, Signal::SIGSTOP).context("stopping a server")?;
+        // Until one thread has handled the signal, the other threads can still grant a lock.
+        waitpid(self.pid()?, Some(WaitPidFlag::WUNTRACED)).context("waiting for a server")?;
+        Ok(())
+    }
+
+    fn pid(&self) -> Result<Pid> {
+        let id = self.child.id().try_into().context("a process id")?;
+        Ok(Pid::from_raw(id))
     }
 
     fn log_tail(&self) -> String {

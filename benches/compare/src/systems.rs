@@ -28,9 +28,6 @@ pub(crate) use postgres::Postgres;
 pub(crate) use redlock::Redlock;
 pub(crate) use zookeeper::Zookeeper;
 
-/// Above this number, clients share connections if the protocol allows it.
-const CONNECTIONS_MAX: usize = 32;
-
 /// The servers of one system. Dropping this stops them.
 pub(crate) trait System: Sized + 'static {
     type Client: Client + 'static;
@@ -38,8 +35,8 @@ pub(crate) trait System: Sized + 'static {
     /// Starts the servers and returns when all can serve.
     async fn start(setup: &Setup) -> Result<Self>;
 
-    /// Opens `count` clients of a row that uses these servers. They connect to the leader if there
-    /// is one, unless the row specifies otherwise.
+    /// Opens `count` clients of a row that uses these servers. Unless the row specifies otherwise,
+    /// each has its own connection to the leader, or to every server if there is no leader.
     async fn clients(&mut self, kind: Kind, count: usize) -> Result<Vec<Self::Client>>;
 
     fn servers(&self) -> &[Server];

@@ -1,4 +1,4 @@
-//! The time without grants after the leader is killed.
+//! The time without grants after the leader is killed or hangs.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -8,13 +8,14 @@ use anyhow::{Context as _, Result, ensure};
 use tokio::time::{sleep, timeout};
 
 use crate::load::{Client as _, Turn};
+use crate::server::Server;
 use crate::systems::Replicated;
 
 const CLIENTS: usize = 16;
-/// Load before the kill.
-const WARM_UP: Duration = Duration::from_secs(5);
+/// Load before the fault.
+const WARM_UP: Duration = Duration::from_secs(2);
 const GRANT_TIMEOUT: Duration = Duration::from_mins(1);
-/// A request may have been forwarded to the dead leader. Its client then tries the next server. The
+/// A request may have been forwarded to the failed leader. Its client then tries the next server. The
 /// clients have different timeouts, so that one of them soon reaches the new leader.
 const GIVE_UP_MS: u64 = 200;
 const GIVE_UP_STEP_MS: u64 = 20;
@@ -24,24 +25,27 @@ const PAUSE: Duration = Duration::from_millis(10);
 #[derive(Default)]
 struct Board {
     grants: Cell<u64>,
-    killed: Cell<Option<Instant>>,
-    /// The first grant of a request that was sent after the kill.
+    failed: Cell<Option<Instant>>,
+    /// The first grant of a request that was sent after the fault.
     granted: Cell<Option<Instant>>,
 }
 
 impl Board {
     fn granted(&self, asked: Instant) {
         self.grants.set(self.grants.get() + 1);
-        let after = self.killed.get().is_some_and(|killed| asked >= killed);
+        let after = self.failed.get().is_some_and(|failed| asked >= failed);
         if after && self.granted.get().is_none() {
             self.granted.set(Some(Instant::now()));
         }
     }
 }
 
-/// Kills the leader with SIGKILL under the load of 16 clients that can use any server. Returns the
-/// time until the first grant of a lock that was requested after the kill.
-pub(super) async fn first_grant_ms<S: Replicated>(mut system: S) -> Result<f64> {
+/// Applies `fault` to the leader under the load of 16 clients that can use any server. Returns the
+/// time until the first grant of a lock that was requested after the fault.
+pub(super) async fn first_grant_ms<S: Replicated>(
+    mut system: S,
+    fault: fn(&Server) -> Result<()>,
+) -> Result<f64> {
     system.find_leader().await?;
     let system = Rc::new(system);
     let board = Rc::new(Board::default());
@@ -52,11 +56,11 @@ pub(super) async fn first_grant_ms<S: Replicated>(mut system: S) -> Result<f64> 
     sleep(WARM_UP).await;
     ensure!(
         board.grants.get() > 0,
-        "nothing was granted before the kill"
+        "nothing was granted before the fault"
     );
-    let killed = Instant::now();
-    board.killed.set(Some(killed));
-    system.servers()[system.leader()].kill()?;
+    let failed = Instant::now();
+    board.failed.set(Some(failed));
+    fault(&system.servers()[system.leader()])?;
     let granted = async {
         loop {
             if let Some(granted) = board.granted.get() {
@@ -66,10 +70,10 @@ pub(super) async fn first_grant_ms<S: Replicated>(mut system: S) -> Result<f64> 
         }
     };
     let granted = timeout(GRANT_TIMEOUT, granted).await;
-    let granted = granted.context("nothing was granted within a minute of the kill")?;
+    let granted = granted.context("nothing was granted within a minute of the fault")?;
     // The clients share the servers, which stop when the last client is gone.
     clients.shutdown().await;
-    Ok((granted - killed).as_secs_f64() * 1e3)
+    Ok((granted - failed).as_secs_f64() * 1e3)
 }
 
 async fn work<S: Replicated>(system: Rc<S>, number: usize, board: Rc<Board>) {

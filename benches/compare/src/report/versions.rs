@@ -15,11 +15,7 @@ pub(crate) fn of(groups: &[Group]) -> Result<BTreeMap<&'static str, String>> {
     let mut versions = BTreeMap::new();
     for group in groups {
         match group.servers {
-            Kind::Evermind
-            | Kind::EvermindLeader
-            | Kind::EvermindRaw
-            | Kind::EvermindShared
-            | Kind::EvermindUnbatched => {
+            Kind::Evermind | Kind::EvermindRaw | Kind::EvermindShared | Kind::EvermindUnbatched => {
                 versions.insert("Evermind", first_line(&group.program, &["--version"])?);
             }
             Kind::Limit => {}
@@ -40,7 +36,7 @@ pub(crate) fn of(groups: &[Group]) -> Result<BTreeMap<&'static str, String>> {
                 );
             }
             Kind::Redlock | Kind::RedlockShared | Kind::RedlockEverysec | Kind::RedlockMemory => {
-                versions.insert("Redis", package("redis-server")?);
+                versions.insert("Redis", first_line(&group.program, &["--version"])?);
             }
         }
     }

@@ -16,6 +16,7 @@ impl Kind {
     ) -> Result<PathBuf> {
         let debian =
             |package: &str| format!("install Debian's package {package}, and disable its service");
+        let redis = std::env::var_os("REDIS_SERVER").unwrap_or_else(|| redlock::PROGRAM.into());
         let (program, hint) = match self.servers() {
             Self::Limit => return std::env::current_exe().context("locating this binary"),
             Self::Consul => (
@@ -30,18 +31,20 @@ impl Kind {
             Self::Zookeeper | Self::ZookeeperNosync => {
                 (zookeeper::JAR.as_ref(), debian("zookeeper"))
             }
-            Self::Redlock | Self::RedlockShared | Self::RedlockEverysec | Self::RedlockMemory => {
-                (redlock::PROGRAM.as_ref(), debian("redis-server"))
-            }
-            Self::Evermind
-            | Self::EvermindLeader
-            | Self::EvermindRaw
-            | Self::EvermindShared
-            | Self::EvermindUnbatched => (
-                evermind,
-                "--evermind names a release build; `cargo xtask bench --compare` builds it"
-                    .to_owned(),
+            Self::Redlock | Self::RedlockShared | Self::RedlockEverysec | Self::RedlockMemory => (
+                redis.as_ref(),
+                format!(
+                    "REDIS_SERVER names the binary; or {}",
+                    debian("redis-server")
+                ),
             ),
+            Self::Evermind | Self::EvermindRaw | Self::EvermindShared | Self::EvermindUnbatched => {
+                (
+                    evermind,
+                    "--evermind names a release build; `cargo xtask bench --compare` builds it"
+                        .to_owned(),
+                )
+            }
         };
         let found = program.is_file();
         ensure!(found, "{} does not exist\nhint: {hint}", program.display());

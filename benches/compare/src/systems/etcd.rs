@@ -14,7 +14,7 @@ use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
-use super::{CONNECTIONS_MAX, Kind, LockService, Replicated, Setup, System};
+use super::{Kind, LockService, Replicated, Setup, System};
 use crate::load::{Client, Turn};
 use crate::server::{Server, free_ports, until};
 use gateway::GatewayClient;
@@ -97,19 +97,13 @@ impl System for Etcd {
         self.find_leader().await?;
         let address = self.leader_address();
         let mut clients = Vec::with_capacity(count);
-        if kind == Kind::EtcdHttp {
-            for _ in 0..count {
-                let client = GatewayClient::connect(address, self.lease).await?;
-                clients.push(EtcdClient::Gateway(client));
-            }
-            return Ok(clients);
+        for _ in 0..count {
+            clients.push(if kind == Kind::EtcdHttp {
+                EtcdClient::Gateway(GatewayClient::connect(address, self.lease).await?)
+            } else {
+                EtcdClient::Grpc(Wire::connect(address).await?, self.lease)
+            });
         }
-        let mut wires = Vec::new();
-        for _ in 0..count.min(CONNECTIONS_MAX) {
-            wires.push(Wire::connect(address).await?);
-        }
-        let wires = wires.iter().cycle().take(count).cloned();
-        clients.extend(wires.map(|wire| EtcdClient::Grpc(wire, self.lease)));
         Ok(clients)
     }
 
@@ -173,7 +167,7 @@ impl Replicated for Etcd {
 
 /// One of etcd's two protocols.
 pub(crate) enum EtcdClient {
-    /// A shared connection and the lease.
+    /// A connection and the lease.
     Grpc(Wire, i64),
     Gateway(GatewayClient),
 }
@@ -212,8 +206,7 @@ impl Client for EtcdClient {
     }
 }
 
-/// A gRPC connection. Clones share it.
-#[derive(Clone)]
+/// A gRPC connection.
 pub(crate) struct Wire(Grpc<Channel>);
 
 impl Wire {

@@ -44,15 +44,12 @@ impl Evermind {
         Ok((status.term, status.applied_index))
     }
 
-    /// Opens `count` clients that each have their own connection.
+    /// Opens `count` clients that each have their own connection to the leader.
     async fn connections(&mut self, kind: Kind, count: usize) -> Result<Vec<EvermindClient>> {
         self.find_leader().await?;
         let mut clients = Vec::with_capacity(count);
-        for number in 0..count {
-            let address = match kind {
-                Kind::Evermind => &self.addresses[self.node_of(number)],
-                _ => self.leader_address(),
-            };
+        let address = self.leader_address();
+        for _ in 0..count {
             clients.push(if kind == Kind::EvermindRaw {
                 EvermindClient::raw(address, API_KEY).await?
             } else {
@@ -60,11 +57,6 @@ impl Evermind {
             });
         }
         Ok(clients)
-    }
-
-    /// Returns the node of a client. The first client is at a follower, as two of three are.
-    fn node_of(&self, client: usize) -> usize {
-        (self.leader + 1 + client) % self.servers.len()
     }
 }
 
@@ -134,7 +126,9 @@ impl System for Evermind {
             return Ok(connections.into_iter().map(Caller::from).collect());
         }
         self.find_leader().await?;
-        let nodes = (0..self.addresses.len()).map(|number| self.node_of(number));
+        // The client starts at a follower, as two of three do.
+        let size = self.addresses.len();
+        let nodes = (1..=size).map(|offset| (self.leader + offset) % size);
         let urls = nodes.map(|node| format!("http://{}", self.addresses[node]));
         let client = evermind_client::Client::new(urls, API_KEY)?
             .patient()

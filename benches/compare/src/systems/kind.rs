@@ -1,16 +1,14 @@
 //! The rows of the table.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 /// A row of the table: a server configuration and one kind of client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
-    /// Evermind as its own clients use it: numbered operations, clients spread over the nodes
+    /// Evermind as its own clients use it: numbered operations, sent to the leader
     Evermind,
-    /// Evermind with numbered operations, all clients at the leader
-    EvermindLeader,
-    /// Evermind without numbered operations, all clients at the leader
+    /// Evermind without numbered operations
     EvermindRaw,
     /// Evermind through one Rust client at a follower, which all callers share
     EvermindShared,
@@ -42,9 +40,8 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// All rows in the order of the table.
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Evermind,
-        Self::EvermindLeader,
         Self::EvermindRaw,
         Self::EvermindShared,
         Self::EvermindUnbatched,
@@ -65,7 +62,6 @@ impl Kind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Evermind => "evermind",
-            Self::EvermindLeader => "evermind-leader",
             Self::EvermindRaw => "evermind-raw",
             Self::EvermindShared => "evermind-shared",
             Self::EvermindUnbatched => "evermind-unbatched",
@@ -87,8 +83,7 @@ impl Kind {
     pub(crate) fn title(self) -> &'static str {
         match self {
             Self::Evermind => "Evermind",
-            Self::EvermindLeader => "Evermind, clients at the leader",
-            Self::EvermindRaw => "Evermind, not once-only, at the leader",
+            Self::EvermindRaw => "Evermind, not once-only",
             Self::EvermindShared => "Evermind, one shared Rust client",
             Self::EvermindUnbatched => "Evermind, one shared Rust client, unbatched",
             Self::Limit => "the bare limit (no consensus, no locks)",
@@ -109,10 +104,7 @@ impl Kind {
     /// clients share them.
     pub(crate) fn servers(self) -> Self {
         match self {
-            Self::EvermindLeader
-            | Self::EvermindRaw
-            | Self::EvermindShared
-            | Self::EvermindUnbatched => Self::Evermind,
+            Self::EvermindRaw | Self::EvermindShared | Self::EvermindUnbatched => Self::Evermind,
             Self::RedlockShared => Self::Redlock,
             Self::EtcdHttp => Self::Etcd,
             own => own,

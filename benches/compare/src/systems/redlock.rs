@@ -3,7 +3,6 @@
 //! done it.
 
 use std::collections::VecDeque;
-use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -13,7 +12,7 @@ use anyhow::{Context as _, Result, bail};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Cmd, Value};
 
-use super::{CONNECTIONS_MAX, Kind, LockService, Setup, System};
+use super::{Kind, LockService, Setup, System};
 use crate::load::{Client, LEASE_MS, Turn, Waiter};
 use crate::server::{Server, free_ports, until};
 
@@ -56,7 +55,7 @@ impl System for Redlock {
             servers.push(Server::start(
                 &setup.dir,
                 &name,
-                Path::new(PROGRAM),
+                &setup.program,
                 &arguments,
             )?);
         }
@@ -83,12 +82,12 @@ impl System for Redlock {
             script = load.query_async(&mut connection).await?;
         }
         let mut connections = Vec::new();
-        let connections_max = if kind == Kind::RedlockShared {
+        let distinct = if kind == Kind::RedlockShared {
             1
         } else {
-            CONNECTIONS_MAX
+            count
         };
-        for _ in 0..count.min(connections_max) {
+        for _ in 0..distinct {
             let mut three = Vec::new();
             for address in &self.addresses {
                 three.push(connect(address).await?);

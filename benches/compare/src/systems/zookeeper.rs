@@ -2,20 +2,25 @@
 
 use std::fs;
 use std::path::Path;
-use std::rc::Rc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use zookeeper_client::{Acls, CreateMode, CreateOptions, LockOptions, LockPrefix, OwnedLockClient};
 
-use super::{CONNECTIONS_MAX, Kind, LockService, Replicated, Setup, System};
+use super::{Kind, LockService, Replicated, Setup, System};
 use crate::load::{Client, Turn, Waiter};
 use crate::server::{Server, free_ports, until};
 
 /// The server's jar. Its manifest lists its dependencies, which are all in Debian packages.
 pub(crate) const JAR: &str = "/usr/share/java/zookeeper.jar";
 const JAVA: &str = "/usr/bin/java";
+/// Each new session waits for a commit, so several are opened at once. The server's backlog is 50.
+const OPENING_MAX: usize = 32;
+/// With thousands of clients, a response can take seconds. A short session would then reconnect.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 const EPHEMERAL: CreateOptions<'static> = CreateMode::Ephemeral.with_acls(Acls::anyone_all());
 
 pub(crate) struct Zookeeper {
@@ -76,12 +81,17 @@ impl System for Zookeeper {
 
     async fn clients(&mut self, _: Kind, count: usize) -> Result<Vec<ZookeeperClient>> {
         self.find_leader().await?;
-        let mut sessions = Vec::new();
-        for _ in 0..count.min(CONNECTIONS_MAX) {
-            sessions.push(Rc::new(self.session(self.leader).await?));
+        let mut clients = Vec::with_capacity(count);
+        while clients.len() < count {
+            let mut opening = JoinSet::new();
+            for _ in 0..OPENING_MAX.min(count - clients.len()) {
+                opening.spawn_local(session(self.addresses[self.leader].clone()));
+            }
+            for session in opening.join_all().await {
+                clients.push(ZookeeperClient::new(session?));
+            }
         }
-        let sessions = sessions.iter().cycle().take(count).cloned();
-        Ok(sessions.map(ZookeeperClient::new).collect())
+        Ok(clients)
     }
 
     fn servers(&self) -> &[Server] {
@@ -93,11 +103,10 @@ impl System for Zookeeper {
     }
 }
 
-impl Zookeeper {
-    async fn session(&self, server: usize) -> Result<zookeeper_client::Client> {
-        let session = zookeeper_client::Client::connect(&self.addresses[server]).await;
-        session.context("connecting to ZooKeeper")
-    }
+async fn session(address: String) -> Result<zookeeper_client::Client> {
+    let connector = zookeeper_client::Client::connector().with_session_timeout(SESSION_TIMEOUT);
+    let session = connector.connect(&address).await;
+    session.context("connecting to ZooKeeper")
 }
 
 impl LockService for Zookeeper {
@@ -108,7 +117,7 @@ impl LockService for Zookeeper {
         let mut waiters = Vec::with_capacity(count);
         for _ in 0..count {
             waiters.push(ZookeeperWaiter {
-                session: self.session(self.leader).await?,
+                session: session(self.addresses[self.leader].clone()).await?,
                 held: None,
             });
         }
@@ -138,7 +147,7 @@ impl Replicated for Zookeeper {
         // Without this it would try the same server again for as long as a session lasts.
         let connector = zookeeper_client::Client::connector().with_fail_eagerly();
         let session = connector.connect(&self.addresses[server]).await;
-        Ok(ZookeeperClient::new(Rc::new(session?)))
+        Ok(ZookeeperClient::new(session?))
     }
 }
 
@@ -171,12 +180,12 @@ fn configuration(dir: &Path, ports: &[u16], index: usize) -> String {
 }
 
 pub(crate) struct ZookeeperClient {
-    session: Rc<zookeeper_client::Client>,
+    session: zookeeper_client::Client,
     path: String,
 }
 
 impl ZookeeperClient {
-    fn new(session: Rc<zookeeper_client::Client>) -> Self {
+    fn new(session: zookeeper_client::Client) -> Self {
         Self {
             session,
             path: String::new(),
