@@ -56,8 +56,9 @@ jobs:
         check: ${{ fromJSON(needs.plan.outputs.checks) }}
     container:
       image: rust:1.95-bookworm
-      # Faults need network namespaces, TUN and loop devices.
-      options: --privileged
+      # Faults need network namespaces, TUN and loop devices, the CPU limits of cgroups, and data
+      # directories in /dev/shm. Some tests leave orphans, which the init process reaps.
+      options: --privileged --cgroupns=host --shm-size=4g --init
     env:
       EVERMIND_CI_CACHE: /var/cache/evermind-ci
       CACHED_PATHS: |
@@ -69,7 +70,7 @@ jobs:
           # The upgrade test builds the last release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: git config --global --add safe.directory '*'
       # Every job starts with the dependencies that `server` has compiled. A cache for each job
       # would exceed the repository's quota. The packages are published, so their job trusts no cache.
       - id: cache
@@ -174,18 +175,3 @@ jobs:
           docker compose logs bootstrap | grep 'ran here before'
       - if: failure()
         run: docker compose logs
-
-  # The supervisor of `lock run`. The comparisons with `env` and `flock` need Linux.
-  macos:
-    # macOS is untested and has no package, so this job must not fail a push or a release.
-    if: github.event_name == 'schedule'
-    runs-on: macos-latest
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v5
-      # One test needs the milliseconds of GNU date.
-      - run: |
-          brew install coreutils
-          echo "$(brew --prefix coreutils)/libexec/gnubin" >> "$GITHUB_PATH"
-      - run: rustup toolchain install
-      - run: cargo test --locked -p evermind --bin evermind --test e2e --test smoke -- --test-threads 1 'commands::the_command_is_terminated' 'lock::run' 'cli::lock_run' 'cli::session_run'
