@@ -25,6 +25,9 @@ slow_tests := 'test(/::slow_\w+$/)'
 # Do not join them with `&&`, whose left side does not trigger the trap.
 keep_going := """set +e; trap 'echo "failed: $BASH_COMMAND" >&2; status=1' ERR; trap 'exit ${status:-$?}' EXIT"""
 
+# The end of a `cargo test` with a filter. Cargo succeeds if the filter selects no test, as after a rename.
+needs_a_test := '''| perl -pe '$| = 1; $ran ||= /^test result: .* [1-9]\d* passed/; END { $ran or die "no test has passed\n" }' '''
+
 _list:
     @just --list --unsorted
 
@@ -364,7 +367,7 @@ bounds:
 # The test of S3 that takes minutes
 [group("nightly")]
 s3-nightly:
-    cargo test --locked --test s3 nightly_
+    cargo test --locked --test s3 nightly_ {{ needs_a_test }}
 
 # Operating procedures, accidents and membership changes, under load
 [group("nightly"), script]
@@ -373,12 +376,12 @@ scenarios: _release
     cargo test --locked --test scenarios -- --nocapture --test-threads=1 \
         --skip=upgrade:: --skip=members::grow --skip=file_accidents:: --skip=procedures::a_rolling_upgrade
     cargo xtask upgrade --procedure
-    {{ with_release }} cargo test --locked --test scenarios members::grow -- --nocapture
+    {{ with_release }} cargo test --locked --test scenarios members::grow -- --nocapture {{ needs_a_test }}
 
 # Every file of a node, lost or damaged, on every kind of faulty disk (root)
 [group("nightly")]
 accidents: _release
-    {{ with_release }} cargo test --locked --test scenarios file_accidents:: -- --nocapture
+    {{ with_release }} cargo test --locked --test scenarios file_accidents:: -- --nocapture {{ needs_a_test }}
 
 # A hostile tenant and a flood of tokens, at full size, with the packaged server
 [group("nightly"), script]
@@ -388,9 +391,9 @@ hostile-tenant: _packaged
     # The kernel shares the cores among threads, so a node with fewer workers than its peers would fall behind.
     for workers in 1 4; do
         EVERMIND_WORKER_THREADS=$workers EVERMIND_FULL_SIZE=1 {{ with_packaged }} \
-            cargo test --locked --test e2e hostile_tenant:: -- --nocapture
+            cargo test --locked --test e2e hostile_tenant:: -- --nocapture {{ needs_a_test }}
     done
-    EVERMIND_FULL_SIZE=1 {{ with_packaged }} cargo test --locked --test e2e tokens::flood:: -- --nocapture
+    EVERMIND_FULL_SIZE=1 {{ with_packaged }} cargo test --locked --test e2e tokens::flood:: -- --nocapture {{ needs_a_test }}
 
 # Real holders beside a hostile tenant, and beside read-only and confined keys of their own, for ten minutes each
 [group("nightly"), script]
@@ -407,18 +410,18 @@ isolation: _release
 [group("nightly"), script]
 load: _dist
     {{ keep_going }}
-    {{ at_full_size }} cargo test --locked --test e2e disk_use:: -- --nocapture
-    {{ at_full_size }} cargo test --locked --test e2e load::history:: -- --nocapture
+    {{ at_full_size }} cargo test --locked --test e2e disk_use:: -- --nocapture {{ needs_a_test }}
+    {{ at_full_size }} cargo test --locked --test e2e load::history:: -- --nocapture {{ needs_a_test }}
     # With 5,000 waiters in one process, an unoptimised client reconnects seconds too late.
     {{ at_full_size }} cargo test --locked --config profile.dev.package.evermind-client.opt-level=2 \
-        --test e2e at_the_leader:: -- --nocapture --test-threads 1
-    {{ at_full_size }} cargo test --locked --test e2e concurrent_order:: -- --test-threads 1
+        --test e2e at_the_leader:: -- --nocapture --test-threads 1 {{ needs_a_test }}
+    {{ at_full_size }} cargo test --locked --test e2e concurrent_order:: -- --test-threads 1 {{ needs_a_test }}
     {{ at_full_size }} npm --prefix sdk/typescript run test:console
 
 # 20 minutes of load, without growth of the memory or the disk use
 [group("nightly")]
 soak: _dist
-    {{ at_full_size }} cargo test --locked --test e2e soak:: -- --nocapture
+    {{ at_full_size }} cargo test --locked --test e2e soak:: -- --nocapture {{ needs_a_test }}
 
 # Slow disks, links and CPUs, failovers and regions, and the first alert (root)
 [group("nightly"), script]
@@ -433,7 +436,7 @@ slow-faults: _release
 # The Rust client with OpenTelemetry
 [group("nightly")]
 rust-opentelemetry: _debug
-    {{ with_debug }} cargo test --locked -p evermind-client --features opentelemetry otel
+    {{ with_debug }} cargo test --locked -p evermind-client --features opentelemetry otel {{ needs_a_test }}
 
 # The TypeScript client in real frameworks
 [group("nightly")]
@@ -491,7 +494,7 @@ faults-nightly:
 mutants-nightly: _debug
     {{ keep_going }}
     RUSTFLAGS='--cfg evermind_mutants' cargo test --locked -p evermind-lock --test mutants
-    RUSTFLAGS='--cfg evermind_mutants' cargo test --locked -p evermind-storage --test on_disk log::mutants
+    RUSTFLAGS='--cfg evermind_mutants' cargo test --locked -p evermind-storage --test on_disk log::mutants {{ needs_a_test }}
     sdk/typescript/tasks.sh install
     {{ with_debug }} cargo xtask mutants --clients
 
