@@ -27,7 +27,6 @@ PENDING = "pending"
 RESULTS = [PASSED, FAILED, "not run", "partly run", PENDING]
 # The lines of a check's output that the record keeps. libtest may print a test's name before them.
 NOTE = re.compile(r"(?:^|\.\.\. )((?:not run|NOT COMPARED|measured|to replay): .*)", re.MULTILINE)
-NOTES_MAX = 40
 
 COLUMNS = ["gate", "result", "time", "date", "commit", "machine", "failures"]
 ROW = re.compile(
@@ -64,6 +63,8 @@ def current_commit():
     """Returns the last commit that changed anything but the record. Fails if there are uncommitted changes."""
     if changes := output_of("git", "status", "--porcelain", "--untracked-files=normal", *SOURCES):
         raise Error(f"a result belongs to a commit, but these files have changed:\n{changes}\nhint: commit them")
+    if output_of("git", "rev-parse", "--is-shallow-repository") == "true":
+        raise Error("a shallow clone does not show which commit last changed the sources\nhint: git fetch --unshallow")
     return output_of("git", "log", "-1", "--format=%H", *SOURCES)[:10]
 
 
@@ -179,9 +180,7 @@ def add(arguments):
     gates = read(RECORD)
     if arguments.gate not in gates:
         raise Error(f"the record was removed while {arguments.gate} ran\nhint: restore it, and run `.ci/run --release`")
-    notes = list(dict.fromkeys(NOTE.findall(arguments.output.read_text(errors="replace"))))
-    if len(notes) > NOTES_MAX:
-        notes[NOTES_MAX:] = [f"{len(notes) - NOTES_MAX} more lines"]
+    notes = dict.fromkeys(NOTE.findall(arguments.output.read_text(errors="replace")))
     gates[arguments.gate] = Gate(
         result=arguments.result,
         time=f"{arguments.seconds // 3600}:{arguments.seconds // 60 % 60:02}:{arguments.seconds % 60:02}",

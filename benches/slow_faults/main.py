@@ -55,7 +55,7 @@ def trial(args, system, case):
     """The namespaces end all processes of a trial. Its files are in memory, so only the fault slows a disk."""
     isolate = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
     options = {"running_s": args.running_s, "count": args.count, "server_flags": shlex.split(args.server_flags)}
-    command = [*isolate, sys.executable, "-B", TRIAL, json.dumps([args.mode, system, case, options])]
+    command = ["setpriv", "--pdeathsig", "KILL", *isolate, sys.executable, "-B", TRIAL, json.dumps([args.mode, system, case, options])]
     with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
         try:
             output = subprocess.check_output(command, cwd=directory, text=True)

@@ -176,6 +176,11 @@ class Record(unittest.TestCase):
         self.release("fmt", status=1)
         self.assertFalse((self.repository / RECORD).exists())
 
+    def test_a_process_that_a_gate_leaves_behind_does_not_stop_the_run(self):
+        self.program("fmt", f"tail --pid={os.getpid()} --follow /dev/null & exit 1")
+        self.assertEqual(self.release("fmt", "tidy", status=1), ["fmt", "tidy"])
+        self.release("tidy")
+
     def test_a_second_run_is_refused(self):
         self.program("fmt", f'EVERMIND_CI_CACHE="{self.home}/cache" .ci/run tidy; (($? == 2))')
         self.assertEqual(self.release("fmt"), ["fmt"])
