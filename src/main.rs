@@ -38,7 +38,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use self::admin::{audit, backup, cluster, context, init, keys, licences, tls};
 
 /// The global allocator. mimalloc suits the server, where most small allocations are freed on
-/// another thread. See docs/concepts/performance.md for measurements.
+/// another thread.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

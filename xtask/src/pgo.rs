@@ -3,7 +3,6 @@
 //!
 //! A request passes through thousands of small functions, and none of them takes much of the time.
 //! Only the compiler can improve such a profile, once it knows which branches are taken.
-//! docs/concepts/performance.md has the gain.
 
 mod training;
 

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
 /// Number of uncommitted proposals at which the leader holds back new operations to batch them. A
-/// lower limit slows workloads with few clients: see docs/concepts/performance.md.
+/// lower limit slows workloads with few clients.
 const INFLIGHT_MAX: usize = 24;
 
 #[derive(Default)]
