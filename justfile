@@ -560,10 +560,10 @@ kubernetes: _debug
 tokens: _debug
     {{ with_debug }} python3 -m tests.interop.tokens
 
-# The comparison with other systems (an idle machine)
+# The figures and charts of docs/concepts/performance.md, written to that page (root, an idle machine)
 [group("measurements")]
 figures:
-    cargo xtask bench --compare
+    python3 -m benches.figures
 
 # A fleet of more than 5,000 clients
 [group("measurements")]
