@@ -129,7 +129,7 @@ jobs:
       - run: |
           trap 'cat .ci/release-record.md >> "$GITHUB_STEP_SUMMARY"' EXIT
           rm -f .ci/release-record.md
-          .ci/record.py merge "$RUNNER_TEMP"/results/*/release-record.md
+          .ci/record.py merge "$RUNNER_TEMP"/results/*/*
       - uses: actions/upload-artifact@v4
         with:
           name: release-record
