@@ -19,9 +19,9 @@ const LOCK_FILE: &str = "lock";
 pub struct DirLock {
     /// An operator may delete the lock file in the belief that it is stale. The lock on the
     /// directory itself then still keeps a second process out.
-    _dir: File,
+    dir: File,
     /// On NFS, other machines cannot see a lock on a directory. So the lock file is locked too.
-    _file: Option<File>,
+    file: Option<File>,
 }
 
 impl DirLock {
@@ -68,12 +68,20 @@ impl DirLock {
             Err(TryLockError::WouldBlock) => Err(TryLockError::WouldBlock),
         };
         match locked {
-            Ok(()) => Ok(Self {
-                _dir: dir,
-                _file: file,
-            }),
+            Ok(()) => Ok(Self { dir, file }),
             Err(TryLockError::WouldBlock) => Err(DataDirError::InUse { path: path.into() }),
             Err(TryLockError::Error(source)) => Err(io_error(&path.join(LOCK_FILE))(source)),
+        }
+    }
+}
+
+/// If another thread is starting a process, that process shares the locks until its `exec`. Closing
+/// the files would then not release them.
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        for file in self.file.iter().chain([&self.dir]) {
+            // After an error, closing the file still releases its lock.
+            let _ = file.unlock();
         }
     }
 }
@@ -92,4 +100,19 @@ fn check_writable(dir: &Path) -> Result<(), DataDirError> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_its_descriptors_does_not_keep_a_dropped_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let lock = DirLock::take(dir.path()).unwrap();
+        let files = lock.file.iter().chain([&lock.dir]);
+        let _copies: Vec<File> = files.map(|file| file.try_clone().unwrap()).collect();
+        drop(lock);
+        DirLock::take(dir.path()).unwrap();
+    }
 }

@@ -133,8 +133,9 @@ fn wait_until_closed(dir: &Path) -> Result<(), TableError> {
     let deadline = Instant::now() + CLOSE_TIMEOUT;
     loop {
         match file.try_lock() {
-            // Closing the file releases the lock for sled.
-            Ok(()) => return Ok(()),
+            // If another thread is starting a process, that process shares the lock until its `exec`.
+            // Closing the file would then not release the lock for sled.
+            Ok(()) => return Ok(file.unlock()?),
             Err(TryLockError::WouldBlock) if Instant::now() < deadline => {
                 std::thread::sleep(Duration::from_millis(5));
             }
@@ -197,6 +198,23 @@ impl TableStore for SledTable {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_child_process_does_not_keep_the_lock_of_the_wait() {
+        let dir = tempfile::tempdir().unwrap();
+        let sleds_file = File::create(dir.path().join(SledTables::FILE)).unwrap();
+        let children = std::thread::spawn(|| {
+            for _ in 0..200 {
+                std::process::Command::new("true").status().unwrap();
+            }
+        });
+        while !children.is_finished() {
+            wait_until_closed(dir.path()).unwrap();
+            sleds_file.try_lock().unwrap();
+            sleds_file.unlock().unwrap();
+        }
+        children.join().unwrap();
+    }
 
     #[test]
     fn a_small_change_of_a_large_record_is_a_small_write() {
