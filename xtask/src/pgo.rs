@@ -17,6 +17,9 @@ use crate::workspace::Workspace;
 
 const PROFDATA: &str = "llvm-profdata";
 const HINT: &str = "hint: rustup component add llvm-tools";
+/// With a profile, LLVM inlines a function of any size if it is called often enough. That puts the
+/// busiest tasks into tokio's scheduler loop, and a function of that size stalls the compiler.
+const BOUNDED_INLINING: &str = "-Cllvm-args=-inline-enable-cost-benefit-analysis=false";
 
 /// Builds a server that counts its branches, runs it under load, and builds it again with these
 /// counts. Returns the path of the binary. `verb` is the cargo command that builds, such as
@@ -43,7 +46,7 @@ pub(crate) fn build(
     process::run(merge)?;
 
     let flag = format!("-Cprofile-use={}", profile.display());
-    let optimised = build("use", &[flags, &[&flag]].concat())?;
+    let optimised = build("use", &[flags, &[&flag, BOUNDED_INLINING]].concat())?;
     let program = dir.join("evermind");
     // A running binary cannot be overwritten, only replaced.
     let _ = fs::remove_file(&program);
