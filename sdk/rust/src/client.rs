@@ -126,7 +126,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::LockHeld`](crate::Code::LockHeld) if the lock is still held after the wait.
+    /// [`Code::LockHeld`] if the lock is still held after the wait.
     pub async fn acquire(&self, request: &AcquireRequest) -> Result<Response<Grant>, Error> {
         let mut request = normalized(request.clone());
         if request.uuid.is_some() {
@@ -143,9 +143,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free,
-    /// [`Code::NotOwner`](crate::Code::NotOwner) if another uuid holds it, and
-    /// [`Code::MaxHold`](crate::Code::MaxHold) if the lease cannot be extended that far.
+    /// [`Code::LockNotFound`] if the lock is free, [`Code::NotOwner`] if another uuid holds it, and
+    /// [`Code::MaxHold`] if the lease cannot be extended that far.
     pub async fn extend(
         &self,
         key: &str,
@@ -165,9 +164,9 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// The errors of [`Client::extend`], and [`Code::Forbidden`](crate::Code::Forbidden) for more
-    /// than 24 h without the permission `long_lease`. [`Error::Request`] if this client renews the
-    /// lock, because its guard would not notice the change.
+    /// The errors of [`Client::extend`], and [`Code::Forbidden`] for more than 24 h without the
+    /// permission `long_lease`. [`Error::Request`] if this client renews the lock, because its
+    /// guard would not notice the change.
     pub async fn set_lease(
         &self,
         key: &str,
@@ -188,8 +187,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// The errors of [`Client::set_lease`], and [`Code::GrantEnded`](crate::Code::GrantEnded) if
-    /// `uuid` holds another grant.
+    /// The errors of [`Client::set_lease`], and [`Code::GrantEnded`] if `uuid` holds another grant.
     pub async fn renew(
         &self,
         key: &str,
@@ -238,8 +236,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free,
-    /// [`Code::NotOwner`](crate::Code::NotOwner) if another uuid holds it.
+    /// [`Code::LockNotFound`] if the lock is free, [`Code::NotOwner`] if another uuid holds it.
     pub async fn release(&self, key: &str, uuid: &str) -> Result<Response<Released>, Error> {
         self.release_after(key, uuid, Duration::ZERO).await
     }
@@ -250,10 +247,9 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// The errors of [`Client::release`]. More than 24 h fails with
-    /// [`Code::Forbidden`](crate::Code::Forbidden) without the permission `long_lease`, and with
-    /// [`Code::InvalidRequest`](crate::Code::InvalidRequest) unless the lock is exclusive and has
-    /// no session. `uuid` then still holds the lock.
+    /// The errors of [`Client::release`]. More than 24 h fails with [`Code::Forbidden`] without the
+    /// permission `long_lease`, and with [`Code::InvalidRequest`] unless the lock is exclusive and
+    /// has no session. `uuid` then still holds the lock.
     pub async fn release_after(
         &self,
         key: &str,
@@ -295,7 +291,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free.
+    /// [`Code::LockNotFound`] if the lock is free.
     pub async fn show(&self, key: &str, stale: bool) -> Result<Response<LockInfo>, Error> {
         let consistency = if stale { "&consistency=stale" } else { "" };
         self.read(format!(

@@ -53,10 +53,10 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::LockHeld`](crate::Code::LockHeld) if the lock is still held after the wait,
-    /// [`Error::Lost`] if the grant expired before it arrived, [`Error::Reentrant`] inside
-    /// [`Client::with_lock`] on the same key, and [`Error::Request`] if the request has a session:
-    /// use [`Session::lock`](crate::Session::lock).
+    /// [`Code::LockHeld`] if the lock is still held after the wait, [`Error::Lost`] if the grant
+    /// expired before it arrived, [`Error::Reentrant`] inside [`Client::with_lock`] on the same
+    /// key, and [`Error::Request`] if the request has a session: use
+    /// [`Session::lock`](crate::Session::lock).
     pub async fn lock(&self, request: &AcquireRequest) -> Result<LockGuard, Error> {
         let request = as_new_holder(self, leased(request)?)?;
         let limit = self.limit_of(&request);
@@ -74,9 +74,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::GrantEnded`](crate::Code::GrantEnded) if the uuid does not hold that grant,
-    /// [`Code::Restoring`](crate::Code::Restoring) during the hold-off of a restore, and
-    /// [`Error::Request`] if the request has no uuid, or has a session.
+    /// [`Code::GrantEnded`] if the uuid does not hold that grant, [`Code::Restoring`] during the
+    /// hold-off of a restore, and [`Error::Request`] if the request has no uuid, or has a session.
     pub async fn adopt(&self, request: &AcquireRequest) -> Result<LockGuard, Error> {
         let request = normalized(AcquireRequest {
             adopt: true,
