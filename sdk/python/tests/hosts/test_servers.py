@@ -52,4 +52,6 @@ def test_a_server(
         server.terminate()
         assert slow.result() == 200
     assert server.wait(TEST_TIMEOUT) in (0, -signal.SIGTERM)
-    assert not evermind_client.lock(["count", "kept", "slow"]).locked()
+    assert not evermind_client.lock(["count", "slow"]).locked()
+    # Only the blocking client releases a lock that its holder has left behind.
+    assert evermind_client.lock("kept").locked() == (name == "fastapi")
