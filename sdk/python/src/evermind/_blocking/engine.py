@@ -92,9 +92,7 @@ def _release_finished(core: Core) -> None:
     if core.is_inherited:
         return
     for grant in list(core.in_use):
-        if not isinstance(grant, Grant) or not grant.thread:
-            continue
-        if grant.thread is threading.current_thread() or not grant.thread.is_alive():
+        if isinstance(grant, Grant) and grant.is_caller_finished and grant.is_caller_finished():
             core.runtime.post(partial(grant.abort, closed()))
             core.runtime.post(grant.discard)
 

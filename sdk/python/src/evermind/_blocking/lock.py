@@ -27,6 +27,7 @@ from evermind._misuse import BlockingOnly
 from evermind._options import Terms
 from evermind._outcome import Outcome, block_outcome, release_fields
 from evermind._records import Lease
+from evermind._runtime.native import watch_caller
 from evermind._time import Duration
 
 P = ParamSpec("P")
@@ -231,7 +232,7 @@ class Lock(BlockingOnly):
         refuse_reentry(core, self._terms, caller)
         call, held = Acquire(core, self._terms, wait), None
         call.in_block, call.on_lost = block is not None, self._on_lost
-        call.thread = threading.current_thread()
+        call.is_caller_finished = watch_caller()
         try:
             grant = runtime.call(self._take(call), core.config.telemetry.traceparent())
             call.succeed()

@@ -1,7 +1,6 @@
 """The acquire request, and the release of a grant that no caller uses."""
 
 import math
-import threading
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -53,8 +52,8 @@ class Acquire:
 
     _is_reported = False
     in_block = False
-    thread: threading.Thread | None = None
-    """The caller, in the blocking client."""
+    is_caller_finished: Callable[[], bool] | None = None
+    """Set by the blocking client. See `watch_caller`."""
     on_lost: Callable[[LockLost], object] | None = None
     undo: Callable[[], object] | None = None
 

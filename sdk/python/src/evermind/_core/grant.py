@@ -42,7 +42,7 @@ class Grant(ABC):
         self.keys = acquire.keys
         self.names = acquire.names
         self.uuid = acquire.uuid
-        self.thread = acquire.thread
+        self.is_caller_finished = acquire.is_caller_finished
         self.granted = granted
         self._in_block = acquire.in_block
         self._is_adopted = acquire.terms.adopt
