@@ -109,16 +109,18 @@ class RenewalTest {
 
   @Test
   @Tag("nightly")
-  void lateHandshakeStaysOpenAndDelaysNoAttempt() throws Exception {
+  void lateHandshakesStayOpenAndDelayNoAttempt() throws Exception {
     try (var unresponsive = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"))) {
       connect("https://127.0.0.1:" + unresponsive.getLocalPort());
       renew(Duration.ofSeconds(2), NO_HEDGE);
       try (Socket first = unresponsive.accept();
           Socket second = unresponsive.accept()) {
-        // This read ends when the second attempt is late too, and the client closes it.
-        second.getInputStream().readAllBytes();
-        first.setSoTimeout(1);
-        assertThrows(SocketTimeoutException.class, first.getInputStream()::readAllBytes);
+        // The third attempt begins when the second is late too.
+        unresponsive.accept().close();
+        for (Socket late : List.of(first, second)) {
+          late.setSoTimeout(1);
+          assertThrows(SocketTimeoutException.class, late.getInputStream()::readAllBytes);
+        }
       }
     }
   }
