@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde_json::{Value, json};
+
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;
 use crate::harness::history::History;
@@ -31,6 +33,34 @@ fn slow_a_node_that_lost_its_disk_is_replaced_under_load() {
     cluster.kill(other.expect("three nodes"));
     cluster.client(wiped).take("k", "u", 60_000);
     history.assert_safe();
+}
+
+/// For some seconds after a crash, the old member's last heartbeat still looks recent.
+#[test]
+fn slow_a_crashed_member_does_not_keep_its_replacement_out() {
+    let cluster = TestCluster::start();
+    let leader = cluster.leader();
+    let wiped = cluster.followers()[0];
+    let await_old_member = |field: &str, expected: Value| {
+        let what = format!("the old member's {field} is {expected}");
+        until(&what, SOON, || {
+            let view = cluster.status(leader)?;
+            let mut members = view["members"].as_array()?.iter();
+            let old = members.find(|member| member["id"] == wiped)?;
+            (old[field] == expected).then_some(())
+        });
+    };
+    await_old_member("stableInMs", json!(0));
+    cluster.node(wiped).wipe();
+    cluster.node(wiped).start();
+    until("the new node is a member", SOON, || {
+        (cluster.members(leader).len() == 4).then_some(())
+    });
+    // Like a node with a slow disk, the new node has not responded when the leader first checks.
+    cluster.pause(wiped);
+    await_old_member("state", json!("unreachable"));
+    let members = cluster.members(leader);
+    assert!(members.iter().any(|(id, _)| *id == 4), "{members:?}");
 }
 
 #[test]

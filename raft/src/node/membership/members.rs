@@ -307,6 +307,8 @@ impl Leader<'_> {
         let timing = self.settings.timing;
         let progress = Progress::of(&followers, |node| self.time_without_contact(node));
         let mut ready = progress.live();
+        // A node that has just crashed is live until `SILENCE_MAX`, but its connection has ended.
+        ready.retain(|node| self.peers.link_state(*node) == LinkState::Connected);
         ready.retain(|node| {
             let stability = self.leadership.health.stability.lock();
             stability.healthy_for(self.term, *node) >= Some(timing.promotion)

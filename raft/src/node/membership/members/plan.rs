@@ -19,7 +19,7 @@ pub(super) struct View {
     pub(super) voters: BTreeSet<NodeId>,
     pub(super) nodes: BTreeSet<NodeId>,
     pub(super) live: BTreeSet<NodeId>,
-    /// Nodes that have kept up with the log for long enough to be promoted.
+    /// Connected nodes that have kept up with the log for long enough to be promoted.
     pub(super) ready: BTreeSet<NodeId>,
     /// Nodes unresponsive for long enough to be replaced by a new node at the same address.
     pub(super) lost: BTreeSet<NodeId>,
