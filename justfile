@@ -443,7 +443,7 @@ rust-opentelemetry: _debug
 typescript-nightly: _debug
     {{ with_debug }} sdk/typescript/tasks.sh nightly
 
-# The Python client in real frameworks, and with other versions of Python
+# The Python client in real frameworks
 [group("nightly")]
 python-nightly: _debug
     {{ with_debug }} sdk/python/tasks.sh nightly
