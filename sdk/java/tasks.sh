@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The entry point for CI: tasks.sh lint | test | nightly | hosts | release PHASE | driver | overload | counter | format. Needs JDK 17+ and Maven.
+# The entry point for CI: tasks.sh lint | test | nightly | hosts | release PHASE | driver | overload | counter | format. Needs JDK 25 and Maven 3.10.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 # For the clusters of the tests, as in tests/harness/src/worker_threads.rs.
@@ -7,7 +7,7 @@ export EVERMIND_WORKER_THREADS=${EVERMIND_WORKER_THREADS:-4,1,2}
 
 repository=$HOME/.m2/repository
 json=$repository/com/grack/nanojson/1.10/nanojson-1.10.jar
-http=$repository/org/apache/httpcomponents/core5/httpcore5/5.3.6/httpcore5-5.3.6.jar
+http=$repository/org/apache/httpcomponents/core5/httpcore5/5.5.1/httpcore5-5.5.1.jar
 libraries=$json:$http
 # Short-lived JVMs do not repay the optimizing compiler or a concurrent collector.
 quick=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData)
@@ -26,7 +26,7 @@ build_jar() {
   [[ -f $jar.sum && $(<"$jar.sum") == "$sum" ]] && return
   rm -rf "$jar" "$jar".*
   mkdir -p "$jar.classes"
-  javac "${quick[@]/#/-J}" -encoding UTF-8 -proc:none -XDstringConcat=inline -cp "$libraries" \
+  javac "${quick[@]/#/-J}" -proc:none -XDstringConcat=inline -cp "$libraries" \
     -d "$jar.classes" "${sources[@]}" >&2
   jar "${quick[@]/#/-J}" --create --no-compress --file "$jar" -C "$jar.classes" .
   echo "$sum" >"$jar.sum"
@@ -77,7 +77,7 @@ hosts() {
   local options=(--activate-profiles hosts --projects 'hosts,evermind-opentelemetry' --also-make
     -Dtest='sh/evermind/hosts/*Test,sh/evermind/opentelemetry/*Test' -Dsurefire.failIfNoSpecifiedTests=false)
   run_tests "${options[@]}" -Dboot.version=3.5.16 -Dshedlock.version=6.10.0
-  run_tests "${options[@]}" -Dopentelemetry.version=1.68.0
+  run_tests "${options[@]}" -Dopentelemetry.version=1.69.1
 }
 
 # Builds the published modules for Maven Central, up to a phase: `verify`, or `deploy` to upload.
@@ -97,14 +97,7 @@ case ${1:-} in
     maven --activate-profiles hosts spotless:check
     release verify -Dgpg.skip
     hosts
-    # Java 21 and later have virtual threads, and other socket and TLS code.
-    newest=$(printf '%s\n' /usr/lib/jvm/*-2[1-9]-*/bin/java | tail -n 1)
-    newest=${EVERMIND_NEWEST_JAVA:-$newest}
-    if [[ ! -x $newest ]]; then
-      echo "Java 21 or later was not found; hint: set EVERMIND_NEWEST_JAVA to its bin/java" >&2
-      exit 1
-    fi
-    run_tests -Djvm="$newest" -DexcludedGroups=
+    run_tests -DexcludedGroups=
     ;;
   hosts) hosts ;;
   release) release "${@:2}" ;;

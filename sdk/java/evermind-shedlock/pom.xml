@@ -37,7 +37,7 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-nop</artifactId>
-      <version>2.0.19</version>
+      <version>2.0.20</version>
       <scope>test</scope>
     </dependency>
     <dependency>

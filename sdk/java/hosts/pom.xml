@@ -12,7 +12,7 @@
   <description>Tests of real Spring Boot applications. Not published.</description>
 
   <properties>
-    <boot.version>4.2.0</boot.version>
+    <boot.version>4.2.1</boot.version>
     <maven.install.skip>true</maven.install.skip>
     <maven.deploy.skip>true</maven.deploy.skip>
   </properties>

@@ -75,12 +75,11 @@ public class Locks {
     evermind
         .lockAsync(LockRequest.of("account-7"))
         .orTimeout(10, TimeUnit.SECONDS)
-        .thenAccept(
-            lock -> {
-              try (lock) {
-                write(lock);
-              }
-            })
+        .thenAccept(lock -> {
+          try (lock) {
+            write(lock);
+          }
+        })
         .join();
   }
 

@@ -142,18 +142,17 @@ final class Feed implements LockWatcher {
     if (!name.isEmpty()) {
       query.put(request.isPrefix() ? "prefix" : "key", name);
     }
-    return Outages.retry(
-        () -> {
-          CallSpec spec = CallSpec.get(path, query).until(Moment.after(WARN_AFTER));
-          if (previous != null) {
-            // Any node has the events, so watchers do not follow their client to the leader.
-            spec.stayWith(previous);
-          }
-          previous = spec;
-          boolean isPoll = query.containsKey("after");
-          Reply reply = core.call(isPoll ? spec.longPoll(POLL_MAX) : spec);
-          return reply.failedWith(absent) ? null : reply.orThrow();
-        });
+    return Outages.retry(() -> {
+      CallSpec spec = CallSpec.get(path, query).until(Moment.after(WARN_AFTER));
+      if (previous != null) {
+        // Any node has the events, so watchers do not follow their client to the leader.
+        spec.stayWith(previous);
+      }
+      previous = spec;
+      boolean isPoll = query.containsKey("after");
+      Reply reply = core.call(isPoll ? spec.longPoll(POLL_MAX) : spec);
+      return reply.failedWith(absent) ? null : reply.orThrow();
+    });
   }
 
   private static String cursorOf(JsonObject page) {

@@ -68,11 +68,10 @@ record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
     Callers.Task task =
         done -> {
           core.plainGrants.remove(uuid);
-          return request.start(
-              reply -> {
-                core.reporter.emit(hook -> hook.released(key, Release.isConfirmed(reply)));
-                done.accept(reply);
-              });
+          return request.start(reply -> {
+            core.reporter.emit(hook -> hook.released(key, Release.isConfirmed(reply)));
+            done.accept(reply);
+          });
         };
     return new PlainCall<>(
         core,

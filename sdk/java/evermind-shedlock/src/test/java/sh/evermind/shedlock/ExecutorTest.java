@@ -107,11 +107,10 @@ class ExecutorTest extends ProviderFixture {
       var keepAlive = new KeepAliveLockProvider(provider, fastScheduler);
       SimpleLock lock = keepAlive.lock(config(lease, ZERO)).orElseThrow();
       long start = System.nanoTime();
-      await(
-          () -> {
-            long elapsedNanos = System.nanoTime() - start;
-            return expiresIn().plusNanos(elapsedNanos).compareTo(lease.plusMillis(1500)) > 0;
-          });
+      await(() -> {
+        long elapsedNanos = System.nanoTime() - start;
+        return expiresIn().plusNanos(elapsedNanos).compareTo(lease.plusMillis(1500)) > 0;
+      });
       lock.unlock();
       assertTrue(isFree());
     } finally {

@@ -45,13 +45,12 @@ class FreezeTest extends ProviderFixture {
   void tryLockLogsTheFreeze() throws Exception {
     var logged = new CountDownLatch(1);
     Logger logger = Logger.getLogger("sh.evermind");
-    logger.setFilter(
-        entry -> {
-          if (entry.getMessage().contains("the sale")) {
-            logged.countDown();
-          }
-          return true;
-        });
+    logger.setFilter(entry -> {
+      if (entry.getMessage().contains("the sale")) {
+        logged.countDown();
+      }
+      return true;
+    });
     try {
       assertTrue(client.tryLock(name).isEmpty());
       logged.await();

@@ -37,11 +37,10 @@ class LockProviderTest extends ProviderFixture {
   void doesNotWaitForAnotherHolder() throws Exception {
     lock(HOUR, ZERO);
     var attempt = CompletableFuture.supplyAsync(() -> provider.lock(config(HOUR, ZERO)));
-    await(
-        () -> {
-          assertEquals(0, client.get(name).orElseThrow().waiting());
-          return attempt.isDone();
-        });
+    await(() -> {
+      assertEquals(0, client.get(name).orElseThrow().waiting());
+      return attempt.isDone();
+    });
     assertTrue(attempt.get().isEmpty());
   }
 

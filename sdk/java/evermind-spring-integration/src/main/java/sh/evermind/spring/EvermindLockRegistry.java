@@ -84,10 +84,9 @@ public final class EvermindLockRegistry
     return client
         .reentrantLock(key(lockKey))
         .heldLock()
-        .orElseThrow(
-            () ->
-                new IllegalMonitorStateException(
-                    "the current thread does not hold lock \"" + lockKey + "\""));
+        .orElseThrow(() ->
+            new IllegalMonitorStateException(
+                "the current thread does not hold lock \"" + lockKey + "\""));
   }
 
   /**

@@ -18,12 +18,11 @@ final class Link implements Closeable {
 
   Link(String endpoint) throws IOException {
     URI node = URI.create(endpoint);
-    start(
-        () -> {
-          while (true) {
-            connect(listener.accept(), node);
-          }
-        });
+    start(() -> {
+      while (true) {
+        connect(listener.accept(), node);
+      }
+    });
   }
 
   String endpoint() {

@@ -20,12 +20,11 @@ class LockConfigTest extends RegistryFixture {
       // Takes the place of the bean that reads the environment.
       context.registerBean("evermind", Evermind.class, () -> cluster.builder().build());
       context.register(LockConfig.class);
-      context.addApplicationListener(
-          event -> {
-            if (event instanceof OnGrantedEvent) {
-              granted.countDown();
-            }
-          });
+      context.addApplicationListener(event -> {
+        if (event instanceof OnGrantedEvent) {
+          granted.countDown();
+        }
+      });
       context.refresh();
       granted.await();
       assertTrue(client.get("scheduler").isPresent());

@@ -41,13 +41,12 @@ class LockRegistryTest extends RegistryFixture {
         };
     var workers = new ArrayList<Callable<Void>>();
     for (var locks : List.of(registry, registry, rival, rival)) {
-      workers.add(
-          () -> {
-            for (int i = 0; i < 10; i++) {
-              locks.executeLocked(key, increment);
-            }
-            return null;
-          });
+      workers.add(() -> {
+        for (int i = 0; i < 10; i++) {
+          locks.executeLocked(key, increment);
+        }
+        return null;
+      });
     }
     for (var result : threads.invokeAll(workers)) {
       result.get();
@@ -93,10 +92,8 @@ class LockRegistryTest extends RegistryFixture {
   void anInterruptEndsTheWaitOfExecuteLocked() throws Exception {
     rival.obtain(key).lock();
     var waiter =
-        threads.submit(
-            () ->
-                assertThrows(
-                    InterruptedException.class, () -> registry.executeLocked(key, () -> 1)));
+        threads.submit(() ->
+            assertThrows(InterruptedException.class, () -> registry.executeLocked(key, () -> 1)));
     await(() -> client.get(key).orElseThrow().waiting() == 1);
     threads.shutdownNow();
     waiter.get();
@@ -129,11 +126,10 @@ class LockRegistryTest extends RegistryFixture {
     DistributedLock lock = registry.obtain(key);
     lock.lock();
     threads
-        .submit(
-            () -> {
-              assertThrows(IllegalMonitorStateException.class, lock::unlock);
-              assertThrows(IllegalMonitorStateException.class, () -> registry.renewLock(key));
-            })
+        .submit(() -> {
+          assertThrows(IllegalMonitorStateException.class, lock::unlock);
+          assertThrows(IllegalMonitorStateException.class, () -> registry.renewLock(key));
+        })
         .get();
     registry.expireUnusedOlderThan(0);
     registry.renewLock(key);
@@ -187,11 +183,10 @@ class LockRegistryTest extends RegistryFixture {
   @Test
   void nothingIsKeptOfAnUnlockedKey() throws Exception {
     var unused = new WeakReference<>(lockAndUnlock(key + "-once"));
-    await(
-        () -> {
-          System.gc();
-          return unused.get() == null;
-        });
+    await(() -> {
+      System.gc();
+      return unused.get() == null;
+    });
   }
 
   private String lockAndUnlock(String lockKey) throws InterruptedException {

@@ -61,16 +61,14 @@ class AutoConfigurationTest {
             "evermind.owner=pod-1",
             "evermind.timeout=30s",
             "evermind.shedlock.renew=true")
-        .run(
-            context -> {
-              var job =
-                  new LockConfiguration(Instant.now(), "job", Duration.ofHours(1), Duration.ZERO);
-              SimpleLock lock = context.getBean(LockProvider.class).lock(job).orElseThrow();
-              EvermindLockProvider.heldLock().ensureHeld();
-              assertThat(observer.get("billing/job").orElseThrow().owner()).contains("pod-1");
-              assertThat(acquired.get()).isEqualTo("job");
-              lock.unlock();
-            });
+        .run(context -> {
+          var job = new LockConfiguration(Instant.now(), "job", Duration.ofHours(1), Duration.ZERO);
+          SimpleLock lock = context.getBean(LockProvider.class).lock(job).orElseThrow();
+          EvermindLockProvider.heldLock().ensureHeld();
+          assertThat(observer.get("billing/job").orElseThrow().owner()).contains("pod-1");
+          assertThat(acquired.get()).isEqualTo("job");
+          lock.unlock();
+        });
   }
 
   // Spring destroys beans in the reverse order of their creation, and this scheduler is older.
@@ -93,12 +91,11 @@ class AutoConfigurationTest {
             "spring.lifecycle.timeout-per-shutdown-phase=10ms",
             "evermind.base-url=" + cluster.endpoints().get(0),
             "evermind.api-key=" + cluster.apiKey())
-        .run(
-            context -> {
-              var executor = new DefaultLockingTaskExecutor(context.getBean(LockProvider.class));
-              context.getBean(Executor.class).execute(() -> executor.executeWithLock(task, job));
-              started.get();
-            });
+        .run(context -> {
+          var executor = new DefaultLockingTaskExecutor(context.getBean(LockProvider.class));
+          context.getBean(Executor.class).execute(() -> executor.executeWithLock(task, job));
+          started.get();
+        });
     assertThat(observer.get("export")).isEmpty();
   }
 
@@ -108,12 +105,11 @@ class AutoConfigurationTest {
         .withBean("own", LockClient.class, () -> own)
         .withBean(LockProvider.class, () -> job -> Optional.empty())
         .withPropertyValues("management.health.evermind.enabled=false")
-        .run(
-            context ->
-                assertThat(context)
-                    .hasSingleBean(LockClient.class)
-                    .hasSingleBean(LockProvider.class)
-                    .doesNotHaveBean("evermindHealthIndicator"));
+        .run(context ->
+            assertThat(context)
+                .hasSingleBean(LockClient.class)
+                .hasSingleBean(LockProvider.class)
+                .doesNotHaveBean("evermindHealthIndicator"));
   }
 
   @Test
@@ -127,24 +123,21 @@ class AutoConfigurationTest {
     runner
         .withClassLoader(loader)
         .withPropertyValues("evermind.api-key=secret")
-        .run(
-            context -> {
-              assertThat(context)
-                  .hasSingleBean(Evermind.class)
-                  .doesNotHaveBean("evermindLockProvider")
-                  .doesNotHaveBean("evermindLockRegistry")
-                  .doesNotHaveBean("evermindHealthIndicator");
-              assertThat(context.getBean(EvermindProperties.class).toString())
-                  .doesNotContain("secret");
-            });
+        .run(context -> {
+          assertThat(context)
+              .hasSingleBean(Evermind.class)
+              .doesNotHaveBean("evermindLockProvider")
+              .doesNotHaveBean("evermindLockRegistry")
+              .doesNotHaveBean("evermindHealthIndicator");
+          assertThat(context.getBean(EvermindProperties.class).toString()).doesNotContain("secret");
+        });
   }
 
   @Test
   void anInvalidPropertyFailsTheStart() {
     runner
         .withPropertyValues("evermind.api-key=secret", "evermind.timeout=-1s")
-        .run(
-            context ->
-                assertThat(context).getFailure().rootCause().hasMessageContaining("timeout"));
+        .run(context ->
+            assertThat(context).getFailure().rootCause().hasMessageContaining("timeout"));
   }
 }

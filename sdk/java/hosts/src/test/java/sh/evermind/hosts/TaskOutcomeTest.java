@@ -41,11 +41,10 @@ class TaskOutcomeTest {
         .withConfiguration(AutoConfigurations.of(EvermindAutoConfiguration.class))
         .withBean(LockClient.class, () -> client)
         .withUserConfiguration(Locking.class, Jobs.class)
-        .run(
-            context -> {
-              context.getBean(Jobs.class).succeed();
-              assertThatIOException().isThrownBy(context.getBean(Jobs.class)::fail);
-            });
+        .run(context -> {
+          context.getBean(Jobs.class).succeed();
+          assertThatIOException().isThrownBy(context.getBean(Jobs.class)::fail);
+        });
     assertThat(historyAfterRelease(cluster, "succeeds")).contains("\"success\"");
     assertThat(historyAfterRelease(cluster, "fails"))
         .contains("\"failure\"", "\"java.io.IOException\"");

@@ -93,11 +93,10 @@ class CloseTest {
   void callbackMayCloseItsClient(Evermind evermind) throws Exception {
     CountDownLatch closed = new CountDownLatch(1);
     Session session = evermind.openSession(HOUR);
-    session.onEnd(
-        loss -> {
-          evermind.close();
-          closed.countDown();
-        });
+    session.onEnd(loss -> {
+      evermind.close();
+      closed.countDown();
+    });
     session.close();
     closed.await();
   }
@@ -124,12 +123,11 @@ class CloseTest {
     Evermind evermind = cluster.builder().build();
     CountDownLatch closing = new CountDownLatch(1);
     HeldLock lock = evermind.lock(LockRequest.of("second").withLease(HOUR));
-    lock.onLost(
-        loss -> {
-          evermind.close();
-          closing.countDown();
-          lock.releaseAsync();
-        });
+    lock.onLost(loss -> {
+      evermind.close();
+      closing.countDown();
+      lock.releaseAsync();
+    });
     Thread first = new Thread(evermind::close);
     first.start();
     closing.await();
@@ -141,11 +139,10 @@ class CloseTest {
   @Test
   void closedClientIsGarbage(DevCluster cluster) throws Exception {
     WeakReference<Telemetry> hook = hookOfAClosedClient(cluster);
-    until(
-        () -> {
-          System.gc();
-          return hook.refersTo(null);
-        });
+    until(() -> {
+      System.gc();
+      return hook.refersTo(null);
+    });
   }
 
   /** All parts of a client refer to its hook. */

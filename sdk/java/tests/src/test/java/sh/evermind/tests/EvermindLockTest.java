@@ -51,12 +51,11 @@ class EvermindLockTest {
     var yielding =
         Threads.start(() -> assertThrows(InterruptedException.class, lock::lockInterruptibly));
     var insisting =
-        Threads.start(
-            () -> {
-              lock.lock();
-              lock.unlock();
-              return Thread.interrupted();
-            });
+        Threads.start(() -> {
+          lock.lock();
+          lock.unlock();
+          return Thread.interrupted();
+        });
     until(() -> evermind.get("interrupt").orElseThrow().waiting() == 2);
 
     insisting.thread().interrupt();
@@ -144,15 +143,14 @@ class EvermindLockTest {
     List<Threads.Running<Void>> workers = new ArrayList<>();
     for (int worker = 0; worker < 8; worker++) {
       workers.add(
-          Threads.start(
-              () -> {
-                for (int turn = 0; turn < 5; turn++) {
-                  lock.lock();
-                  tokens.add(lock.heldLock().orElseThrow().fencingToken());
-                  lock.unlock();
-                }
-                return null;
-              }));
+          Threads.start(() -> {
+            for (int turn = 0; turn < 5; turn++) {
+              lock.lock();
+              tokens.add(lock.heldLock().orElseThrow().fencingToken());
+              lock.unlock();
+            }
+            return null;
+          }));
     }
     for (var worker : workers) {
       worker.result().get();

@@ -101,12 +101,11 @@ class FuturesTest {
       stages[i] =
           evermind
               .lockAsync(request("stages").shared())
-              .thenAccept(
-                  lock -> {
-                    poolIsFull.countDown();
-                    proceed.join();
-                    lock.releaseAsync().join();
-                  });
+              .thenAccept(lock -> {
+                poolIsFull.countDown();
+                proceed.join();
+                lock.releaseAsync().join();
+              });
     }
     writer.close();
     poolIsFull.await();

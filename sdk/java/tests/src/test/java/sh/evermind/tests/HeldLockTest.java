@@ -78,11 +78,10 @@ class HeldLockTest {
     CompletableFuture<Void> finish = new CompletableFuture<>();
     session
         .lock("callback")
-        .onLost(
-            loss -> {
-              entered.complete(null);
-              finish.join();
-            });
+        .onLost(loss -> {
+          entered.complete(null);
+          finish.join();
+        });
     session.close();
     entered.get();
     evermind.lock("after-callback").close();

@@ -54,10 +54,9 @@ class HostTest {
     logger.setFilter(record -> record.getThrown() != null && !logged.complete(record.getThrown()));
     Session session = evermind.openSession(Duration.ofHours(1));
     Error error = new AssertionError();
-    session.onEnd(
-        loss -> {
-          throw error;
-        });
+    session.onEnd(loss -> {
+      throw error;
+    });
     session.close();
     assertEquals(error, logged.get());
   }
@@ -86,12 +85,10 @@ class HostTest {
     Queue<String> messages = new ConcurrentLinkedQueue<>();
     logger.setFilter(record -> !messages.add(record.getMessage()));
     evermind.lock("dropped");
-    until(
-        () -> {
-          System.gc();
-          return messages.stream()
-              .anyMatch(text -> text.contains("\"dropped\" was garbage-collected"));
-        });
+    until(() -> {
+      System.gc();
+      return messages.stream().anyMatch(text -> text.contains("\"dropped\" was garbage-collected"));
+    });
     assertTrue(evermind.get("dropped").isPresent());
   }
 

@@ -55,11 +55,10 @@ class LeaderTest {
       LockWatcher watcher = evermind.watch(WatchRequest.prefix(""));
       follower = watcher.next().key().orElseThrow();
       hasMoved = false;
-      until(
-          () -> {
-            evermind.tryLock("k");
-            return hasMoved;
-          });
+      until(() -> {
+        evermind.tryLock("k");
+        return hasMoved;
+      });
       return watcher.next().key().orElseThrow();
     }
   }

@@ -63,11 +63,10 @@ class ProxyTest {
   @Test
   void requestsUseTheProxyOfTheJvm() throws Exception {
     CompletableFuture<URI> target = new CompletableFuture<>();
-    startProxy(
-        exchange -> {
-          target.complete(exchange.getRequestURI());
-          FREE.handle(exchange);
-        });
+    startProxy(exchange -> {
+      target.complete(exchange.getRequestURI());
+      FREE.handle(exchange);
+    });
     read("http://locks.example/base");
     assertEquals("http://locks.example/base/v1/locks?key=k", target.get().toString());
   }
@@ -109,16 +108,14 @@ class ProxyTest {
       ProxySelector.setDefault(
           ProxySelector.of(new InetSocketAddress("127.0.0.1", listener.getLocalPort())));
       CompletableFuture<String> line = new CompletableFuture<>();
-      Threads.start(
-          () -> {
-            try (Socket client = listener.accept()) {
-              var head =
-                  new BufferedReader(new InputStreamReader(client.getInputStream(), US_ASCII));
-              line.complete(head.lines().takeWhile(text -> !text.isEmpty()).toList().get(0));
-              client.getOutputStream().write("HTTP/1.1 403 No\r\n\r\n".getBytes(US_ASCII));
-              return null;
-            }
-          });
+      Threads.start(() -> {
+        try (Socket client = listener.accept()) {
+          var head = new BufferedReader(new InputStreamReader(client.getInputStream(), US_ASCII));
+          line.complete(head.lines().takeWhile(text -> !text.isEmpty()).toList().get(0));
+          client.getOutputStream().write("HTTP/1.1 403 No\r\n\r\n".getBytes(US_ASCII));
+          return null;
+        }
+      });
       var failure = assertThrows(EvermindException.class, () -> read("https://[2001:db8::1]:7601"));
       assertEquals("http_403", failure.code());
       assertEquals("CONNECT [2001:db8::1]:7601 HTTP/1.1", line.get());
@@ -163,15 +160,14 @@ class ProxyTest {
   }
 
   private void startProxyWithPassword(HttpHandler node) throws IOException {
-    startProxy(
-        exchange -> {
-          if (CREDENTIALS.equals(exchange.getRequestHeaders().getFirst("Proxy-Authorization"))) {
-            node.handle(exchange);
-          } else {
-            exchange.getResponseHeaders().add("Proxy-Authenticate", "Basic realm=\"office\"");
-            reply(407, "Sign in").handle(exchange);
-          }
-        });
+    startProxy(exchange -> {
+      if (CREDENTIALS.equals(exchange.getRequestHeaders().getFirst("Proxy-Authorization"))) {
+        node.handle(exchange);
+      } else {
+        exchange.getResponseHeaders().add("Proxy-Authenticate", "Basic realm=\"office\"");
+        reply(407, "Sign in").handle(exchange);
+      }
+    });
   }
 
   private void startProxy(HttpHandler handler) throws IOException {

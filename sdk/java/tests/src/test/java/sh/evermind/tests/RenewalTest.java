@@ -204,12 +204,11 @@ class RenewalTest {
 
   /** Blocks the thread that looks up the proxy and the addresses of a host. */
   private void stallRouteTo(String host) {
-    onLookup(
-        uri -> {
-          if (host.equals(uri.getHost())) {
-            ended.join();
-          }
-        });
+    onLookup(uri -> {
+      if (host.equals(uri.getHost())) {
+        ended.join();
+      }
+    });
   }
 
   /** Each lookup of a name begins by asking for its proxy. */

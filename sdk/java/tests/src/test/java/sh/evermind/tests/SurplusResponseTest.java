@@ -24,13 +24,12 @@ class SurplusResponseTest {
                 .apiKey("key")
                 .timeout(Duration.ofMinutes(10))
                 .build()) {
-      Threads.start(
-          () -> {
-            while (true) {
-              Socket client = proxy.accept();
-              Threads.start(() -> respondTwice(client));
-            }
-          });
+      Threads.start(() -> {
+        while (true) {
+          Socket client = proxy.accept();
+          Threads.start(() -> respondTwice(client));
+        }
+      });
       evermind.get("first");
       assertDoesNotThrow(() -> evermind.get("second"));
     }

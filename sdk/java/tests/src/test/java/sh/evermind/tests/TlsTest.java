@@ -99,13 +99,12 @@ class TlsTest {
     try (Tunnel tunnel = new Tunnel(URI.create(cluster.endpoints().get(0)).getPort(), cancel);
         Evermind evermind = cluster.builder().endpoints("https://localhost:1").build()) {
       ProxySelector.setDefault(tunnel.selector());
-      Threads.until(
-          () -> {
-            synchronized (latest) {
-              latest.set(evermind.getAsync("tls"));
-            }
-            return latest.get().handle((lock, error) -> error == null).get();
-          });
+      Threads.until(() -> {
+        synchronized (latest) {
+          latest.set(evermind.getAsync("tls"));
+        }
+        return latest.get().handle((lock, error) -> error == null).get();
+      });
     } finally {
       ProxySelector.setDefault(previous);
     }

@@ -49,7 +49,8 @@ class TokenProviderTest {
   private static final String SUCCESS =
       """
       {"acquired":true,"released":true,"fencingToken":1,"expiresIn":20000,"waited":0,"key":"k",
-       "config":{"lease":30000},"cursor":"c","events":[{"type":"granted"}]}""";
+       "config":{"lease":30000},"cursor":"c","events":[{"type":"granted"}]}\
+      """;
 
   private final AtomicInteger calls = new AtomicInteger();
   private final Callable<String> counting = () -> calls.incrementAndGet() + "\n";
@@ -222,11 +223,10 @@ class TokenProviderTest {
     var last = new AtomicReference<EvermindException>();
     try (Evermind evermind =
         builder().tokenProvider(provider).timeout(Duration.ofMillis(300)).build()) {
-      until(
-          () -> {
-            last.set(assertThrows(EvermindException.class, () -> evermind.get("k")));
-            return last.get() instanceof AuthenticationException e && e.getMessage().contains(text);
-          });
+      until(() -> {
+        last.set(assertThrows(EvermindException.class, () -> evermind.get("k")));
+        return last.get() instanceof AuthenticationException e && e.getMessage().contains(text);
+      });
     }
     return last.get();
   }

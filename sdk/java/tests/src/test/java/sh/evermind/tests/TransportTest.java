@@ -58,15 +58,14 @@ class TransportTest {
   @Test
   void endlessResponseIsCutOff() throws Exception {
     String url =
-        serve(
-            exchange -> {
-              exchange.sendResponseHeaders(200, 0);
-              // Far beyond the limit and the socket buffers. The write fails when the client
-              // leaves.
-              for (int mebibytes = 0; mebibytes < 64; mebibytes++) {
-                exchange.getResponseBody().write(new byte[1 << 20]);
-              }
-            });
+        serve(exchange -> {
+          exchange.sendResponseHeaders(200, 0);
+          // Far beyond the limit and the socket buffers. The write fails when the client
+          // leaves.
+          for (int mebibytes = 0; mebibytes < 64; mebibytes++) {
+            exchange.getResponseBody().write(new byte[1 << 20]);
+          }
+        });
     assertNotUnderstood(url);
   }
 
@@ -100,11 +99,10 @@ class TransportTest {
   void longWaitContinuesUnderNewNumbersAndKeepsThePreviousOpen() throws Exception {
     BlockingQueue<String> numbers = new LinkedBlockingQueue<>();
     String url =
-        serve(
-            exchange -> {
-              numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
-              queue(exchange);
-            });
+        serve(exchange -> {
+          numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
+          queue(exchange);
+        });
     // A window of 30 s is due for its renewal as soon as it has a heartbeat.
     CallSpec spec = acquire().waitFor(Durations.FOREVER, Duration.ofSeconds(30));
     run(
@@ -126,13 +124,12 @@ class TransportTest {
   void longWaitContinuesAfterAPauseThatOutlastedItsWindow() throws Exception {
     BlockingQueue<String> numbers = new LinkedBlockingQueue<>();
     String url =
-        serve(
-            exchange -> {
-              numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
-              if (numbers.size() == 1) {
-                reply(423, "{\"code\":\"lock_held\"}").handle(exchange);
-              }
-            });
+        serve(exchange -> {
+          numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
+          if (numbers.size() == 1) {
+            reply(423, "{\"code\":\"lock_held\"}").handle(exchange);
+          }
+        });
     CallSpec spec = acquire().waitFor(Durations.FOREVER, Duration.ofNanos(1_000));
     run(url, spec, () -> until(() -> new HashSet<>(numbers).size() >= 2));
   }
@@ -141,23 +138,20 @@ class TransportTest {
   void refusalByAProxyDoesNotLeaveTheLockOfASession() throws Exception {
     CountDownLatch releases = new CountDownLatch(2);
     String url =
-        serve(
-            exchange -> {
-              String path = exchange.getRequestURI().getPath();
-              if (path.equals(CallSpec.RELEASE)) {
-                releases.countDown();
-              }
-              if (path.equals(CallSpec.CLOSE_SESSION)) {
-                exchange.sendResponseHeaders(204, -1);
-                exchange.close();
-                return;
-              }
-              boolean isAccepted = path.equals(CallSpec.OPEN_SESSION) || releases.getCount() == 0;
-              reply(
-                      isAccepted ? 200 : 404,
-                      "{\"id\":\"s\",\"released\":true,\"expiresIn\":3600000}")
-                  .handle(exchange);
-            });
+        serve(exchange -> {
+          String path = exchange.getRequestURI().getPath();
+          if (path.equals(CallSpec.RELEASE)) {
+            releases.countDown();
+          }
+          if (path.equals(CallSpec.CLOSE_SESSION)) {
+            exchange.sendResponseHeaders(204, -1);
+            exchange.close();
+            return;
+          }
+          boolean isAccepted = path.equals(CallSpec.OPEN_SESSION) || releases.getCount() == 0;
+          reply(isAccepted ? 200 : 404, "{\"id\":\"s\",\"released\":true,\"expiresIn\":3600000}")
+              .handle(exchange);
+        });
     try (Evermind evermind =
         Evermind.builder().endpoints(url).apiKey("key").timeout(TIMEOUT).build()) {
       Session session = evermind.openSession(Duration.ofHours(1));
@@ -171,27 +165,24 @@ class TransportTest {
     AtomicInteger singles = new AtomicInteger();
     AtomicInteger batched = new AtomicInteger();
     String url =
-        serve(
-            exchange -> {
-              // No response, as from a node that hangs.
-              byte[] body = exchange.getRequestBody().readAllBytes();
-              if (exchange.getRequestURI().getPath().equals(CallSpec.EXTEND)) {
-                singles.incrementAndGet();
-              } else {
-                batched.addAndGet(
-                    new String(body, StandardCharsets.UTF_8).split("extend").length - 1);
-              }
-            });
+        serve(exchange -> {
+          // No response, as from a node that hangs.
+          byte[] body = exchange.getRequestBody().readAllBytes();
+          if (exchange.getRequestURI().getPath().equals(CallSpec.EXTEND)) {
+            singles.incrementAndGet();
+          } else {
+            batched.addAndGet(new String(body, StandardCharsets.UTF_8).split("extend").length - 1);
+          }
+        });
     Transport transport = transport(url);
     try {
-      transport.monitor.enter(
-          () -> {
-            for (int i = 0; i < 200; i++) {
-              CallSpec spec = CallSpec.post(CallSpec.EXTEND, new JsonObject());
-              transport.start(
-                  spec.renewal(Duration.ofMillis(250), Duration.ZERO, reply -> true), reply -> {});
-            }
-          });
+      transport.monitor.enter(() -> {
+        for (int i = 0; i < 200; i++) {
+          CallSpec spec = CallSpec.post(CallSpec.EXTEND, new JsonObject());
+          transport.start(
+              spec.renewal(Duration.ofMillis(250), Duration.ZERO, reply -> true), reply -> {});
+        }
+      });
       until(() -> batched.get() > 200 || singles.get() >= 400);
       assertTrue(batched.get() > 200, "no hedged request was in a batch");
     } finally {
@@ -205,12 +196,11 @@ class TransportTest {
     AtomicBoolean responds = new AtomicBoolean();
     Transport transport =
         transport(
-            serve(
-                exchange -> {
-                  if (responds.get()) {
-                    reply(200, "{}").handle(exchange);
-                  }
-                }));
+            serve(exchange -> {
+              if (responds.get()) {
+                reply(200, "{}").handle(exchange);
+              }
+            }));
     Core core = new Core(transport, "", null, true, true);
     try {
       var open = core.callers.submit(core.task(acquire()), Reply::failure);
@@ -232,12 +222,11 @@ class TransportTest {
   void waitIsRepeatedIfItsResponseEndsWithoutAnOutcome() throws Exception {
     BlockingQueue<String> numbers = new LinkedBlockingQueue<>();
     String url =
-        serve(
-            exchange -> {
-              numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
-              queue(exchange);
-              exchange.close();
-            });
+        serve(exchange -> {
+          numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
+          queue(exchange);
+          exchange.close();
+        });
     CallSpec spec = acquire().waitFor(TIMEOUT, TIMEOUT);
     run(url, spec, () -> assertEquals(numbers.take(), numbers.take()));
   }

@@ -29,13 +29,12 @@ final class Tunnel implements AutoCloseable {
 
   /** Requires these Basic credentials, unless they are null. */
   Tunnel(int port, Runnable onConnect, String credentials) throws IOException {
-    Threads.start(
-        () -> {
-          while (true) {
-            Socket client = listener.accept();
-            Threads.start(() -> forward(client, port, onConnect, credentials));
-          }
-        });
+    Threads.start(() -> {
+      while (true) {
+        Socket client = listener.accept();
+        Threads.start(() -> forward(client, port, onConnect, credentials));
+      }
+    });
   }
 
   ProxySelector selector() {

@@ -40,14 +40,13 @@ class VirtualThreadsTest {
       }
     }
     threads
-        .submit(
-            () -> {
-              try (evermind) {
-                var lock = evermind.lock(LockRequest.of("virtual").withLease(Duration.ofHours(1)));
-                lock.onLost(loss -> lock.releaseAsync());
-                return lock;
-              }
-            })
+        .submit(() -> {
+          try (evermind) {
+            var lock = evermind.lock(LockRequest.of("virtual").withLease(Duration.ofHours(1)));
+            lock.onLost(loss -> lock.releaseAsync());
+            return lock;
+          }
+        })
         .get();
   }
 

@@ -93,12 +93,11 @@ public final class Callers {
           }
         };
     Pending call = new Pending(reply -> inPool(future.offer(() -> complete.accept(reply))));
-    future.whenComplete(
-        (value, error) -> {
-          if (call.reply == null) {
-            monitor.enter(() -> call.fail(Failure.CANCELLED));
-          }
-        });
+    future.whenComplete((value, error) -> {
+      if (call.reply == null) {
+        monitor.enter(() -> call.fail(Failure.CANCELLED));
+      }
+    });
     monitor.enter(() -> call.start(task));
     return future;
   }

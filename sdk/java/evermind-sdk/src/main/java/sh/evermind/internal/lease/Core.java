@@ -136,12 +136,11 @@ public final class Core {
     List<Hold> held = new ArrayList<>();
     List<KeptSession> open = new ArrayList<>();
     try {
-      monitor.enter(
-          () -> {
-            held.addAll(holds.snapshot());
-            open.addAll(sessions.snapshot());
-            beginClose();
-          });
+      monitor.enter(() -> {
+        held.addAll(holds.snapshot());
+        open.addAll(sessions.snapshot());
+        beginClose();
+      });
       await(plainEnd, () -> releases.size() == 0 && !plainGrants.isAnyHeldByAnotherThread(closer));
       await(
           end,
@@ -151,13 +150,12 @@ public final class Core {
             return held.isEmpty() && transport.isIdle() && releases.size() == 0;
           });
     } finally {
-      monitor.enter(
-          () -> {
-            held.stream().filter(Core::isInUse).forEach(this::warnOfLeftLock);
-            releases.snapshot().forEach(Release::giveUp);
-            transport.close();
-            callers.failAll(Failure.CLOSED);
-          });
+      monitor.enter(() -> {
+        held.stream().filter(Core::isInUse).forEach(this::warnOfLeftLock);
+        releases.snapshot().forEach(Release::giveUp);
+        transport.close();
+        callers.failAll(Failure.CLOSED);
+      });
       watchdog.stop();
       monitor.pools.stop();
     }

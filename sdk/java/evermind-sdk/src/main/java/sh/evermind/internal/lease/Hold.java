@@ -117,17 +117,16 @@ public abstract class Hold implements TimerGroup.Member {
 
   /** Makes an exclusive lock shared. If that fails, it may stay exclusive, which is safe. */
   public final Runnable downgrade(Consumer<Reply> done) {
-    return acquisition.downgrade(
-        reply -> {
-          Failure failure = reply.failure();
-          if (reply.failedWith("lock_held")
-              || (failure == null && reply.body().getLong("fencingToken") != fencingToken)) {
-            lose(Failure.of("lock_lost", "its grant ended before the downgrade"));
-          } else if (failure != null) {
-            core.reporter.warn(acquisition + " may still be exclusive: " + failure.message());
-          }
-          done.accept(reply);
-        });
+    return acquisition.downgrade(reply -> {
+      Failure failure = reply.failure();
+      if (reply.failedWith("lock_held")
+          || (failure == null && reply.body().getLong("fencingToken") != fencingToken)) {
+        lose(Failure.of("lock_lost", "its grant ended before the downgrade"));
+      } else if (failure != null) {
+        core.reporter.warn(acquisition + " may still be exclusive: " + failure.message());
+      }
+      done.accept(reply);
+    });
   }
 
   @Override

@@ -134,12 +134,11 @@ public final class Release implements TimerGroup.Member {
    * while the request is still queued.
    */
   void preferAsync(List<String> keys) {
-    spec.preferAsync(
-        () -> {
-          accepted = spec;
-          core.acceptedReleases.add(this, keys);
-          scopedCallers.forEach(Runnable::run);
-        });
+    spec.preferAsync(() -> {
+      accepted = spec;
+      core.acceptedReleases.add(this, keys);
+      scopedCallers.forEach(Runnable::run);
+    });
   }
 
   /** Runs a task once the leader has accepted the release, which may never happen. */

@@ -75,14 +75,13 @@ public final class Monitor {
 
   /** Starts a task that blocks in an I/O thread, after the current section. */
   public void offload(Runnable task) {
-    defer(
-        () -> {
-          try {
-            io.execute(task);
-          } catch (RejectedExecutionException e) {
-            // The client was closed meanwhile, and has failed all calls.
-          }
-        });
+    defer(() -> {
+      try {
+        io.execute(task);
+      } catch (RejectedExecutionException e) {
+        // The client was closed meanwhile, and has failed all calls.
+      }
+    });
   }
 
   /** Returns the latest fault, or null. Any thread may call this. */
