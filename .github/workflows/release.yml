@@ -150,7 +150,7 @@ jobs:
       - if: matrix.to == 'npm'
         uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       # `evermind` comes last, because it depends on the others. Without --tag, npm refuses a version
       # below a previous owner's. Provenance needs a `repository`, which the server's packages lack.
       - if: matrix.to == 'npm'
@@ -184,6 +184,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - name: Make the README's links absolute, because PyPI does not resolve them
         run: sed -i "s|](\.\./\.\./|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_SHA/|g" sdk/python/README.md
       - run: |
