@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Usage: tasks.sh lint | test | nightly | hosts | docs | driver | overload | counter
-# Needs Python 3.11 or later (for tooz), with pip 22.3 or later.
+# Needs Python 3.15 or later, with pip.
 # The tests take the server from EVERMIND_BIN, or else from PATH.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -9,30 +9,30 @@ export EVERMIND_WORKER_THREADS=${EVERMIND_WORKER_THREADS:-4,1,2}
 # Without cached bytecode, every process of the tests would compile its modules again.
 unset PYTHONDONTWRITEBYTECODE
 
-# environment DIRECTORY PYTHON PIP_ARGUMENT...: installs this package, unless nothing has changed.
+# environment DIRECTORY PIP_ARGUMENT...: installs this package, unless nothing has changed.
 environment() {
-  local directory=$1 python=$2 stamp
-  shift 2
-  stamp=$({ echo "$PWD $*"; cat pyproject.toml requirements-*.txt; } | cksum)
+  local directory=$1 stamp
+  shift
+  stamp=$({ echo "$PWD $*"; python3 -VV; cat pyproject.toml requirements-*.txt; } | cksum)
   [[ $stamp == "$(cat "$directory/stamp" 2>/dev/null)" ]] && return
-  [[ -x $directory/bin/python ]] || "$python" -m venv --without-pip "$directory"
+  python3 -m venv --clear --without-pip "$directory"
   python3 -m pip --python "$directory/bin/python" --disable-pip-version-check \
     install --quiet --no-compile -e . "$@" >&2
   echo "$stamp" >"$directory/stamp"
 }
 
-tools() { environment .venv python3 -r requirements-dev.txt; }
+tools() { environment .venv -r requirements-dev.txt; }
 
 # Prints the command of a program in conformance/.
 driver() {
-  environment .venv-driver python3
+  environment .venv-driver
   # The drivers start concurrently, so each would compile the modules.
   .venv-driver/bin/python -c 'import evermind.aio'
   printf '%s\n' "$PWD/.venv-driver/bin/python" "$PWD/conformance/$1"
 }
 
 hosts() {
-  environment .venv-hosts python3 -r requirements-hosts.txt
+  environment .venv-hosts -r requirements-hosts.txt
   .venv-hosts/bin/pytest --quiet tests/hosts "$@"
 }
 
@@ -51,13 +51,6 @@ case ${1:-} in
     mapfile -t command < <(driver blocking_driver.py)
     server=$(command -v "${EVERMIND_BIN:-evermind}")
     "${EVERMIND_CONFORMANCE:-$(dirname "$server")/evermind-conformance}" -- "${command[@]}"
-    mapfile -t pins < <(grep -E '^(httptools|pdoc|pytest|typing-extensions)==' requirements-dev.txt)
-    # The oldest and the newest supported version. pyenv needs PYENV_VERSION to find them.
-    for version in 3.10 3.13; do
-      python=$(PYENV_VERSION=$version "python$version" -c 'import sys; print(sys.executable)')
-      environment ".venv-$version" "$python" "${pins[@]}"
-      ".venv-$version/bin/pytest" --quiet tests/client
-    done
     hosts
     ;;
   hosts) hosts "${@:2}" ;;

@@ -21,14 +21,14 @@ PR_FUTEX_HASH = 78
 PR_FUTEX_HASH_SET_SLOTS = 1
 
 numbers = itertools.count()
-cycles: list["Cycle"] = []
+cycles: list[Cycle] = []
 stop = threading.Event()
 
 
 class Cycle:
     """Measures a scoped call, and records its error."""
 
-    def __enter__(self) -> "Cycle":
+    def __enter__(self) -> Cycle:
         self.key = f"cycle-{next(numbers)}"
         self.started, self.entered = time.monotonic(), 0.0
         return self

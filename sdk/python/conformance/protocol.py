@@ -7,11 +7,11 @@ import os
 import threading
 import traceback
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import evermind
 
-Command: TypeAlias = dict[str, Any]
+type Command = dict[str, Any]
 
 
 class RoutineError(Exception):

@@ -7,7 +7,6 @@ import re
 import socket
 import ssl
 from collections.abc import Callable, Iterable
-from typing import TypeAlias
 from urllib.parse import SplitResult, urlsplit
 
 from evermind import _jwt
@@ -18,7 +17,7 @@ from evermind._telemetry import Telemetry
 from evermind._time import DAY, Duration, seconds
 from evermind._tls import TlsOptions
 
-Endpoints: TypeAlias = str | Iterable[str] | None
+type Endpoints = str | Iterable[str] | None
 
 CONTROL = re.compile("[\0-\x1f\x7f-\x9f]")
 """The characters that the server refuses in keys, labels and messages."""
@@ -165,5 +164,5 @@ def _account_name() -> str | None:
     """Return the name of the process's account. Cron and containers often set no `USER`."""
     try:
         return getpass.getuser()
-    except (ImportError, KeyError, OSError):  # The type depends on the platform and the version.
+    except OSError:
         return None

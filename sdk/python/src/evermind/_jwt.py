@@ -11,7 +11,7 @@ def lifetime(token: str) -> float:
     try:
         claims = json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))
         return float(claims["exp"] - time.time())
-    except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError):
+    except ArithmeticError, LookupError, RecursionError, TypeError, ValueError:
         return math.inf
 
 

@@ -4,7 +4,7 @@ import json
 import math
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any, TypeAlias, TypedDict
+from typing import Any, TypedDict
 
 from evermind._config import label
 from evermind._time import DEFAULT_RENEWED_LEASE, LEASE_MAX, Duration, millis, seconds
@@ -36,7 +36,7 @@ class AnyOf:
         return f"AnyOf({list(self.keys)!r})"
 
 
-Keys: TypeAlias = str | Iterable[str] | AnyOf
+type Keys = str | Iterable[str] | AnyOf
 """One key, up to 64 keys that are granted together, or a pool. Duplicates are ignored."""
 
 

@@ -1,11 +1,11 @@
 """The optional fields of a release (docs/reference/clients.md#outcomes)."""
 
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from evermind._config import CONTROL
 from evermind._time import LEASE_MAX, Duration, millis
 
-Outcome: TypeAlias = Literal["success", "failure"]
+type Outcome = Literal["success", "failure"]
 
 _MESSAGE_BYTES_MAX = 256
 

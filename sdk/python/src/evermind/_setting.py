@@ -3,18 +3,17 @@
 import contextlib
 import os
 from collections.abc import Callable
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from evermind._time import now
 
-T = TypeVar("T")
-FilePath: TypeAlias = str | os.PathLike[str] | None
+type FilePath = str | os.PathLike[str] | None
 
 # The least time between two checks of the source, so that most requests read no file.
 _CHECK_INTERVAL = 1.0
 
 
-class FileSetting(Generic[T]):
+class FileSetting[T]:
     """The result of `load(*paths)`, and later of `load(*paths, previous)` unless that fails."""
 
     def __init__(self, load: Callable[..., T], *paths: FilePath) -> None:

@@ -4,9 +4,7 @@ import logging
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Literal, TypeVar
-
-T = TypeVar("T")
+from typing import Literal
 
 log = logging.getLogger("evermind")
 
@@ -55,7 +53,7 @@ class Telemetry:
         return value if isinstance(value, str) and _TRACEPARENT.fullmatch(value) else None
 
 
-def guarded(function: Callable[..., T], *args: object) -> T | None:
+def guarded[T](function: Callable[..., T], *args: object) -> T | None:
     """Call a function of the application, and log its exception."""
     try:
         return function(*args)

@@ -5,9 +5,8 @@ import sys
 import time
 from datetime import timedelta
 from functools import partial
-from typing import TypeAlias
 
-Duration: TypeAlias = float | timedelta
+type Duration = float | timedelta
 """A number of seconds, or a `timedelta`."""
 
 DAY = 86_400.0

@@ -66,7 +66,7 @@ class DevCluster:
             timeout=_CALL_MAX,
         )
 
-    def __enter__(self) -> "DevCluster":
+    def __enter__(self) -> DevCluster:
         binary = shutil.which(os.environ.get("EVERMIND_BIN") or "evermind")
         if not binary:
             raise RuntimeError("the evermind binary is missing: add it to PATH or set EVERMIND_BIN")
@@ -109,7 +109,7 @@ class DevCluster:
         self._stack.close()
 
 
-def _stop(server: "subprocess.Popen[bytes]") -> None:
+def _stop(server: subprocess.Popen[bytes]) -> None:
     server.terminate()
     try:
         server.wait(_STOP_MAX)

@@ -9,13 +9,11 @@ import math
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, Unpack
 
 import pytest
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from evermind import Client, HeldLock, LockOptions
     from evermind.testing import DevCluster
 

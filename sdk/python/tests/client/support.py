@@ -107,7 +107,7 @@ def context_for(purpose: ssl.Purpose, pem: Path) -> ssl.SSLContext:
 
 def run_python(cluster: DevCluster, *arguments: str) -> str:
     """Run a program that must succeed and print no warning. Return its output."""
-    # Python 3.12 warns about every fork of a process that has threads.
+    # Python warns about every fork of a process that has threads.
     warnings = ["-Walways", "-Wignore:This process:DeprecationWarning"]
     process = subprocess.run(
         [sys.executable, *warnings, *arguments],

@@ -25,7 +25,7 @@ async def release_when_lost(held: aio.HeldLock) -> None:
         await held.release()
 
 
-async def start_holder(client: aio.Client) -> "asyncio.Task[None]":
+async def start_holder(client: aio.Client) -> asyncio.Task[None]:
     """Return a task that holds the lock `k` until it is cancelled or signalled."""
     lock = client.lock("k", lease=600)
     assert await lock.acquire(blocking=False)
@@ -44,10 +44,9 @@ def test_a_loss_cancels_only_the_block(client: aio.Client) -> None:
                 pytest.fail("the block was not cancelled")
         assert held.lost.is_set()
         await closing
-        if sys.version_info >= (3, 11):
-            task = asyncio.current_task()
-            assert task
-            assert not task.cancelling()
+        task = asyncio.current_task()
+        assert task
+        assert not task.cancelling()
 
     asyncio.run(main())
 
@@ -128,18 +127,16 @@ def test_each_run_cleans_up(client: aio.Client, evermind_client: evermind.Client
         eventually(lambda: evermind_client.get("k") is None)
 
 
-if sys.version_info >= (3, 12):
+def test_eager_tasks(client: aio.Client, evermind_client: evermind.Client) -> None:
+    async def main() -> None:
+        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+        async with client:
+            holder = await start_holder(client)
+        with pytest.raises(evermind.LockLost, match="closed"):
+            await holder
 
-    def test_eager_tasks(client: aio.Client, evermind_client: evermind.Client) -> None:
-        async def main() -> None:
-            asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
-            async with client:
-                holder = await start_holder(client)
-            with pytest.raises(evermind.LockLost, match="closed"):
-                await holder
-
-        asyncio.run(main())
-        eventually(lambda: evermind_client.get("k") is None)
+    asyncio.run(main())
+    eventually(lambda: evermind_client.get("k") is None)
 
 
 def test_another_loop_can_release_and_close(client: aio.Client) -> None:

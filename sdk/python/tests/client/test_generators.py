@@ -11,7 +11,7 @@ from evermind.testing import DevCluster
 from .support import aio_twin, eventually
 
 
-def hold(lock: evermind.Lock) -> Generator[evermind.HeldLock, None, None]:
+def hold(lock: evermind.Lock) -> Generator[evermind.HeldLock]:
     with lock as held:
         yield held
 
@@ -31,7 +31,7 @@ def test_each_async_generator_releases_its_own_grant(
 ) -> None:
     lock = aio_twin(evermind_cluster, evermind_client).lock("k", lease=600, shared=True)
 
-    async def stream() -> AsyncGenerator[aio.HeldLock, None]:
+    async def stream() -> AsyncGenerator[aio.HeldLock]:
         async with lock as held:
             yield held
 

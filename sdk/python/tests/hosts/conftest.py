@@ -44,7 +44,7 @@ def start(
         with contextlib.suppress(ProcessLookupError):
             os.killpg(group, signal.SIGKILL)
 
-    def start_command(command: str, **options: Any) -> "subprocess.Popen[bytes]":
+    def start_command(command: str, **options: Any) -> subprocess.Popen[bytes]:
         process = subprocess.Popen(
             shlex.split(command), cwd=tmp_path, env=env, start_new_session=True, **options
         )

@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -20,14 +20,13 @@ from evermind.integrations.celery import LockedTask
 from evermind.integrations.tasks import skip_if_locked
 from evermind.testing import DevCluster
 
-T = TypeVar("T")
 HERE = Path(__file__).parent
 EXAMPLE = HERE.parents[1] / "examples" / "jobs"
 CHILDREN = 3
 TEST_TIMEOUT = 60
 
 
-def until(condition: Callable[[], T | None]) -> T:
+def until[T](condition: Callable[[], T | None]) -> T:
     deadline = time.monotonic() + TEST_TIMEOUT
     while not (value := condition()):
         assert time.monotonic() < deadline, "the condition never became true"

@@ -76,7 +76,7 @@ class Callbacks:
             else:
                 self._threads[slot] = start_thread("evermind-callback", partial(self._work, slot))
         except RuntimeError:
-            # Python 3.12 starts no threads while it exits. `join` runs the backlog then.
+            # Python starts no threads while it exits. `join` runs the backlog then.
             self._free.append(slot)
 
     def _work(self, slot: int) -> None:

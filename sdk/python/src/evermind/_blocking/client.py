@@ -1,11 +1,9 @@
 """The blocking client."""
 
-from __future__ import annotations
-
 import inspect
 import ssl
 from collections.abc import Callable, Generator, Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from evermind._blocking.engine import Engine
 from evermind._blocking.lock import Lock
@@ -33,9 +31,6 @@ from evermind._setting import FilePath
 from evermind._telemetry import Telemetry, TelemetryEvent
 from evermind._time import DEFAULT_RENEWED_LEASE, Duration
 from evermind._tls import TlsOptions
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Client(BlockingOnly):
@@ -185,7 +180,7 @@ class Client(BlockingOnly):
         types: Iterable[str] = (),
         snapshot: bool = False,
         after: str | None = None,
-    ) -> Generator[Event, None, None]:
+    ) -> Generator[Event]:
         """Yield the changes of locks in order, from the first `next` on. Outlasts any outage.
 
         An event of the type `lagged` marks a gap. No change after it is missed.
@@ -200,7 +195,7 @@ class Client(BlockingOnly):
         """
         return self._watch(Watcher(self._prefix, key, prefix, types, snapshot, after))
 
-    def observe(self, name: str) -> Generator[Leader | None, None, None]:
+    def observe(self, name: str) -> Generator[Leader | None]:
         """Yield an election's leader and then each change, with `None` while there is no leader."""
         leaders = Leaders()
         events = self.events(name, snapshot=True)
@@ -312,7 +307,7 @@ class Client(BlockingOnly):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _watch(self, watcher: Watcher) -> Generator[Event, None, None]:
+    def _watch(self, watcher: Watcher) -> Generator[Event]:
         while True:
             for event in self._engine.call(watcher.next_events):
                 # Raises if the client was closed meanwhile.

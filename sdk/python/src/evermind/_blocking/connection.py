@@ -35,7 +35,7 @@ class SocketConnection(Connection):
         self,
         target: Target,
         registry: set[Connection],
-        watch: Callable[["SocketConnection"], None],
+        watch: Callable[[SocketConnection], None],
     ) -> None:
         super().__init__(target, registry)
         self._watch = watch

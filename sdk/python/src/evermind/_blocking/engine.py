@@ -7,7 +7,7 @@ import threading
 import weakref
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from evermind._blocking.runtime import ThreadRuntime
 from evermind._config import ClientConfig
@@ -17,9 +17,7 @@ from evermind._errors import closed
 from evermind._runtime import forks
 from evermind._runtime.task import Steps
 
-T = TypeVar("T")
-
-_cores: "weakref.WeakSet[Core]" = weakref.WeakSet()
+_cores: weakref.WeakSet[Core] = weakref.WeakSet()
 
 
 class Engine:
@@ -44,7 +42,7 @@ class Engine:
             raise closed()
         return self._running
 
-    def call(self, function: Callable[..., Steps[T]], *args: object) -> T:
+    def call[T](self, function: Callable[..., Steps[T]], *args: object) -> T:
         """Run a coroutine function whose first argument is the core."""
         runtime, core = self.started()
         return runtime.call(function(core, *args), self.config.telemetry.traceparent())
@@ -64,7 +62,7 @@ class Engine:
     def _needs_start(self) -> bool:
         return not self._is_closed and not (self._running and self._running[1].is_usable())
 
-    def _mutex(self) -> "threading.RLock":
+    def _mutex(self) -> threading.RLock:
         # A fork may leave the parent's mutex locked. A signal handler may enter it again.
         return self._mutexes.setdefault(os.getpid(), threading.RLock())
 

@@ -5,7 +5,7 @@ import inspect
 import threading
 import weakref
 from collections.abc import Callable
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from evermind._blocking.engine import Engine
 from evermind._blocking.runtime import Reentered, ThreadRuntime
@@ -29,9 +29,6 @@ from evermind._outcome import Outcome, block_outcome, release_fields
 from evermind._records import Lease
 from evermind._runtime.native import watch_caller
 from evermind._time import Duration
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class HeldLock(Lease):
@@ -212,7 +209,7 @@ class Lock(BlockingOnly):
         finally:
             self._holds.forget(held)
 
-    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+    def __call__[**P, T](self, function: Callable[P, T]) -> Callable[P, T]:
         """Decorate a function, so that each call runs in `with self`."""
         lazy = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
         if any(test(function) for test in lazy):
@@ -248,7 +245,7 @@ class Lock(BlockingOnly):
         return held
 
 
-def finished(result: T) -> T:
+def finished[T](result: T) -> T:
     """Return a decorated function's result. Another decorator may have hidden an `async def`."""
     if inspect.iscoroutine(result):
         result.close()

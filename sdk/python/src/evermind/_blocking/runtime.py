@@ -18,7 +18,7 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from evermind._blocking.callbacks import Callbacks
 from evermind._blocking.connection import SocketConnection
@@ -28,8 +28,6 @@ from evermind._runtime.native import Poller, WakeupSocket, green_library, is_sta
 from evermind._runtime.runtime import Runtime
 from evermind._runtime.task import Steps, Task
 from evermind._time import now
-
-T = TypeVar("T")
 
 _LOSS_THREADS_MAX = 8
 _REPORTS_MAX = 10_000
@@ -70,7 +68,7 @@ class ThreadRuntime(Runtime):
         self._ident: int | None = None
         self._thread = start_thread("evermind", self._run)
 
-    def call(self, steps: Steps[T], traceparent: str | None = None) -> T:
+    def call[T](self, steps: Steps[T], traceparent: str | None = None) -> T:
         """Run a coroutine of the core. An exception in the calling thread cancels it."""
         if self.is_stopped or self.pid != os.getpid():
             steps.close()

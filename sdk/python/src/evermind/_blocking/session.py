@@ -1,10 +1,8 @@
 """The blocking session."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from evermind._blocking.engine import Engine
 from evermind._blocking.lock import Lock
@@ -14,9 +12,6 @@ from evermind._core.session import KeptSession
 from evermind._errors import EvermindError, LockLost
 from evermind._misuse import BlockingOnly
 from evermind._options import Keys, LockOptions, session_terms
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Session(BlockingOnly):

@@ -75,7 +75,7 @@ class EventletRelay:
         eventlet.spawn_n(self._run)
 
     @classmethod
-    def current(cls) -> "EventletRelay":
+    def current(cls) -> EventletRelay:
         """Return the relay of the calling thread."""
         from eventlet.hubs import get_hub
 

@@ -1,10 +1,8 @@
 """Releases between acceptance and outcome (docs/reference/clients.md#accepted-releases)."""
 
-from typing import TypeAlias
-
 from evermind._runtime.task import Waiter
 
-Accepted: TypeAlias = dict[str, set["Acceptance"]]
+type Accepted = dict[str, set[Acceptance]]
 """The pending acceptances of a client, by key."""
 
 

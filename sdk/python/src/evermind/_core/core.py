@@ -4,7 +4,7 @@ import logging
 import os
 import weakref
 from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from evermind._config import ClientConfig
 from evermind._core.accepted import Accepted
@@ -16,8 +16,6 @@ from evermind._runtime.reporter import Reporter
 from evermind._runtime.runtime import Runtime
 from evermind._runtime.task import Waiter
 from evermind._time import now
-
-T = TypeVar("T")
 
 # The holders of an event loop that ends get this time, or share of `timeout`, before their signal.
 _CANCELLED_MAX = 2.0
@@ -76,12 +74,12 @@ class Core:
         """Return `False` if the client needs a new core."""
         return not self.runtime.failure and self.runtime.pid == os.getpid()
 
-    async def persist(self, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def persist[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Repeat `attempt` after temporary errors, without a time limit."""
         while True:
             try:
                 return await attempt()
-            except (ClientClosed, ValueError):
+            except ClientClosed, ValueError:
                 raise
             except EvermindError as error:
                 status = error.status or 500
@@ -116,7 +114,7 @@ class Core:
         return any(each.can_be_released() for each in self.in_use)
 
     @staticmethod
-    def _orphaned(reference: "weakref.ref[Core]") -> None:
+    def _orphaned(reference: weakref.ref[Core]) -> None:
         if core := reference():
             core.runtime.post(core._close_when_idle)
 

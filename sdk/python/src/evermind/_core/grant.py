@@ -96,7 +96,7 @@ class Grant(ABC):
         message = f"the lock {self.names[0]!r} was lost: {why}{self._loss_hint}"
         return self.error or LockLost(message, "lock_lost")
 
-    async def begin(self, acquire: Acquire) -> "Grant":
+    async def begin(self, acquire: Acquire) -> Grant:
         """Start keeping the grant alive. Raise, and undo the acquire, if it cannot be used."""
         acquire.undo = self._undo
         self.core.kept.add(self)

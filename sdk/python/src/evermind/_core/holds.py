@@ -7,7 +7,7 @@ import re
 import sys
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 from weakref import WeakSet
 
 from evermind._core.acquire import Acquire
@@ -19,10 +19,9 @@ from evermind._runtime.task import Steps
 from evermind._telemetry import log
 from evermind._time import Duration, seconds
 
-Take: TypeAlias = Callable[[Acquire], Steps[Grant]]
+type Take = Callable[[Acquire], Steps[Grant]]
 """Acquires a lock with a lease, in a session, or in an election."""
 
-H = TypeVar("H")
 
 # The callers and grants of the enclosing `with` blocks. Only both together prove a re-entry: a new
 # task inherits the context, and a pool's thread may serve another request before a block ends.
@@ -40,7 +39,7 @@ class _Hold(NamedTuple):
     handle: Any
 
 
-class Holds(Generic[H]):
+class Holds[H]:
     """The grants of one lock object, by the thread or task that has acquired them.
 
     Each change is one list operation, so threads need no mutex, which a fork could leave locked.

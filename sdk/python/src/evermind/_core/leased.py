@@ -16,7 +16,7 @@ from evermind._time import DAY, LEASE_MAX, now
 # A shorter lease may not outlast a round trip or a pause.
 _SHORT_LEASE = 1.0
 
-renewed_grants: "WeakValueDictionary[tuple[str, str], Grant]" = WeakValueDictionary()
+renewed_grants: WeakValueDictionary[tuple[str, str], Grant] = WeakValueDictionary()
 """The grants that any client or event loop of this process renews, by key and uuid."""
 
 

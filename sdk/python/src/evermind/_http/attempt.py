@@ -247,7 +247,7 @@ def parse(body: bytes) -> object:
     """Return the JSON value of a body, or `None`."""
     try:
         return _decode(body.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

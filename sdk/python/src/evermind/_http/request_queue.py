@@ -98,14 +98,14 @@ class RequestQueue:
         """Send single requests for a while."""
         self._singles_until = now() + _SINGLES_FOR
 
-    def finish(self, exchange: "Exchange") -> None:
+    def finish(self, exchange: Exchange) -> None:
         """Free the place of a request."""
         self._in_flight.discard(exchange)
         self._late.discard(exchange)
         if self._backlogs:
             self.cluster.runtime.call_soon(self._flush)
 
-    def keep_late(self, exchange: "Exchange") -> bool:
+    def keep_late(self, exchange: Exchange) -> bool:
         """Free the place of a late request, and return `True`, unless too many are kept.
 
         On a slow link every request is late, and looks like one whose connection is dead.

@@ -3,14 +3,14 @@
 import ssl
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from evermind._errors import raise_if_alarm
 from evermind._runtime.causes import NotSent, refuses_certificate
 from evermind._runtime.parser import Response, ResponseParser
 
-Done: TypeAlias = Callable[[Response | Exception], None]
-OnHead: TypeAlias = Callable[[Response], None]
+type Done = Callable[[Response | Exception], None]
+type OnHead = Callable[[Response], None]
 
 
 class Target(NamedTuple):
@@ -35,9 +35,9 @@ class Connection(ABC):
     """The request, until the connection is open."""
     _done: Done | None = None
     _on_head: OnHead | None = None
-    _on_open: Callable[["Connection"], None] | None = None
+    _on_open: Callable[[Connection], None] | None = None
 
-    def __init__(self, target: Target, registry: set["Connection"]) -> None:
+    def __init__(self, target: Target, registry: set[Connection]) -> None:
         self.target = target
         self._parser = ResponseParser()
         self._registry = registry
@@ -67,7 +67,7 @@ class Connection(ABC):
             raise_if_alarm(error)
             self._fail(error)
 
-    def withdraw(self, on_open: Callable[["Connection"], None]) -> None:
+    def withdraw(self, on_open: Callable[[Connection], None]) -> None:
         """Drop the request of a connection that is not open yet, but continue its handshake."""
         self._request, self._done, self._on_open = b"", None, on_open
 

@@ -42,7 +42,7 @@ class ResponseParser:
         except httptools.HttpParserCallbackError as error:
             # A signal handler has raised, for example `KeyboardInterrupt`.
             raise error.__context__ or error from None
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+        except httptools.HttpParserError, httptools.HttpParserUpgrade:
             raise ConnectionError(_MALFORMED) from None
         response, self._response = self._response, None
         if response:

@@ -5,13 +5,13 @@ import math
 import socket
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from evermind._runtime.native import original, start_thread
 from evermind._runtime.runtime import Runtime
 from evermind._time import now
 
-Address: TypeAlias = tuple[int, Any]
+type Address = tuple[int, Any]
 """An address family and a socket address."""
 
 _ADDRESSES_MAX = 16

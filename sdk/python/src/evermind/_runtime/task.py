@@ -2,19 +2,18 @@
 
 import types
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from evermind._runtime.timers import Timer
 
-T = TypeVar("T")
-Steps: TypeAlias = Coroutine[Any, Any, T]
+type Steps[T] = Coroutine[Any, Any, T]
 
 
 class Cancelled(BaseException):
     """Raised in a coroutine whose caller has stopped waiting."""
 
 
-class Task(Generic[T]):
+class Task[T]:
     """A coroutine, and later its outcome."""
 
     result: T
@@ -52,7 +51,7 @@ class Waiter:
     resume: Callable[[], object] | None = None
 
     @types.coroutine
-    def until(self, time: float) -> Generator[tuple["Waiter", float], None, None]:
+    def until(self, time: float) -> Generator[tuple[Waiter, float]]:
         """Sleep until `time` or `wake`."""
         try:
             yield self, time

@@ -1,10 +1,8 @@
 """The client for asyncio."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from evermind._config import ClientConfig, Config, Endpoints
 from evermind._core import leased, plain
@@ -31,9 +29,6 @@ from evermind.aio._engine import Engine
 from evermind.aio._lock import Lock
 from evermind.aio._runtime import LoopRuntime
 from evermind.aio._session import Session
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Client(AsyncOnly):
@@ -137,7 +132,7 @@ class Client(AsyncOnly):
         types: Iterable[str] = (),
         snapshot: bool = False,
         after: str | None = None,
-    ) -> AsyncGenerator[Event, None]:
+    ) -> AsyncGenerator[Event]:
         """Yield the changes of locks in order, from the first `anext` on. Outlasts any outage.
 
         An event of the type `lagged` marks a gap. No change after it is missed.
@@ -152,7 +147,7 @@ class Client(AsyncOnly):
         """
         return self._watch(Watcher(self._prefix, key, prefix, types, snapshot, after))
 
-    def observe(self, name: str) -> AsyncGenerator[Leader | None, None]:
+    def observe(self, name: str) -> AsyncGenerator[Leader | None]:
         """Yield an election's leader and then each change, with `None` while there is no leader."""
         leaders = Leaders()
         events = self.events(name, snapshot=True)
@@ -264,7 +259,7 @@ class Client(AsyncOnly):
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    async def _watch(self, watcher: Watcher) -> AsyncGenerator[Event, None]:
+    async def _watch(self, watcher: Watcher) -> AsyncGenerator[Event]:
         while True:
             for event in await self._engine.call(watcher.next_events):
                 # Raises if the client was closed meanwhile.

@@ -15,7 +15,7 @@ from evermind._runtime.tunnel import TunnelResponse
 _READ_MAX = 16_384
 
 
-def start_task(coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+def start_task(coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
     """Start a task of the client. A program that abandons its loop gets no message about it."""
     task = asyncio.create_task(coroutine, name="evermind")
     task._log_destroy_pending = False  # type: ignore[attr-defined]
@@ -26,14 +26,14 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
     """Passes the events of an asyncio transport to the core, through `run`."""
 
     _transport: asyncio.Transport | None = None
-    _opening: "asyncio.Task[None] | None" = None
+    _opening: asyncio.Task[None] | None = None
 
     def __init__(
         self,
         target: Target,
         registry: set[Connection],
         run: Callable[[Callable[[], object]], None],
-        openings: "set[asyncio.Task[None]]",
+        openings: set[asyncio.Task[None]],
     ) -> None:
         super().__init__(target, registry)
         self._buffer = memoryview(bytearray(_READ_MAX))
@@ -58,9 +58,6 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
         self.buffer_updated(0)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        # Python 3.10 does not call `eof_received` after the `close_notify` of TLS.
-        if exc is None and self._transport:
-            self.eof_received()
         self._run(partial(self._fail, exc or ConnectionError("the connection was closed")))
 
     def _write(self, data: bytes) -> None:
@@ -103,7 +100,7 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
         name = target.hostname if target.tls else None
         await loop.create_connection(lambda: self, sock=sock, ssl=target.tls, server_hostname=name)
 
-    def _opened(self, task: "asyncio.Task[None]") -> None:
+    def _opened(self, task: asyncio.Task[None]) -> None:
         self._openings.discard(task)
         if task.cancelled():
             self.connection_lost(None)

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from weakref import WeakValueDictionary
 
 from evermind._config import ClientConfig
@@ -12,8 +12,6 @@ from evermind._errors import closed
 from evermind._runtime import forks
 from evermind._runtime.task import Steps
 from evermind.aio._runtime import LoopRuntime
-
-T = TypeVar("T")
 
 
 class Engine:
@@ -47,7 +45,7 @@ class Engine:
         self._cores[id(runtime.loop)] = core
         return runtime, core
 
-    async def call(self, function: Callable[..., Steps[T]], *args: object) -> T:
+    async def call[T](self, function: Callable[..., Steps[T]], *args: object) -> T:
         """Run a coroutine function whose first argument is the core."""
         runtime, core = self.started()
         return await runtime.call(function(core, *args), self.config.telemetry.traceparent())

@@ -3,10 +3,9 @@
 import asyncio
 import functools
 import inspect
-import sys
 import weakref
 from collections.abc import Callable, Coroutine
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from evermind._core import plain
 from evermind._core.acquire import Acquire
@@ -29,16 +28,11 @@ from evermind._time import Duration
 from evermind.aio._engine import Engine
 from evermind.aio._runtime import LoopRuntime
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 
 class HeldLock(Lease):
     """A lock that is held, and renewed on the event loop until it is released or lost."""
 
-    def __init__(
-        self, runtime: LoopRuntime, grant: Grant, block: "asyncio.Task[Any] | None"
-    ) -> None:
+    def __init__(self, runtime: LoopRuntime, grant: Grant, block: asyncio.Task[Any] | None) -> None:
         """@private"""  # noqa: D415
         super().__init__(grant.names, grant.uuid, grant.granted.token, grant.granted.fence_from, 0)
         self.lost: asyncio.Event = asyncio.Event()
@@ -51,8 +45,7 @@ class HeldLock(Lease):
         self._grant = grant
         self._block = block
         self._has_cancelled = False
-        if sys.version_info >= (3, 11):
-            self._cancelling = block.cancelling() if block else 0
+        self._cancelling = block.cancelling() if block else 0
         grant.handle = weakref.ref(self)
         grant.signals.append(self.lost.set)
         if block:
@@ -115,7 +108,7 @@ class HeldLock(Lease):
             raise refusal
 
     @staticmethod
-    def _report(reference: "weakref.ref[HeldLock]", block: "asyncio.Task[Any]") -> None:
+    def _report(reference: weakref.ref[HeldLock], block: asyncio.Task[Any]) -> None:
         # The grant keeps the block's task alive, but not this object, whose end it must notice.
         if not (held := reference()):
             return
@@ -134,8 +127,7 @@ class HeldLock(Lease):
         block, self._block = self._block, None
         if not (block and self._has_cancelled):
             return False
-        if sys.version_info >= (3, 11):
-            return block.uncancel() <= self._cancelling
+        return block.uncancel() <= self._cancelling
         return True
 
 
@@ -223,7 +215,7 @@ class Lock(AsyncOnly):
             if kind is None or was_cancelled_by_loss:
                 raise
 
-    def __call__(
+    def __call__[**P, T](
         self, function: Callable[P, Coroutine[Any, Any, T]]
     ) -> Callable[P, Coroutine[Any, Any, T]]:
         """Decorate a coroutine function, so that each call runs in `async with self`."""
@@ -239,7 +231,7 @@ class Lock(AsyncOnly):
 
         return locked
 
-    async def _try(self, caller: "asyncio.Task[Any] | None", wait: float) -> bool:
+    async def _try(self, caller: asyncio.Task[Any] | None, wait: float) -> bool:
         try:
             await self._acquire(caller, wait, block=None)
         except LockNotAcquired as error:
@@ -248,7 +240,7 @@ class Lock(AsyncOnly):
         return True
 
     async def _acquire(
-        self, caller: "asyncio.Task[Any] | None", wait: float, block: int | None
+        self, caller: asyncio.Task[Any] | None, wait: float, block: int | None
     ) -> HeldLock:
         runtime, core = self._engine.started()
         refuse_reentry(core, self._terms, asyncio.current_task())

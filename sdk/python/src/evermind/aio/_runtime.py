@@ -8,7 +8,6 @@ import math
 import os
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 from evermind._runtime.connection import Connection, Target
 from evermind._runtime.runtime import Runtime
@@ -16,8 +15,6 @@ from evermind._runtime.task import Steps, Task
 from evermind._telemetry import guarded
 from evermind._time import DAY, now
 from evermind.aio._connection import LoopConnection, start_task
-
-T = TypeVar("T")
 
 # A caller on another loop checks this often that the client's loop still runs.
 _CHECK_INTERVAL = 0.2
@@ -44,7 +41,7 @@ class LoopRuntime(Runtime):
         # An eager task starts at once, and needs the fields above.
         self._supervisor = start_task(self._supervise())
 
-    async def call(self, steps: Steps[T], traceparent: str | None = None) -> T:
+    async def call[T](self, steps: Steps[T], traceparent: str | None = None) -> T:
         """Run a coroutine of the core. Cancelling the caller cancels it."""
         if self.is_stopped or self.pid != os.getpid() or not self.loop.is_running():
             steps.close()
@@ -112,7 +109,7 @@ class LoopRuntime(Runtime):
         """Wait until the runtime has stopped."""
         await asyncio.wait([self._supervisor])
 
-    async def _call_from_other_loop(self, steps: Steps[T], traceparent: str | None) -> T:
+    async def _call_from_other_loop[T](self, steps: Steps[T], traceparent: str | None) -> T:
         call = asyncio.run_coroutine_threadsafe(self.call(steps, traceparent), self.loop)
         future = asyncio.wrap_future(call)
         while not call.done():
@@ -142,7 +139,7 @@ class LoopRuntime(Runtime):
             result = error
         self.post(partial(done, result))
 
-    def _step_directly(self, task: Task[T]) -> None:
+    def _step_directly[T](self, task: Task[T]) -> None:
         """Save the only user of the client an iteration of the loop."""
         self.is_direct = True
         self._step(task)
@@ -178,6 +175,6 @@ class LoopRuntime(Runtime):
         await asyncio.sleep(0)
 
 
-def _resolve(future: "asyncio.Future[object]", result: object = None) -> None:
+def _resolve(future: asyncio.Future[object], result: object = None) -> None:
     if not future.done():
         future.set_result(result)

@@ -1,9 +1,7 @@
 """The session for asyncio."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from evermind._core.session import KeptSession
 from evermind._errors import EvermindError
@@ -12,9 +10,6 @@ from evermind._options import Keys, LockOptions, session_terms
 from evermind.aio._engine import Engine
 from evermind.aio._lock import Lock
 from evermind.aio._runtime import LoopRuntime
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Session(AsyncOnly):

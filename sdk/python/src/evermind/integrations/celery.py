@@ -78,7 +78,7 @@ class LockedTask(celery.Task):  # type: ignore[misc]
         try:
             try:
                 self._reserve(key, task_id, options)
-            except (Duplicate, evermind.EvermindError):
+            except Duplicate, evermind.EvermindError:
                 # Refusing a retry would drop work that was accepted.
                 if not options.get("retries"):
                     raise

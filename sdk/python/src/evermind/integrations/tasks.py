@@ -8,7 +8,7 @@ import re
 import string
 import sys
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Protocol, overload
 
 import evermind
 from evermind import aio
@@ -17,21 +17,19 @@ from evermind._time import DEFAULT_RENEWED_LEASE, LEASE_MAX, Duration, now, seco
 
 __all__ = ["skip_if_locked"]
 
-_P = ParamSpec("_P")
-_R = TypeVar("_R")
 _log = logging.getLogger("evermind")
 # Celery publishes a retry before the failed run has returned, and a failover prolongs a lease.
 _RETRY_MARGIN = 30.0
 
 
 class _Decorator(Protocol):
-    def __call__(self, task: Callable[_P, _R], /) -> Callable[_P, _R | None]: ...
+    def __call__[**P, R](self, task: Callable[P, R], /) -> Callable[P, R | None]: ...
 
 
 class _AsyncDecorator(Protocol):
-    def __call__(
-        self, task: Callable[_P, Awaitable[_R]], /
-    ) -> Callable[_P, Coroutine[Any, Any, _R | None]]: ...
+    def __call__[**P, R](
+        self, task: Callable[P, Awaitable[R]], /
+    ) -> Callable[P, Coroutine[Any, Any, R | None]]: ...
 
 
 @overload

@@ -1,7 +1,5 @@
 """The coordinator that tooz loads for an `evermind://` URL."""
 
-from __future__ import annotations
-
 import math
 from typing import Any, NoReturn
 

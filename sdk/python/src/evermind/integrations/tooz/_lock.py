@@ -1,7 +1,5 @@
 """The lock of the tooz driver."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import math
