@@ -453,7 +453,7 @@ python-nightly: _debug
 go-nightly: _debug
     {{ with_debug }} sdk/go/tasks.sh nightly
 
-# The Java client in real frameworks, and with the newest Java
+# The Java client in real frameworks, and its slow tests
 [group("nightly")]
 java-nightly: _debug
     {{ with_debug }} sdk/java/tasks.sh nightly

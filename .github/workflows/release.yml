@@ -53,10 +53,11 @@ jobs:
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: 17
+          java-version: 25
           server-id: central
           server-username: CENTRAL_USERNAME
           server-password: CENTRAL_PASSWORD
+      - run: .ci/install-maven "$RUNNER_TEMP" >>"$GITHUB_PATH"
       - if: env.DRY_RUN == 'false'
         run: .ci/credentials maven
         env:
@@ -245,10 +246,11 @@ jobs:
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: 17
+          java-version: 25
           server-id: central
           server-username: CENTRAL_USERNAME
           server-password: CENTRAL_PASSWORD
+      - run: .ci/install-maven "$RUNNER_TEMP" >>"$GITHUB_PATH"
       - if: env.DRY_RUN == 'true'
         run: sdk/java/tasks.sh release verify -Dgpg.skip
       - if: env.DRY_RUN == 'false'
