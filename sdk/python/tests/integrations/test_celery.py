@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from unittest.mock import Mock
 
 import pytest
@@ -19,6 +19,9 @@ import evermind
 from evermind.integrations.celery import LockedTask
 from evermind.integrations.tasks import skip_if_locked
 from evermind.testing import DevCluster
+
+if TYPE_CHECKING:
+    from decimal import Decimal
 
 HERE = Path(__file__).parent
 EXAMPLE = HERE.parents[1] / "examples" / "jobs"
@@ -165,6 +168,22 @@ def test_a_run_ends_the_reservation_of_a_tuple(evermind_client: evermind.Client)
         task = app.task(base=LockedTask, **options)(sync)
         for _ in range(2):
             task.apply([[1, 2]], task_id=task.delay((1, 2)).id, throw=True)
+
+
+@pytest.mark.parametrize("decorator", ["lock", "skip_if_locked", "LockedTask"])
+def test_an_annotation_may_exist_only_for_the_type_checker(
+    evermind_client: evermind.Client, decorator: str
+) -> None:
+    def pay(account: int, amount: Decimal | None = None) -> int:
+        return account
+
+    with Celery(set_as_current=False, broker="memory://") as app:
+        decorators: dict[str, Any] = {
+            "lock": evermind_client.lock("{payments}"),
+            "skip_if_locked": skip_if_locked(evermind_client, "{account}"),
+            "LockedTask": app.task(base=LockedTask, lock_client=evermind_client, shared=False),
+        }
+        assert decorators[decorator](pay)(7) == 7
 
 
 def test_a_freeze_is_neither_a_duplicate_nor_a_skip(

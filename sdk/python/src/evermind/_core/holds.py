@@ -5,6 +5,7 @@ import inspect
 import math
 import re
 import sys
+from annotationlib import Format
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, NamedTuple
@@ -172,7 +173,7 @@ def refuse_placeholders(terms: Terms, function: Callable[..., object]) -> None:
     """Raise if a decorator's key looks like a format string over the function's parameters."""
     for name in terms.names:
         for field in re.findall(r"\{(\w+)[^{}]*\}", name):
-            if field in inspect.signature(function).parameters:
+            if field in inspect.signature(function, annotation_format=Format.FORWARDREF).parameters:
                 raise ValueError(
                     f"lock() does not fill in {{{field}}}, so all calls would share one key; "
                     f"hint: use `with client.lock(f{name!r})` inside the function"

@@ -4,6 +4,7 @@ import contextlib
 import hashlib
 import inspect
 import time
+from annotationlib import Format
 from typing import Any
 
 import celery
@@ -118,7 +119,8 @@ class LockedTask(celery.Task):  # type: ignore[misc]
         return self.lock_client
 
     def _key(self, args: Any, kwargs: Any) -> str:
-        signature, args, kwargs = inspect.signature(self.run), args or (), kwargs or {}
+        signature = inspect.signature(self.run, annotation_format=Format.FORWARDREF)
+        args, kwargs = args or (), kwargs or {}
         if self.lock_key is not None:
             if self.serializer == "json":
                 # The worker must get the same key, although it gets a tuple as a list.

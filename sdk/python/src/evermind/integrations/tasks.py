@@ -7,6 +7,7 @@ import logging
 import re
 import string
 import sys
+from annotationlib import Format
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Protocol, overload
 
@@ -75,7 +76,7 @@ def skip_if_locked(
     def decorate(task: Callable[..., Any]) -> Callable[..., Any]:
         if inspect.isgeneratorfunction(task) or inspect.isasyncgenfunction(task):
             raise TypeError("a generator would run after the release: use a plain function")
-        key_of = _formatter(key, inspect.signature(task))
+        key_of = _formatter(key, inspect.signature(task, annotation_format=Format.FORWARDREF))
         is_async = inspect.iscoroutinefunction(task)
 
         if isinstance(client, evermind.Client) and not is_async:
