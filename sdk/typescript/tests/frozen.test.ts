@@ -37,7 +37,7 @@ test('a holder that is frozen past its lease gets an aborted signal, and its wri
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
-  const event = async () => JSON.parse((await lines.next()).value as string) as Record<string, unknown>;
+  const event = async () => JSON.parse(String((await lines.next()).value)) as Record<string, unknown>;
   try {
     const holds = await event();
     expect(holds).toMatchObject({ event: 'holds', status: 204 });

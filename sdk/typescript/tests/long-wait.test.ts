@@ -17,7 +17,7 @@ interface Sent {
 }
 
 /** A client that records its acquires. */
-function recording(sent: Sent[], apiKey: string, endpoint: readonly string[] = shared().endpoints) {
+function recording(sent: Sent[], apiKey: string, endpoint = shared().endpoints) {
   // The client starts at the first endpoint.
   const random = vi.spyOn(Math, 'random').mockReturnValue(0);
   const evermind = client({

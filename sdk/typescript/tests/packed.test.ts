@@ -103,7 +103,7 @@ describe('the packed packages', () => {
   test('have types for both, which need no other library', async () => {
     await copyFile(fixture('smoke.mts'), join(project, 'smoke.mts'));
     await copyFile(fixture('smoke.cts'), join(project, 'smoke.cts'));
-    const tsc = join(workspace, 'node_modules/typescript/bin/tsc');
+    const tsc = join(workspace, 'node_modules/@typescript/native/bin/tsc');
     const options = [
       '--strict',
       '--noEmit',

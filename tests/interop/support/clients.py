@@ -15,15 +15,8 @@ def build(language, program):
         return [_build_example("conformance" if program == "driver" else program)]
     if language != "typescript":
         return output(ROOT / "sdk" / language / "tasks.sh", program).splitlines()
-    directory = _build_typescript()
-    if program != "counter":
-        return ["node", directory / f"conformance/{program}.mjs"]
-    tools, examples = directory / "node_modules/.bin", directory / "examples"
-    # Node 20 does not run TypeScript. The package `evermind` only re-exports the client, and is not built here.
-    flags = "--bundle --packages=external --format=esm --log-level=error --outfile=dist/worker.js"
-    alias = "--alias:evermind=@evermind-sh/sdk"
-    output(tools / "esbuild", "fencing/worker.ts", alias, *flags.split(), cwd=examples)
-    return ["node", examples / "dist/worker.js"]
+    path = "examples/fencing/worker.ts" if program == "counter" else f"conformance/{program}.mjs"
+    return ["node", _build_typescript() / path]
 
 
 def _build_example(name):

@@ -3,7 +3,7 @@
 //   CREATE TABLE counters (name text PRIMARY KEY, value bigint NOT NULL, fence bigint NOT NULL DEFAULT 0);
 //
 // The fence is the highest token that the row has seen. Tokens outgrow `integer`.
-import { type Evermind, LockLostError } from 'evermind';
+import { type Evermind, LockLostError } from '@evermind-sh/sdk';
 import type { Pool } from 'pg';
 
 // The read raises the fence too. Otherwise an earlier holder could still write between this read and

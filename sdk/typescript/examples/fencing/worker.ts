@@ -1,10 +1,10 @@
 // Runs the example for tests/interop/counter, whose README has the protocol.
 import { createInterface } from 'node:readline';
 
-import { Evermind, EvermindError } from 'evermind';
+import { Evermind, EvermindError } from '@evermind-sh/sdk';
 import pg from 'pg';
 
-import { RejectedError, update } from './counter.js';
+import { RejectedError, update } from './counter.ts';
 
 const evermind = new Evermind();
 const pool = new pg.Pool();

@@ -13,7 +13,7 @@ export default defineConfig([
     entry: 'src/bin.ts',
     format: 'esm',
     platform: 'node',
-    target: 'node20',
+    target: 'node26',
     fixedExtension: false,
     dts: false,
     // The other build's files are here too.

@@ -50,7 +50,7 @@ test.for([
   let previous = 'test';
   for (const { type, cert, key } of pairs) {
     expect(await subjectAfter(files.cert, cert)).toEqual({ CN: previous });
-    expect(await subjectAfter(files.key, key.toString().slice(0, 99))).toEqual({ CN: previous });
+    expect(await subjectAfter(files.key, key.slice(0, 99))).toEqual({ CN: previous });
     expect(await subjectAfter(files.key, key)).toEqual({ CN: type });
     previous = type;
   }

@@ -126,8 +126,10 @@ test('a misspelt restriction creates no API key', async () => {
 
 test('options after the routine are rejected', async () => {
   const { evermind, seen } = faked(healthy);
-  const [routine, options] = [vi.fn() as never, { lease: 60_000 } as never];
+  const [routine, options] = [vi.fn(), { lease: 60_000 }];
+  // @ts-expect-error -- The types forbid this order.
   await expect(evermind.withLock('k', routine, options)).rejects.toThrow(/options come before/);
+  // @ts-expect-error -- The types forbid this order.
   await expect(evermind.elect('k', routine, options)).rejects.toThrow(/options come before/);
   expect(seen).toEqual([]);
 });

@@ -51,7 +51,7 @@ describe('a watcher', () => {
     const { evermind, troubles } = faked((asked) =>
       performance.now() < end ? { status: 503, code: 'no_leader' } : answer(asked),
     );
-    const end: number = performance.now() + 70_000;
+    const end = performance.now() + 70_000;
     expect(await collect(80_000, evermind.events({ after: 'a' }))).toEqual([event('granted', 1)]);
     expect(troubles[0]).toMatchObject({ type: 'retry', path: '/v1/events', error: { code: 'no_leader' } });
   });

@@ -40,8 +40,8 @@ export function qualify<T extends Keyed>({ prefix }: Core, body: T): T {
   // The server rejects a key that is not a string, and any two of the three fields.
   if (typeof body.key === 'string') body.key = prefix + body.key;
   else if (Array.isArray(body[field])) {
-    const keys = [...new Set<string>(body[field])].map((key) =>
-      typeof key === 'string' ? prefix + key : key,
+    const keys = [...new Set<unknown>(body[field])].map((key) =>
+      typeof key === 'string' ? prefix + key : (key as string),
     );
     if (keys.length === 1) body.key = keys[0];
     body[field] = keys.length === 1 ? undefined : keys;

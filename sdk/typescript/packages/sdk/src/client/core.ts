@@ -190,7 +190,8 @@ export function bodyOf({ body, error, softened }: Reply): unknown {
 
 /** Returns true if a candidate or watcher should repeat its call after this error. */
 function isTemporary(error: unknown): error is EvermindError {
-  if (!EvermindError.is(error) || InvalidRequestError.is(error)) return false;
-  const { code, status = 500 } = error as EvermindError;
+  if (!EvermindError.is(error)) return false;
+  const { code, status = 500 } = error;
+  if (InvalidRequestError.is(error)) return false;
   return status >= 429 || status === 421 || status === 408 || code === 'lock_held' || code === 'grant_ended';
 }
