@@ -75,8 +75,8 @@ func (rs *asyncReleases) accepted(keys []string) (found []*asyncRelease) {
 // awaitOvertaken returns true if an acquire may have failed with err only because it overtook one of
 // releases, which a new leader did not have. It waits for them until the monotonic time expires.
 func (c *Client) awaitOvertaken(ctx context.Context, releases []*asyncRelease, err error, expires time.Duration) bool {
-	var refusal *Error
-	if len(releases) == 0 || !errors.As(err, &refusal) || refusal.Code != "lock_held" && refusal.Code != "would_deadlock" {
+	refusal, ok := errors.AsType[*Error](err)
+	if len(releases) == 0 || !ok || refusal.Code != "lock_held" && refusal.Code != "would_deadlock" {
 		return false
 	}
 	limit := time.After(expires - clock.Mono())

@@ -1,3 +1,3 @@
 module evermind.sh/evermind
 
-go 1.23
+go 1.27

@@ -22,7 +22,7 @@ const DRIFT_PER_MILLE: &str = "100";
 pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
     ensure!(
         workspace.has("go"),
-        "the Porcupine checker needs Go 1.21 or newer\nhint: see https://go.dev/doc/install"
+        "the Porcupine checker needs Go 1.27 or newer\nhint: see https://go.dev/doc/install"
     );
     let binary = workspace.target_dir()?.join("porcupine");
     let go = |verb| workspace.program("go", &["-C", "tests/porcupine", verb, "-buildvcs=false"]);

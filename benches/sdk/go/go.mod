@@ -1,11 +1,11 @@
 module evermind.sh/evermind/benches
 
-go 1.26.0
+go 1.27
 
 require (
 	evermind.sh/evermind v0.4.0
 	github.com/go-redsync/redsync/v4 v4.18.1
-	github.com/redis/go-redis/v9 v9.24.0
+	github.com/redis/go-redis/v9 v9.24.1
 )
 
 require (

@@ -118,15 +118,13 @@ func BenchmarkCycle(b *testing.B) {
 	var workers sync.WaitGroup
 	b.ReportAllocs()
 	for worker := range 64 {
-		workers.Add(1)
-		go func() {
-			defer workers.Done()
+		workers.Go(func() {
 			for key := fmt.Sprint("benchmark-", worker); next.Add(1) <= int64(b.N); {
 				if err := must(client.Lock(ctx, key)).Unlock(ctx); err != nil {
 					b.Error(err)
 				}
 			}
-		}()
+		})
 	}
 	workers.Wait()
 }

@@ -1,6 +1,6 @@
 module evermind.sh/evermind/examples/guides
 
-go 1.25.0
+go 1.27
 
 require (
 	evermind.sh/evermind v0.4.0

@@ -63,8 +63,8 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 	}
 	lock, err := e.client.TryLock(ctx, e.key, e.options...)
 	// gocron discards the error. A leader from before the freeze still runs the jobs.
-	var refusal *evermind.Error
-	if errors.As(err, &refusal) && refusal.Freeze != nil && (refusal.Holder == nil || refusal.Holder.Released) {
+	refusal, ok := errors.AsType[*evermind.Error](err)
+	if ok && refusal.Freeze != nil && (refusal.Holder == nil || refusal.Holder.Released) {
 		warn(e.client, "skipped a run, because the election is frozen without a leader", err)
 	}
 	if err != nil {

@@ -1,6 +1,6 @@
 module evermind.sh/evermind/integrations/evermindk8s
 
-go 1.23
+go 1.27
 
 require (
 	evermind.sh/evermind v0.4.0

@@ -58,8 +58,7 @@ func record(ctx context.Context, tracer trace.Tracer, event evermind.HookEvent) 
 
 func attributes(event evermind.HookEvent) []attribute.KeyValue {
 	outcome := "ok"
-	var failure *evermind.Error
-	if errors.As(event.Err, &failure) {
+	if failure, ok := errors.AsType[*evermind.Error](event.Err); ok {
 		outcome = failure.Code
 	} else if event.Err != nil {
 		outcome = "cancelled"

@@ -101,15 +101,13 @@ func (d *driver) start(c *command) {
 	if c.Op == "cancel" {
 		d.cancels[c.Of]()
 	}
-	d.running.Add(1)
-	go func() {
-		defer d.running.Done()
+	d.running.Go(func() {
 		if result, err := d.run(ctx, c); err != nil {
 			d.fail(c, err)
 		} else if result != nil {
 			d.write(c, "ok", result)
 		}
-	}()
+	})
 }
 
 func (d *driver) fail(c *command, err error) {
@@ -120,7 +118,7 @@ func (d *driver) fail(c *command, err error) {
 			break
 		}
 	}
-	if e := (*evermind.Error)(nil); errors.As(err, &e) {
+	if e, ok := errors.AsType[*evermind.Error](err); ok {
 		result["code"] = e.Code
 		result["blockedBy"] = e.BlockedBy
 		result["freeze"] = summary(e.Freeze)

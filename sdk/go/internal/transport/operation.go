@@ -21,9 +21,7 @@ const (
 // RandomID returns 128 random bits in hexadecimal.
 func RandomID() string {
 	var id [16]byte
-	if _, err := rand.Read(id[:]); err != nil {
-		panic(err) // Since Go 1.24, rand.Read itself treats this as fatal.
-	}
+	rand.Read(id[:]) // It never returns an error.
 	return hex.EncodeToString(id[:])
 }
 

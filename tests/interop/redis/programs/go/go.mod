@@ -1,6 +1,6 @@
 module evermind.sh/evermind/tests/interop/redis
 
-go 1.26.0
+go 1.27
 
 require (
 	github.com/bsm/redislock v0.10.0
