@@ -2,7 +2,7 @@
 #
 # `docker build -f deploy/Dockerfile .` compiles the binary. `cargo xtask dist` replaces the stage `build`
 # with a directory that has the released binary. Another build image must also link statically.
-ARG BUILD_IMAGE=rust:1.95-alpine
+ARG BUILD_IMAGE=rust:1.100-alpine
 
 FROM ${BUILD_IMAGE} AS build
 RUN apk add --no-cache build-base ca-certificates linux-headers

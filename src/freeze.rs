@@ -92,8 +92,9 @@ async fn list(Selection { target, scope }: &Selection) -> Result<ExitCode, Failu
     };
     if freezes.is_empty() && target != FreezeTarget::All {
         search.check().await?;
-        output.text.clear();
-        output::print(scope.json, Ok(output), to_failure)?;
+        if scope.json {
+            output::json_line(&output.json)?;
+        }
         // This is an answer, so a script's log gets no line `error:`.
         let in_tenant = scope.in_tenant(client).await;
         say!("evermind: no freeze covers {target} {in_tenant}");

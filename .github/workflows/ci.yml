@@ -55,7 +55,7 @@ jobs:
       matrix:
         check: ${{ fromJSON(needs.plan.outputs.checks) }}
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Faults need network namespaces, TUN and loop devices, the CPU limits of cgroups, and data
       # directories in /dev/shm. Some tests leave orphans, which the init process reaps.
       options: --privileged --cgroupns=host --shm-size=4g --init

@@ -68,7 +68,7 @@ fn is_closed(timeout: PollTimeout) -> bool {
 }
 
 /// Writes a server's JSON response as one line.
-fn json_line(json: &str) -> Result<(), Failure> {
+pub(crate) fn json_line(json: &str) -> Result<(), Failure> {
     line(json.replace(['\t', '\r', '\n'], " ").trim_end())
 }
 

@@ -52,9 +52,7 @@ pub(crate) fn check(cli: &Command, matches: &ArgMatches) -> Result<(), Failure> 
             )));
         }
         let meant = evermind_server::suggest_variable(&name, &known);
-        let meant = meant
-            .map(|meant| format!("; did you mean {meant}?"))
-            .unwrap_or_default();
+        let meant = meant.map_or_default(|meant| format!("; did you mean {meant}?"));
         say!("warning: {}{meant}", failure.message);
     }
     Ok(())

@@ -181,7 +181,7 @@ impl Node {
 impl NodeExit {
     pub(super) fn before_ready(&self, nodes: &[(Node, u32)]) -> Failure {
         let (what, node) = self.describe(nodes);
-        let log = node.map(Node::log_tail).unwrap_or_default();
+        let log = node.map_or_default(Node::log_tail);
         Failure::new(format!(
             "{what} before the cluster was ready\n{}",
             log.trim_end()

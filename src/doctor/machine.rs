@@ -43,7 +43,7 @@ pub(super) fn settings(file: Option<&Path>, data_dir: Option<&Path>) -> Finding 
     match check_settings(file, data_dir, crate::serve::parse_url) {
         Ok(()) => Finding::ok(CHECK, "valid"),
         Err(failure) => {
-            let hint = failure.hint.map(|hint| hint + "; ").unwrap_or_default();
+            let hint = failure.hint.map_or_default(|hint| hint + "; ");
             Finding::error(CHECK, failure.message, hint + FLAGS)
         }
     }

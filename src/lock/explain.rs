@@ -137,7 +137,7 @@ fn metadata(lock: &LockInfo) -> String {
     let json = |metadata| serde_json::to_string(metadata).unwrap_or_default();
     if lock.holders.is_empty() {
         let line = |metadata| format!("\nMetadata: {}\n", json(metadata));
-        return lock.metadata.as_ref().map(line).unwrap_or_default();
+        return lock.metadata.as_ref().map_or_default(line);
     }
     let mut text = String::new();
     for holder in &lock.holders {

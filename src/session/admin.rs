@@ -58,7 +58,7 @@ impl Scope {
     /// Returns the flag that selects the same tenant in a hint, with a leading space, or "".
     fn tenant_flag(&self) -> String {
         let flag = |id: &String| format!(" --tenant {}", shell::quote(id));
-        self.tenant.as_ref().map(flag).unwrap_or_default()
+        self.tenant.as_ref().map_or_default(flag)
     }
 
     fn search(&self) -> Search<'_> {

@@ -131,7 +131,7 @@ async fn read_pages(client: &Client, prefix: &str, shared: &Shared) -> Result<()
 async fn deadlocks(client: &Client, prefix: &str, shared: &Shared) -> Infallible {
     loop {
         let page = client.deadlocks().await;
-        let found = page.map(|page| page.value.deadlocks).unwrap_or_default();
+        let found = page.map_or_default(|page| page.value.deadlocks);
         let keys = found.into_iter().filter_map(|deadlock| {
             let keys = deadlock.cycle.into_iter().map(|edge| edge.key);
             keys.filter(|key| key.starts_with(prefix)).min()

@@ -239,7 +239,7 @@ fn held_locks_can_be_shown_and_listed() {
     let mut cursor: Option<String> = None;
     let mut pages = 0;
     loop {
-        let after = cursor.map(|c| format!("&cursor={c}")).unwrap_or_default();
+        let after = cursor.map_or_default(|c| format!("&cursor={c}"));
         let page = client.get(&format!("/v1/locks?prefix=page-&limit=10{after}"));
         assert_eq!(page.status, 200, "{page}");
         let body = page.json();

@@ -135,7 +135,7 @@ fn short_id(cluster: [u8; 16]) -> String {
 
 fn name_of(member: &raft::MemberStatus) -> String {
     let name = member.name.as_ref();
-    name.map(ToString::to_string).unwrap_or_default()
+    name.map_or_default(ToString::to_string)
 }
 
 fn pending_name((name, role): &(NodeName, Role)) -> PendingName {
@@ -150,7 +150,7 @@ pub(crate) fn label(status: &ClusterStatus, id: NodeId) -> String {
     let member = status.members.iter().find(|member| member.id == id);
     let named = MemberInfo {
         id,
-        name: member.map(name_of).unwrap_or_default(),
+        name: member.map_or_default(name_of),
         ..MemberInfo::default()
     };
     named.label()

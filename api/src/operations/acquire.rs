@@ -102,7 +102,7 @@ pub(crate) async fn acquire<B: Backend>(
         // This drops `pending`: if the lock was granted meanwhile, the grant is released.
         Err(problem) => return failed(problem, config),
     };
-    let details = details.map(|details| *details).unwrap_or_default();
+    let details = details.map_or_default(|details| *details);
     config.mode.limit = details.pinned_limit.or(config.mode.limit);
     if let Some(member) = outcome
         .granted()

@@ -47,7 +47,7 @@ pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Out
     let is_cooldown = holder.is_released() && !holder.is_forced();
     let end_ms = t.state.end_ms(lock, grant);
     let until_ms = end_ms.saturating_add(options.lock_delay_ms);
-    let until_ms = Some(until_ms).filter(|_| !force.is_immediate && !is_cooldown);
+    let until_ms = (!force.is_immediate && !is_cooldown).then_some(until_ms);
     let closed_ms = until_ms.map_or(0, |until_ms| until_ms - now_ms);
     if closed_ms > LEASE_MS_MAX {
         return Err(Refusal::NeedsImmediate);

@@ -89,7 +89,9 @@ name!(
     TenantId,
     Tenant,
     |text| (1..=TENANT_BYTES_MAX).contains(&text.len())
-        && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
+        && text
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
 );
 name!(
     /// A lock name, unique per tenant: 1 to 512 bytes of UTF-8, no control characters.
@@ -157,7 +159,9 @@ name!(
     FreezeId,
     |text| text.len() <= FREEZE_ID_BYTES_MAX
         && text.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
+        && text
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
 );
 
 impl FreezeId {

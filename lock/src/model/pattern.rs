@@ -91,7 +91,7 @@ fn has_owner(head: &str) -> bool {
     let names = head
         .strip_prefix("system:serviceaccount:")
         .or_else(|| Some(head.split_once("://")?.1))
-        .or_else(|| Some(head.split_once(':')?.1).filter(|_| !head.starts_with('{')))
+        .or_else(|| (!head.starts_with('{')).then_some(head.split_once(':')?.1))
         .or_else(|| head.strip_prefix('/'))
         .unwrap_or(head);
     !names.is_empty() && !names.starts_with(DELIMITERS)

@@ -45,7 +45,7 @@ fn after(acquires: &str) -> Log {
 fn text(edges: &[WaitEdge]) -> String {
     let name = |party: &Party| party.owner.as_ref().unwrap().to_string();
     let edge = |edge: &WaitEdge| {
-        let waiter = edge.waiter.as_ref().map(name).unwrap_or_default();
+        let waiter = edge.waiter.as_ref().map_or_default(name);
         format!("{waiter}>{}>{}", edge.key, name(&edge.blocker))
     };
     edges.iter().map(edge).collect::<Vec<_>>().join(" ")

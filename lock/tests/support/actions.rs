@@ -266,7 +266,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
         name @ ("create-key" | "create-limited-key") => Action::CreateApiKey {
             licence: line.hash(1)?,
             hash: line.hash(2)?,
-            terms: Some(key_terms(line)?).filter(|_| name != "create-key"),
+            terms: (name != "create-key").then_some(key_terms(line)?),
         },
         "issue-key" => Action::IssueApiKey {
             licence: LicenceId(line.number(1)?),

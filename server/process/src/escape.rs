@@ -64,6 +64,6 @@ mod tests {
         let text: String = ('\0'..='\u{e0100}').chain(['\\', '\u{202e}']).collect();
         let escaped = line(&serde_json::to_string(&text).unwrap());
         assert!(!escaped.chars().any(is_unsafe));
-        assert!(serde_json::from_str::<String>(&escaped).unwrap() == text);
+        assert_eq!(serde_json::from_str::<String>(&escaped).unwrap(), text);
     }
 }

@@ -54,7 +54,7 @@ pub(super) fn parse(url: &Path) -> Result<Option<(&str, Key)>, Failure> {
 }
 
 fn key(url: &Path) -> Result<Key, Failure> {
-    Ok(parse(url)?.map(|(_, key)| key).unwrap_or_default())
+    Ok(parse(url)?.map_or_default(|(_, key)| key))
 }
 
 /// Returns the key of a URL that must name one object.

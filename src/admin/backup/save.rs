@@ -30,7 +30,10 @@ pub(super) fn run(client: &Client, file: &Path, json: bool) -> Result<ExitCode, 
     let store = Store::of(file)?;
     let runtime = single_threaded()?;
     let (saved, is_stale) = match runtime.block_on(client.backup()) {
-        Ok(backup) if is_stdout => return write_to_stdout(&receive(download(backup, &runtime))?),
+        Ok(backup) if is_stdout => {
+            write_to_stdout(&receive(download(backup, &runtime))?)?;
+            return Ok(ExitCode::SUCCESS);
+        }
         Ok(backup) => (store.save(file, download(backup, &runtime))?, false),
         Err(error) if !error.is_temporary() || is_busy(&error) => {
             return Err(to_failure(error));
@@ -129,13 +132,13 @@ fn chunks(backup: &BackupFile) -> Result<impl Iterator<Item = Result<Vec<u8>, Fa
     Ok(chunks.map(|chunk| chunk.map_err(|error| unreadable(&error))))
 }
 
-fn write_to_stdout(backup: &BackupFile) -> Result<ExitCode, Failure> {
+fn write_to_stdout(backup: &BackupFile) -> Result<(), Failure> {
     for chunk in chunks(backup)? {
         output::unescaped(&chunk?)?;
     }
     let bytes = backup.bytes().map_err(|error| unreadable(&error))?;
     say!("wrote a verified backup of {bytes} bytes to stdout");
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn unreadable(error: &io::Error) -> Failure {

@@ -32,7 +32,7 @@ pub(super) fn render(views: &[View]) -> String {
             member.id.to_string(),
             role(member, cluster).to_owned(),
             state(member).to_owned(),
-            lag.map(|lag| lag.to_string()).unwrap_or_default(),
+            lag.map_or_default(|lag| lag.to_string()),
             views::self_report(views, member).version.clone(),
             member.region.clone(),
             member.http.clone(),

@@ -111,9 +111,7 @@ pub(crate) fn stalled_disk_messages(views: &[View]) -> Vec<String> {
     let message = |info: &ClusterInfo| {
         let own = info.members.iter().find(|member| member.id == info.id);
         let name = own.filter(|own| !own.name.is_empty());
-        let name = name
-            .map(|own| format!("{}: ", own.name))
-            .unwrap_or_default();
+        let name = name.map_or_default(|own| format!("{}: ", own.name));
         format!("{name}the disk of node {} is stalled", info.id)
     };
     let nodes = statuses(views).filter(|info| info.disk_stalled);

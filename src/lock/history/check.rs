@@ -53,7 +53,7 @@ pub(super) fn run(
             };
             // The verdict stands without its explanation.
             let page = client.history(&all).await;
-            runs = page.map(|page| page.value.records).unwrap_or_default();
+            runs = page.map_or_default(|page| page.value.records);
         }
         let is_unknown = response.value.records.is_empty() && runs.is_empty();
         Ok(Found {

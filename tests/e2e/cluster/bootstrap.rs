@@ -98,7 +98,7 @@ fn concurrent_killed_and_repeated_commands_create_one_cluster_and_one_key() {
         assert_eq!(again["clusterId"], id);
         assert_eq!(again["created"], false);
     }
-    assert!(before == (contexts(&cluster), changes()));
+    assert_eq!(before, (contexts(&cluster), changes()));
     operate(&cluster, "lock list").failed(REFUSED, "deleted");
 }
 

@@ -46,7 +46,9 @@ impl Screen {
         let copy = || other_end.try_clone().expect("a descriptor");
         command.stdin(copy()).stdout(copy()).stderr(copy());
         let child = command.spawn().expect("setsid is installed");
-        let shown = Arc::new(Mutex::new(vt100::Parser::new(height, width, 0)));
+        let rows = height.try_into().expect("a screen has rows");
+        let columns = width.try_into().expect("a screen has columns");
+        let shown = Arc::new(Mutex::new(vt100::Parser::new(rows, columns, 0)));
         let (mut reader, parser) = (
             terminal.try_clone().expect("a descriptor"),
             Arc::clone(&shown),

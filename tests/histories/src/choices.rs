@@ -30,7 +30,7 @@ impl<'a> Choices<'a> {
     /// Returns a number that is never distorted.
     pub(crate) fn within(&mut self, range: RangeInclusive<u64>) -> u64 {
         let span = range.end() - range.start();
-        let length = (u64::BITS - span.leading_zeros()).div_ceil(8) as usize;
+        let length = span.bit_width().div_ceil(8) as usize;
         let Some(bytes) = self.bytes.split_off(..length) else {
             return self.rng.u64(range);
         };

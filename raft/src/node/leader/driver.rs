@@ -193,7 +193,7 @@ impl Observer {
             role,
             voter_sets: membership.get_joint_config().clone(),
             peers: (others.map(|node| (node, self.peer(metrics, node)))).collect(),
-            last_entry: last.map(position).unwrap_or_default(),
+            last_entry: last.map_or_default(position),
             applied_term: applied.map_or(0, |id| position(id).0),
             vote_write,
             pending_syncs: [self.log.pending_write(), self.peer_disks.pending_write()],

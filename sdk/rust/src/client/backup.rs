@@ -54,6 +54,7 @@ impl Client {
         begun.map_err(error_of)
     }
 
+    #[expect(clippy::result_large_err, reason = "one call for each backup")]
     async fn download(
         &self,
         endpoint: &Endpoint,

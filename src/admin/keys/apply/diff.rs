@@ -70,7 +70,7 @@ impl fmt::Display for Diff<'_> {
             (_, Some(name)) => format!("rule {name:?} of "),
             (_, None) => "rule of ".to_owned(),
         };
-        let id = self.id.map(|id| format!(" ({id})")).unwrap_or_default();
+        let id = self.id.map_or_default(|id| format!(" ({id})"));
         writeln!(f, "{sign} {what}licence {:?}{id}", self.licence)?;
         let sides = [&self.before, &self.after].into_iter();
         let fields = sides

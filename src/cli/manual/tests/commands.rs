@@ -74,7 +74,7 @@ fn section(command: &Command, connection: &Command, level: &str) -> Vec<String> 
 
     // The introduction of the page has these exit codes.
     let after = command.get_after_long_help().or(command.get_after_help());
-    let after = after.map(ToString::to_string).unwrap_or_default();
+    let after = after.map_or_default(ToString::to_string);
     let after = after.replace(LOCK_TABLE, "").replace(KEYS_TABLE, "");
     page.extend(blocks(&after));
 

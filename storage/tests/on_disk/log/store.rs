@@ -188,8 +188,8 @@ async fn old_entries_are_read_from_disk_in_bounded_steps() {
     assert!(limited.len() < 1500 && limited == all[..limited.len()]);
     let stream = reader.entries_stream(0..1500).await;
     let read: Vec<_> = stream.map(Result::unwrap).collect().await;
-    assert!(read == all);
-    assert!(entries(&mut log).await.unwrap() == all);
+    assert_eq!(read, all);
+    assert_eq!(entries(&mut log).await.unwrap(), all);
 }
 
 /// A reader that had to ask again for the cached entries would find the first of them evicted, and

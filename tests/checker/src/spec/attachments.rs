@@ -22,9 +22,7 @@ impl Model {
         let free = self.open_for(resource, ticket);
         let is_free = free.is_some();
         let waiter = self.waiter_at(resource, ticket);
-        let claim = waiter
-            .map(|waiter| waiter.terms.clone())
-            .unwrap_or_default();
+        let claim = waiter.map_or_default(|waiter| waiter.terms.clone());
         let lease_limit =
             waiter.and_then(|waiter| self.lease_limit(resource, waiter.queue_count()));
         let Some(waiter) = self.waiter_mut(resource, ticket) else {

@@ -157,9 +157,7 @@ impl Caller {
     /// the body.
     async fn send(&self, node: HostId, method: Method, path: &str, body: &Value) -> (u16, Bytes) {
         let response = self.exchange(node, method, path, body).await;
-        response
-            .map(|(head, body)| (head.status.as_u16(), body))
-            .unwrap_or_default()
+        response.map_or_default(|(head, body)| (head.status.as_u16(), body))
     }
 
     /// Sends a request on a new connection, and returns the head and the body of its response.

@@ -96,7 +96,7 @@ async fn attempt(
         .map(Box::new);
     let old = restore.as_ref().map(|restore| restore.table());
     let lineage = old.map(TableView::lineage).cloned().unwrap_or_default();
-    let old_members = old.map(TableView::peer_addresses).unwrap_or_default();
+    let old_members = old.map_or_default(TableView::peer_addresses);
     succession::check(node.endpoint, node.seeds, &old_members, &lineage).await?;
 
     // 2. Propose.
