@@ -50,7 +50,7 @@ class NameServerTest {
     ReadmeTest.run(UnresponsiveNameServer.class.getName(), cluster, "-D" + HOSTS + "=" + pipe);
   }
 
-  /** Lists the name in every spelling. Unlike DNS, the hosts file of Java 17 distinguishes them. */
+  /** Lists the name in every spelling. Unlike DNS, the hosts file of the JDK distinguishes them. */
   private static String entry(String address) {
     Stream<String> spellings = Stream.of("");
     for (char c : "locks".toCharArray()) {

@@ -5,7 +5,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import org.junit.jupiter.api.Tag;
@@ -22,8 +21,7 @@ import sh.evermind.junit.EvermindExtension;
 class VirtualThreadsTest {
   /** Occupies the only carrier while other virtual threads are in the middle of their calls. */
   public static void main(String[] arguments) throws Exception {
-    var threads =
-        (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+    var threads = Executors.newVirtualThreadPerTaskExecutor();
     Evermind evermind = Evermind.builder().timeout(Duration.ofMinutes(2)).build();
     for (int round = 0; round < 20; round++) {
       List<Future<?>> calls = new ArrayList<>();

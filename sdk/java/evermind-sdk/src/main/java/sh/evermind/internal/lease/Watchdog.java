@@ -81,7 +81,7 @@ final class Watchdog {
   /** Moves the last entry into the gap, so a pass from the end to the start misses no entry. */
   synchronized void forget(Loss loss) {
     if (loss.index >= 0) {
-      Loss last = watched.remove(watched.size() - 1);
+      Loss last = watched.removeLast();
       if (last != loss) {
         watched.set(loss.index, last);
         last.index = loss.index;

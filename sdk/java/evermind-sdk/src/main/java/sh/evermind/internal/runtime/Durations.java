@@ -2,7 +2,7 @@ package sh.evermind.internal.runtime;
 
 import java.time.Duration;
 
-/** The operations that {@link Duration} lacks in Java 17. */
+/** The operations that {@link Duration} lacks. */
 public final class Durations {
   /** An unlimited time. Twice this time still fits into a {@code long} of nanoseconds. */
   public static final Duration FOREVER = Duration.ofDays(36_500);

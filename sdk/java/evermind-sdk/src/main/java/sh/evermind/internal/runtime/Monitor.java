@@ -38,7 +38,7 @@ public final class Monitor {
   /** Runs a section for a thread of the application, and waits for its end. */
   public void enter(Runnable section) {
     try {
-      if (isVirtual(Thread.currentThread()) && runInRelay(section)) {
+      if (Thread.currentThread().isVirtual() && runInRelay(section)) {
         return;
       }
       List<Runnable> tasks;
@@ -113,10 +113,5 @@ public final class Monitor {
     } catch (RejectedExecutionException closed) {
       return false;
     }
-  }
-
-  /** Java 17 has no {@code Thread.isVirtual}. */
-  private static boolean isVirtual(Thread thread) {
-    return thread.getClass().getName().equals("java.lang.VirtualThread");
   }
 }

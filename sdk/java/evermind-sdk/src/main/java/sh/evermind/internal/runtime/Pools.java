@@ -103,7 +103,7 @@ public final class Pools {
       // A callback may close its own client.
       while (other != Thread.currentThread() && other.isAlive() && !end.isPast()) {
         try {
-          TimeUnit.NANOSECONDS.timedJoin(other, end.remaining().toNanos());
+          other.join(end.remaining());
         } catch (InterruptedException e) {
           isInterrupted = true;
         }
