@@ -59,7 +59,9 @@ test('a decorated method keeps its name', () => {
 });
 
 const TICK = 'job:2027-01-01T00:00:00.000Z';
-const cron = { getTasks: () => new Map([['id', { name: 'job', on: vi.fn(), off: vi.fn() }]]) };
+const cron = {
+  getTasks: () => new Map([['id', { name: 'job', isExecuting: vi.fn(), on: vi.fn(), off: vi.fn() }]]),
+};
 const suspended = (asked: Asked) =>
   asked.fields['key'] === 'job' ? { status: 423, code: 'lock_held' } : granting(asked);
 

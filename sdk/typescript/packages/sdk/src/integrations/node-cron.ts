@@ -22,10 +22,8 @@ interface TaskContext {
 
 interface Task {
   readonly name?: string;
-  /** Not public, but the only sign that a stop has cancelled an execution during its `maxRandomDelay`. */
-  readonly hasActiveRuns?: () => boolean;
-  /** The same for a background task. */
-  readonly executing?: boolean;
+  /** The only sign that a stop has cancelled an execution during its `maxRandomDelay`. */
+  isExecuting(): boolean;
   on(event: TaskEvent, listener: (context: TaskContext) => void): void;
   off(event: TaskEvent, listener: (context: TaskContext) => void): void;
 }
@@ -48,7 +46,7 @@ export interface RunCoordinator {
 }
 
 /**
- * Creates a coordinator for node-cron 4.6 or later, so that each tick of a `distributed` task runs in only
+ * Creates a coordinator for node-cron 4.7 or later, so that each tick of a `distributed` task runs in only
  * one process: `cron.setRunCoordinator(runCoordinator(evermind, cron))`.
  *
  * A run holds two locks. `NAME:TIME` stays closed for the task's `distributedLease` (30 s by default),
@@ -123,7 +121,7 @@ class Execution {
   }
 
   #isRunning(): boolean {
-    return this.#hasStarted && (this.#task.hasActiveRuns?.() ?? this.#task.executing ?? true);
+    return this.#hasStarted && this.#task.isExecuting();
   }
 
   #onEvent(event: TaskEvent, { date, error, execution }: TaskContext): void {
