@@ -1,6 +1,5 @@
 // The Node client of one system: `client.mjs SDK_DIRECTORY SYSTEM [ADDRESS...]`. Each system has its own
-// process, because in Node 20 the async context of our SDK makes every promise more expensive.
-// program.mjs describes the input and the output.
+// process. program.mjs describes the input and the output.
 import { createRequire } from 'node:module';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
