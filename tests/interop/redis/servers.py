@@ -66,14 +66,24 @@ def python_with_redis():
 
 
 def python_with(requirements, venv):
-    """Installs a file of requirements into a virtual environment, once, and returns the path of its Python."""
+    """Installs a file of requirements into a virtual environment, once, and returns the path of its Python.
+
+    A file `.python-version` beside the requirements selects another version of Python.
+    """
+    base = sys.executable
+    if (pin := requirements.with_name(".python-version")).exists():
+        version = pin.read_text().strip()
+        # pyenv needs PYENV_VERSION to find it.
+        environment = os.environ | {"PYENV_VERSION": version}
+        base = output(f"python{version}", "-c", "import sys; print(sys.executable)", env=environment).strip()
+    wanted = f"# {output(base, '-VV')}{requirements.read_text()}"
     python = str(venv / "bin" / "python")
     installed = venv / "requirements.txt"
     TARGET.mkdir(parents=True, exist_ok=True)
     with open(TARGET / "venv.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not installed.exists() or installed.read_text() != requirements.read_text():
-            subprocess.run([sys.executable, "-m", "venv", "--clear", venv], check=True)
+        if not installed.exists() or installed.read_text() != wanted:
+            subprocess.run([base, "-m", "venv", "--clear", venv], check=True)
             output(python, "-m", "pip", "install", "-q", "--disable-pip-version-check", "-r", requirements)
-            installed.write_text(requirements.read_text())
+            installed.write_text(wanted)
     return python
