@@ -103,6 +103,6 @@ class Probes:
             outcome = await asyncio.wait_for(connection.send(request), LEASE_S)
             # A full node may close an idle connection, and every client then connects again.
             return await asyncio.wait_for(connection.send(request), LEASE_S) if outcome == CLOSED else outcome
-        except asyncio.TimeoutError:
+        except TimeoutError:
             connection.close()
             return f"no response in {LEASE_S} s"

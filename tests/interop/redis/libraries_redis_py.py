@@ -11,7 +11,7 @@ from ..support.entry import start_suite, to_repeat
 from ..support.process import output, temporary_directory
 from .servers import HERE, TARGET, Evermind, python_with_redis
 
-TOOLS = ["pytest==9.0.2", "pytest-asyncio==1.3.0", "pytest-timeout==2.4.0", "PyJWT==2.10.1"]
+TOOLS = ["pytest==9.2.0", "pytest-asyncio==1.5.0", "pytest-timeout==2.4.0", "PyJWT==2.16.0"]
 FILES = ["tests/test_lock.py", "tests/test_asyncio/test_lock.py"]
 TEST_COUNT = 128
 
