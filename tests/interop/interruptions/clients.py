@@ -12,7 +12,7 @@ from ..support.process import ROOT, output
 OURS = ("lock-run", *LANGUAGES, "python-blocking")
 OTHERS = ("etcd", "redisson")
 PROGRAMS = Path(__file__).resolve().with_name("programs")
-REDISSON_VERSION = "4.8.0"
+REDISSON_VERSION = "4.9.0"
 
 
 def build_driver(name):

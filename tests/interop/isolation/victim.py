@@ -12,7 +12,7 @@ from .wire import CLOSED, Http, Redis, http, redis
 
 LEASE_S = 10
 PREFIX = "victim:"
-REDISSON = "redisson-4.8.0"
+REDISSON = "redisson-4.9.0"
 REDISSON_LOCKS = 5
 PROBE_INTERVAL_S = 0.1
 RELEASE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end"

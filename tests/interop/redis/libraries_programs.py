@@ -82,7 +82,7 @@ class Library(NamedTuple):
 SHEDLOCK_PREFIX = "job-lock:default:"
 REDISSON = {
     f"redisson-{version}": Library(partial(maven, "redisson", version), "", can_extend=False, renews_itself=True)
-    for version in ["3.17.7", "3.52.0", "4.8.0"]
+    for version in ["3.17.7", "3.52.0", "4.9.0"]
 }
 LIBRARIES = {
     "redis-py": Library(python, "blocking", tests_failover=True),
