@@ -385,11 +385,11 @@ impl Drop for TestCluster {
     }
 }
 
-/// The test target that this process runs, which cargo builds as `deps/TARGET-HASH`.
+/// The test target that this process runs, which cargo names `TARGET-HASH`.
 fn test_target() -> Option<String> {
     let program = std::env::current_exe().ok()?;
-    let (target, _) = program.file_name()?.to_str()?.rsplit_once('-')?;
-    program.parent()?.ends_with("deps").then(|| target.into())
+    let (target, hash) = program.file_name()?.to_str()?.rsplit_once('-')?;
+    u64::from_str_radix(hash, 16).is_ok().then(|| target.into())
 }
 
 /// The port for clients is at offset 0 to 2, and at 15 and 16 for the spare nodes.

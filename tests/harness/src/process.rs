@@ -13,21 +13,15 @@ use nix::unistd::Pid;
 
 use super::until::until_or;
 
-/// The binary under test: `EVERMIND_BIN`, or else the `evermind` that cargo built with this test.
+/// The binary under test: `EVERMIND_BIN`, or else the `evermind` that cargo built with this program.
 pub static EVERMIND: LazyLock<PathBuf> = LazyLock::new(|| {
-    if let Some(path) = std::env::var_os("EVERMIND_BIN") {
+    // Cargo sets the second variable for a test. Other programs lie beside the binary.
+    let variables = ["EVERMIND_BIN", "CARGO_BIN_EXE_evermind"];
+    if let Some(path) = variables.into_iter().find_map(std::env::var_os) {
         return path.into();
     }
     let this = std::env::current_exe().expect("the current executable has a path");
-    let dir = this
-        .parent()
-        .expect("the executable has a parent directory");
-    // Cargo puts tests in `deps/`, one directory below the binaries.
-    let dir = match dir.parent() {
-        Some(above) if dir.ends_with("deps") => above,
-        _ => dir,
-    };
-    dir.join("evermind")
+    this.with_file_name("evermind")
 });
 
 /// Returns the warning that `dev` and `bench` must print. It is empty for an optimised binary.
