@@ -6,6 +6,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::time::Duration;
+
+use evermind_harness::until;
 
 use crate::system::cleanup;
 use crate::system::tool;
@@ -17,6 +20,8 @@ const SHUT_DOWN: &str = "open(my $d, '<', $ARGV[0]) or die \"$!\"; my $flags = p
 /// Marker files, one synced and one not: a power cut must remove only the second.
 const SYNCED: &str = "synced";
 const UNSYNCED: &str = "unsynced";
+
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One file system per node, mounted at `node-<id>` in the directory of the run.
 #[derive(Debug)]
@@ -82,11 +87,15 @@ impl Images {
     /// Restores the power. Returns `true` if exactly the unsynced data is gone.
     pub(crate) fn restore(&self, id: u64) -> bool {
         let point = self.mount_point(id);
-        evermind_harness::until(
-            "a disk without power can be unmounted",
-            std::time::Duration::from_secs(10),
-            || self.unmount(id).ok(),
-        );
+        let unmount = || self.unmount(id).ok();
+        until("the disk can be unmounted", UNMOUNT_TIMEOUT, unmount);
+        // A new mount namespace copies every mount. While a copy exists, the file system stays shut
+        // down, and mounting its image again would return that same file system.
+        let image = text(&self.image(id));
+        until("no other process has the disk", UNMOUNT_TIMEOUT, || {
+            let devices = tool::run("losetup", &["--associated", &image]);
+            devices.is_empty().then_some(())
+        });
         self.mount(id);
         point.join(SYNCED).exists() && !point.join(UNSYNCED).exists()
     }
