@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import select
 import signal
 import ssl
 from contextlib import contextmanager
@@ -11,7 +10,7 @@ from http.client import HTTPException
 from pathlib import Path
 
 from .http_calls import send
-from .process import BINARY, TIMEOUT_S, log_directory, read_line, start, until
+from .process import BINARY, has_exited, log_directory, read_line, start, until
 
 # The nodes take these numbers in turn, as in tests/harness/src/worker_threads.rs.
 WORKER_THREADS = os.environ.get("EVERMIND_WORKER_THREADS") or "4,1,2"
@@ -83,9 +82,8 @@ class Cluster:
 
     def restart(self, node):
         """Stops a node as a service manager does, and returns once it is back."""
-        with open(os.pidfd_open(node["pid"])) as process:
-            os.kill(node["pid"], signal.SIGTERM)
-            assert select.select([process], [], [], TIMEOUT_S)[0], "the node did not stop"
+        os.kill(node["pid"], signal.SIGTERM)
+        until("the node has stopped", lambda: has_exited(node["pid"]))
         self._start_again(node)
 
     @contextmanager

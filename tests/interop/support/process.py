@@ -55,6 +55,17 @@ def until(what, condition, timeout_s=TIMEOUT_S, interval_s=0.05):
     return value
 
 
+def has_exited(pid):
+    """Returns True once every thread of a process has ended, even if its parent has not reaped it."""
+    # Not every build of Python has `os.pidfd_open`.
+    try:
+        status = Path(f"/proc/{pid}/status").read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+    # The main thread becomes a zombie while the others still hold the ports and the file locks.
+    return "\nState:\tZ" in status and "\nThreads:\t1\n" in status
+
+
 def free_port():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         return listener.getsockname()[1]
