@@ -43,6 +43,11 @@ fn main() -> ExitCode {
             has_passed = case(name).map_or_else(|| shape().measure(), Case::time);
         }
         [] => has_passed = run_all(None),
+        [filter] if !selects_any(filter) => {
+            eprintln!("error: the name of no case contains {filter:?}");
+            eprintln!("hint: `cargo xtask bounds _` runs all cases");
+            return ExitCode::from(2);
+        }
         [filter] => has_passed = run_all(Some(filter)),
         _ => panic!("expected at most one argument: a part of a case's name"),
     }
@@ -52,6 +57,12 @@ fn main() -> ExitCode {
 fn selected(filter: Option<&str>) -> impl Iterator<Item = &'static Case> {
     let cases = CASES.iter();
     cases.filter(move |case| filter.map_or(!case.is_large(), |text| case.name.contains(text)))
+}
+
+fn selects_any(filter: &str) -> bool {
+    let cases = CASES.iter().map(|case| case.name);
+    let shapes = SHAPES.iter().map(|shape| shape.name);
+    cases.chain(shapes).any(|name| name.contains(filter))
 }
 
 /// Runs each selected case in a new process, so that none uses memory that another has freed.
