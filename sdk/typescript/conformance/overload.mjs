@@ -1,4 +1,5 @@
 // The SDK's worker for the overload test. tests/interop/overload/README.md defines the protocol.
+import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -8,16 +9,20 @@ import { Evermind } from '@evermind-sh/sdk';
 const ACQUIRES_MAX = 64;
 const [lockCount, callerCount] = [Number(process.env.LOCKS), Number(process.env.CALLERS)];
 
+/** The signals of the requests that `fetch` has not answered, by origin. */
+const inFlight = new Map();
+const countOpen = (signals) => [...signals].filter(({ aborted }) => !aborted).length;
+let dispatcher;
+
 /** Returns Node's implementation of `fetch`, with the cluster's CA and no limit on connections. */
 async function trustingFetch() {
   const { Agent, fetch } = await import('undici');
-  const dispatcher = new Agent({ connect: { ca: readFileSync(process.env.EVERMIND_CA_FILE) } });
+  dispatcher = new Agent({ connect: { ca: readFileSync(process.env.EVERMIND_CA_FILE) } });
   return (url, init) => fetch(url, { ...init, dispatcher });
 }
 
 /** Wraps a `fetch`, and records the most requests in flight to one endpoint in `report.requests`. */
 function counting(fetch) {
-  const inFlight = new Map();
   report.requests = 0;
   return async (url, init) => {
     const { origin, pathname } = new URL(url);
@@ -25,7 +30,7 @@ function counting(fetch) {
     if (pathname === '/readyz') return fetch(url, init);
     const signals = inFlight.get(origin) ?? new Set();
     inFlight.set(origin, signals.add(init.signal));
-    report.requests = Math.max(report.requests, [...signals].filter(({ aborted }) => !aborted).length);
+    report.requests = Math.max(report.requests, countOpen(signals));
     return fetch(url, init).finally(() => signals.delete(init.signal));
   };
 }
@@ -75,3 +80,6 @@ for await (const line of createInterface({ input: process.stdin })) {
 }
 isStopping = true;
 await evermind.close();
+for (const [origin, signals] of inFlight) assert.equal(countOpen(signals), 0, `open requests to ${origin}`);
+// If a node never completes a handshake, undici would still connect for each aborted request in turn, for 10 s.
+await dispatcher?.destroy();
