@@ -1,9 +1,9 @@
 //! Tests a rolling upgrade: from an earlier version, or to a cluster version that only tests have.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 
 use crate::process;
 use crate::workspace::{NEXT_VERSION, Workspace};
@@ -35,12 +35,12 @@ impl Upgrade {
         if let Some(from) = &self.from {
             return upgrade_from(workspace, from);
         }
-        let test = ["test", "--locked", "--features", NEXT_VERSION];
         for targets in [
             &["--test", "spec"][..],
             &["--lib", "--test", "on_disk", "version"],
         ] {
-            process::run(workspace.cargo(&[&test, targets].concat()))?;
+            let selection = [&["--features", NEXT_VERSION], targets].concat();
+            process::run(tests(workspace, &selection)?)?;
         }
         upgrade_to_next_version(workspace, "upgrade::")?;
         RELEASE.map_or(Ok(()), |release| upgrade_from(workspace, release))
@@ -53,9 +53,7 @@ fn upgrade_from(workspace: &Workspace, from: &str) -> Result<()> {
         Ok(binary) if binary.is_file() => binary,
         _ => build(workspace, from)?,
     };
-    let mut tests = scenario_tests(workspace, &[], &["upgrade::"]);
-    tests.env("EVERMIND_PREVIOUS", previous);
-    process::run(tests)
+    run_scenarios(workspace, &["upgrade::"], &previous)
 }
 
 /// Runs the selected scenarios with the server as it ships as the earlier binary.
@@ -65,20 +63,34 @@ fn upgrade_to_next_version(workspace: &Workspace, filter: &str) -> Result<()> {
     let previous = target.join("debug/evermind-previous");
     build_plain()?;
     std::fs::copy(target.join("debug/evermind"), &previous).context("copying the binary")?;
-    let mut tests = scenario_tests(workspace, &["--features", NEXT_VERSION], &[filter]);
-    tests.env("EVERMIND_PREVIOUS", previous);
-    let tested = process::run(tests);
+    let tested = run_scenarios(workspace, &["--features", NEXT_VERSION, filter], &previous);
     // The tests have replaced the binary. Nobody must run theirs by accident.
     build_plain().and(tested)
 }
 
-/// Prepares a command that runs the selected scenarios one at a time.
-fn scenario_tests(workspace: &Workspace, flags: &[&str], filters: &[&str]) -> Command {
-    let mut command = workspace.cargo(&["test", "--locked", "--test", "scenarios"]);
-    command.args(flags);
-    command.args(["--", "--nocapture", "--test-threads=1"]);
-    command.args(filters);
-    command
+/// Runs the selected scenarios one at a time, with `previous` as the earlier binary.
+fn run_scenarios(workspace: &Workspace, selection: &[&str], previous: &Path) -> Result<()> {
+    let mut command = tests(workspace, &[&["--test", "scenarios"], selection].concat())?;
+    command.args(["--nocapture", "--test-threads=1"]);
+    command.env("EVERMIND_PREVIOUS", previous);
+    process::run(command)
+}
+
+/// Builds the tests that these arguments of `cargo test` select, and prepares a command that runs
+/// them. Fails if they select no test, as after a rename, which cargo would report as a success.
+fn tests(workspace: &Workspace, selection: &[&str]) -> Result<Command> {
+    let cargo_test =
+        |last: &[&str]| workspace.cargo(&[&["test", "--locked"], selection, last].concat());
+    // The listing would hide the progress of the build.
+    process::run(cargo_test(&["--no-run"]))?;
+    let listed = process::output(cargo_test(&["--", "--list"]))?;
+    ensure!(
+        listed.lines().any(|line| line.ends_with(": test")),
+        "`cargo test {}` selects no test\nhint: update the filter in {}",
+        selection.join(" "),
+        file!()
+    );
+    Ok(cargo_test(&["--"]))
 }
 
 /// Builds the server of a commit unless it is cached, and returns the path of the binary.
