@@ -9,7 +9,7 @@ import { Evermind } from '@evermind-sh/sdk';
 const ACQUIRES_MAX = 64;
 const [lockCount, callerCount] = [Number(process.env.LOCKS), Number(process.env.CALLERS)];
 
-/** The signals of the requests that `fetch` has not answered, by origin. */
+/** The signals of the requests that `fetch` has not answered, by origin. Probes are listed by URL. */
 const inFlight = new Map();
 const countOpen = (signals) => [...signals].filter(({ aborted }) => !aborted).length;
 let dispatcher;
@@ -27,10 +27,11 @@ function counting(fetch) {
   return async (url, init) => {
     const { origin, pathname } = new URL(url);
     // A probe for the leader is in no request queue.
-    if (pathname === '/readyz') return fetch(url, init);
-    const signals = inFlight.get(origin) ?? new Set();
-    inFlight.set(origin, signals.add(init.signal));
-    report.requests = Math.max(report.requests, countOpen(signals));
+    const isProbe = pathname === '/readyz';
+    const target = isProbe ? url : origin;
+    const signals = inFlight.get(target) ?? new Set();
+    inFlight.set(target, signals.add(init.signal));
+    if (!isProbe) report.requests = Math.max(report.requests, countOpen(signals));
     return fetch(url, init).finally(() => signals.delete(init.signal));
   };
 }
@@ -80,6 +81,6 @@ for await (const line of createInterface({ input: process.stdin })) {
 }
 isStopping = true;
 await evermind.close();
-for (const [origin, signals] of inFlight) assert.equal(countOpen(signals), 0, `open requests to ${origin}`);
+for (const [target, signals] of inFlight) assert.equal(countOpen(signals), 0, `open requests to ${target}`);
 // If a node never completes a handshake, undici would still connect for each aborted request in turn, for 10 s.
 await dispatcher?.destroy();
