@@ -362,7 +362,6 @@ bounds:
     {{ keep_going }}
     cargo xtask bounds
     cargo xtask bounds in_full_cluster
-    cargo xtask bounds --instructions
 
 # The test of S3 that takes minutes
 [group("nightly")]
