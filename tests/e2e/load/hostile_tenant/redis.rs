@@ -74,15 +74,24 @@ pub(super) fn without_a_key(clients: &[Client]) -> Statuses {
     flood(clients, Manner::HasNoKey, commands.repeat(256).as_bytes())
 }
 
+pub(super) fn flood(clients: &[Client], manner: Manner, commands: &[u8]) -> Statuses {
+    flood_on(clients, sized(6, 3_000), manner, commands)
+}
+
 /// Repeats `commands` on every connection, for [`lasting`] after the first reply other than a 429.
 /// The tenant may still be throttled for the previous attack.
-pub(super) fn flood(clients: &[Client], manner: Manner, commands: &[u8]) -> Statuses {
+pub(super) fn flood_on(
+    clients: &[Client],
+    connections: usize,
+    manner: Manner,
+    commands: &[u8],
+) -> Statuses {
     let commands: Arc<[u8]> = commands.into();
     let statuses = Arc::new(Mutex::new(Statuses::new()));
     let answered = Arc::new(Notify::new());
     let run = async {
         let mut streams = Vec::new();
-        for client in clients.iter().cycle().take(sized(6, 3_000)) {
+        for client in clients.iter().cycle().take(connections) {
             let socket = TcpSocket::new_v4().unwrap();
             socket.set_send_buffer_size(SOCKET_BUFFER_BYTES).unwrap();
             socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES).unwrap();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::flood::Statuses;
-use super::redis::{Manner, flood};
+use super::redis::{Manner, flood, flood_on};
 use crate::harness::TestCluster;
 use crate::harness::client::Client;
 use crate::harness::http::Request;
@@ -202,5 +202,7 @@ pub(super) fn many_keys(clients: &[Client]) -> Statuses {
     let source = "local name = 'kkkkkkk' for i = 1, 6 do name = name .. name end
         local keys = {} for i = 1, 128 do keys[i] = name .. i end
         return redis.call('exists', unpack(keys))";
-    flood_with(clients, source)
+    // This script runs before and after its entry. Behind the pipelines of hundreds of connections,
+    // nearly every call would time out in the queue.
+    flood_on(clients, 6, Manner::Reads, &encode(&["EVAL", source, "0"]))
 }
