@@ -21,6 +21,8 @@ run_tests() {
   if ((status)); then cat "$log"; fi
   count() { grep -c "^ *--- $1" "$log" || true; }
   echo "go: $(count PASS) passed, $(count FAIL) failed, $(count SKIP) skipped"
+  # Go succeeds if a filter selects no test.
+  (($(count PASS) > 0)) || status=1
   rm "$log"
   return "$status"
 }
