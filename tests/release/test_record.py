@@ -171,6 +171,11 @@ class Record(unittest.TestCase):
         self.program("fmt", "[[ -z $EVERMIND_BIN$PROPTEST_CASES$UPDATE_GOLDEN$JUST_DRY_RUN ]]")
         self.release("fmt")
 
+        names = ["GOFLAGS", "MAVEN_ARGS", "CARGO_BUILD_RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS", "CARGO_TARGET_X_RUNNER"]
+        self.environment.update(dict.fromkeys(names, "skip"))
+        self.program("fmt", f"[[ -z ${'$'.join(names)} ]]")
+        self.release("fmt")
+
     def test_a_record_that_was_removed_is_not_replaced_by_one_result(self):
         self.program("fmt", f"rm {RECORD}")
         self.release("fmt", status=1)
