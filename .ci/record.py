@@ -28,6 +28,7 @@ RESULTS = [PASSED, FAILED, "not run", "partly run", PENDING]
 # The lines of a check's output that the record keeps. libtest may print a test's name before them.
 NOTE = re.compile(r"(?:^|\.\.\. )((?:not run|NOT COMPARED|measured|to replay): .*)", re.MULTILINE)
 
+TITLE = "# Release record of Evermind"
 COLUMNS = ["gate", "result", "time", "date", "commit", "machine", "failures"]
 ROW = re.compile(
     rf"\| `(?P<name>\S+)` \| \**(?P<result>{'|'.join(RESULTS)})\** \| (?P<time>[\d:]*) \| (?P<date>[\d-]*) \| "
@@ -84,12 +85,15 @@ def this_machine():
 
 def title():
     version = re.search(r'^version = "(.*)"$', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
-    return f"# Release record of Evermind {version}"
+    return f"{TITLE} {version}"
 
 
 def read(path):
     """Returns the gates of a record by name. A missing record, or that of another version, has none."""
     lines = path.read_text().splitlines() if path.exists() else []
+    hint = "hint: restore the file, or delete it to start again"
+    if lines and not re.fullmatch(rf"{TITLE} \S+", lines[0]):
+        raise Error(f"{path} has a damaged title\n{hint}")
     if title() not in lines:
         return {}
     machines = dict(match.groups() for line in lines if (match := re.fullmatch(r"(\d+)\. (.*)", line)))
@@ -104,7 +108,9 @@ def read(path):
         elif note and note[1] in gates:
             gates[note[1]].notes.append(note[2])
         elif line.startswith(("| `", "- `", "<<<<<<<")):
-            raise Error(f"{path} has a damaged line:\n{line}\nhint: restore the file, or delete it to start again")
+            raise Error(f"{path} has a damaged line:\n{line}\n{hint}")
+    if not any(f" Its {len(gates)} gates: " in line for line in lines):
+        raise Error(f"{path} does not have as many gates as it states\n{hint}")
     return gates
 
 
@@ -217,7 +223,9 @@ def merge(arguments):
     commit = current_commit()
     gates = {}
     for path in arguments.records:
-        for name, gate in read(path).items():
+        if not (results := read(path)):
+            raise Error(f"{path} is not a record of this version\nhint: check the path")
+        for name, gate in results.items():
             # If two jobs ran a gate, a pass must not hide the other result.
             if name not in gates or gates[name].result == PENDING or gate.result not in (PASSED, PENDING):
                 gates[name] = gate

@@ -192,10 +192,22 @@ class Record(unittest.TestCase):
 
     def test_a_damaged_record_is_kept(self):
         self.release("fmt")
-        damaged = self.record().replace("| passed |", "| good |")
-        (self.repository / RECORD).write_text(damaged)
-        self.assertEqual(self.release("tidy", status=1), [])
-        self.assertEqual(self.record(), damaged)
+        intact = self.record()
+        for damaged in (
+            intact.replace("| passed |", "| good |"),
+            intact.replace("\n", " \n", 1),
+            intact[: intact.index("| `tidy` |")],
+        ):
+            (self.repository / RECORD).write_text(damaged)
+            self.call(".ci/record.py", "status", status=1)
+            self.assertEqual(self.release("tidy", status=1), [])
+            self.assertEqual(self.record(), damaged)
+
+    def test_a_merge_of_a_missing_file_keeps_the_record(self):
+        self.release("fmt")
+        intact = self.record()
+        self.call(".ci/record.py", "merge", "missing", status=1)
+        self.assertEqual(self.record(), intact)
 
     def test_the_workflow_needs_a_pass_of_every_gate_at_its_commit(self):
         merge = [".ci/record.py", "merge"]
