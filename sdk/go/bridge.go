@@ -12,6 +12,8 @@ import (
 func init() {
 	bridge.RenewGrant = (*Client).renewGrant
 	bridge.Scoped = Option(scoped)
+	bridge.Candidate = Option(asCandidate)
+	bridge.Conclude = (*Lock).conclude
 	bridge.Warn = func(c *Client, message string, err error) { c.telemetry.warn(message, "error", err) }
 }
 

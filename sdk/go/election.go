@@ -2,6 +2,7 @@ package evermind
 
 import (
 	"context"
+	"encoding/json"
 	"iter"
 	"slices"
 )
@@ -21,15 +22,31 @@ type Leader struct {
 // Campaign outlasts outages of any length. It fails if ctx is done, the client is closed, the
 // candidate is evicted, or no retry can succeed. [WithLease] sets the time after which another
 // candidate takes over from a failed leader: by default 30 s, or [WithMaxHold] if that is less.
-// An untrusted certificate counts as an outage, and is logged.
+// An untrusted certificate counts as an outage, and is logged. The metadata gets the member
+// "election": true, unless it has that name already, so that a standby raises no alert.
 func (c *Client) Campaign(ctx context.Context, name, value string, options ...Option) (lock *Lock, err error) {
-	asCandidate := WithMetadata(map[string]bool{"election": true}) // The console tells a standby by it.
-	options = slices.Concat([]Option{WithOwner(value), asCandidate}, options, []Option{WithWait(Forever), refuseAdoption})
+	options = slices.Concat([]Option{WithOwner(value)}, options, []Option{WithWait(Forever), asCandidate, refuseAdoption})
 	err = c.persist(ctx, func() (err error) {
 		lock, err = c.Lock(ctx, name, options...)
 		return err
 	})
 	return lock, err
+}
+
+// asCandidate adds the member by which the cluster tells a standby from a stuck waiter. It must follow
+// the caller's options.
+func asCandidate(t *terms) error {
+	var metadata map[string]json.RawMessage
+	if t.Metadata != nil && json.Unmarshal(t.Metadata, &metadata) != nil {
+		return invalid("the metadata must be a JSON object")
+	}
+	if metadata == nil {
+		metadata = map[string]json.RawMessage{}
+	}
+	if _, exists := metadata["election"]; !exists {
+		metadata["election"] = json.RawMessage("true")
+	}
+	return WithMetadata(metadata)(t)
 }
 
 // refuseAdoption fails a campaign that would otherwise repeat the adoption of an ended grant for ever.

@@ -30,6 +30,7 @@ type EventType string
 // The most common types of events.
 const (
 	EventGranted       EventType = "granted"
+	EventFinished      EventType = "finished" // The holder reported an outcome. The lock is not free yet.
 	EventReleased      EventType = "released"
 	EventExpired       EventType = "expired"
 	EventForceReleased EventType = "force_released"
@@ -56,10 +57,24 @@ type Event struct {
 	Metadata json.RawMessage `json:"metadata"`
 	// Reason explains a forced release, or the end of a wait, a session or a freeze.
 	Reason string `json:"reason"`
+	// Outcome is the result that the holder reported with [EventFinished] or [EventReleased], or nil.
+	Outcome *Outcome `json:"outcome,omitempty"`
+	// Forced names the operator of an [EventForceReleased], or is nil.
+	Forced *Forced `json:"forced,omitempty"`
+	// Waited is the time in the queue before an [EventGranted] or an [EventWaitEnded].
+	Waited time.Duration `json:"waited,omitempty"`
 	// Released is true if the grant in a snapshot has ended, but its lock is still closed. See [Holder].
 	Released bool `json:"released"`
 	// Freeze is the subject of [EventFrozen] and [EventUnfrozen].
 	Freeze *Freeze `json:"freeze,omitempty"`
+}
+
+// Forced describes a forced release.
+type Forced struct {
+	// By is the name of the caller that released the lock.
+	By string `json:"by"`
+	// Reason is the caller's explanation. It is empty if the lock's session was closed by force.
+	Reason string `json:"reason"`
 }
 
 // WatchOptions selects events. The zero value selects the new events of all locks.
@@ -158,7 +173,10 @@ func (w *watcher) poll(ctx context.Context, window time.Duration) ([]Event, erro
 	var page struct {
 		Events []struct {
 			Event
-			View *freezeView `json:"freeze"`
+			View           *freezeView `json:"freeze"`
+			Result         string      `json:"outcome"`
+			OutcomeMessage string
+			WaitedMs       int64
 		}
 		Cursor string
 	}
@@ -177,6 +195,10 @@ func (w *watcher) poll(ctx context.Context, window time.Duration) ([]Event, erro
 	for i, event := range page.Events {
 		events[i] = event.Event
 		events[i].Freeze = event.View.freeze(w.client.prefix)
+		events[i].Waited = fromMs(event.WaitedMs)
+		if event.Result != "" {
+			events[i].Outcome = &Outcome{Failed: event.Result != "success", Message: event.OutcomeMessage}
+		}
 	}
 	return events, nil
 }

@@ -11,6 +11,13 @@ var (
 	// lock of Client.Do, it stays renewed after the client is closed.
 	Scoped any
 
+	// Candidate is an evermind.Option that marks the metadata of an election. It must be the last option.
+	Candidate any
+
+	// Conclude is a func(*evermind.Lock, evermind.Outcome). It sets the outcome of a job as Client.Do
+	// does, so it keeps a failure that the job itself has set.
+	Conclude any
+
 	// Warn is a func(*evermind.Client, string, error). It logs a warning with the client's logger.
 	Warn any
 )
