@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"evermind.sh/evermind"
+	"evermind.sh/evermind/internal/bridge"
 	"github.com/go-co-op/gocron/v2"
 )
 
@@ -39,15 +41,35 @@ func NewElector(client *evermind.Client, key string, options ...evermind.Option)
 	if client == nil || key == "" {
 		return nil, fmt.Errorf("%w: an election needs a client and a key", evermind.ErrInvalid)
 	}
-	options = append([]evermind.Option{evermind.WithMetadata(map[string]bool{"election": true})}, options...)
+	options = append(slices.Clip(options), bridge.Candidate.(evermind.Option))
 	return &Elector{client: client, key: key, options: options, turn: make(chan struct{}, 1)}, nil
 }
 
 // IsLeader returns nil if this candidate is the leader, or becomes it now. It fails with
 // [evermind.ErrNotAcquired] if there is another leader, and with [evermind.ErrClosed] after
 // [Elector.Close]. A leader sends no request; any other candidate returns within 5 s.
+//
+// gocron discards the error, so IsLeader logs it as a warning, unless there is another leader.
 func (e *Elector) IsLeader(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, electTimeout)
+	err := e.elect(ctx)
+	if err != nil && !hasLeader(err) {
+		warn(e.client, fmt.Sprintf("skipped a run, because the election %q has failed", e.key), err)
+	}
+	return err
+}
+
+// hasLeader returns true for a refusal that needs no warning. A leader from before a freeze still
+// runs the jobs.
+func hasLeader(err error) bool {
+	refusal, ok := errors.AsType[*evermind.Error](err)
+	if !ok || !errors.Is(err, evermind.ErrNotAcquired) {
+		return false
+	}
+	return refusal.Freeze == nil || refusal.Holder != nil && !refusal.Holder.Released
+}
+
+func (e *Elector) elect(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, electTimeout, errNoResponse)
 	defer cancel()
 	select {
 	case e.turn <- struct{}{}:
@@ -62,11 +84,6 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 		return nil
 	}
 	lock, err := e.client.TryLock(ctx, e.key, e.options...)
-	// gocron discards the error. A leader from before the freeze still runs the jobs.
-	refusal, ok := errors.AsType[*evermind.Error](err)
-	if ok && refusal.Freeze != nil && (refusal.Holder == nil || refusal.Holder.Released) {
-		warn(e.client, "skipped a run, because the election is frozen without a leader", err)
-	}
 	if err != nil {
 		return err
 	}

@@ -23,6 +23,9 @@ const testTimeout = 45 * time.Second
 var server *evermindtest.Server
 
 func TestMain(m *testing.M) {
+	if os.Getenv("PANIC_NODE") != "" { // The child of TestPanicIsAFailure would not stop its cluster.
+		os.Exit(m.Run())
+	}
 	var err error
 	if server, err = evermindtest.Launch(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
