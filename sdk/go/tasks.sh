@@ -47,6 +47,7 @@ hosts() {
   # This version has the dependencies of our go.mod. If they were raised, it would not compile.
   test_with evermindk8s $runtime@v0.15.0 -race "$unoptimised" . ./testdata/manager
   test_with evermindk8s $runtime@v0.25.3 "$unoptimised" . ./testdata/manager
+  test_with evermindk8s k8s.io/client-go@v0.38.0 "$unoptimised" -tags recovery .
   run_tests integrations/evermindcron
   test_with evermindcron github.com/go-co-op/gocron/v2@v2.23.2 -race .
   test_with evermindotel go.opentelemetry.io/otel/sdk@v1.48.0 -race .

@@ -106,11 +106,11 @@ func dropResponses(w http.ResponseWriter, r *http.Request, forward http.Handler)
 	dropRequests(w, r, forward)
 }
 
-func (e *election) candidate(identity string, timing timing, releaseOnCancel bool) *candidate {
+func (e *election) candidate(identity string, timing timing, releaseOnCancel bool, options ...func(*leaderelection.LeaderElectionConfig)) *candidate {
 	c := &candidate{election: e, terms: make(chan *term, 8)}
 	lock, err := evermindk8s.NewLock(c.connect(), e.key, identity)
 	e.must(err)
-	c.LeaderElector, err = leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
+	config := leaderelection.LeaderElectionConfig{
 		Lock:            lock,
 		LeaseDuration:   timing.lease,
 		RenewDeadline:   timing.renewDeadline,
@@ -123,7 +123,11 @@ func (e *election) candidate(identity string, timing timing, releaseOnCancel boo
 			},
 			OnStoppedLeading: func() {},
 		},
-	})
+	}
+	for _, option := range options {
+		option(&config)
+	}
+	c.LeaderElector, err = leaderelection.NewLeaderElector(config)
 	e.must(err)
 	return c
 }

@@ -28,6 +28,9 @@ import (
 // RenewDeadline below 90 % of the lease, as the defaults do. Otherwise a leader that is cut off
 // outlasts its lease, and only the context of [Lock.Term] stops it in time.
 //
+// A term that has ended is never resumed, because its work has stopped. With the elector's option
+// Recovery, Run therefore returns as soon as the cluster responds again.
+//
 // Coordinated leader election is not supported, and LeaderTransitions is not stored.
 type Lock struct {
 	client   *evermind.Client
@@ -38,6 +41,9 @@ type Lock struct {
 	// term is set until the elector stops leading, even if the grant ends earlier. The elector
 	// takes any successful write for a renewal, so a second grant would hide the loss of the first.
 	term *term
+	// stopped is the latest term, if it was sound when the elector stopped leading. With Recovery, the
+	// elector releases the lock only after that event. Only the elector's goroutine uses the field.
+	stopped *term
 }
 
 var _ resourcelock.Interface = (*Lock)(nil)
@@ -75,41 +81,62 @@ func (l *Lock) Term(parent context.Context) (context.Context, int64) {
 }
 
 // Get returns the record of the lock's holder, or a Kubernetes NotFound error if the lock is free.
-// A leader gets its own record, or the reason why its term has ended, without a request.
+// A leader gets its own record without a request, or NotFound with the reason why its term has ended.
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	if t := l.current(); t != nil {
 		// A failed renewal is no error here: before client-go 0.30, each retry begins with Get.
 		if err := context.Cause(t.ctx); err != nil {
-			return nil, nil, err
+			// With Recovery, NotFound closes the elector's write gate at once.
+			return nil, nil, fmt.Errorf("%w: %w", l.notFound(), err)
 		}
 		return record(l.identity, t.grant.Remaining(), time.Since(t.started))
 	}
 	holder, err := l.client.Get(ctx, l.key)
 	if errors.Is(err, evermind.ErrNotFound) {
-		return nil, nil, apierrors.NewNotFound(schema.GroupResource{Group: "evermind.sh", Resource: "locks"}, l.key)
+		return nil, nil, l.notFound()
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 	name := holder.Owner
-	if name == "" || name == l.identity {
+	isReleasable := l.stopped != nil && l.stopped.token == holder.Token
+	if name == "" || name == l.identity && !isReleasable {
 		// The elector would take these names for a free lock, and for its own.
 		name = fmt.Sprintf("%s#%d", name, holder.Token)
 	}
 	return record(name, holder.ExpiresIn, holder.HeldFor)
 }
 
-// Create is the same as [Lock.Update]: an Evermind lock exists only while it is held.
+// Create acquires the lock without waiting, and begins a term. It fails with
+// [evermind.ErrNotAcquired] if the lock has another holder. During a term it acts like [Lock.Update].
 func (l *Lock) Create(ctx context.Context, ler resourcelock.LeaderElectionRecord) error {
-	return l.Update(ctx, ler)
+	if l.current() != nil {
+		return l.Update(ctx, ler)
+	}
+	lease, err := leaseOf(ler)
+	if err != nil {
+		return err
+	}
+	t, err := beginTerm(ctx, l.client, l.key, l.identity, lease)
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.term, l.stopped = t, nil
+	return nil
 }
 
-// Update acquires the lock without waiting, or renews its lease, or releases it if the record has no
-// holder. It fails with [evermind.ErrNotAcquired] if the lock has another holder. Once a term is
-// lost, it fails with [evermind.ErrLockLost] until the elector has stopped leading.
+// Update renews the lease, or releases the lock if the record has no holder. Once a term is lost, it
+// fails with [evermind.ErrLockLost] until the elector has stopped leading. It never acquires the lock:
+// an elector with Recovery would take the new grant for its old term.
 func (l *Lock) Update(ctx context.Context, ler resourcelock.LeaderElectionRecord) error {
-	t := l.current()
+	t, stopped := l.current(), l.stopped
+	l.stopped = nil
 	if ler.HolderIdentity == "" {
+		if stopped != nil {
+			return stopped.release(ctx)
+		}
 		if t == nil {
 			return nil
 		}
@@ -121,22 +148,23 @@ func (l *Lock) Update(ctx context.Context, ler resourcelock.LeaderElectionRecord
 		}
 		return t.release(ctx)
 	}
-	// The bound leaves room below the server's 24 h for the latency that a renewal adds.
-	lease := time.Duration(ler.LeaseDurationSeconds) * time.Second
-	if lease < time.Second || lease > time.Hour {
-		return fmt.Errorf("%w: LeaseDuration must be 1 s to 1 h", evermind.ErrInvalid)
+	if t == nil {
+		return errNotLeading
 	}
-	if t != nil {
-		return t.renew(ctx, lease)
-	}
-	t, err := beginTerm(ctx, l.client, l.key, l.identity, lease)
+	lease, err := leaseOf(ler)
 	if err != nil {
 		return err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.term = t
-	return nil
+	return t.renew(ctx, lease)
+}
+
+func leaseOf(ler resourcelock.LeaderElectionRecord) (time.Duration, error) {
+	// The bound leaves room below the server's 24 h for the latency that a renewal adds.
+	lease := time.Duration(ler.LeaseDurationSeconds) * time.Second
+	if lease < time.Second || lease > time.Hour {
+		return 0, fmt.Errorf("%w: LeaseDuration must be 1 s to 1 h", evermind.ErrInvalid)
+	}
+	return lease, nil
 }
 
 // RecordEvent ends the term when the elector reports that it has stopped leading. A wrapper of Lock
@@ -145,6 +173,9 @@ func (l *Lock) RecordEvent(event string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if event == "stopped leading" && l.term != nil {
+		if l.term.failure() == nil {
+			l.stopped = l.term
+		}
 		l.term.end(errNotLeading)
 		l.term = nil
 	}
@@ -155,6 +186,10 @@ func (l *Lock) Identity() string { return l.identity }
 
 // Describe returns the name of the lock in the elector's log.
 func (l *Lock) Describe() string { return "evermind/" + l.key }
+
+func (l *Lock) notFound() error {
+	return apierrors.NewNotFound(schema.GroupResource{Group: "evermind.sh", Resource: "locks"}, l.key)
+}
 
 func (l *Lock) current() *term {
 	l.mu.Lock()

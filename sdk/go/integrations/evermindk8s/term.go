@@ -38,7 +38,7 @@ type term struct {
 
 func beginTerm(ctx context.Context, client *evermind.Client, key, owner string, lease time.Duration) (*term, error) {
 	grant, err := client.Acquire(ctx, key, evermind.WithLease(lease), evermind.WithWait(0), evermind.WithOwner(owner),
-		evermind.WithMetadata(map[string]bool{"election": true}))
+		bridge.Candidate.(evermind.Option))
 	if err != nil {
 		return nil, err
 	}
