@@ -8,7 +8,7 @@ export EVERMIND_WORKER_THREADS=${EVERMIND_WORKER_THREADS:-4,1,2}
 # These files take 20 s or more. They wait for real time limits, drive a browser through many
 # screens, or install the packages.
 slow_tests=(
-  tests/console/{admit,licences,load,lock,log-in,views}.test.ts
+  tests/console/{admit,conditions,forms,licences,load,lock,log-in,search,states,views}.test.ts
   tests/{failover,long-wait,packed,proxies}.test.ts
 )
 

@@ -69,6 +69,7 @@ pub static CONSOLE: Site = Site {
         embed!("app/ui/parts.js", SCRIPT),
         embed!("app/ui/prefix.js", SCRIPT),
         embed!("app/ui/range.js", SCRIPT),
+        embed!("app/ui/reading.js", SCRIPT),
         embed!("app/ui/table.js", SCRIPT),
         embed!("app/views/advice.js", SCRIPT),
         embed!("app/views/audit.js", SCRIPT),

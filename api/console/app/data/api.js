@@ -2,6 +2,7 @@
 
 /** @import { Params } from './types.js' */
 
+export const SESSION = '/console/session';
 const READ_TIMEOUT_MS = 5000;
 const WRITE_TIMEOUT_MS = 20_000;
 /** A read that takes longer is sent a second time, in case its node hangs. */
@@ -24,8 +25,11 @@ export class Failure extends Error {
   }
 }
 
-/** Dispatches `ended`, with the reason, when the server no longer accepts the log-in. */
-export const logIn = new EventTarget();
+/**
+ * Dispatches `refused` when the server does not accept the log-in for a request.
+ * Every request names `tenant`, because another tab can replace the cookie with another tenant's.
+ */
+export const logIn = Object.assign(new EventTarget(), { tenant: '' });
 
 /** @param {number} ms */
 export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
@@ -55,7 +59,12 @@ export async function call(method, path, body, headers, signal) {
       // Without this, the browser makes equal requests wait for each other.
       cache: 'no-store',
       signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
-      headers: { 'X-Evermind-Console': '1', ...(body ? { 'Content-Type': 'application/json' } : {}), ...headers },
+      headers: {
+        'X-Evermind-Console': '1',
+        ...(logIn.tenant && { 'Evermind-Tenant': encodeURIComponent(logIn.tenant) }),
+        ...(body ? { 'Content-Type': 'application/json' } : {}),
+        ...headers,
+      },
       body: body ? JSON.stringify(body) : undefined,
     });
     text = await response.text();
@@ -71,7 +80,7 @@ export async function call(method, path, body, headers, signal) {
   }
   if (ok) return result;
   // A wrong licence key is 401 too, with another code.
-  if (result?.code === 'unauthorized') logIn.dispatchEvent(new CustomEvent('ended', { detail: result.detail }));
+  if (['unauthorized', 'wrong_tenant'].includes(result?.code) && path !== SESSION) logIn.dispatchEvent(new CustomEvent('refused'));
   throw new Failure(status, result?.detail ?? `The server responded with status ${status}.${advice}`, result?.code);
 }
 
@@ -91,15 +100,15 @@ export async function retry(request, signal) {
   return request();
 }
 
-/** Sends a read, and a second copy if the first is slow. @param {string} path @param {AbortSignal} [signal] */
-export function hedge(path, signal) {
+/** Sends a read, and a second copy if the first is slow. @param {string} path @param {AbortSignal} [signal] @param {Record<string, string>} [headers] */
+export function hedge(path, signal, headers) {
   const end = new AbortController();
-  const send = () => call('GET', path, undefined, undefined, AbortSignal.any([end.signal, signal ?? end.signal]));
+  const send = () => call('GET', path, undefined, headers, AbortSignal.any([end.signal, signal ?? end.signal]));
   const first = send();
   // After `end`, the browser does not send the second copy.
   const second = pause(HEDGE_MS).then(send).catch(() => first);
   return Promise.race([first, second]).finally(() => end.abort());
 }
 
-/** @param {string} path @param {AbortSignal} [signal] */
-export const get = (path, signal) => retry(() => hedge(path, signal), signal);
+/** @param {string} path @param {AbortSignal} [signal] @param {Record<string, string>} [headers] */
+export const get = (path, signal, headers) => retry(() => hedge(path, signal, headers), signal);

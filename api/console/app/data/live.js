@@ -2,73 +2,68 @@
 
 import { useEffect, useState } from '../ui/html.js';
 import { ACTIVITY_MS, Activity } from './activity.js';
-import { get, pause, query } from './api.js';
+import { get, logIn, pause, query } from './api.js';
 import { follow } from './follow.js';
 import { Freezes } from './freezes.js';
-import { addUnheldQueues, applyEvent, listLocks } from './locks.js';
+import { applyClosed, applyEvent, listLocks } from './locks.js';
+import { Reading } from './read.js';
 
-/** @import { Failure } from './api.js' */
-/** @import { LiveLock, Schemas, Visitor } from './types.js' */
+/** @import { DatedEvent, LiveLock, Schemas, Visitor } from './types.js' */
 
 const RENDER_MS = 250;
 const POLL_MS = 2000;
 /** The pages of history from which the charts start. */
 const HISTORY_PAGES_MAX = 3;
+/** These events do not tell whether their lock stays closed, so the closed locks are read again. */
+const CLOSING = ['expired', 'force_released', 'finished', 'delay_ended'];
+/** The shortest and the longest interval of that read. No event reports a plain release with a delay. */
+const [CLOSED_MS_MIN, CLOSED_MS_MAX] = [1000, 5000];
 
 class Live {
   /** @type {Visitor} */
   visitor = {};
   identity = '';
-  /** @type {'Connecting' | 'Live' | 'Reconnecting'} */
-  status = 'Connecting';
-  /** @type {Failure | undefined} */
-  error;
-  isLoaded = false;
+  /** The state of `locks`, `freezes` and `activity`. @type {Reading<true>} */
+  table = this.#reading();
   /** True if the tenant has more locks than the browser tracks. */
   isPartial = false;
   /** @type {Map<string, LiveLock>} */
   locks = new Map();
   freezes = new Freezes();
   activity = new Activity();
-  /** @type {Schemas['DeadlocksPage'] | undefined} */
-  deadlocks;
-  /** @type {Schemas['ClusterStatus'] | undefined} */
-  cluster;
-  /** The time at which `cluster` was read. */
-  clusterAt = 0;
+  /** @type {Reading<Schemas['DeadlocksPage']>} */
+  deadlocks = this.#reading();
+  /** @type {Reading<Schemas['ClusterStatus']>} */
+  cluster = this.#reading();
   /** @type {Set<() => void>} */
   views = new Set();
-  /** @type {Set<(events: Schemas['LockEvent'][]) => void>} */
+  /** @type {Set<(events: DatedEvent[]) => void>} */
   #listeners = new Set();
-  #end = new AbortController();
-  /** The browser's time minus the cluster time. */
-  #offset = 0;
   #isDue = false;
 
   /** @param {Visitor} visitor @param {string} identity */
   start(visitor, identity) {
     this.stop();
-    Object.assign(this, { visitor, identity, status: 'Connecting', isLoaded: false, error: undefined });
-    Object.assign(this, { locks: new Map(), freezes: new Freezes(), activity: new Activity(), deadlocks: undefined });
-    this.#end = new AbortController();
-    const { signal } = this.#end;
-    void this.#repeat(signal, 1000, () => this.#follow(signal));
-    void this.#repeat(signal, 1000, async () => this.activity.trim());
-    void this.#repeat(signal, POLL_MS, async () => {
-      if (!document.hidden) this.deadlocks = await get(this.path('deadlocks'), signal);
-    });
-    void this.#repeat(signal, POLL_MS, async () => {
-      const old = this.cluster;
+    logIn.tenant = identity;
+    Object.assign(this, { visitor, identity, table: this.#reading(), deadlocks: this.#reading(), cluster: this.#reading() });
+    Object.assign(this, { locks: new Map(), freezes: new Freezes(), activity: new Activity(), isPartial: false });
+    void this.table.start((table) => this.#follow(table), POLL_MS);
+    void this.deadlocks.start(({ get }) => get(this.path('deadlocks')), POLL_MS);
+    void this.cluster.start(async ({ get, data: old }) => {
       /** @type {Schemas['ClusterStatus']} */
-      const cluster = await get(`${this.root}/cluster?probe=true`, signal);
-      Object.assign(this, { cluster, clusterAt: Date.now() });
-      // Cluster time can step back at a failover.
-      if (old && (old.term !== cluster.term || old.leader !== cluster.leader)) await this.#history({ limit: 1 }, signal);
-    });
+      const status = await get(`${this.root}/cluster?probe=true`);
+      // Behind a load balancer, a node that has missed an election would bring the former leader back.
+      return old && status.term < old.term ? { ...status, term: old.term, leader: null } : status;
+    }, POLL_MS);
+    void this.#tick(this.table.signal);
   }
 
   stop() {
-    this.#end.abort();
+    for (const reading of [this.table, this.deadlocks, this.cluster]) reading.stop();
+  }
+
+  get isLoaded() {
+    return this.table.data !== undefined;
   }
 
   get root() {
@@ -84,108 +79,91 @@ class Live {
   /** @param {string} permission */
   may = (permission) => this.visitor.permissions?.includes(permission) ?? true;
 
-  /** Converts a cluster time to the browser's clock. @param {number} [clusterMs] */
-  wallTime = (clusterMs) => Math.min(Date.now(), (clusterMs ?? Infinity) + this.#offset);
-
-  /** Subscribes to events, and returns the function that unsubscribes. @param {(events: Schemas['LockEvent'][]) => void} listener */
+  /** Subscribes to events, and returns the function that unsubscribes. @param {(events: DatedEvent[]) => void} listener */
   onEvents(listener) {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
 
-  /** @param {AbortSignal} signal @param {number} ms @param {() => Promise<void>} step */
-  async #repeat(signal, ms, step) {
+  /** @returns {Reading<any>} */
+  #reading() {
+    return new Reading(() => this.#changed());
+  }
+
+  /** Keeps the timers of the views running. @param {AbortSignal} signal */
+  async #tick(signal) {
     while (!signal.aborted) {
-      // `#follow` reports an outage for all steps.
-      await step().catch(() => undefined);
+      this.activity.trim();
       this.#changed();
-      await pause(ms);
+      await pause(1000);
     }
   }
 
-  /** @param {import('./types.js').Params} params @param {AbortSignal} signal */
-  async #history(params, signal) {
+  /** Loads everything, then applies events until a read fails. @param {Reading<true>} table @returns {Promise<true>} */
+  async #follow(table) {
+    const { get, signal } = table;
+    // An API key with a prefix must name it in every read.
+    const { prefix } = this.visitor;
+    // The cursor is taken before the listing, so that no change is missed.
     /** @type {Schemas['History']} */
-    const page = await get(this.path('history') + query({ ...params, prefix: this.visitor.prefix }), signal);
-    if (!params.cursor) this.#offset = Date.now() - page.clusterMs;
-    return page;
-  }
-
-  /** Loads everything, then applies events until the cursor is lost. @param {AbortSignal} signal */
-  async #follow(signal) {
-    try {
-      // An API key with a prefix must name it in every read.
-      const { prefix } = this.visitor;
-      // The cursor is taken before the listing, so that no change is missed.
-      const first = await this.#history({ last: ACTIVITY_MS, limit: 1 }, signal);
-      const table = await listLocks(this.path, prefix, signal);
-      const freezes = await this.#listFreezes(table.locks, signal);
-      signal.throwIfAborted();
-      Object.assign(this, table, { freezes, activity: new Activity(), isLoaded: true });
-      // A busy node reads the history slowly. Without it, the charts only start later.
-      this.#backfill(first, signal).catch(() => undefined);
-      this.#setLive(true);
-      await follow({
-        path: `${this.root}/events`,
-        params: { prefix },
-        after: first.eventCursor,
-        signal,
-        onEvents: (events) => this.#apply(events),
-        onHealth: (isLive) => this.#setLive(isLive),
-      });
-    } catch (error) {
-      const failure = /** @type {Failure} */ (error);
-      if (!signal.aborted) this.#setLive(false, failure.code === 'cursor_gone' ? undefined : failure);
-    }
-  }
-
-  /** Returns the freezes, and adds the queues that they have stopped to `locks`. @param {Map<string, LiveLock>} locks @param {AbortSignal} signal */
-  async #listFreezes(locks, signal) {
+    const first = await get(this.path('history') + query({ prefix, last: ACTIVITY_MS, limit: 1 }));
+    const offset = Date.now() - first.clusterMs;
+    const { locks, isPartial } = await listLocks(get, this.path('locks'), { prefix, waiters: true });
     /** @type {Schemas['FreezeList']} */
-    const listing = await get(this.path('freezes') + query({ prefix: this.visitor.prefix }), signal);
+    const listing = await get(this.path('freezes') + query({ prefix }));
     const freezes = new Freezes();
     for (const freeze of listing.freezes) freezes.set(freeze, Date.now());
-    if (listing.freezes.length > 0) {
-      // No record has ended after this time, so only the open ones remain.
-      const { records } = await this.#history({ since: Number.MAX_SAFE_INTEGER, limit: 1000 }, signal);
-      addUnheldQueues(locks, records, this.wallTime);
-    }
-    return freezes;
+    signal.throwIfAborted();
+    Object.assign(this, { locks, isPartial, freezes, activity: new Activity() });
+    // A busy node reads the history slowly. Without it, the charts only start later.
+    this.#backfill(first, offset, signal).catch(() => undefined);
+    table.set(true);
+
+    let closedAt = Date.now();
+    await follow(table, `${this.root}/events`, { prefix, after: first.eventCursor }, async (all) => {
+      const events = all.filter(({ identity = this.identity }) => identity === this.identity);
+      // The read comes before the events are applied, so that a closed lock is never shown as free.
+      let closed;
+      if (events.some(({ type }) => CLOSING.includes(type)) || (Date.now() - closedAt > CLOSED_MS_MAX && !document.hidden)) {
+        await pause(closedAt + CLOSED_MS_MIN - Date.now());
+        closed = await listLocks(get, this.path('locks'), { prefix, closed: true });
+        closedAt = Date.now();
+      }
+      signal.throwIfAborted();
+      this.#apply(events);
+      if (closed) applyClosed(locks, closed.locks);
+      table.set(true);
+    });
+    return true;
   }
 
-  /** Adds the time before the first event to the activity. @param {Schemas['History']} page @param {AbortSignal} signal */
-  async #backfill(page, signal) {
-    const { activity } = this;
+  /**
+   * Adds the time before the first event to the activity.
+   * @param {Schemas['History']} page @param {number} offset The browser's time minus the cluster time. @param {AbortSignal} signal
+   */
+  async #backfill(page, offset, signal) {
+    const { activity, visitor: { prefix } } = this;
     let sinceMs = 0;
     for (let pages = 0; ; pages++) {
-      for (const record of page.records) activity.addRecord(record, this.#offset);
+      for (const record of page.records) activity.addRecord(record, offset);
       sinceMs = Math.max(sinceMs, page.completeSinceMs);
       if (!page.cursor || pages === HISTORY_PAGES_MAX) break;
-      page = await this.#history({ last: ACTIVITY_MS, limit: 1000, cursor: page.cursor }, signal);
+      page = await get(this.path('history') + query({ prefix, last: ACTIVITY_MS, limit: 1000, cursor: page.cursor }), signal);
     }
     // Records are ordered by their end, after the open records.
     if (page.cursor) sinceMs = Math.max(sinceMs, page.records.at(-1)?.endedMs ?? Infinity);
-    activity.since = this.wallTime(sinceMs);
+    activity.since = Math.min(Date.now(), sinceMs + offset);
   }
 
-  /** @param {Schemas['LockEvent'][]} all */
-  #apply(all) {
-    const events = all.filter(({ identity = this.identity }) => identity === this.identity);
+  /** @param {DatedEvent[]} events */
+  #apply(events) {
     for (const event of events) {
-      const at = this.wallTime(event.clusterMs);
+      const { at } = event;
       this.activity.addEvent(event, at, this.locks.get(event.key ?? '')?.waiters.get(event.ticket ?? -1)?.since);
       this.freezes.applyEvent(event, at);
       if (!applyEvent(this.locks, event, at)) this.isPartial = true;
     }
     for (const listener of this.#listeners) listener(events);
-    this.#changed();
-  }
-
-  /** @param {boolean} isLive @param {Failure} [error] */
-  #setLive(isLive, error) {
-    this.status = isLive ? 'Live' : 'Reconnecting';
-    this.error = error;
-    this.#changed();
   }
 
   #changed() {
@@ -214,4 +192,4 @@ export function useLive() {
 }
 
 /** Returns the keys of the locks that are part of a deadlock. */
-export const deadlockedKeys = () => new Set(live.deadlocks?.deadlocks.flatMap(({ cycle }) => cycle.map(({ key }) => key)));
+export const deadlockedKeys = () => new Set(live.deadlocks.data?.deadlocks.flatMap(({ cycle }) => cycle.map(({ key }) => key)));

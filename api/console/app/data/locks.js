@@ -1,22 +1,23 @@
 // The table of held and awaited locks: filled from a listing, then changed by events.
 
-import { get, query } from './api.js';
+import { query } from './api.js';
 
-/** @import { LiveLock, LockState, Schemas } from './types.js' */
+/** @import { LiveLock, LockState, Params, Schemas } from './types.js' */
 
 /** The most locks that the browser tracks. */
 export const LOCKS_MAX = 50_000;
-/** The most queues whose waiters are read at the start. Other queues are only counted. */
-const QUEUES_MAX = 50;
 
 /** @param {string} key @returns {LiveLock} */
-export const freeLock = (key) => ({ key, holders: new Map(), waiters: new Map(), moreHolders: 0, moreWaiters: 0 });
+export const freeLock = (key) => ({ key, holders: new Map(), closed: new Map(), waiters: new Map(), moreHolders: 0, moreWaiters: 0 });
 
 /** @param {LiveLock} lock */
 export const holding = (lock) => lock.holders.size + lock.moreHolders;
 
 /** @param {LiveLock} lock */
 export const waiting = (lock) => lock.waiters.size + lock.moreWaiters;
+
+/** @param {LiveLock} lock */
+const isFree = (lock) => holding(lock) + waiting(lock) + lock.closed.size === 0;
 
 /** Returns the oldest holder. @param {LiveLock} lock */
 export const firstHolder = (lock) => lock.holders.values().next().value;
@@ -34,63 +35,66 @@ export const isElection = (lock) => Boolean(firstHolder(lock)?.isCandidate) && [
 export const isContended = (lock) => waiting(lock) > 0 && !isElection(lock);
 
 /** @param {LiveLock} lock @returns {LockState} */
-export const stateOf = (lock) => ({
-  name: lock.key,
-  holders: holding(lock),
-  waiters: waiting(lock),
-  isReleased: holding(lock) === 1 && firstHolder(lock)?.released,
-  isElection: isElection(lock),
-});
+export function stateOf(lock) {
+  const closed = holding(lock) === 0 ? [...lock.closed.values()] : [];
+  const isForced = closed.some(({ forced }) => forced);
+  return {
+    name: lock.key,
+    holders: holding(lock),
+    waiters: waiting(lock),
+    isReleased: isForced || (holding(lock) === 1 && firstHolder(lock)?.released),
+    isForced,
+    isDelayed: !isForced && closed.length > 0,
+    isElection: isElection(lock),
+  };
+}
 
-/** @param {object} [metadata] */
-const valuesOf = (metadata) => metadata && Object.values(metadata).map((value) => (typeof value === 'string' ? value : JSON.stringify(value))).join('\n');
+/** Keeps the fields that the lists need. @param {Pick<Partial<Schemas['LockView']>, 'owner' | 'permits' | 'anyOf' | 'released' | 'metadata'>} request @param {number} [since] */
+const party = ({ owner, permits, anyOf, released, metadata }, since) => ({ owner, permits, anyOf, released, since, isCandidate: isCandidate({ metadata }) });
 
-/** Keeps the fields that the lists need. @param {Partial<Schemas['LockView']>} request @param {number} [since] */
-const party = ({ owner, permits, anyOf, released, metadata }, since) =>
-  ({ owner, permits, anyOf, released, since, values: valuesOf(metadata), isCandidate: isCandidate({ metadata }) });
-
-/** @param {(name: string) => string} path @param {string | undefined} prefix @param {AbortSignal} signal */
-export async function listLocks(path, prefix, signal) {
+/** Reads the pages of a listing. @param {(path: string) => Promise<any>} get @param {string} path @param {Params} params */
+export async function listLocks(get, path, params) {
   /** @type {Map<string, LiveLock>} */
   const locks = new Map();
   /** @type {Schemas['LocksPage']} */
   let page = { locks: [], cursor: null };
   do {
-    page = await get(path('locks') + query({ prefix, limit: 1000, cursor: page.cursor }), signal);
+    page = await get(path + query({ ...params, limit: 1000, cursor: page.cursor }));
     const now = Date.now();
     for (const view of page.locks) {
       const lock = { ...freeLock(view.key), mode: view.mode, limit: view.limit, moreWaiters: view.waiting };
-      const holders = view.delay === undefined ? (view.holders ?? [view]) : [];
-      // No later event ends a grant that was released by force.
-      for (const holder of holders.filter(({ forced }) => !forced)) {
-        lock.holders.set(holder.fencingToken, party(holder, holder.heldFor === undefined ? undefined : now - holder.heldFor));
+      const grants = view.holders ?? [view];
+      for (const grant of grants) {
+        const one = party(grant, grant.heldFor === undefined ? undefined : now - grant.heldFor);
+        if (grant.forced || view.delay !== undefined) lock.closed.set(grant.fencingToken, { ...one, forced: grant.forced });
+        else lock.holders.set(grant.fencingToken, one);
       }
-      lock.moreHolders = Math.max(0, (view.holderCount ?? 0) - holders.length);
-      if (holding(lock) + waiting(lock) > 0) locks.set(view.key, lock);
+      lock.moreHolders = Math.max(0, (view.holderCount ?? 0) - grants.length);
+      locks.set(view.key, lock);
+    }
+    // A freeze keeps a queue without a holder for days.
+    for (const { key, waiting, waiters } of page.queues ?? []) {
+      const lock = locks.get(key) ?? freeLock(key);
+      for (const waiter of waiters) lock.waiters.set(waiter.ticket, party(waiter, now - waiter.waited));
+      lock.moreWaiters = Math.max(0, waiting - waiters.length);
+      locks.set(key, lock);
     }
   } while (page.cursor && locks.size < LOCKS_MAX);
-
-  const queues = [...locks.values()].filter(waiting).sort((a, b) => waiting(b) - waiting(a));
-  for (const lock of queues.slice(0, QUEUES_MAX)) {
-    /** @type {Schemas['WaitersPage']} */
-    const { waiters, cursor } = await get(path('waiters') + query({ key: lock.key, limit: 1000 }), signal);
-    for (const waiter of waiters) lock.waiters.set(waiter.ticket, party(waiter, Date.now() - waiter.waited));
-    lock.moreWaiters = cursor ? Math.max(0, lock.moreWaiters - waiters.length) : 0;
-  }
   return { locks, isPartial: Boolean(page.cursor) };
 }
 
-/**
- * Adds the queues of locks without a holder, which a listing lacks. A freeze keeps them for days.
- * @param {Map<string, LiveLock>} locks @param {Schemas['HistoryRecord'][]} open Newest first.
- * @param {(clusterMs?: number) => number} wallTime
- */
-export function addUnheldQueues(locks, open, wallTime) {
-  const waits = open.filter(({ key, fencingToken }) => fencingToken === undefined && !locks.has(key));
-  for (const { key, ticket = 0, owner, queuedMs } of waits.reverse()) {
-    const lock = locks.get(key) ?? freeLock(key);
-    lock.waiters.set(ticket, party({ owner }, wallTime(queuedMs)));
-    locks.set(key, lock);
+/** Replaces the closed grants of `locks` by those of a newer listing. @param {Map<string, LiveLock>} locks @param {Map<string, LiveLock>} listed */
+export function applyClosed(locks, listed) {
+  for (const lock of locks.values()) {
+    if (lock.closed.size === 0 || listed.has(lock.key)) continue;
+    lock.closed.clear();
+    if (isFree(lock)) locks.delete(lock.key);
+  }
+  for (const { key, mode, limit, holders, closed } of listed.values()) {
+    const lock = Object.assign(locks.get(key) ?? freeLock(key), { mode, limit, closed });
+    for (const token of closed.keys()) lock.holders.delete(token);
+    for (const [token, holder] of lock.holders) holder.released ||= holders.get(token)?.released;
+    if (!isFree(lock)) locks.set(key, lock);
   }
 }
 
@@ -112,13 +116,13 @@ export function applyEvent(locks, event, at) {
   if (type === 'granted') {
     Object.assign(lock, { mode, limit }).holders.set(fencingToken, party(event, at));
   } else if (type === 'released' || type === 'expired' || type === 'force_released') {
-    if (!lock.holders.delete(fencingToken)) lock.moreHolders = Math.max(0, lock.moreHolders - 1);
+    if (!lock.holders.delete(fencingToken) && !lock.closed.has(fencingToken)) lock.moreHolders = Math.max(0, lock.moreHolders - 1);
   } else if (type === 'downgraded') {
     lock.mode = 'shared';
   } else if (type === 'limit_changed') {
     lock.limit = limit;
   }
-  if (holding(lock) + waiting(lock) > 0) locks.set(key, lock);
-  else locks.delete(key);
+  if (isFree(lock)) locks.delete(key);
+  else locks.set(key, lock);
   return true;
 }

@@ -1,11 +1,12 @@
 // The requests for a lock, from its history.
 
-import { useEffect, useState } from '../ui/html.js';
-import { get, pause, query } from './api.js';
+import { useEffect } from '../ui/html.js';
+import { query } from './api.js';
 import { overlap } from './freezes.js';
 import { live } from './live.js';
+import { useReading } from './read.js';
 
-/** @import { Failure } from './api.js' */
+/** @import { Reading } from './read.js' */
 /** @import { FreezePeriod, Request, Schemas } from './types.js' */
 
 /** The most finished requests that are kept, and the most freezes. */
@@ -13,7 +14,6 @@ const ENDED_MAX = 1000;
 /** No event reports a refused try, or a release with a delay. */
 const POLL_MS = 2000;
 const PAST_POLL_MS = 30_000;
-const GAP_MS = 300;
 /** Consecutive reads overlap, because they may go to nodes whose logs or clocks differ. */
 const OVERLAP_MS = 15_000;
 
@@ -55,54 +55,37 @@ function mergeFreezes(known, read) {
 }
 
 /**
- * Follows the requests and freezes that began before the time `to`. They are complete from the time `since`.
- * `skew` is the browser's time minus the server's. Calls `onChange` after events of the lock.
+ * Requests and freezes, which are complete from the time `since`. `skew` is the browser's time minus
+ * the server's. The next read starts at the time `from`.
+ * @typedef {{ requests: Request[], freezes: FreezePeriod[], since: number, skew: number, from?: number }} Past
+ */
+
+/**
+ * Follows the requests and freezes that began before the time `to`. Calls `onChange` after events of the lock.
  * @param {string} key @param {number | undefined} to @param {() => void} onChange
  */
 export function useRequests(key, to, onChange) {
-  const [state, setState] = useState(/** @type {{ requests?: Request[], freezes?: FreezePeriod[], since?: number, skew?: number, error?: Failure }} */ ({}));
-  useEffect(() => {
-    const end = new AbortController();
-    const { signal } = end;
-    /** @type {Request[]} */
-    let ended = [];
-    /** @type {FreezePeriod[]} */
-    let freezes = [];
-    /** @type {number | undefined} */
-    let from;
-    let since = 0;
-    const read = async () => {
-      /** @type {Schemas['History']} */
-      const page = await get(live.path('history') + query({ key, from: timestamp(from), to: timestamp(to), limit: ENDED_MAX }), signal);
-      signal.throwIfAborted();
-      const now = page.now ? Date.parse(page.now) : Date.now();
-      const fresh = page.records.map(toRequest);
-      ended = union(fresh.filter(({ end }) => end), ended).sort((a, b) => (b.ended ?? 0) - (a.ended ?? 0));
-      const [dropped] = ended.splice(ENDED_MAX);
-      since = Math.max(since, Date.parse(page.completeSince), dropped?.ended ?? 0, page.cursor ? (fresh.at(-1)?.ended ?? now) : 0);
-      if (to === undefined) from = now - OVERLAP_MS;
-      freezes = mergeFreezes(freezes, page.freezes);
-      setState({ requests: union(ended, fresh), freezes, since, skew: Date.now() - now });
+  /** @param {Reading<Past>} reading @returns {Promise<Past>} */
+  const read = async ({ get, data: old }) => {
+    /** @type {Schemas['History']} */
+    const page = await get(live.path('history') + query({ key, from: timestamp(old?.from), to: timestamp(to), limit: ENDED_MAX }));
+    const now = page.now ? Date.parse(page.now) : Date.now();
+    const fresh = page.records.map(toRequest);
+    const ended = union(fresh.filter(({ end }) => end), old?.requests.filter(({ end }) => end) ?? []).sort((a, b) => (b.ended ?? 0) - (a.ended ?? 0));
+    const [dropped] = ended.splice(ENDED_MAX);
+    return {
+      requests: union(ended, fresh),
+      freezes: mergeFreezes(old?.freezes ?? [], page.freezes),
+      since: Math.max(old?.since ?? 0, Date.parse(page.completeSince), dropped?.ended ?? 0, page.cursor ? (fresh.at(-1)?.ended ?? now) : 0),
+      skew: Date.now() - now,
+      from: to === undefined ? now - OVERLAP_MS : undefined,
     };
-    let wake = () => {};
-    const unsubscribe = live.onEvents((events) => {
-      if (!events.some((event) => (event.freeze ? overlap(event.freeze, { key }) : event.key === key))) return;
-      if (to === undefined) wake();
-      onChange();
-    });
-    const run = async () => {
-      while (!signal.aborted) {
-        const woken = new Promise((resolve) => (wake = () => resolve(undefined)));
-        await read().catch((error) => signal.aborted || setState((old) => ({ ...old, error })));
-        await Promise.all([pause(GAP_MS), Promise.race([woken, pause(to === undefined ? POLL_MS : PAST_POLL_MS)])]);
-        while (document.hidden && !signal.aborted) await pause(GAP_MS);
-      }
-    };
-    void run();
-    return () => {
-      end.abort();
-      unsubscribe();
-    };
-  }, [key, to]);
-  return state;
+  };
+  const history = useReading(`${to} ${key}`, read, to === undefined ? POLL_MS : PAST_POLL_MS);
+  useEffect(() => live.onEvents((events) => {
+    if (!events.some((event) => (event.freeze ? overlap(event.freeze, { key }) : event.key === key))) return;
+    if (to === undefined) history.reload();
+    onChange();
+  }), [history]);
+  return history;
 }

@@ -26,17 +26,20 @@ export type Tone = 'ok' | 'info' | 'warn' | 'danger' | 'neutral';
 
 export type Params = Record<string, string | number | boolean | null | undefined>;
 
+/** An event with its time on the browser's clock, in ms. */
+export type DatedEvent = Schemas['LockEvent'] & { at: number };
+
 /** A holder or a waiter. `since` is on the browser's clock, in ms. */
 export interface Party {
   owner?: string;
   since?: number;
   permits?: number;
-  /** The values of the metadata, one on each line, for the search. */
-  values?: string;
   /** The members of the request's pool. */
   anyOf?: string[];
   /** True after a release with a delay. */
   released?: boolean;
+  /** True after a forced release. */
+  forced?: boolean;
   /** True for a candidate of an election. */
   isCandidate?: boolean;
 }
@@ -48,6 +51,8 @@ export interface LockState {
   waiters: number;
   isReleased?: boolean;
   isForced?: boolean;
+  /** True during the lock delay. */
+  isDelayed?: boolean;
   isElection?: boolean;
   isDeadlocked?: boolean;
 }
@@ -59,6 +64,8 @@ export interface LiveLock {
   limit?: number;
   /** By fencing token. */
   holders: Map<number, Party>;
+  /** The grants that keep clients out after a forced release or during the lock delay, by fencing token. */
+  closed: Map<number, Party>;
   /** By ticket. */
   waiters: Map<number, Party>;
   /** The numbers of holders and waiters that the listing counted but did not name. */

@@ -1,6 +1,6 @@
 // Decides between the log-in and the console.
 
-import { call, get, logIn, retry } from '../data/api.js';
+import { SESSION, call, get, logIn, retry } from '../data/api.js';
 import { toast } from '../ui/dialog.js';
 import { html, useEffect, useState } from '../ui/html.js';
 import { Failed, Loading } from '../ui/parts.js';
@@ -13,36 +13,45 @@ import { takeTicket } from './routes.js';
 
 const RETRY_MS = 2000;
 
+/** `error` is the failure of a log-in, or of the check of the cookie. @typedef {{ visitor?: Visitor | null, reason?: string, error?: Failure }} State */
+
 export function App() {
-  const [{ visitor, reason, error }, setState] = useState(
-    /** @type {{ visitor?: Visitor | null, reason?: string, error?: Failure }} */ ({}),
-  );
+  const [{ visitor, reason, error }, setState] = useState(/** @type {State} */ ({}));
   const onVisitor = (/** @type {Visitor | null} */ visitor) => setState({ visitor });
   useEffect(() => {
-    logIn.addEventListener('ended', (event) => {
-      const reason = /** @type {CustomEvent<string>} */ (event).detail;
-      setState((old) => (old.visitor ? { visitor: null, reason } : old));
+    // The log-in has ended, or another tab has replaced it.
+    let isChecking = false;
+    logIn.addEventListener('refused', async () => {
+      if (isChecking) return;
+      isChecking = true;
+      /** @type {State | undefined} */
+      const next = await get(SESSION).then(
+        (visitor) => ({ visitor }),
+        (/** @type {Failure} */ error) => (error.isTransient ? undefined : { visitor: null, reason: error.message }),
+      );
+      isChecking = false;
+      setState((old) => (next && old.visitor && JSON.stringify(old.visitor) !== JSON.stringify(next.visitor) ? next : old));
     });
     const resume = (/** @type {Failure | undefined} */ refusal) =>
-      get('/console/session').then(onVisitor, (/** @type {Failure} */ error) => {
-        setState(error.isTransient ? { error } : { visitor: null, error: refusal });
+      get(SESSION).then((visitor) => setState({ visitor, error: refusal }), (/** @type {Failure} */ error) => {
+        setState(error.isTransient ? { error } : { visitor: null, error: refusal ?? (error.code === 'unauthorized' ? undefined : error) });
         if (error.isTransient) setTimeout(resume, RETRY_MS, refusal);
       });
     const redeem = () => {
       const ticket = takeTicket();
       if (ticket) setState({});
-      return ticket && retry(() => call('POST', '/console/session', { ticket })).then(onVisitor, resume);
+      return ticket && retry(() => call('POST', SESSION, { ticket })).then(onVisitor, resume);
     };
     // A link that is pasted into an open console changes only the fragment.
     addEventListener('hashchange', redeem);
     if (!redeem()) void resume(undefined);
   }, []);
   const logOut = () =>
-    retry(() => call('DELETE', '/console/session')).then(
+    retry(() => call('DELETE', SESSION)).then(
       () => onVisitor(null),
       (failure) => toast(`You are still logged in. ${failure.message}`),
     );
-  if (visitor) return html`<${Frame} visitor=${visitor} onLogOut=${logOut} />`;
+  if (visitor) return html`<${Frame} visitor=${visitor} linkError=${error} onLogOut=${logOut} />`;
   if (visitor === null) return html`<${LogIn} reason=${reason} error=${error} onVisitor=${onVisitor} />`;
   return html`<main class="log-in">
     <h1><${Brand} /></h1>

@@ -1,13 +1,17 @@
 // The navigation, the state of the connection, and the current view.
 
-import { get, query } from '../data/api.js';
+import { query } from '../data/api.js';
 import { live, useLive } from '../data/live.js';
+import { readings, useReading } from '../data/read.js';
+import { ago, list, visible } from '../ui/format.js';
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from '../ui/html.js';
 import { Icon } from '../ui/icon.js';
 import { Alert, Badge, Empty, Loading, Page } from '../ui/parts.js';
+import { Missing } from '../ui/reading.js';
+import { nameOf } from '../views/overview/cluster.js';
 import { Overview } from '../views/overview/index.js';
 import { Brand } from './login.js';
-import { href, route } from './routes.js';
+import { href, route, setParams } from './routes.js';
 
 /** @import { Child, Schemas, ViewProps, Visitor } from '../data/types.js' */
 /** @typedef {(props: ViewProps) => Child} View */
@@ -22,6 +26,10 @@ const lazy = (load) => (props) => {
     <button onClick=${() => location.reload()}>Reload the page</button>
   <//>`;
 };
+
+/** These views work for a user who may not read locks. */
+const WITHOUT_LOCKS = ['licences', 'audit', 'help'];
+const TENANTS_MS = 30_000;
 
 /** @type {Map<string, { View: View, label?: string }>} */
 const VIEWS = new Map([
@@ -38,68 +46,93 @@ const VIEWS = new Map([
 const NotFound = () =>
   html`<${Page} title="Page not found"><${Empty} title="The console has no such page"><a href=${href('')}>Go to the overview</a><//><//>`;
 
-/** Returns the tenants that an operator can choose. @param {Visitor} visitor @param {string} view */
-function useIdentities(visitor, view) {
-  const [identities, setIdentities] = useState(/** @type {string[] | undefined} */ (undefined));
-  useEffect(() => {
-    if (!visitor.operator) return;
-    const read = async () => {
-      const names = new Set();
-      /** @type {Schemas['LicencesPage']} */
-      let page = { licences: [], cursor: null };
-      do {
-        page = await get(`/admin/licences${query({ limit: 1000, cursor: page.cursor })}`);
-        for (const licence of page.licences) names.add(licence.identity);
-      } while (page.cursor);
-      setIdentities([...names]);
-    };
-    // The next change of the view reads again.
-    read().catch(() => setIdentities((old) => old ?? []));
-  }, [visitor, view]);
-  return identities;
-}
+/** Reads the tenants that an operator can choose. The node's own copy needs no leader. @param {Visitor} visitor */
+const useTenants = (visitor) => useReading(visitor.operator, async ({ get }) => {
+  /** @type {Set<string>} */
+  const names = new Set();
+  /** @type {Schemas['LicencesPage']} */
+  let page = { licences: [], cursor: null };
+  do {
+    page = await get(`/admin/licences${query({ consistency: 'stale', limit: 1000, cursor: page.cursor })}`);
+    for (const licence of page.licences) names.add(licence.identity);
+  } while (page.cursor);
+  return [...names];
+}, TENANTS_MS);
 
 function Connection() {
-  useLive();
-  const tone = /** @type {const} */ ({ Live: 'ok', Connecting: 'neutral', Reconnecting: 'warn' })[live.status];
-  return html`<span role="status" aria-label="Connection"><${Badge} tone=${tone}>${live.status}<//></span>`;
+  const { state, error } = useLive().table;
+  const [tone, text] = state === 'current' ? ['ok', 'Live'] : state === 'refused' ? ['danger', 'Refused'] : error ? ['warn', 'Reconnecting'] : ['neutral', 'Connecting'];
+  return html`<span role="status" aria-label="Connection"><${Badge} tone=${tone}>${text}<//></span>`;
 }
 
+/** Tells the age of the oldest stale data on the page, and the cause. */
 function Outage() {
-  useLive();
-  if (live.status !== 'Reconnecting') return null;
-  const { id, members = [] } = live.cluster ?? {};
-  const others = members.filter((member) => member.id !== id && /^https?:/.test(member.http));
-  return html`<div class="outage"><${Alert} tone="warn" title="The data may be out of date">
-    ${live.error?.message ?? 'The console is reconnecting.'}
+  const { cluster, table } = useLive();
+  const [stale] = [...readings].filter(({ state }) => state === 'stale').sort((a, b) => a.at - b.at);
+  const { id, leader, members = [] } = cluster.data ?? {};
+  const isLeaderless = cluster.state === 'current' && leader === null;
+  const error = stale?.error ?? (table.state === 'none' ? table.error : undefined);
+  if (!error && !isLeaderless) return null;
+  const down = cluster.state === 'current' ? members.filter(({ state }) => state === 'unreachable') : [];
+  const others = members.filter((member) => member.id !== id && !down.includes(member) && /^https?:/.test(member.http));
+  return html`<div class="outage"><${Alert} tone="warn" title=${isLeaderless ? 'No leader' : stale ? 'The data is out of date' : 'No data yet'}>
+    ${stale && `This page shows the state of ${ago(stale.at)}. `}
+    ${isLeaderless ? 'This node cannot read or grant locks.' : error?.message}
+    ${down.length > 0 && ` Down: ${list(down.map(nameOf))}.`}
     ${others.length > 0 && html` Other nodes: ${others.map(({ http }) => html`<a href="${http}/console/${location.hash}">${http}</a> `)}`}
   <//></div>`;
 }
 
-/** @param {{ visitor: Visitor, onLogOut: () => void }} props */
-export function Frame({ visitor, onLogOut }) {
+/** @param {{ named: string, own: string, onLogOut: () => void }} props */
+const OtherTenant = ({ named, own, onLogOut }) => html`<${Page} title="Another tenant">
+  <${Alert} tone="warn" title=${html`This page belongs to the tenant <bdi>${named}</bdi>`}>
+    This browser is logged in to the tenant <strong>${own}</strong>, whose locks are separate even if their keys are equal. All tabs share one log-in.
+    <p class="remedy"><a href=${href('')}>Go to the overview of ${own}</a><button class="small" onClick=${onLogOut}>Log in with another key</button></p>
+  <//>
+<//>`;
+
+/** Replaces a view that could only repeat the refusal. @param {{ children: Child }} props */
+function IfReadable({ children }) {
+  const { table } = useLive();
+  return table.state === 'refused' ? html`<${Page} title="No access"><${Missing} of=${table} refusal="This log-in cannot read the locks" /><//>` : children;
+}
+
+/** `linkError` is the failure of a login link that left an earlier log-in in place. @param {{ visitor: Visitor, linkError?: Error, onLogOut: () => void }} props */
+export function Frame({ visitor, linkError, onLogOut }) {
   const [, setVersion] = useState(0);
   const [isMenuOpen, setMenuOpen] = useState(false);
   route.onChange = () => setVersion((version) => version + 1);
   const { view, params } = route;
-  const identities = useIdentities(visitor, view);
-  route.identity = visitor.operator ? params.get('identity') || route.identity || (identities && (identities[0] ?? 'default')) || '' : '';
-  const identity = visitor.identity ?? route.identity;
+  const tenants = useTenants(visitor);
+  const identities = tenants.data;
+  const named = params.get('identity');
+  const isGuess = !visitor.identity && !named && !route.identity;
+  route.identity = visitor.identity ?? (named || route.identity || (identities && (identities[0] ?? 'default')) || '');
+  const { identity } = route;
   // The store starts before the view renders, so that the view reads the right tenant.
   useMemo(() => identity && live.start(visitor, identity), [visitor, identity]);
   useEffect(() => () => live.stop(), []);
+  // A copy of the URL must name the tenant too.
+  useLayoutEffect(() => {
+    if (identity && !named && VIEWS.has(view)) setParams({ identity });
+  });
 
   const main = useRef(/** @type {HTMLElement | null} */ (null));
   const page = `${identity} ${view} ${view === 'lock' ? params.get('key') : ''}`;
   useLayoutEffect(() => {
+    tenants.reload();
     setMenuOpen(false);
     scrollTo(0, 0);
     if (document.activeElement?.tagName !== 'SELECT') main.current?.focus({ preventScroll: true });
   }, [page]);
 
+  const guessed = useRef('');
+  if (isGuess && view === 'lock' && identities && identities.length > 1) guessed.current = page;
+
   const isAllowed = (/** @type {string} */ name) => name !== 'audit' || visitor.operator;
   const View = (isAllowed(view) && VIEWS.get(view)?.View) || NotFound;
   const section = view === 'lock' ? 'locks' : view;
+  const content = html`<${View} key=${page} visitor=${visitor} identity=${identity} params=${params} />`;
   const choose = (/** @type {{ target: HTMLSelectElement }} */ event) => location.assign(href(section, { identity: event.target.value }));
   return html`<div class="frame">
     <header class=${isMenuOpen ? 'open' : undefined}>
@@ -115,7 +148,7 @@ export function Frame({ visitor, onLogOut }) {
           ? html`<select aria-label="Tenant" value=${identity} onChange=${choose}>
               ${[...new Set([identity, ...(identities ?? [])])].sort().map((name) => html`<option key=${name} value=${name}>${name}</option>`)}
             </select>`
-          : html`<strong>${identity}</strong>${visitor.prefix && html`<small class="muted">Prefix <bdi class="mono">${visitor.prefix}</bdi></small>`}`}
+          : html`<strong>${identity}</strong>${visitor.prefix && html`<small class="muted">Prefix <bdi class="mono">${visible(visitor.prefix)}</bdi></small>`}`}
       </div>
       <nav aria-label="Main">
         ${[...VIEWS].map(([name, { label }]) => label && isAllowed(name) &&
@@ -129,7 +162,16 @@ export function Frame({ visitor, onLogOut }) {
       </div>
     </header>
     <main ref=${main} tabindex="-1">
-      ${identity ? html`<${View} key=${page} visitor=${visitor} identity=${identity} params=${params} />` : html`<${Loading} />`}
+      ${linkError && html`<${Alert} tone="danger" title="The login link did not work">
+        You are still logged in ${visitor.operator ? `as the operator ${visitor.operator}` : `with an API key of the tenant ${identity}`}. <span class="sentence">${linkError.message}</span>
+      <//>`}
+      ${guessed.current === page && html`<${Alert} tone="warn" title="This link names no tenant">
+        The page shows the lock of the tenant <strong>${identity}</strong>. Another tenant may have a lock with the same key.
+      <//>`}
+      ${identities?.includes(identity) === false && html`<${Alert} tone="warn" title=${html`No licence has the tenant <bdi>${identity}</bdi>`} />`}
+      ${!identity ? html`<${Missing} of=${tenants} />`
+        : named && named !== identity ? html`<${OtherTenant} named=${named} own=${identity} onLogOut=${onLogOut} />`
+        : WITHOUT_LOCKS.includes(view) ? content : html`<${IfReadable}>${content}<//>`}
       <${Outage} />
       <div id="toasts" role="status" />
     </main>

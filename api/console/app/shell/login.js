@@ -1,4 +1,4 @@
-import { call, retry } from '../data/api.js';
+import { SESSION, call, retry } from '../data/api.js';
 import { Field } from '../ui/dialog.js';
 import { html, useEffect, useRef, useState } from '../ui/html.js';
 import { Icon } from '../ui/icon.js';
@@ -20,7 +20,7 @@ export function LogIn({ reason, error, onVisitor }) {
     event.preventDefault();
     const secret = input.current?.value;
     setState({ isBusy: true });
-    retry(() => call('POST', '/console/session', { secret })).then(onVisitor, (error) => setState({ error }));
+    retry(() => call('POST', SESSION, { secret })).then(onVisitor, (error) => setState({ error }));
   };
   return html`<main class="log-in">
     <${Brand} />

@@ -20,7 +20,7 @@ function parse() {
   return { view, params: new URLSearchParams(search) };
 }
 
-/** The current view and its parameters. `identity` is the operator's choice, which links keep. */
+/** The current view and its parameters. `identity` is the tenant, which every link names. */
 export const route = { ...parse(), identity: '', onChange: () => {} };
 let timer = 0;
 

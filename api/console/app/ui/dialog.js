@@ -22,24 +22,33 @@ export function FormDialog({ title, tenant, submit, danger, onSubmit, onClose, c
     control?.focus();
   }, []);
   const close = () => dialog.current?.close();
+  // The dialog stays during a request, whose response may be an error or the only copy of a secret.
+  // It opens again, because a page cannot prevent a second press of Esc from closing it.
+  const isBusy = useRef(false);
+  const onClosed = () => (isBusy.current ? dialog.current?.showModal() : onClose());
   const send = async (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    if (state.isBusy) return;
+    if (isBusy.current) return;
+    isBusy.current = true;
     setState({ isBusy: true });
     try {
       await onSubmit?.(new FormData(/** @type {HTMLFormElement} */ (event.target)));
       close();
-    } catch (error) {
-      setState({ error: /** @type {Error} */ (error) });
+    } catch (failure) {
+      const error = /** @type {Error} */ (failure);
+      setState({ error });
+      // The user has left the view, or another tab has changed the log-in.
+      if (!dialog.current?.isConnected) toast(`${title} failed: ${error.message}`, tenant);
     }
+    isBusy.current = false;
   };
-  return html`<dialog ref=${dialog} aria-label=${title} onClose=${onClose}>
+  return html`<dialog ref=${dialog} aria-label=${title} onClose=${onClosed}>
     <form onSubmit=${send}>
       <hgroup><h2>${title}</h2>${tenant && html`<p class="muted">Tenant <strong>${tenant}</strong></p>`}</hgroup>
       ${children}
       <${Failed} error=${state.error} />
       <div class="actions">
-        <button type="button" onClick=${close}>${onSubmit ? 'Cancel' : 'Close'}</button>
+        <button type="button" aria-disabled=${state.isBusy} onClick=${close}>${onSubmit ? 'Cancel' : 'Close'}</button>
         ${onSubmit && html`<button class=${danger ? 'primary danger' : 'primary'} aria-disabled=${state.isBusy}>${submit}</button>`}
       </div>
     </form>

@@ -51,3 +51,6 @@ export const time = (ms) => TIME.format(ms);
 
 /** Turns an API constant such as `force_released` into words. @param {string} name */
 export const words = (name) => name.replaceAll('_', ' ');
+
+/** Marks the white space at both ends of a name, which a page would not show. @param {string} name */
+export const visible = (name) => name.replace(/^\s+|\s+$/g, (space) => '␣'.repeat(space.length));

@@ -1,7 +1,7 @@
 // Descriptions of a freeze, for all views.
 
 import { href } from '../shell/routes.js';
-import { date, duration, plural } from './format.js';
+import { date, duration, plural, visible } from './format.js';
 import { html } from './html.js';
 import { Linked, LockLink } from './parts.js';
 
@@ -11,19 +11,19 @@ import { Linked, LockLink } from './parts.js';
 export function TargetLink({ target: { key, prefix } }) {
   if (key !== undefined) return html`<${LockLink} name=${key} />`;
   if (!prefix) return html`<a href=${href('locks')}>All locks</a>`;
-  return html`<a class="mono" title="Every key that starts with ${prefix}" href=${href('locks', { prefix })}><bdi>${prefix}*</bdi></a>`;
+  return html`<a class="mono" title="Every key that starts with ${prefix}" href=${href('locks', { prefix })}><bdi>${visible(prefix)}*</bdi></a>`;
 }
 
 /** Names the locks of a target within a sentence. @param {{ target: Target }} props */
 export function Scope({ target: { key, prefix } }) {
-  const text = html`<strong><bdi class="mono">${key ?? prefix}</bdi></strong>`;
+  const text = html`<strong><bdi class="mono">${visible(key ?? prefix ?? '')}</bdi></strong>`;
   if (key !== undefined) return html`the lock ${text}`;
   return prefix ? html`every lock whose key starts with ${text}` : html`<strong>all locks</strong>`;
 }
 
 /** Returns the words of `Scope` as plain text. @param {Target} target */
 export const scopeOf = ({ key, prefix }) =>
-  key !== undefined ? `the lock ${key}` : prefix ? `every lock whose key starts with ${prefix}` : 'all locks';
+  key !== undefined ? `the lock ${visible(key)}` : prefix ? `every lock whose key starts with ${visible(prefix)}` : 'all locks';
 
 /** Unlike the owner of a lock, this owner has no locks to link to. @param {{ freeze: { owner?: string } }} props */
 export const FreezeOwner = ({ freeze: { owner } }) => (owner ? html`<${Linked} text=${owner} />` : 'an unnamed client');

@@ -8,10 +8,11 @@ import { Alert, Badge, LockLink, Owner } from './parts.js';
 /** @import { Child, LockState, Schemas } from '../data/types.js' */
 
 /** @param {LockState} props */
-export function Status({ name, holders, waiters, isReleased, isForced, isElection, isDeadlocked }) {
+export function Status({ name, holders, waiters, isReleased, isForced, isDelayed, isElection, isDeadlocked }) {
   if (isDeadlocked && waiters > 0) return html`<${Badge} tone="danger">Deadlocked<//>`;
   if (live.freezes.covers(name)) return html`<${Badge} tone="frozen">Frozen<//>`;
   if (isReleased) return html`<${Badge} icon="warn">${isForced ? 'Force released' : 'Cooling down'}<//>`;
+  if (isDelayed) return html`<${Badge} icon="warn">Lock delay<//>`;
   if (isElection) return html`<${Badge} tone="ok">Elected<//>`;
   if (waiters > 0) return html`<${Badge} tone="warn">Contended<//>`;
   return holders > 0 ? html`<${Badge} tone="info">Held<//>` : html`<${Badge}>Free<//>`;

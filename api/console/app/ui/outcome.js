@@ -19,9 +19,15 @@ export function outcomeOf(request) {
   return [text[0].toUpperCase() + text.slice(1), 'danger'];
 }
 
+/** @param {{ forced?: Request['forced'] }} props */
+export const ForcedBy = ({ forced }) => forced && html`<span class="below">
+  Forced by <bdi>${forced.by}</bdi>${forced.reason && html`: <${Linked} text=${forced.reason} />`}
+</span>`;
+
 /** @param {{ request: Request }} props */
 export function Outcome({ request }) {
   const [state, tone] = outcomeOf(request);
   return html`<${Badge} tone=${tone}>${state}<//>
-    ${request.outcomeMessage && html`<span class="below"><${Linked} text=${request.outcomeMessage} /></span>`}`;
+    ${request.outcomeMessage && html`<span class="below"><${Linked} text=${request.outcomeMessage} /></span>`}
+    <${ForcedBy} forced=${request.forced} />`;
 }

@@ -1,7 +1,7 @@
 // Small components that all views use.
 
 import { href } from '../shell/routes.js';
-import { withoutPid } from './format.js';
+import { visible, withoutPid } from './format.js';
 import { html, useEffect } from './html.js';
 import { Icon } from './icon.js';
 
@@ -16,7 +16,7 @@ export function Page({ title, subtitle, above, badge, actions, children }) {
     <div class="page-head">
       <div>
         ${above}
-        <div class="page-title"><h1><bdi>${title}</bdi></h1>${badge}</div>
+        <div class="page-title"><h1><bdi>${visible(title)}</bdi></h1>${badge}</div>
         ${subtitle && html`<p class="muted">${subtitle}</p>`}
       </div>
       ${actions && html`<div class="actions">${actions}</div>`}
@@ -87,7 +87,7 @@ export const Search = ({ label, value, placeholder, onInput }) => html`
 
 /** @param {{ name: string, identity?: string }} props */
 export const LockLink = ({ name, identity }) =>
-  html`<a class="mono" title=${name} href=${href('lock', { key: name, ...(identity && { identity }) })}><bdi>${name}</bdi></a>`;
+  html`<a class="mono" title=${name} href=${href('lock', { key: name, ...(identity && { identity }) })}><bdi>${visible(name)}</bdi></a>`;
 
 /**
  * An HTTP URL without its trailing punctuation. Clients choose these texts, so a URL must show its
@@ -108,7 +108,7 @@ export function Owner({ name }) {
 
 /** Names keys within a sentence. @param {{ keys: string[] }} props */
 export const Keys = ({ keys }) => keys.map((key, at) =>
-  html`${at > 0 && (at === keys.length - 1 ? ' and ' : ', ')}<strong><bdi class="mono">${key}</bdi></strong>`);
+  html`${at > 0 && (at === keys.length - 1 ? ' and ' : ', ')}<strong><bdi class="mono">${visible(key)}</bdi></strong>`);
 
 /** @param {{ metadata?: object }} props */
 export const Metadata = ({ metadata = {} }) => Object.keys(metadata).length > 0 && html`<dl class="metadata">

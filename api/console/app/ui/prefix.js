@@ -2,7 +2,7 @@
 
 import { live } from '../data/live.js';
 import { href } from '../shell/routes.js';
-import { count } from './format.js';
+import { count, visible } from './format.js';
 import { html } from './html.js';
 import { Icon } from './icon.js';
 
@@ -14,7 +14,7 @@ const FOLDERS_MAX = 30;
 export function Crumbs({ path }) {
   const links = [...path.matchAll(LEVEL)].map(({ 0: name, index }) => {
     const prefix = path.slice(0, index) + name;
-    return prefix.startsWith(live.visitor.prefix ?? '') && html`<a class="mono" href=${href('locks', { prefix })}><bdi>${name}</bdi></a>`;
+    return prefix.startsWith(live.visitor.prefix ?? '') && html`<a class="mono" href=${href('locks', { prefix })}><bdi>${visible(name)}</bdi></a>`;
   });
   return html`<span class="crumbs"><a href=${href('locks')}>All locks</a>${links}</span>`;
 }
@@ -36,7 +36,7 @@ export function Folders({ prefix, keys, finished }) {
     <${Crumbs} path=${prefix} />
     ${largest.map(([name, { length }]) => html`<a key=${name} class=${isFrozen(name) ? 'frozen' : undefined} href=${href('locks', { prefix: prefix + name })}>
       ${isFrozen(name) && html`<${Icon} name="frozen" /><i class="hidden">Frozen: </i>`}
-      <bdi class="mono">${name}</bdi> ${length > 0 && html`<span class="muted">${count(length)}</span>`}
+      <bdi class="mono">${visible(name)}</bdi> ${length > 0 && html`<span class="muted">${count(length)}</span>`}
     </a>`)}
     ${folders.length > FOLDERS_MAX && html`<span class="muted">${count(folders.length - FOLDERS_MAX)} more</span>`}
   </div>`;

@@ -1,7 +1,9 @@
 import { count } from './format.js';
 import { html, useState } from './html.js';
-import { Card, Empty, Loading } from './parts.js';
+import { Card, Empty } from './parts.js';
+import { Missing } from './reading.js';
 
+/** @import { Reading } from '../data/read.js' */
 /** @import { Child } from '../data/types.js' */
 
 /**
@@ -13,12 +15,13 @@ import { Card, Empty, Loading } from './parts.js';
 /**
  * A table whose rows become cards on a phone. `sort` is the `sort` of a column, after "-" for
  * descending order. The columns and rows of a `steady` table keep their size whatever they show.
+ * Without `rows`, it shows the state of the reading `of`.
  * @template T
- * @param {{ label: string, columns: Column<T>[], rows?: T[], rowKey: (row: T) => string | number,
+ * @param {{ label: string, columns: Column<T>[], of: Reading<unknown>, rows?: T[], rowKey: (row: T) => string | number,
  *   empty?: Child, steady?: boolean, sort?: string, onSort?: (sort: string) => void }} props
  */
-export function Table({ label, columns, rows, rowKey, empty, steady, sort, onSort }) {
-  if (!rows) return html`<${Loading} />`;
+export function Table({ label, columns, of, rows, rowKey, empty, steady, sort, onSort }) {
+  if (!rows) return html`<${Missing} of=${of} />`;
   if (rows.length === 0 && empty) return empty;
   const kind = (/** @type {Column<T>} */ column) => (column.actions ? 'row-actions' : column.numeric ? 'numeric' : column.wide ? 'wide' : '');
   const head = (/** @type {Column<T>} */ column) => {

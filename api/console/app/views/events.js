@@ -3,20 +3,20 @@
 /** @import { ViewProps } from '../data/types.js' */
 /** @import { Column } from '../ui/table.js' */
 /** @import { Entry, Feed } from './events/feed.js' */
-import { textOf } from '../data/freezes.js';
 import { setParams } from '../shell/routes.js';
 import { count, date, duration, plural, shortDate, time, words } from '../ui/format.js';
 import { FreezeOwner, TargetLink } from '../ui/freeze.js';
 import { html, useEffect, useState } from '../ui/html.js';
-import { Badge, Card, Empty, Failed, LockLink, Owner, Page, Search, Token } from '../ui/parts.js';
+import { Badge, Card, Empty, LockLink, Owner, Page, Search, Token } from '../ui/parts.js';
 import { TimeRange, rangeOf } from '../ui/range.js';
+import { NoMatch } from '../ui/reading.js';
 import { Pager, Table } from '../ui/table.js';
-import { KEPT_MAX, useFeed } from './events/feed.js';
+import { KEPT_MAX, LIVE_ONLY, useFeed } from './events/feed.js';
 
 const PAGE_SIZE = 50;
 
 /**
- * The label and the tone of each event type, and of each outcome of a release.
+ * The label and the tone of each event type, and of each outcome of a job.
  * @type {Record<string, [string, string]>}
  */
 const TYPES = {
@@ -43,12 +43,14 @@ const PROBLEMS = ['failure', 'expired', 'force_released', 'wait_ended'];
 const REASONS = { window_passed: 'timed out', released: 'cancelled' };
 
 /** @param {Entry} entry */
-function describe({ type, reason, heldMs, waitedMs, mode, permits, limit, freeze, outcomeMessage }) {
+function describe({ type, reason, heldMs, waitedMs, mode, permits, limit, freeze, outcomeMessage, forced }) {
   const isRequest = type === 'granted' || type === 'queued';
   const parts = [
     outcomeMessage,
+    type === 'finished' && 'the lock is not free yet',
+    forced && `by ${forced.by}${forced.reason ? `: ${forced.reason}` : ''}`,
     freeze?.reason,
-    type === 'frozen' && (freeze?.noExpiry ? 'until removed' : `for ${duration(freeze?.expiresIn)}`),
+    type === 'frozen' && (freeze?.noExpiry ? 'until removed' : freeze?.expiresIn !== undefined && `for ${duration(freeze.expiresIn)}`),
     reason && (REASONS[reason] ?? words(reason)),
     heldMs !== undefined && `held for ${duration(heldMs)}`,
     waitedMs !== undefined && `waited ${duration(waitedMs)}`,
@@ -61,7 +63,7 @@ function describe({ type, reason, heldMs, waitedMs, mode, permits, limit, freeze
 
 /** @param {Entry} entry */
 function badge({ type, outcome }) {
-  const [label, tone] = TYPES[outcome ?? type] ?? [words(type), 'neutral'];
+  const [label, tone] = TYPES[(type === 'released' || type === 'finished') && outcome ? outcome : type] ?? [words(type), 'neutral'];
   return html`<${Badge} tone=${tone}>${label}<//>`;
 }
 
@@ -81,70 +83,63 @@ const COLUMNS = [
 ];
 
 /** @param {ViewProps} props */
-export function Events({ visitor, identity, params }) {
+export function Events({ params }) {
   const text = params.get('q') ?? '';
   const type = params.get('type') ?? '';
-  const needle = text.trim().toLowerCase();
+  const search = text.trim();
   const range = rangeOf(params);
-  const from = (range.to ?? Date.now()) - (range.span ?? Infinity);
-  const matches = (/** @type {Entry} */ entry) =>
-    entry.at >= from && entry.at <= (range.to ?? Infinity) &&
-    (!type || (type === 'problems' ? PROBLEMS.includes(entry.outcome ?? entry.type) : entry.type === type || entry.outcome === type)) &&
-    (!needle || `${textOf(entry.freeze ?? entry)}\n${(entry.freeze ?? entry).owner ?? ''}`.toLowerCase().includes(needle));
-  const feed = useFeed(visitor.operator ? identity : undefined, matches, range.to);
+  const feed = useFeed({ search, kinds: type === 'problems' ? PROBLEMS : Object.hasOwn(TYPES, type) ? [type] : [], ...range });
   const [paused, setPaused] = useState(/** @type {Feed | undefined} */ (undefined));
   const [page, setPage] = useState(0);
   useEffect(() => {
     setPage(0);
     setPaused(undefined);
-  }, [range.span, range.to]);
+  }, [feed]);
 
-  const { entries, completeSince } = paused ?? feed;
-  const rows = entries?.filter(matches);
-  const newest = entries?.[0]?.number ?? 0;
-  const missed = feed.entries?.filter((entry) => entry.number > newest && matches(entry)).length ?? 0;
-  const filter = (/** @type {Record<string, string>} */ change) => {
-    setPage(0);
-    setParams(change);
-  };
+  const { entries: rows, completeSince, isPartial } = paused ?? feed.data ?? {};
+  const newest = rows?.[0]?.number ?? 0;
+  const missed = feed.data?.entries.filter(({ number }) => number > newest).length ?? 0;
   const toggle = () => {
     setPage(0);
-    setPaused(paused ? undefined : feed);
+    setPaused(paused ? undefined : feed.data);
   };
   // New events would push the rows of an older page along.
   const turn = (/** @type {number} */ to) => {
-    setPaused(paused ?? feed);
+    setPaused(paused ?? feed.data);
     setPage(to);
   };
+  const isLiveOnly = LIVE_ONLY.includes(type);
   const empty =
-    needle || type || range.span || range.to
-      ? html`<${Empty} title="No event matches">Matching events appear here as they happen.<//>`
+    search || type || range.span || range.to
+      ? html`<${NoMatch} title="No event matches" searched=${(isPartial || isLiveOnly) && `the events since ${date(completeSince)}`}>
+          ${!range.to && 'Matching events appear here as they happen.'}
+        <//>`
       : html`<${Empty} title="No events yet">Grants, waits and releases appear here as they happen.<//>`;
 
   return html`
     <${Page} title="Events" subtitle="Grants, waits, releases and freezes, newest first." actions=${html`<${TimeRange} ...${range} />`}>
-      <${Failed} error=${feed.error} />
       <div class="toolbar">
-        <${Search} label="Search events" placeholder="Lock or owner" value=${text} onInput=${(/** @type {string} */ q) => filter({ q })} />
-        <select aria-label="Event type" value=${type} onChange=${(/** @type {Event & { target: HTMLSelectElement }} */ event) => filter({ type: event.target.value })}>
+        <${Search} label="Search events" placeholder="Lock, owner, metadata or message" value=${text} onInput=${(/** @type {string} */ q) => setParams({ q })} />
+        <select aria-label="Event type" value=${type} onChange=${(/** @type {Event & { target: HTMLSelectElement }} */ event) => setParams({ type: event.target.value })}>
           <option value="">All events</option>
           <option value="problems">Problems only</option>
           ${Object.entries(TYPES).map(([value, [label]]) => html`<option value=${value}>${label}</option>`)}
         </select>
         <span class="playback">
           ${paused && html`<span class="muted">${missed < KEPT_MAX ? plural(missed, 'new event') : `${count(KEPT_MAX)}+ new events`}</span><${Badge} tone="warn">Paused<//>`}
-          <button class=${paused ? 'primary' : undefined} disabled=${!entries} onClick=${toggle}>${paused ? 'Resume' : 'Pause'}</button>
+          <button class=${paused ? 'primary' : undefined} disabled=${!rows} onClick=${toggle}>${paused ? 'Resume' : 'Pause'}</button>
         </span>
       </div>
       <div class="events">
         <${Card} flush>
-          <${Table} steady label="Events" columns=${COLUMNS} rows=${rows?.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE)} rowKey=${(/** @type {Entry} */ entry) => entry.number} empty=${empty} />
+          <${Table} steady label="Events" columns=${COLUMNS} of=${feed} rows=${rows?.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE)} rowKey=${(/** @type {Entry} */ entry) => entry.number} empty=${empty} />
           <${Pager} page=${page} size=${PAGE_SIZE} total=${rows?.length ?? 0} onPage=${turn} />
         <//>
       </div>
       ${completeSince !== undefined &&
       html`<p class="footnote">
-        Grants and waits are complete since ${date(completeSince)}. This view keeps ${count(KEPT_MAX)} events; a lock's page may reach further back.
+        ${isLiveOnly ? 'The history does not keep these events.' : `Grants, waits and freezes are complete since ${date(completeSince)}.`}
+        ${isPartial && ' For older events, narrow the search or go to a date.'}
       </p>`}
     <//>
   `;

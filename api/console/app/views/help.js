@@ -12,6 +12,7 @@ const STATES = [
   ['Frozen', 'A person has stopped new grants, and has given a reason. A holder can still finish.'],
   ['Cooling down', 'The job has finished. The lock stays blocked for its minimum hold time.'],
   ['Force released', 'A person has taken the lock from its holder, which may still be working. The lock stays closed for the rest of the lease.'],
+  ['Lock delay', 'The lease has expired, and the holder may still be working. The lock stays closed for the delay that the holder asked for.'],
   ['Deadlocked', 'Sessions wait for each other. Evict a waiter to break the cycle.'],
 ];
 
@@ -56,7 +57,7 @@ const TOPICS = [
     id: 'advice',
     title: 'Advice',
     text: `Nodes compare the lease and the maximum wait of busy locks with their recent use.
-      Advice names a better setting and the reason. Change the setting in the client.`,
+      Advice names a better setting and the reason, or retries that use less quota. Change the setting in the client.`,
     command: 'evermind optimize KEY',
     operation: 'reads/getLockStatistics',
   },

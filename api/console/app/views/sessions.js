@@ -10,7 +10,8 @@ import { FormDialog, toast } from '../ui/dialog.js';
 import { count, duration, plural } from '../ui/format.js';
 import { html, useState } from '../ui/html.js';
 import { Deadlock } from '../ui/lock.js';
-import { Alert, Badge, Card, Empty, Facts, Failed, Metadata, Owner, Page, Search, Stat } from '../ui/parts.js';
+import { Alert, Badge, Card, Empty, Facts, Metadata, Owner, Page, Search, Stat } from '../ui/parts.js';
+import { Missing, NoMatch } from '../ui/reading.js';
 import { Pager, Table } from '../ui/table.js';
 
 /** @typedef {Schemas['SessionView'] & { left: number, wait?: Schemas['WaitEdge'] }} Row */
@@ -82,30 +83,30 @@ export function Sessions({ visitor, identity, params }) {
   const [closing, setClosing] = useState(/** @type {Row | undefined} */ (undefined));
   const base = visitor.operator ? '/admin/sessions' : '/v1/sessions';
   const scope = visitor.operator ? { identity } : {};
-  const { data, error, at, reload } = useRead(base + query({ ...scope, cursor, limit: READ_MAX }), REFRESH_MS);
-  const deadlocks = live.deadlocks?.deadlocks;
+  const search = text.trim();
+  const read = useRead(base + query({ ...scope, search, cursor, limit: READ_MAX }), REFRESH_MS);
+  const { data } = read;
+  const deadlocks = live.deadlocks.data?.deadlocks;
 
   const subtitle = 'A session holds its locks for as long as its client sends keep-alives.';
-  if (error?.status === 403) {
+  if (read.state === 'refused') {
     return html`<${Page} title="Sessions" subtitle=${subtitle}>
-      <${Card}><${Empty} title="This API key cannot list sessions">It needs the permission to read, and no prefix.<//><//>
+      <${Missing} of=${read} refusal=${visitor.operator ? undefined : 'This API key cannot list sessions'} />
     <//>`;
   }
 
   const waits = new Map(deadlocks?.flatMap(({ cycle }) => cycle.map((edge) => [edge.waiter?.session, edge])));
-  // The countdown stops while reads fail: the client probably still sends its keep-alives.
-  const age = error ? 0 : Math.min(Date.now() - at, REFRESH_MS);
+  // The client probably still sends its keep-alives while a read is late.
+  const age = Math.min(read.age, REFRESH_MS);
   /** @type {Row[] | undefined} */
-  const all = data?.sessions.map((/** @type {Schemas['SessionView']} */ session) => ({
+  const rows = data?.sessions.map((/** @type {Schemas['SessionView']} */ session) => ({
     ...session,
     left: Math.max(0, session.expiresIn - age),
     wait: waits.get(session.name),
   }));
-  const needle = text.trim().toLowerCase();
-  const rows = all?.filter((row) => `${row.name} ${row.owner ?? ''} ${row.apiKey}`.toLowerCase().includes(needle));
   const first = Math.min(page, Math.max(0, Math.ceil((rows?.length ?? 0) / PAGE_SIZE) - 1));
-  const late = all?.filter(isLate).length ?? 0;
-  const stuck = all?.filter((row) => row.wait).length ?? 0;
+  const late = rows?.filter(isLate).length ?? 0;
+  const stuck = rows?.filter((row) => row.wait).length ?? 0;
 
   /** @type {Column<Row>[]} */
   const columns = [
@@ -128,26 +129,25 @@ export function Sessions({ visitor, identity, params }) {
       cell: (row) => html`<button class="small" aria-label=${`Force close ${row.name}`} onClick=${() => setClosing(row)}>Force close</button>`,
     },
   ];
-  const empty = needle
-    ? html`<${Empty} title="No session matches">Search by a part of its name, its owner or its API key.<//>`
+  const empty = search
+    ? html`<${NoMatch} title="No session matches" searched=${(cursor || data?.cursor) && `these ${count(READ_MAX)} sessions`}>Search by a part of its name, its owner, its metadata or its API key.<//>`
     : html`<${Empty} title="No open sessions">Start one with <code>evermind session run -- COMMAND</code>.<//>`;
 
   return html`
     <${Page} title="Sessions" subtitle=${subtitle}>
-      <${Failed} error=${error} />
       ${deadlocks?.slice(0, 3).map((deadlock) => html`<${Deadlock} deadlock=${deadlock}><p>To end it, evict a waiter on its lock's page, or close one of the sessions.</p><//>`)}
-      ${all &&
+      ${rows &&
       html`<div class="stats">
-        <${Stat} label="Open sessions" value=${count(all.length) + (data.cursor ? '+' : '')} />
-        <${Stat} label="Locks and waits" value=${count(all.reduce((sum, row) => sum + row.locks, 0))} />
+        <${Stat} label=${search ? 'Matching sessions' : 'Open sessions'} value=${count(rows.length) + (data.cursor ? '+' : '')} />
+        <${Stat} label="Locks and waits" value=${count(rows.reduce((sum, row) => sum + row.locks, 0))} />
         <${Stat} label="Late keep-alives" value=${count(late)} tone=${late > 0 ? 'warn' : undefined} />
         <${Stat} label="Deadlocked" value=${deadlocks ? count(stuck) : '–'} tone=${stuck > 0 ? 'danger' : undefined} />
       </div>`}
       <div class="toolbar">
-        <${Search} label="Search sessions" placeholder="Name, owner or API key" value=${text} onInput=${(/** @type {string} */ q) => setParams({ q })} />
+        <${Search} label="Search sessions" placeholder="Name, owner or API key" value=${text} onInput=${(/** @type {string} */ q) => setParams({ q, cursor: '' })} />
       </div>
       <${Card} flush>
-        <${Table} steady label="Sessions" columns=${columns} rows=${rows?.slice(first * PAGE_SIZE, (first + 1) * PAGE_SIZE)} rowKey=${(/** @type {Row} */ row) => row.name} empty=${empty} />
+        <${Table} steady label="Sessions" columns=${columns} of=${read} rows=${rows?.slice(first * PAGE_SIZE, (first + 1) * PAGE_SIZE)} rowKey=${(/** @type {Row} */ row) => row.name} empty=${empty} />
         <${Pager} page=${first} size=${PAGE_SIZE} total=${rows?.length ?? 0} onPage=${setPage} />
       <//>
       ${(cursor || data?.cursor) &&
@@ -158,7 +158,7 @@ export function Sessions({ visitor, identity, params }) {
       </p>`}
       ${shown && html`<${FormDialog} title=${`Session ${shown.name}`} onClose=${() => setShown(undefined)}><${Details} row=${shown} /><//>`}
       ${closing &&
-      html`<${ForceClose} row=${closing} path=${visitor.operator ? `${base}/${identity}` : base} onClosed=${reload} onClose=${() => setClosing(undefined)} />`}
+      html`<${ForceClose} row=${closing} path=${visitor.operator ? `${base}/${identity}` : base} onClosed=${() => read.reload()} onClose=${() => setClosing(undefined)} />`}
     <//>
   `;
 }

@@ -53,7 +53,7 @@ describe("the console's history", () => {
     await count.getByRole('link').click();
     await button(page, 'Failed 2').waitFor();
     const failed = rows(page, 'Failed', 'exit code 3').getByRole('rowheader');
-    expect(await failed.allTextContents()).toEqual([KEY, 'retrying']);
+    expect(await failed.allTextContents()).toEqual(['retrying', KEY]);
   });
 
   test('shows a job as finished during its minimum hold time', async () => {

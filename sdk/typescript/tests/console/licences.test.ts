@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 
 import { client, shared } from '../harness/shared.ts';
 import { button, rows, useChromium } from './support/browser.ts';
-import { Tenant, admin } from './support/tenant.ts';
+import { Tenant, admin, failingIssuer } from './support/tenant.ts';
 
 describe("the console's licences", () => {
   const { open } = useChromium();
@@ -67,7 +67,7 @@ describe("the console's licences", () => {
     const { licenceId } = await Tenant.create();
     const page = await open(shared().adminToken, `licences?id=${licenceId}`);
     const dialog = page.getByRole('dialog');
-    const issuer = 'http://127.0.0.1:1';
+    const issuer = await failingIssuer();
     const audience = randomUUID();
     const start = async (subject: string) => {
       await button(page, 'Create trust rule').click();

@@ -1,13 +1,10 @@
-import type { Page } from 'playwright-core';
 import { describe, expect, onTestFinished, test } from 'vitest';
 
 import { Cluster } from '../harness/cluster.ts';
 import { shared } from '../harness/shared.ts';
 import { until } from '../harness/until.ts';
-import { button, rows, show, useChromium } from './support/browser.ts';
+import { button, rows, show, stat, useChromium } from './support/browser.ts';
 import { LONG, Tenant } from './support/tenant.ts';
-
-const stat = (page: Page, label: string) => page.locator('.stat').filter({ hasText: label });
 
 describe("the console's overview", () => {
   const { open } = useChromium();

@@ -16,7 +16,7 @@ import {
   useChromium,
 } from './support/browser.ts';
 import { IS_FULL_SIZE } from './support/size.ts';
-import { Tenant, admin } from './support/tenant.ts';
+import { Tenant, admin, failingIssuer } from './support/tenant.ts';
 
 /** The directory for screenshots of the console. If unset, none are taken. */
 const PICTURES = process.env['EVERMIND_PICTURES'];
@@ -67,7 +67,7 @@ describe('every view of the console', () => {
     await tenant.queue(HOSTILE, 'cat');
     await tenant.queue(HOSTILE, 'dan');
     await admin('POST', `/admin/licences/${tenant.licenceId}/trust-rules`, {
-      trustRule: { issuer: 'http://127.0.0.1:1', audience: tenant.identity, subject: HOSTILE },
+      trustRule: { issuer: await failingIssuer(), audience: tenant.identity, subject: HOSTILE },
     });
     const page = await blank();
     await page.goto(`${url()}/console/#/?identity=${tenant.identity}`);

@@ -1,144 +1,107 @@
-// The data of the events view: the recent past from the history, and then the live events.
+// The data of the events view: the past from a search of the history, and then the live events.
 
-/** @import { Schemas } from '../../data/types.js' */
-import { get, pause, query } from '../../data/api.js';
+/** @import { Reading } from '../../data/read.js' */
+/** @import { DatedEvent, Schemas } from '../../data/types.js' */
+import { query } from '../../data/api.js';
 import { follow } from '../../data/follow.js';
+import { textOf } from '../../data/freezes.js';
 import { live } from '../../data/live.js';
-import { timestamp } from '../../data/requests.js';
-import { useEffect, useRef, useState } from '../../ui/html.js';
+import { useReading } from '../../data/read.js';
+import { idOf, timestamp } from '../../data/requests.js';
+
+/** An event with its sequence number in the view. @typedef {DatedEvent & { number: number }} Entry */
 
 /**
- * An event with its sequence number in the view, and its wall-clock time in ms.
- * @typedef {Schemas['LockEvent'] & { number: number, at: number, waitedMs?: number }} Entry
+ * The matching events, newest first, and the wall-clock time from which none is missing. `isPartial`
+ * is true if the history has older matches.
+ * @typedef {{ entries: Entry[], completeSince: number, isPartial: boolean }} Feed
  */
 
-/**
- * The events, newest first, and the wall-clock time from which none is missing.
- * @typedef {{ entries?: Entry[], completeSince?: number, error?: unknown }} Feed
- */
+/** `kinds` are event types and outcomes; none means all. With `to`, the feed has only the past. @typedef {{ search: string, kinds: string[], span?: number, to?: number }} Filter */
 
-/** The number of events that are kept, plus as many older ones that match the filter. */
 export const KEPT_MAX = 5000;
+/** The history has no record of these events. */
+export const LIVE_ONLY = ['limit_changed', 'session_ended'];
 /** The largest page of the history. */
 const RECORDS_MAX = 1000;
-const RENDER_MS = 250;
-const RETRY_MS = 2000;
-const TYPES = 'granted,released,expired,force_released,queued,wait_ended,delay_ended,downgraded,limit_changed,frozen,unfrozen,session_ended';
+const PAST_POLL_MS = 30_000;
+const TYPES = 'granted,finished,released,expired,force_released,queued,wait_ended,delay_ended,downgraded,limit_changed,frozen,unfrozen,session_ended';
 
-/**
- * Returns the events that history records describe, oldest first.
- * @param {Schemas['HistoryRecord'][]} records
- */
-function replay(records) {
-  const events = records.flatMap((record) => {
-    const { key, owner, ticket, fencingToken, mode, permits, limit, queuedMs, grantedMs, endedMs, end, outcome, outcomeMessage } = record;
-    const offset = Date.parse(record.startedAt) - (queuedMs ?? grantedMs ?? endedMs ?? 0);
-    const between = (/** @type {number | undefined} */ from, /** @type {number | undefined} */ to) =>
-      from === undefined || to === undefined ? undefined : to - from;
-    const steps = [
-      { clusterMs: queuedMs, type: 'queued', ticket },
-      { clusterMs: grantedMs, type: 'granted', fencingToken, waitedMs: between(queuedMs, grantedMs) },
-      { clusterMs: record.downgradedMs, type: 'downgraded', fencingToken },
-      fencingToken === undefined
-        ? { clusterMs: endedMs, type: 'wait_ended', ticket, reason: end, waitedMs: between(queuedMs, endedMs) }
-        : { clusterMs: endedMs, type: end, fencingToken, outcome, outcomeMessage, heldMs: between(grantedMs, endedMs) },
-      { clusterMs: record.delayEndedMs, type: 'delay_ended' },
-    ];
-    return steps.flatMap(({ clusterMs, ...step }) =>
-      clusterMs === undefined ? [] : { key, owner, mode, permits, limit, ...step, clusterMs, at: clusterMs + offset, order: fencingToken ?? 0 },
-    );
-  });
-  // Within one ms, a release comes before the next grant, which has a higher token.
-  return /** @type {Omit<Entry, 'number'>[]} */ (events.sort((a, b) => a.clusterMs - b.clusterMs || a.order - b.order));
+let lastNumber = 0;
+
+/** Returns the events of a history record. @param {Schemas['HistoryRecord']} record */
+function stepsOf(record) {
+  const { key, owner, ticket, fencingToken, mode, permits, limit, queuedMs, grantedMs, releasedMs, stageFailedMs, endedMs, end, outcome, outcomeMessage, forced } = record;
+  const offset = Date.parse(record.startedAt) - (queuedMs ?? grantedMs ?? endedMs ?? 0);
+  const between = (/** @type {number | undefined} */ from, /** @type {number | undefined} */ to) =>
+    from === undefined || to === undefined ? undefined : to - from;
+  const result = { outcome, outcomeMessage };
+  const finishedMs = stageFailedMs ?? releasedMs;
+  const steps = [
+    { clusterMs: queuedMs, type: 'queued', ticket },
+    { clusterMs: grantedMs, type: 'granted', fencingToken, waitedMs: between(queuedMs, grantedMs) },
+    { clusterMs: record.downgradedMs, type: 'downgraded', fencingToken },
+    { clusterMs: outcome && finishedMs, date: record.stageFailedAt ?? record.releasedAt, type: 'finished', fencingToken, ...result },
+    fencingToken === undefined
+      ? { clusterMs: endedMs, date: record.endedAt, type: 'wait_ended', ticket, reason: end, waitedMs: between(queuedMs, endedMs) }
+      : { clusterMs: endedMs, date: record.endedAt, type: end, fencingToken, forced, heldMs: between(grantedMs, endedMs), ...(finishedMs === undefined && result) },
+    { clusterMs: record.delayEndedMs, type: 'delay_ended' },
+  ];
+  return steps.flatMap(({ clusterMs, date, ...step }) =>
+    clusterMs === undefined ? [] : { key, owner, mode, permits, limit, ...step, clusterMs, at: date ? Date.parse(date) : clusterMs + offset, order: fencingToken ?? 0 },
+  );
 }
 
-/**
- * Follows the events of a tenant while the component is mounted.
- * @param {string | undefined} identity Set for an operator, whose stream has all identities.
- * @param {(entry: Entry) => boolean} matches The current filter.
- * @param {number} [to] The end of a time range. With it, the feed has only the past.
- */
-export function useFeed(identity, matches, to) {
-  const [feed, setFeed] = useState(/** @type {Feed} */ ({}));
-  const filter = useRef(matches);
-  filter.current = matches;
+/** Returns the events that the history describes, oldest first. @param {Schemas['HistoryRecord'][]} records @param {Schemas['HistoryFreeze'][]} freezes */
+function replay(records, freezes) {
+  const periods = freezes.flatMap((freeze) => [
+    { type: 'frozen', freeze, clusterMs: freeze.startedMs, at: Date.parse(freeze.startedAt), order: 0 },
+    ...(freeze.endedAt ? [{ type: 'unfrozen', freeze, clusterMs: freeze.endedMs ?? 0, at: Date.parse(freeze.endedAt), order: 0 }] : []),
+  ]);
+  // Within one ms, a release comes before the next grant, which has a higher token.
+  const events = [...records.flatMap(stepsOf), ...periods].sort((a, b) => a.clusterMs - b.clusterMs || a.order - b.order);
+  return /** @type {DatedEvent[]} */ (/** @type {unknown} */ (events));
+}
 
-  useEffect(() => {
-    const end = new AbortController();
-    /** @type {Entry[]} */
-    let entries = [];
-    let number = 0;
-    let completeSince = 0;
-    /** @type {ReturnType<typeof setTimeout> | undefined} */
-    let timer;
-    /** The cluster time at which each current waiter was queued, by ticket and key. */
-    const queued = new Map();
+/** Applies the server's rule for `search` to a live event, because the stream has no such parameter. @param {DatedEvent} event @param {string} search */
+function mentions({ key, owner, metadata = {}, outcomeMessage, forced, freeze }, search) {
+  const fields = freeze ? [textOf(freeze), freeze.id, freeze.owner, freeze.reason] : [key, owner, outcomeMessage, forced?.by, forced?.reason, ...Object.values(metadata)];
+  const text = fields.map((field) => (typeof field === 'string' ? field : JSON.stringify(field))).join('\n').toLowerCase();
+  return search.toLowerCase().split(/\s+/).every((word) => text.includes(word));
+}
 
-    /** @param {Omit<Entry, 'number'>[]} events Oldest first. */
-    function add(events) {
-      /** @type {Entry[]} */
-      const added = events.map((event) => {
-        const wait = `${event.ticket} ${event.key}`;
-        const since = queued.get(wait);
-        if (event.type === 'queued' && queued.size < KEPT_MAX) queued.set(wait, event.clusterMs);
-        else queued.delete(wait);
-        return { waitedMs: since && (event.clusterMs ?? since) - since, ...event, number: ++number };
-      });
-      entries = added.reverse().concat(entries);
-      if (entries.length > KEPT_MAX) {
-        const older = entries.splice(KEPT_MAX);
-        completeSince = Math.max(completeSince, entries[KEPT_MAX - 1].at);
-        entries.push(...older.filter(filter.current).slice(0, KEPT_MAX));
-      }
-      timer ??= setTimeout(() => {
-        timer = undefined;
-        setFeed({ entries, completeSince });
-      }, RENDER_MS);
-    }
+/** @param {Reading<Feed>} reading @param {Filter} filter @returns {Promise<Feed>} */
+async function read(reading, { search, kinds, span, to }) {
+  const { identity, visitor: { prefix } } = live;
+  const from = span && (to ?? Date.now()) - span;
+  const isLiveOnly = kinds.some((kind) => LIVE_ONLY.includes(kind));
+  const params = isLiveOnly ? { limit: 1 } : { search, events: kinds.join(), from: timestamp(from), to: timestamp(to), limit: RECORDS_MAX };
+  /** @type {(more?: object) => Promise<Schemas['History']>} */
+  const history = (more) => reading.get(live.path('history') + query({ prefix, ...params, ...more }));
+  const first = await history();
+  // Open records come first, so the held locks of a large tenant would hide all that has ended.
+  const pages = first.cursor && !isLiveOnly && !first.records.at(-1)?.endedAt ? [first, await history({ finished: true })] : [first];
+  const records = new Map(pages.flatMap(({ records }) => records).map((record) => [`${idOf(record)} ${record.key}`, record]));
+  const cuts = pages.flatMap(({ cursor, records }) => (cursor ? records.slice(-1) : [])).map(({ endedAt, startedAt }) => Date.parse(endedAt ?? startedAt));
 
-    async function run() {
-      /** @type {Schemas['History']} */
-      const history = await get(live.path('history') + query({ prefix: live.visitor.prefix, to: timestamp(to), limit: RECORDS_MAX }), end.signal);
-      if (end.signal.aborted) return;
-      const past = replay(history.records);
-      const cutAt = history.cursor ? Date.parse(history.records.at(-1)?.endedAt ?? new Date().toISOString()) : 0;
-      completeSince = Math.max(Date.parse(history.completeSince), cutAt);
-      entries = [];
-      add(past);
-      // A wait that was granted in the past has no ticket in its grant.
-      queued.clear();
-      for (const { ticket, key, queuedMs, grantedMs, endedMs } of history.records) {
-        if ((grantedMs ?? endedMs) === undefined) queued.set(`${ticket} ${key}`, queuedMs);
-      }
-      setFeed({ entries, completeSince });
-      if (to !== undefined) return end.abort();
-      await follow({
-        path: identity ? '/admin/events' : '/v1/events',
-        params: { types: TYPES, prefix: live.visitor.prefix },
-        after: history.eventCursor,
-        signal: end.signal,
-        onEvents: (events) => {
-          // The grant of a pool's member implies the end of its other waits.
-          for (const { reason, ticket, key } of events) if (reason === 'other_member') queued.delete(`${ticket} ${key}`);
-          const own = events.filter((event) => event.identity === identity && event.reason !== 'other_member');
-          if (own.length > 0) add(own.map((event) => ({ ...event, at: live.wallTime(event.clusterMs ?? 0) })));
-        },
-      });
-    }
-
-    void (async () => {
-      while (!end.signal.aborted) {
-        // After any failure, such as a cursor that is too old, the history fills the gap.
-        await run().catch((error) => {
-          if (!end.signal.aborted && error.code !== 'cursor_gone') setFeed((last) => ({ ...last, error }));
-        });
-        await pause(RETRY_MS);
-      }
-    })();
-    return () => {
-      end.abort();
-      clearTimeout(timer);
-    };
-  }, [identity, to]);
+  /** @type {Feed} */
+  let feed = { entries: [], completeSince: isLiveOnly ? Date.now() : Math.max(Date.parse(first.completeSince), ...cuts), isPartial: !isLiveOnly && cuts.length > 0 };
+  /** A matching record has other events too. @param {DatedEvent[]} events Oldest first. */
+  const add = (events) => {
+    const chosen = events.filter(({ type, outcome = '', at }) =>
+      at >= (from ?? 0) && at <= (to ?? Infinity) && (kinds.length === 0 || kinds.includes(type) || kinds.includes(outcome)));
+    const entries = chosen.map((event) => ({ ...event, number: ++lastNumber })).reverse().concat(feed.entries);
+    const [dropped] = entries.splice(KEPT_MAX);
+    feed = { entries, completeSince: Math.max(feed.completeSince, dropped?.at ?? 0), isPartial: feed.isPartial || Boolean(dropped) };
+    reading.set(feed);
+  };
+  add(replay([...records.values()], first.freezes));
+  if (to !== undefined) return feed;
+  await follow(reading, `${live.root}/events`, { types: TYPES, prefix, after: first.eventCursor }, (events) =>
+    // An operator's stream has all tenants. The grant of a pool's member implies the end of its other waits.
+    add(events.filter((event) => (event.identity ?? identity) === identity && event.reason !== 'other_member' && mentions(event, search))));
   return feed;
 }
+
+/** Follows the matching events of the tenant while the component is mounted. @param {Filter} filter @returns {Reading<Feed>} */
+export const useFeed = (filter) => useReading(JSON.stringify(filter), (reading) => read(reading, filter), PAST_POLL_MS);

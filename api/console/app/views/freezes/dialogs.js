@@ -1,9 +1,10 @@
 // The dialogs that add, change and remove a freeze.
 
-import { Failure, call } from '../../data/api.js';
+import { Failure, call, query } from '../../data/api.js';
 import { contains, overlap, textOf } from '../../data/freezes.js';
 import { live } from '../../data/live.js';
 import { holding, waiting } from '../../data/locks.js';
+import { useRead } from '../../data/read.js';
 import { Field, FormDialog, toast } from '../../ui/dialog.js';
 import { localInput, plural } from '../../ui/format.js';
 import { FreezeId, FreezeList, FreezeOwner, Scope, ending, roundEnd, scopeOf } from '../../ui/freeze.js';
@@ -25,6 +26,7 @@ const endInput = (freeze) => (freeze?.until === undefined ? '' : localInput(roun
 
 /** Counts the holders and the waits of a target's locks. @param {Target} target */
 function usage(target) {
+  if (live.table.state !== 'current') return '';
   const locks = [...live.locks.values()].filter(({ key }) => overlap(target, { key }));
   const sum = (/** @type {typeof holding} */ read) => locks.reduce((total, lock) => total + read(lock), 0);
   return `Now: ${plural(sum(holding), 'holder')} and ${plural(sum(waiting), 'waiter')}.`;
@@ -83,7 +85,14 @@ export function AddFreeze({ suggested, onClose }) {
   const [scope, setScope] = useState(suggested.prefix || text.endsWith('/') ? 'prefix' : 'key');
   const target = scope === 'key' ? { key: text } : { prefix: scope === 'all' ? '' : text };
   const scopes = [['key', 'One lock'], ['prefix', 'Every lock with a prefix'], ...(live.visitor.prefix ? [] : [['all', 'All locks']])];
-  const mistake = textOf(target).includes('*')
+  const isNamed = scope !== 'all' && text !== '';
+  /** @type {{ data?: Schemas['History'] }} */
+  const { data: past } = useRead(isNamed ? live.path('history') + query({ ...target, limit: 1 }) : undefined);
+  const isUsed = Boolean(past?.records.length) || [...live.locks.keys()].some((key) => overlap(target, { key }));
+  const doubt = past && !isUsed && `The history knows no such lock in the tenant ${identity}, so this freeze may stop nothing.`;
+  const mistake = isNamed && text !== text.trim() && !isUsed
+    ? `The ${scope} starts or ends with a space, and no known lock has that space. Remove it.`
+    : textOf(target).includes('*')
     ? 'A freeze takes no wildcard. Choose "Every lock with a prefix", and leave out the star.'
     : target.key?.endsWith('/') && 'This key names a folder. To freeze the locks in it, choose "Every lock with a prefix".';
   const covering = live.freezes.overlapping(target).filter((other) => other.id !== id && contains(other, target));
@@ -98,7 +107,7 @@ export function AddFreeze({ suggested, onClose }) {
       if (added && contains(added, target) && contains(target, added)) return saveEdits(added, form);
       throw new Error(`An earlier attempt has already added the freeze ${id}. Close this form, and check that freeze.`);
     });
-    toast(`Froze ${scopeOf(result ?? target)}.${result ? ` ${endingOf(result)}` : ''}`, identity);
+    toast(`Froze ${scopeOf(result ?? target)}.${result ? ` ${endingOf(result)}` : ''}${doubt ? ` ${doubt}` : ''}`, identity);
   };
   return html`<${FormDialog} title="Freeze" tenant=${identity} submit="Freeze" onSubmit=${add} onClose=${onClose}>
     <fieldset class="choices inline">
@@ -117,6 +126,7 @@ export function AddFreeze({ suggested, onClose }) {
         : html`New grants stop for <${Scope} target=${target} />. Holders can finish, and waiters keep their place. ${usage(target)}`)}
       ${!mistake && live.visitor.operator && html`<p>The freeze covers only the tenant <strong>${identity}</strong>.</p>`}
     <//>
+    ${!mistake && doubt && html`<${Alert} tone="warn">${doubt}<//>`}
     ${covering.length > 0 && html`<p class="muted">This target is already frozen. Your own freeze will last even if the others end.</p>`}
     <${Terms} hasFocus=${textOf(suggested) !== ''} />
   <//>`;

@@ -2,8 +2,8 @@
 
 /** @import { Schemas } from '../../data/types.js' */
 import { call } from '../../data/api.js';
+import { live } from '../../data/live.js';
 import { Field, FormDialog, toast } from '../../ui/dialog.js';
-import { plural } from '../../ui/format.js';
 import { html, useRef, useState } from '../../ui/html.js';
 import { Alert } from '../../ui/parts.js';
 import { Expires, Terms, terms, text } from './terms.js';
@@ -30,17 +30,17 @@ export const LicenceKey = () => html`
 `;
 
 /**
- * The state of a dialog that creates a key. `created` is set once the form has closed, even if
- * the user closed it while the request was running: the response has the only copy of a secret.
- * @param {string} path @param {Callbacks} callbacks
+ * The state of a dialog whose response is shown in a second dialog. `result` is set once the form
+ * has closed, if the response has a body.
+ * @param {string} method @param {string} path @param {Callbacks} callbacks
  */
-export function useCreation(path, { onChanged, onClose }) {
-  const [created, setCreated] = useState(/** @type {Record<string, string> | undefined} */ (undefined));
-  const response = useRef(Promise.resolve(undefined));
+export function useChange(method, path, { onChanged, onClose }) {
+  const [result, setResult] = useState(/** @type {Record<string, string> | undefined} */ (undefined));
+  const response = useRef(undefined);
   return {
-    created,
-    create: (/** @type {object} */ body) => (response.current = call('POST', path, body).finally(onChanged)),
-    finish: () => response.current.then((body) => (body ? setCreated(body) : onClose()), onClose),
+    result,
+    send: async (/** @type {object | undefined} */ body = undefined) => void (response.current = await call(method, path, body).finally(onChanged)),
+    finish: () => (response.current ? setResult(response.current) : onClose()),
   };
 }
 
@@ -79,17 +79,19 @@ function Secret({ title, tenant, label, secret, onClose, children }) {
  * @param {Callbacks & { licence?: { id: string, identity: string }, licenceKey?: string }} props
  */
 export function CreateKey({ licence, licenceKey, onChanged, onClose }) {
-  const { created, create, finish } = useCreation(licence ? `/admin/licences/${licence.id}/keys` : '/api-key', { onChanged, onClose });
+  const { result: created, send: create, finish } = useChange('POST', licence ? `/admin/licences/${licence.id}/keys` : '/api-key', { onChanged, onClose });
+  // The server refuses the licence key of any other tenant.
+  const tenant = licence?.identity ?? live.identity;
   const submit = async (/** @type {FormData} */ form) => {
     await create({ licenceKey: licenceKey ?? text(form, 'licenceKey')?.trim(), ...terms(form) });
   };
   if (created) {
-    return html`<${Secret} title=${`Created API key ${created.id}`} tenant=${licence?.identity} label="New API key" secret=${created.apiKey} onClose=${onClose}>
+    return html`<${Secret} title=${`Created API key ${created.id}`} tenant=${tenant} label="New API key" secret=${created.apiKey} onClose=${onClose}>
       <p>Clients read it from <code>EVERMIND_API_KEY</code>.</p>
     <//>`;
   }
   return html`
-    <${FormDialog} title="Create API key" tenant=${licence?.identity} submit="Create API key" onSubmit=${submit} onClose=${finish}>
+    <${FormDialog} title="Create API key" tenant=${tenant} submit="Create API key" onSubmit=${submit} onClose=${finish}>
       ${!licence && !licenceKey && html`<${LicenceKey} />`}
       <${Terms} />
     <//>
@@ -98,7 +100,7 @@ export function CreateKey({ licence, licenceKey, onChanged, onClose }) {
 
 /** @param {Callbacks} props */
 export function CreateLicence({ onChanged, onClose }) {
-  const { created, create, finish } = useCreation('/admin/licences', { onChanged, onClose });
+  const { result: created, send: create, finish } = useChange('POST', '/admin/licences', { onChanged, onClose });
   const [wantsKey, setWantsKey] = useState(false);
   const submit = async (/** @type {FormData} */ form) => {
     const [name, identity, period, expires] = ['name', 'identity', 'period', 'expires'].map((field) => text(form, field));
@@ -147,25 +149,6 @@ export function EditLicence({ licence: current, onChanged, onClose }) {
   return html`
     <${FormDialog} title="Edit licence" tenant=${licence.identity} submit="Save licence" onSubmit=${submit} onClose=${onClose}>
       <${Name} value=${licence.name} /><${Quota} value=${licence.limit} /><${Expires} value=${expiry} />
-    <//>
-  `;
-}
-
-/** @param {Props} props */
-export function RevokeLicence({ licence, onChanged, onClose }) {
-  const submit = async () => {
-    await call('DELETE', `/admin/licences/${licence.id}`);
-    toast(`Revoked licence ${licence.id}.`, licence.identity);
-    onChanged();
-  };
-  return html`
-    <${FormDialog} title="Revoke licence" tenant=${licence.identity} submit="Revoke licence" danger onSubmit=${submit} onClose=${onClose}>
-      <${Alert} tone="danger" title="This cannot be undone">
-        The licence <strong><bdi>${licence.name}</bdi></strong> has ${plural(licence.apiKeys, 'API key')}. Every node refuses its keys from
-        now on, and their waiting requests fail. Held locks stay held until they expire. Locks without expiry, and the
-        freezes of its tenant, stay until you end them.
-      <//>
-      <${Field} label=${`Type ${licence.id} to confirm`}><input name="id" required pattern=${licence.id} title=${licence.id} autocomplete="off" /><//>
     <//>
   `;
 }

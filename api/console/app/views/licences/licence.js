@@ -5,9 +5,10 @@ import { useRead } from '../../data/read.js';
 import { href } from '../../shell/routes.js';
 import { count } from '../../ui/format.js';
 import { html, useState } from '../../ui/html.js';
-import { Alert, Card, Facts, Failed, Loading, Page, Stat } from '../../ui/parts.js';
-import { DeleteKey } from './delete-key.js';
-import { CreateKey, EditLicence, RevokeLicence } from './dialogs.js';
+import { Alert, Card, Facts, Page, Stat } from '../../ui/parts.js';
+import { Missing } from '../../ui/reading.js';
+import { DeleteKey, RevokeLicence } from './delete-key.js';
+import { CreateKey, EditLicence } from './dialogs.js';
 import { Expiry, Keys, Status, day } from './parts.js';
 import { CreateTrustRule } from './trust-rule.js';
 
@@ -51,7 +52,7 @@ export function Licence({ id }) {
   const licence = read.data;
   const back = html`<a class="back" href=${href('licences')}>All licences</a>`;
   if (!licence) {
-    return html`<${Page} title="Licence" above=${back}>${read.error ? html`<${Failed} error=${read.error} />` : html`<${Loading} />`}<//>`;
+    return html`<${Page} title="Licence" above=${back}><${Missing} of=${read} /><//>`;
   }
 
   const reload = () => {
@@ -73,17 +74,16 @@ export function Licence({ id }) {
   ];
   return html`
     <${Page} title=${licence.name} above=${back} badge=${html`<${Status} licence=${licence} /><span class="mono muted">${licence.id}</span>`} actions=${licence.status !== 'revoked' && actions}>
-      <${Failed} error=${read.error ?? metered.error} />
       ${licence.status === 'revoked' &&
       html`<${Alert} tone="warn" title="This licence is revoked">To give its team access to the same locks again, create a licence with the same tenant.<//>`}
       ${licence.status === 'expired' && html`<${Alert} tone="warn" title="This licence has expired">Set a later date to renew it, with the same API keys.<//>`}
       ${metered.data && html`<${Totals} usage=${metered.data} />`}
       <div class="columns level">
         <${Card} title="Details"><${Facts} items=${facts} /><//>
-        <${Card} title="Attempts by period">${metered.data ? html`<${Periods} usage=${metered.data} />` : html`<${Loading} />`}<//>
+        <${Card} title="Attempts by period">${metered.data ? html`<${Periods} usage=${metered.data} />` : html`<${Missing} of=${metered} />`}<//>
       </div>
       <${Card} title="API keys" flush actions=${licence.status === 'active' && create}>
-        <${Keys} keys=${licence.keys} onDelete=${(/** @type {Schemas['LicenceApiKey']} */ apiKey) => setDialog({ View: DeleteKey, apiKey })} />
+        <${Keys} of=${read} onDelete=${(/** @type {Schemas['LicenceApiKey']} */ apiKey) => setDialog({ View: DeleteKey, apiKey })} />
       <//>
       ${dialog && html`<${dialog.View} licence=${licence} apiKey=${dialog.apiKey} onChanged=${reload} onClose=${() => setDialog(undefined)} />`}
     <//>

@@ -5,9 +5,9 @@
 import { query } from '../../data/api.js';
 import { useRead } from '../../data/read.js';
 import { href, setParams } from '../../shell/routes.js';
-import { count } from '../../ui/format.js';
+import { count, visible } from '../../ui/format.js';
 import { html, useState } from '../../ui/html.js';
-import { Card, Empty, Failed, Page, Search } from '../../ui/parts.js';
+import { Card, Empty, Page, Search } from '../../ui/parts.js';
 import { Pager, Table } from '../../ui/table.js';
 import { CreateLicence } from './dialogs.js';
 import { Expiry, Status, Usage } from './parts.js';
@@ -22,8 +22,8 @@ const PAGE_SIZE = 25;
 const COLUMNS = [
   {
     name: 'Licence',
-    cell: ({ id, name }) => html`
-      <a href=${href('licences', { id })}><bdi>${name}</bdi></a>
+    cell: ({ id, name, identity }) => html`
+      <a href=${href('licences', { id, identity })}><bdi>${visible(name)}</bdi></a>
       <span class="below"><span class="mono">${id}</span></span>
     `,
   },
@@ -40,17 +40,16 @@ export function List({ params }) {
   const cursor = params.get('cursor') ?? '';
   const [page, setPage] = useState(0);
   const [isCreating, setCreating] = useState(false);
-  const { data, error, reload } = useRead(`/admin/licences${query({ cursor, limit: READ_MAX })}`);
-  const needle = text.trim().toLowerCase();
+  const search = text.trim();
+  const read = useRead(`/admin/licences${query({ search, cursor, limit: READ_MAX })}`);
+  const { data } = read;
   /** @type {Licence[] | undefined} */
-  const rows = data?.licences.filter((/** @type {Licence} */ { id, name, identity, status }) =>
-    [id, name, identity, status].join('\n').toLowerCase().includes(needle),
-  );
+  const rows = data?.licences;
   const choose = (/** @type {Record<string, string>} */ change) => {
     setPage(0);
     setParams(change);
   };
-  const empty = needle
+  const empty = search
     ? html`<${Empty} title="No licence matches">Search by a part of its name, id, tenant or status.<//>`
     : html`<${Empty} title="No licences">Create a licence for each team.<//>`;
 
@@ -60,21 +59,20 @@ export function List({ params }) {
       subtitle="A licence gives a team a tenant for its locks, a quota and API keys."
       actions=${html`<button class="primary" onClick=${() => setCreating(true)}>Create licence</button>`}
     >
-      <${Failed} error=${error} />
       <div class="toolbar">
-        <${Search} label="Search licences" placeholder="Name, id or tenant" value=${text} onInput=${(/** @type {string} */ q) => choose({ q })} />
+        <${Search} label="Search licences" placeholder="Name, id, tenant or status" value=${text} onInput=${(/** @type {string} */ q) => choose({ q, cursor: '' })} />
       </div>
       <${Card} flush>
-        <${Table} label="Licences" columns=${COLUMNS} rows=${rows?.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE)} rowKey=${(/** @type {Licence} */ licence) => licence.id} empty=${empty} />
+        <${Table} label="Licences" columns=${COLUMNS} of=${read} rows=${rows?.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE)} rowKey=${(/** @type {Licence} */ licence) => licence.id} empty=${empty} />
         <${Pager} page=${page} size=${PAGE_SIZE} total=${rows?.length ?? 0} onPage=${setPage} />
       <//>
       ${(cursor || data?.cursor) &&
       html`<p class="footnote">
-        The list and the search cover ${count(READ_MAX)} licences at a time.
+        The list shows ${count(READ_MAX)} licences at a time.
         ${cursor && html`<button class="small" onClick=${() => choose({ cursor: '' })}>Oldest licences</button>`}
         ${data?.cursor && html`<button class="small" onClick=${() => choose({ cursor: data.cursor })}>Newer licences</button>`}
       </p>`}
-      ${isCreating && html`<${CreateLicence} onChanged=${reload} onClose=${() => setCreating(false)} />`}
+      ${isCreating && html`<${CreateLicence} onChanged=${() => read.reload()} onClose=${() => setCreating(false)} />`}
     <//>
   `;
 }

@@ -1,8 +1,9 @@
 // The status, the usage and the API keys of a licence.
 
+/** @import { Reading } from '../../data/read.js' */
 /** @import { Schemas } from '../../data/types.js' */
 /** @import { Column } from '../../ui/table.js' */
-import { count, date, duration } from '../../ui/format.js';
+import { count, date, duration, visible } from '../../ui/format.js';
 import { html } from '../../ui/html.js';
 import { Badge, Empty } from '../../ui/parts.js';
 import { Table } from '../../ui/table.js';
@@ -41,7 +42,7 @@ function lastUse(/** @type {string} */ at) {
 }
 
 /** @param {{ rule: NonNullable<ApiKey['trustRule']> }} props */
-function Rule({ rule: { issuer, audience, subject, claims, ca, jwks } }) {
+export function Rule({ rule: { issuer, audience, subject, claims, ca, jwks } }) {
   const source = jwks ? 'inline' : ca ? 'discovery, own CA' : 'discovery';
   const pairs = [['issuer', issuer], ['audience', audience], ['subject', subject], ...Object.entries(claims ?? {}), ['signing keys', source]];
   return html`<ul class="pairs rule" aria-label="Trust rule">
@@ -49,20 +50,25 @@ function Rule({ rule: { issuer, audience, subject, claims, ca, jwks } }) {
   </ul>`;
 }
 
-/** @param {{ keys: ApiKey[] | undefined, onDelete?: (key: ApiKey) => void }} props */
-export function Keys({ keys, onDelete }) {
+/** @param {{ prefix?: string | null }} props */
+export const Prefix = ({ prefix }) => (prefix ? html`<bdi class="mono">${visible(prefix)}</bdi>` : html`<span class="muted">All locks</span>`);
+
+/** @param {{ of: Reading<Schemas['Licence']>, onDelete?: (key: ApiKey) => void }} props */
+export function Keys({ of, onDelete }) {
+  const keys = of.data?.keys;
   // A trust rule would take the room of the prefix.
   const width = keys?.some(({ trustRule }) => trustRule) ? 's' : undefined;
   /** @type {Column<ApiKey>[]} */
   const columns = [
     {
       name: 'API key',
-      cell: ({ id, name, trustRule }) => html`
-        ${name ? html`<bdi>${name}</bdi> <span class="mono muted">${id}</span>` : html`<span class="mono">${id}</span>`}
+      cell: ({ id, name, trustRule, failing }) => html`
+        ${name ? html`<bdi>${visible(name)}</bdi> <span class="mono muted">${id}</span>` : html`<span class="mono">${id}</span>`}
         ${trustRule && html`<${Rule} rule=${trustRule} />`}
+        ${failing && html`<${Badge} tone="danger">Issuer fails<//><span class="below">Its signing keys could not be fetched.</span>`}
       `,
     },
-    { name: 'Prefix', width, cell: ({ prefix }) => (prefix ? html`<bdi class="mono">${prefix}</bdi>` : html`<span class="muted">All locks</span>`) },
+    { name: 'Prefix', width, cell: ({ prefix }) => html`<${Prefix} prefix=${prefix} />` },
     { name: 'Permissions', cell: ({ permissions }) => permissions.join(', ') },
     { name: 'Last used', width: 'm', cell: ({ lastUsed }) => (lastUsed ? lastUse(lastUsed) : html`<span class="muted">Never</span>`) },
     {
@@ -80,5 +86,5 @@ export function Keys({ keys, onDelete }) {
     });
   }
   const empty = html`<${Empty} title="No API keys">Clients need an API key to acquire locks.<//>`;
-  return html`<${Table} label="API keys" columns=${columns} rows=${keys} rowKey=${(/** @type {ApiKey} */ key) => key.id} empty=${empty} />`;
+  return html`<${Table} label="API keys" columns=${columns} of=${of} rows=${keys} rowKey=${(/** @type {ApiKey} */ key) => key.id} empty=${empty} />`;
 }

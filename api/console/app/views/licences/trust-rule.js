@@ -3,7 +3,7 @@
 import { Field, FormDialog } from '../../ui/dialog.js';
 import { html, useState } from '../../ui/html.js';
 import { Alert } from '../../ui/parts.js';
-import { useCreation } from './dialogs.js';
+import { useChange } from './dialogs.js';
 import { Terms, terms, text } from './terms.js';
 
 /** The labels of the key sources that need a text, by the name of their field. */
@@ -25,7 +25,7 @@ function claims(lines = '') {
 
 /** @param {{ licence: { id: string, identity: string }, onChanged: () => void, onClose: () => void }} props */
 export function CreateTrustRule({ licence, onChanged, onClose }) {
-  const { created, create, finish } = useCreation(`/admin/licences/${licence.id}/trust-rules`, { onChanged, onClose });
+  const { result: created, send: create, finish } = useChange('POST', `/admin/licences/${licence.id}/trust-rules`, { onChanged, onClose });
   const [source, setSource] = useState('');
   const submit = async (/** @type {FormData} */ form) => {
     const [issuer, audience, subject, ca, jwks] = ['issuer', 'audience', 'subject', 'ca', 'jwks'].map((field) => text(form, field)?.trim());

@@ -33,7 +33,10 @@ export function ForceRelease({ name, keys = [name], owner, fencingToken, expires
   const release = async (/** @type {FormData} */ form) => {
     const params = { key: name, fencingToken, reason: `${form.get('reason')}`, immediate: form.has('immediate') };
     /** @type {Schemas['ForceReleaseResponse']} */
-    const result = await call('DELETE', live.path('locks') + query(params));
+    const result = await call('DELETE', live.path('locks') + query(params)).catch((error) => {
+      if (!error.message.includes('immediate=true')) throw error;
+      throw new Error('Nothing was released, because the lock would stay closed for more than 24 h. Stop its holder, and tick "I have stopped the holder".');
+    });
     const closed = result.closedFor > 0 ? ` ${keys.length > 1 ? 'The locks open' : 'The lock opens'} in ${duration(result.closedFor)}.` : '';
     toast(`Took ${list(keys)} from ${nameOf(result.owner)}.${closed}`, identity);
   };

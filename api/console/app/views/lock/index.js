@@ -9,9 +9,10 @@ import { idOf, startOf, union, useRequests } from '../../data/requests.js';
 import { count, duration, plural } from '../../ui/format.js';
 import { html, useState } from '../../ui/html.js';
 import { Deadlock, Status, kindOf } from '../../ui/lock.js';
-import { Failed, Owner, Page, Stat } from '../../ui/parts.js';
+import { Owner, Page, Stat } from '../../ui/parts.js';
 import { Crumbs } from '../../ui/prefix.js';
 import { TimeRange, rangeOf } from '../../ui/range.js';
+import { Missing } from '../../ui/reading.js';
 import { Advice, useStatistics } from '../advice.js';
 import { FreezeButton, FreezeNotices, mayChange } from '../freezes/index.js';
 import { Admit, Evict, ForceRelease, SetLimit } from './actions.js';
@@ -22,6 +23,7 @@ import { History, Holders, Queue } from './tables.js';
 import { Timeline } from './timeline.js';
 import { FrozenWaits, Why } from './why.js';
 
+/** @import { Reading } from '../../data/read.js' */
 /** @import { Request, Schemas, ViewProps } from '../../data/types.js' */
 /** @import { Holder } from './tables.js' */
 /** @typedef {{ release?: Holder, admit?: Schemas['Waiter'], evict?: { name: string, owner?: string, ticket?: number }, limit?: number }} Dialog */
@@ -31,18 +33,17 @@ const POLL_MS = 2000;
 /** Reads the lock, its queue and its blockers. @param {string} key */
 function useLock(key) {
   const { path } = useLive();
-  /** @type {ReturnType<typeof useRead<Schemas['LockView']>>} */
+  /** @type {Reading<Schemas['LockView'] | null>} */
   const view = useRead(path('locks') + query({ key }), POLL_MS);
-  /** @type {ReturnType<typeof useRead<Schemas['WaitersPage']>>} */
+  /** @type {Reading<Schemas['WaitersPage']>} */
   const queue = useRead(path('waiters') + query({ key, limit: 100 }), POLL_MS);
-  /** @type {ReturnType<typeof useRead<Schemas['Blockers']>>} */
+  /** @type {Reading<Schemas['Blockers']>} */
   const blockers = useRead(path('blockers') + query({ key }), POLL_MS);
-  const isFree = view.error?.code === 'lock_not_found';
-  const lock = isFree ? undefined : view.data;
+  const lock = view.data ?? undefined;
   /** @type {Holder[] | undefined} */
-  const holders = isFree || lock?.delay !== undefined ? [] : lock && (lock.holders ?? [lock]);
+  const holders = view.data === null || lock?.delay !== undefined ? [] : lock && (lock.holders ?? [lock]);
   const reload = () => [view, queue, blockers].forEach((read) => read.reload());
-  return { lock, holders, readAt: view.at, queue, blockers: blockers.data, blockersAt: blockers.at, error: (isFree ? undefined : view.error) ?? queue.error, reload };
+  return { view, lock, holders, queue, blockers: blockers.data, blockersAge: blockers.age, reload };
 }
 
 /** @param {{ label: string, times?: number[] }} props */
@@ -64,9 +65,10 @@ function merge(requests, current, since) {
 /** @param {ViewProps} props */
 export function Lock({ params }) {
   const name = params.get('key') ?? '';
-  const { lock, holders, readAt, queue, blockers, blockersAt, error, reload } = useLock(name);
+  const { view, lock, holders, queue, blockers, blockersAge, reload } = useLock(name);
   const range = rangeOf(params);
-  const { skew = 0, ...history } = useRequests(name, range.to, reload);
+  const past = useRequests(name, range.to, reload);
+  const { skew = 0, ...history } = past.data ?? { requests: undefined, since: 0 };
   const statistics = useStatistics(name);
   const [dialog, setDialog] = useState(/** @type {Dialog} */ ({}));
   const close = () => {
@@ -74,15 +76,15 @@ export function Lock({ params }) {
     reload();
   };
   const above = html`<${Crumbs} path=${name} />`;
-  if (error && !error.isTransient) return html`<${Page} title=${name || 'Lock'} above=${above}><${Failed} error=${error} /><//>`;
+  if (view.state === 'refused') return html`<${Page} title=${name || 'Lock'} above=${above}><${Missing} of=${view} /><//>`;
 
-  const now = Date.now();
+  const { now, at: readAt } = view;
   const waiters = queue.data?.waiters;
   const waiting = (queue.data?.cursor ? lock?.waiting : undefined) ?? waiters?.length ?? lock?.waiting ?? 0;
   const holding = lock?.holderCount ?? holders?.length ?? 0;
   /** @type {Request[]} */
   const current = [
-    ...(holders ?? []).map((holder) => ({ ...holder, granted: readAt - skew - (holder.heldFor ?? readAt) })),
+    ...(holders ?? []).map((holder) => ({ ...holder, forced: undefined, granted: readAt - skew - (holder.heldFor ?? readAt) })),
     ...(waiters ?? []).map((waiter) => ({ ...waiter, queued: queue.at - skew - waiter.waited })),
   ];
   const from = (range.to ?? now - skew) - (range.span ?? Infinity);
@@ -96,8 +98,11 @@ export function Lock({ params }) {
     ? (requests ?? []).flatMap(({ owner, fencingToken = 0, granted = now, ended }) =>
         !ended && fencingToken > (holders.at(-1)?.fencingToken ?? 0) ? [{ owner, fencingToken, heldFor: readAt - skew - granted }] : [])
     : [];
-  const admitters = new Map(history.requests?.map(({ fencingToken, admittedBy }) => [fencingToken, admittedBy]));
-  const allHolders = holders && [...holders, ...later].map((holder) => ({ ...holder, admittedBy: admitters.get(holder.fencingToken) }));
+  const grants = new Map(history.requests?.map((request) => [request.fencingToken, request]));
+  const allHolders = holders && [...holders, ...later].map((holder) => {
+    const { admittedBy, forced } = grants.get(holder.fencingToken) ?? {};
+    return { ...holder, admittedBy, forcedBy: forced };
+  });
 
   const canForce = live.may('force');
   const freezes = live.freezes.overlapping({ key: name });
@@ -114,8 +119,9 @@ export function Lock({ params }) {
   const permits = holders?.reduce((sum, { permits = 1 }) => sum + permits, 0) ?? 0;
   const kind = lock && `${kindOf(lock)}${lock.limit === undefined ? ' lock' : holding > (holders?.length ?? 0)
     ? ` with ${plural(lock.limit, 'permit')}` : `, ${count(permits)} of ${plural(lock.limit, 'permit')} in use`}`;
-  const badge = holders && html`<${Status} name=${name} holders=${holding} waiters=${waiting}
-    isReleased=${isReleased} isForced=${isForced} isElection=${isElection} isDeadlocked=${blockers?.deadlocked} />`;
+  // The status also depends on the freezes and the queue.
+  const badge = holders && waiters && live.isLoaded && html`<${Status} name=${name} holders=${holding} waiters=${waiting}
+    isReleased=${isReleased} isForced=${isForced} isDelayed=${lock?.delay !== undefined} isElection=${isElection} isDeadlocked=${blockers?.deadlocked} />`;
   const actions = html`
     <${TimeRange} ...${range} />
     ${canForce && lock?.limit !== undefined && html`<button onClick=${() => setDialog({ limit: lock.limit })}>Set limit</button>`}
@@ -128,14 +134,13 @@ export function Lock({ params }) {
             note=${isForced ? 'The holder may still be working' : 'The job has finished'} />`
         : html`<${Stat} label="Held for" value=${duration(first?.heldFor === undefined ? null : first.heldFor + now - readAt)}
             note=${first ? html`by <${Owner} name=${first.owner} />${working > 1 && ` and ${count(working - 1)} more`}` : holders && 'No holder'} />`}
-      <${Stat} label=${isElection ? 'Standing by' : 'Waiting'} value=${count(waiters && waiting)} note=${waiters?.[0] ? `longest ${duration(waiters[0].waited + now - queue.at)}` : waiters && 'The queue is empty'} />
+      <${Stat} label=${isElection ? 'Standing by' : 'Waiting'} value=${count(waiters && waiting)} note=${waiters?.[0] ? `longest ${duration(waiters[0].waited + queue.age)}` : waiters && 'The queue is empty'} />
       <${Typical} label="Median hold" times=${spans('granted', 'finished')} />
       <${Typical} label="Median wait" times=${spans('queued', 'granted')} />
     </div>
   `;
   // In an incident the queue matters most, so a frozen lock has it right below the notices.
   return html`<${Page} title=${name} above=${above} badge=${html`${badge}<span class="muted">${kind}</span>`} actions=${actions}>
-    ${!(holders && waiters) && html`<${Failed} error=${error} />`}
     ${deadlock && html`<${Deadlock} deadlock=${deadlock} title=${blockers?.deadlocked ? undefined : 'Deadlock: this lock waits behind a cycle'}>
       <p class="remedy">
         Evermind does not break a deadlock. It lasts until a wait times out or is evicted, or a lock is released.
@@ -145,13 +150,13 @@ export function Lock({ params }) {
     <//>`}
     <${FreezeNotices} freezes=${freezes} />
     <${FrozenWaits} blockers=${blockers} />
-    <${DelayNotice} lock=${lock} readAt=${readAt} />
+    ${lock?.delay !== undefined && html`<${DelayNotice} owner=${lock.owner ?? grants.get(lock.fencingToken)?.owner} leftMs=${lock.delay - view.age} />`}
     ${!isFrozen && stats}
     ${waiting > 0 && !isElection && blockers && !blockers.deadlocked &&
-      html`<${Why} blockers=${blockers} age=${now - blockersAt} isFrozen=${isFrozen} waiters=${waiters} />`}
-    ${(holding > 0 || !isFrozen) && html`<${Holders} rows=${allHolders} total=${holding} age=${now - readAt}
+      html`<${Why} blockers=${blockers} age=${blockersAge} isFrozen=${isFrozen} waiters=${waiters} />`}
+    ${(holding > 0 || !isFrozen) && html`<${Holders} of=${view} rows=${allHolders} total=${holding}
       onRelease=${canForce && ((/** @type {Holder} */ release) => setDialog({ release }))} />`}
-    <${Queue} name=${name} rows=${waiters} total=${waiting} age=${now - queue.at}
+    <${Queue} name=${name} of=${queue} rows=${waiters} total=${waiting}
       onAdmit=${(/** @type {Schemas['Waiter']} */ admit) => setDialog({ admit })}
       onEvict=${canForce && ((/** @type {Schemas['Waiter']} */ waiter) => setDialog({ evict: { ...waiter, name } }))} />
     ${isFrozen && waiting > 0 && !(canForce && freezes.every(mayChange)) &&
@@ -159,12 +164,12 @@ export function Lock({ params }) {
     ${!canForce && holding > 0 && !deadlock && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
     ${isFrozen && stats}
     <${Pool} requests=${current} />
-    <${Timeline} requests=${requests} freezes=${history.freezes} since=${history.since} error=${history.error} now=${now - skew} range=${range} />
+    <${Timeline} of=${past} requests=${requests} now=${now - skew} range=${range} />
     <${Runs} requests=${requests} />
-    <${Advice} locks=${statistics.data?.keys.filter(({ key }) => key === name)} />
-    <${History} requests=${requests} />
+    <${Advice} of=${statistics} locks=${statistics.data?.keys.filter(({ key }) => key === name)} />
+    <${History} of=${past} requests=${requests} />
     ${dialog.release && html`<${ForceRelease} name=${name} ...${dialog.release} onClose=${close}
-      age=${now - readAt} current=${allHolders?.find(({ fencingToken }) => fencingToken === dialog.release?.fencingToken)} />`}
+      age=${view.age} current=${allHolders?.find(({ fencingToken }) => fencingToken === dialog.release?.fencingToken)} />`}
     ${dialog.admit && html`<${Admit} name=${name} waiter=${dialog.admit} onClose=${close} />`}
     ${dialog.evict && html`<${Evict} ...${dialog.evict} onClose=${close} />`}
     ${dialog.limit !== undefined && html`<${SetLimit} name=${name} limit=${dialog.limit} onClose=${close} />`}

@@ -5,14 +5,15 @@ import { idOf, startOf } from '../../data/requests.js';
 import { count, date, duration, plural } from '../../ui/format.js';
 import { html, useRef } from '../../ui/html.js';
 import { Stage } from '../../ui/lock.js';
-import { Outcome } from '../../ui/outcome.js';
+import { ForcedBy, Outcome } from '../../ui/outcome.js';
 import { Badge, LockLink, Metadata, Owner, Token } from '../../ui/parts.js';
 import { Paged } from '../../ui/table.js';
 import { mayAdmit } from './actions.js';
 
+/** @import { Reading } from '../../data/read.js' */
 /** @import { Request, Schemas } from '../../data/types.js' */
 /** @import { Column } from '../../ui/table.js' */
-/** @typedef {Partial<Schemas['LockView']> & { fencingToken: number }} Holder */
+/** @typedef {Partial<Schemas['LockView']> & { fencingToken: number, forcedBy?: Request['forced'] }} Holder */
 
 /** @param {{ owner?: string, metadata?: object, keys?: string[], admittedBy?: string }} client */
 const client = ({ owner, metadata, keys, admittedBy }) => html`
@@ -36,11 +37,13 @@ const button = (name, row, act, tone = 'danger') =>
 
 const ACTIONS = /** @type {const} */ ({ name: 'Actions', actions: true, width: 'm' });
 
-/** `age` is the time since the rows were read. @param {{ rows?: Holder[], total: number, age: number, onRelease?: (holder: Holder) => void }} props */
-export function Holders({ rows, total, age, onRelease }) {
+/** @param {{ of: Reading<unknown>, rows?: Holder[], total: number, onRelease?: (holder: Holder) => void }} props */
+export function Holders({ of, rows, total, onRelease }) {
+  const { age } = of;
   /** @type {Column<Holder>[]} */
   const columns = [
     { name: 'Owner', cell: (holder) => html`${holder.released && html`<${Badge}>${holder.forced ? 'Force released' : 'Finished'}<//> `}${client(holder)}
+      <${ForcedBy} forced=${holder.forcedBy} />
       ${holder.stage && html`<span class="below"><${Stage} stage=${holder.stage} age=${age} /></span>`}` },
     { name: 'API key', width: 's', cell: ({ apiKey }) => apiKey ?? '–' },
     { name: 'Token', numeric: true, width: 's', cell: ({ fencingToken }) => html`<${Token} value=${fencingToken} />` },
@@ -50,14 +53,14 @@ export function Holders({ rows, total, age, onRelease }) {
   ];
   if (onRelease) columns.push({ ...ACTIONS, cell: (holder) => button('Force release', holder, onRelease) });
   return html`<${Paged} label="Holders" help="leases" note=${rows && total > rows.length && `${count(rows.length)} of ${count(total)}`} columns=${columns}
-    rows=${rows} rowKey=${(/** @type {Holder} */ holder) => holder.fencingToken} empty="No client holds this lock" />`;
+    of=${of} rows=${rows} rowKey=${(/** @type {Holder} */ holder) => holder.fencingToken} empty="No client holds this lock" />`;
 }
 
 /**
- * @param {{ name: string, rows?: Schemas['Waiter'][], total: number, age: number,
+ * @param {{ name: string, of: Reading<unknown>, rows?: Schemas['Waiter'][], total: number,
  *   onAdmit: (waiter: Schemas['Waiter']) => void, onEvict?: (waiter: Schemas['Waiter']) => void }} props
  */
-export function Queue({ name, rows, total, age, onAdmit, onEvict }) {
+export function Queue({ name, of, rows, total, onAdmit, onEvict }) {
   // The queue of a busy lock is often empty for a moment. The card then stays, so that the page does not jump.
   const isShown = useRef(false);
   isShown.current ||= total > 0;
@@ -69,17 +72,17 @@ export function Queue({ name, rows, total, age, onAdmit, onEvict }) {
       ${waiter.suspended && html`<${Badge} tone="frozen">Suspended<//> `}${client(waiter)}` },
     { name: 'Wants', width: 'm', cell: wants },
     { name: 'Ticket', numeric: true, width: 'm', cell: ({ ticket }) => html`<span class="mono">${ticket}</span>` },
-    { name: 'Waited', numeric: true, width: 'm', cell: ({ waited }) => duration(waited + age) },
+    { name: 'Waited', numeric: true, width: 'm', cell: ({ waited }) => duration(waited + of.age) },
   ];
   if (onEvict) {
     columns.push({ ...ACTIONS, cell: (waiter) => [mayAdmit(name, waiter) && button('Admit', waiter, onAdmit, ''), button('Evict', waiter, onEvict)] });
   }
   return html`<${Paged} label="Queue" note=${rows && total > rows.length && `the first ${rows.length} of ${count(total)}`} columns=${columns}
-    rows=${rows} rowKey=${(/** @type {Schemas['Waiter']} */ waiter) => waiter.ticket} empty="No request waits" />`;
+    of=${of} rows=${rows} rowKey=${(/** @type {Schemas['Waiter']} */ waiter) => waiter.ticket} empty="No request waits" />`;
 }
 
-/** @param {{ requests?: Request[] }} props */
-export function History({ requests }) {
+/** @param {{ of: Reading<unknown>, requests?: Request[] }} props */
+export function History({ of, requests }) {
   const between = (/** @type {number | undefined} */ from, /** @type {number | undefined} */ to) => duration(from && to ? to - from : null);
   /** @type {Column<Request>[]} */
   const columns = [
@@ -89,10 +92,11 @@ export function History({ requests }) {
     { name: 'Waited', numeric: true, cell: ({ queued, granted, ended }) => between(queued, granted ?? ended) },
     { name: 'Held', numeric: true, cell: ({ granted, finished }) => between(granted, finished) },
     { name: 'Refused', numeric: true, cell: ({ refused }) => count(refused) },
+    { name: 'API key', numeric: true, cell: ({ apiKey }) => apiKey ?? '–' },
     { name: 'Token', numeric: true, cell: ({ fencingToken }) => html`<${Token} value=${fencingToken} />` },
   ];
   const rows = requests?.filter(({ finished }) => finished).sort((a, b) => (b.finished ?? 0) - (a.finished ?? 0));
   return html`<div class="history">
-    <${Paged} label="History" help="runs" note="newest first" columns=${columns} rows=${rows} rowKey=${idOf} empty="No finished requests" />
+    <${Paged} label="History" help="runs" note="newest first" columns=${columns} of=${of} rows=${rows} rowKey=${idOf} empty="No finished requests" />
   </div>`;
 }

@@ -5,7 +5,8 @@ import { count, date, duration, plural, shortDate, time, withoutPid } from '../.
 import { html } from '../../ui/html.js';
 import { Icon } from '../../ui/icon.js';
 import { outcomeOf } from '../../ui/outcome.js';
-import { Card, Empty, Failed, Loading, Owner } from '../../ui/parts.js';
+import { Card, Empty, Owner } from '../../ui/parts.js';
+import { Missing } from '../../ui/reading.js';
 import { lanesOf } from './lanes.js';
 
 /** @import { FreezePeriod, Request } from '../../data/types.js' */
@@ -78,9 +79,10 @@ function nameOf({ requests, last }) {
   return clients.size > 1 ? plural(clients.size, 'client') : html`<${Owner} name=${withoutPid(last.owner)} />`;
 }
 
-/** @param {{ requests?: Request[], freezes?: FreezePeriod[], since?: number, error?: Error, now: number, range: import('../../ui/range.js').Range }} props */
-export function Timeline({ requests, freezes = [], since = 0, error, now, range }) {
-  if (!requests) return html`<${Card} title="Timeline">${error ? html`<${Failed} error=${error} />` : html`<${Loading} />`}<//>`;
+/** @param {{ of: ReturnType<typeof import('../../data/requests.js').useRequests>, requests?: Request[], now: number, range: import('../../ui/range.js').Range }} props */
+export function Timeline({ of, requests, now, range }) {
+  if (!requests || !of.data) return html`<${Card} title="Timeline"><${Missing} of=${of} /><//>`;
+  const { freezes, since } = of.data;
   const to = range.to ?? now;
   const oldest = requests.at(-FIT) ?? requests[0];
   const scale = { from: to - (range.span ?? STEPS * stepOf(oldest ? to - startOf(oldest) : 0)), to, now };
@@ -119,7 +121,6 @@ export function Timeline({ requests, freezes = [], since = 0, error, now, range 
     </li>`;
   };
   return html`<${Card} title="Timeline" note="${duration(to - scale.from)} until ${range.to ? date(to) : 'now'}">
-    <${Failed} title="The history may be out of date" error=${error} />
     ${lanes.length + bands.length === 0
       ? html`<${Empty} title="No requests in this time range" />`
       : html`<div class="timeline">

@@ -28,22 +28,6 @@ function sorted(locks, sort) {
     .map(({ key }) => key);
 }
 
-/**
- * Returns the locks that have each word of `text` in their key, an owner or a value of the
- * metadata, ignoring case.
- * @param {Iterable<LiveLock>} locks @param {string} text
- */
-export function search(locks, text) {
-  const words = text.split(/\s+/).filter(Boolean).map((word) => new RegExp(word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'i'));
-  const has = (/** @type {LiveLock} */ lock, /** @type {RegExp} */ word) => {
-    if (word.test(lock.key)) return true;
-    for (const { owner = '', values = '' } of lock.holders.values()) if (word.test(owner) || word.test(values)) return true;
-    for (const { owner = '', values = '' } of lock.waiters.values()) if (word.test(owner) || word.test(values)) return true;
-    return false;
-  };
-  return [...locks].filter((lock) => words.every((word) => has(lock, word)));
-}
-
 /** One page of the list. It is sorted once. Later locks go into the rows of free locks, or at the end. */
 export class Rows {
   /** @type {Map<string, number>} */
@@ -61,7 +45,7 @@ export class Rows {
   /** @param {LiveLock[]} matches @param {Map<string, LiveLock>} locks */
   update(matches, locks) {
     const now = Date.now();
-    const matching = new Set(matches.map(({ key }) => key));
+    const matching = new Map(matches.map((lock) => [lock.key, lock]));
     this.#freeSince = new Map(this.keys.filter((key) => !matching.has(key)).map((key) => [key, this.#freeSince.get(key) ?? now]));
     const isVacant = (/** @type {string} */ key) => now - (this.#freeSince.get(key) ?? now) > LINGER_MS;
     if (this.keys.length < PAGE_SIZE || this.keys.some(isVacant)) {
@@ -73,6 +57,6 @@ export class Rows {
       this.keys = [...this.keys.map((key) => (isVacant(key) ? (next.shift() ?? key) : key)), ...next].slice(0, PAGE_SIZE);
       while (isVacant(this.keys.at(-1) ?? '')) this.keys.pop();
     }
-    return this.keys.map((key) => locks.get(key) ?? freeLock(key));
+    return this.keys.map((key) => matching.get(key) ?? locks.get(key) ?? freeLock(key));
   }
 }

@@ -38,9 +38,8 @@ function summarise(activity, end, step) {
   };
 }
 
-/** @param {{ activity: Activity }} props */
-export function Charts({ activity }) {
-  const now = Date.now();
+/** @param {{ activity: Activity, now: number }} props */
+export function Charts({ activity, now }) {
   const step = (SPANS_MS.find((span) => now - activity.since < span * 1.5) ?? ACTIVITY_MS) / POINTS;
   const end = Math.floor((now - 500) / 1000) * 1000;
   // The points stay on one grid, so that the lines move and do not change their shape.

@@ -7,6 +7,7 @@ import { html, useState } from '../../ui/html.js';
 import { Badge, Card, Stat } from '../../ui/parts.js';
 import { Table } from '../../ui/table.js';
 
+/** @import { Reading } from '../../data/read.js' */
 /** @import { Schemas, Tone } from '../../data/types.js' */
 /** @typedef {Schemas['ClusterStatus']} Cluster */
 /** @typedef {Schemas['Member']} Member */
@@ -22,7 +23,7 @@ const PROBLEMS = {
 };
 
 /** @param {Member} member */
-const nameOf = ({ name, id }) => name || `node-${id}`;
+export const nameOf = ({ name, id }) => name || `node-${id}`;
 
 /** @param {Member} member */
 const isDown = ({ state }) => state in PROBLEMS;
@@ -45,10 +46,9 @@ function health({ id, leader, healthy, failureTolerance, holdOffMs, diskStalled,
   return [healthy ? 'ok' : 'warn', healthy ? 'Healthy' : 'Degraded', members.length === 1 ? 'A single node' : spare];
 }
 
-/** @param {{ cluster?: Cluster, isReachable: boolean }} props */
-export function Health({ cluster, isReachable }) {
-  const isKnown = cluster && (isReachable || cluster.leader === null);
-  const [tone, value, note] = isKnown ? health(cluster) : ['neutral', 'Unknown', 'Waiting for a response'];
+/** @param {{ of: Reading<Cluster> }} props */
+export function Health({ of: { state, data } }) {
+  const [tone, value, note] = state === 'current' && data ? health(data) : ['neutral', 'Unknown', 'Waiting for a response'];
   return html`<${Stat} label="Cluster" tone=${tone} value=${value} note=${note} />`;
 }
 
@@ -62,8 +62,10 @@ function role(member, { leader }) {
   return html`<${Badge}>${voter ? 'Follower' : 'Learner'}<//>`;
 }
 
-/** @param {{ cluster?: Cluster, isOperator: boolean }} props */
-export function Members({ cluster, isOperator }) {
+/** @param {{ of: Reading<Cluster>, isOperator: boolean }} props */
+export function Members({ of, isOperator }) {
+  // An old report still names the members, but any of them may have failed since.
+  const cluster = of.state === 'current' ? of.data : undefined;
   const [dialog, setDialog] = useState(/** @type {Member | undefined} */ (undefined));
   const close = () => setDialog(undefined);
   const lead = async (/** @type {Member} */ member) => {
@@ -73,16 +75,16 @@ export function Members({ cluster, isOperator }) {
   /** @type {import('../../ui/table.js').Column<Member>[]} */
   const columns = [
     { name: 'Node', cell: (member) => html`${nameOf(member)} <span class="muted">id ${member.id}</span>` },
-    { name: 'Role', cell: (member) => cluster && role(member, cluster) },
+    { name: 'Role', cell: (member) => (cluster ? role(member, cluster) : html`<${Badge}>Unknown<//>`) },
     { name: 'Address', cell: ({ http, region }) => html`<span class="mono">${http || '–'}</span>${region && html` <span class="muted">${region}</span>`}` },
     { name: 'Version', cell: ({ version }) => version || '–' },
-    { name: 'Lag (entries)', numeric: true, width: 'm', cell: ({ lag }) => count(lag) },
-    { name: 'Last contact', numeric: true, width: 'm', cell: ({ id, silenceMs }) => duration(id === cluster?.leader ? null : silenceMs) },
+    { name: 'Lag (entries)', numeric: true, width: 'm', cell: ({ lag }) => count(cluster && lag) },
+    { name: 'Last contact', numeric: true, width: 'm', cell: ({ id, silenceMs }) => duration(!cluster || id === cluster.leader ? null : silenceMs) },
   ];
   if (isOperator) {
     const button = (/** @type {Member} */ member) =>
       html`<button class="small" onClick=${() => setDialog(member)}>Make leader<span class="hidden">: ${nameOf(member)}</span></button>`;
-    const canLead = (/** @type {Member} */ member) => member.voter && member.id !== cluster?.leader && !isDown(member);
+    const canLead = (/** @type {Member} */ member) => cluster?.leader != null && member.voter && member.id !== cluster.leader && !isDown(member);
     columns.push({ name: 'Actions', actions: true, cell: (member) => canLead(member) && button(member) });
   }
   const note = cluster && [
@@ -92,7 +94,7 @@ export function Members({ cluster, isOperator }) {
     cluster.pendingNames.length > 0 && `not yet joined: ${cluster.pendingNames.map(({ name }) => name).join(', ')}`,
   ].filter(Boolean).join(' · ');
   return html`<${Card} title="Members" help="health" note=${note} flush>
-    <${Table} label="Members" columns=${columns} rows=${cluster?.members} rowKey=${(/** @type {Member} */ member) => member.id} />
+    <${Table} label="Members" columns=${columns} of=${of} rows=${of.data?.members} rowKey=${(/** @type {Member} */ member) => member.id} />
     ${dialog && html`<${FormDialog} title="Transfer the leadership" submit="Make leader" onSubmit=${() => lead(dialog)} onClose=${close}>
       <p><strong>${nameOf(dialog)}</strong> becomes the leader. Requests pause briefly, and no lock is lost.</p>
     <//>`}

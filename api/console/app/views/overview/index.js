@@ -6,9 +6,10 @@ import { href } from '../../shell/routes.js';
 import { count, duration, plural } from '../../ui/format.js';
 import { html } from '../../ui/html.js';
 import { Deadlock, QueueLength, Status } from '../../ui/lock.js';
-import { Card, Empty, Loading, LockLink, Page, Stat } from '../../ui/parts.js';
+import { Card, Empty, LockLink, Page, Stat } from '../../ui/parts.js';
+import { Missing } from '../../ui/reading.js';
 import { Table } from '../../ui/table.js';
-import { Advice, useStatistics } from '../advice.js';
+import { Advice, WaitCosts, useAdvice } from '../advice.js';
 import { FreezeTable } from '../freezes/index.js';
 import { tally, useLatest } from '../locks/finished.js';
 import { Charts } from './charts.js';
@@ -20,8 +21,6 @@ import { Health, Members } from './cluster.js';
 
 const CONTENDED_MAX = 6;
 const DEADLOCKS_MAX = 3;
-/** The age from which a report says nothing about the cluster's health. */
-const STALE_MS = 15_000;
 
 /** Ranks locks other than elections by the sum of their recent and current waits. @param {Activity} activity @param {{ key: string, ms: number }[]} current */
 function mostContended(activity, current) {
@@ -54,17 +53,18 @@ function Contended({ rows, locks }) {
     { name: 'Waiting', numeric: true, width: 's', cell: ({ key }) => html`<${QueueLength} length=${waiting(lockOf(key))} />` },
   ];
   return html`<div class="lock-list"><${Card} title="Most contended locks" note="up to the last 15 min" flush>
-    <${Table} steady label="Most contended locks" columns=${columns} rows=${rows} rowKey=${(/** @type {Contention} */ row) => row.key}
+    <${Table} steady label="Most contended locks" columns=${columns} of=${live.table} rows=${rows} rowKey=${(/** @type {Contention} */ row) => row.key}
       empty=${html`<${Empty} title="No contention">No request has had to wait recently.<//>`} />
   <//></div>`;
 }
 
 /** @param {ViewProps} props */
 export function Overview({ visitor }) {
-  const { locks, freezes, activity, deadlocks, cluster, clusterAt, isLoaded, isPartial, status } = useLive();
-  const statistics = useStatistics();
+  const { locks, freezes, activity, table, cluster, isLoaded, isPartial } = useLive();
+  const deadlocks = live.deadlocks.data;
+  const advice = useAdvice();
   const failed = useLatest(visitor.prefix, '', true);
-  const now = Date.now();
+  const { now } = table;
   const all = [...locks.values()];
   const queues = all.filter(isContended);
   const waits = queues.flatMap(({ key, waiters }) => [...waiters].map(([ticket, { since = now }]) => ({ key, ticket, ms: now - since })));
@@ -81,17 +81,18 @@ export function Overview({ visitor }) {
     ${deadlocks?.deadlocks.slice(0, DEADLOCKS_MAX).map((deadlock) => html`<${Deadlock} deadlock=${deadlock} />`)}
     ${more > 0 && html`<a href=${href('locks', { status: 'deadlocked' })}>${plural(more, 'more deadlock')}</a>`}
     <div class="stats">
-      <${Health} cluster=${cluster} isReachable=${status !== 'Reconnecting' && now - clusterAt < STALE_MS} />
+      <${Health} of=${cluster} />
       <${Stat} label="Held locks" value=${known(all.filter(holding).length)} note=${note(plural(sum(holding), 'holder'))} />
       <${Stat} label="Waiting requests" value=${known(requests)} note=${note(`on ${plural(queues.length, 'lock')}${standbys > 0 ? `, plus ${plural(standbys, 'standby')}` : ''}`)} />
       <${Stat} label="Longest current wait" value=${duration(longest?.ms)} note=${longest ? html`<${LockLink} name=${longest.key} />` : note('No request waits')} />
-      <${Stat} label="Failed locks" value=${tally(failed)} tone=${failed.records?.length ? 'danger' : undefined}
+      <${Stat} label="Failed locks" value=${tally(failed)} tone=${failed.data?.records.length ? 'danger' : undefined}
         note=${html`<a href=${href('locks', { status: 'failed' })}>By their last run</a>`} />
     </div>
     <${FreezeTable} freezes=${freezes.overlapping({ prefix: '' })} />
-    ${isLoaded ? html`<${Charts} activity=${activity} />` : html`<${Card}><${Loading} /><//>`}
+    ${isLoaded ? html`<${Charts} activity=${activity} now=${now} />` : html`<${Card}><${Missing} of=${table} /><//>`}
     <${Contended} rows=${isLoaded ? mostContended(activity, waits) : undefined} locks=${locks} />
-    <${Advice} locks=${statistics.data?.keys} />
-    <${Members} cluster=${cluster} isOperator=${Boolean(visitor.operator)} />
+    <${Advice} of=${advice} locks=${advice.data?.locks.keys} />
+    <${WaitCosts} of=${advice} />
+    <${Members} of=${cluster} isOperator=${Boolean(visitor.operator)} />
   <//>`;
 }

@@ -31,19 +31,18 @@ export function useChromium(): Consoles {
   });
 
   const blank = async () => {
-    const context = await browser.newContext({ reducedMotion: 'reduce' });
+    const context = await browser.newContext({ reducedMotion: 'reduce', ignoreHTTPSErrors: true });
     context.setDefaultTimeout(TEST_TIMEOUT);
-    const page = await context.newPage();
     const errors: string[] = [];
-    page.on('pageerror', (error) => errors.push(error.message));
-    page.on('console', (message) => {
+    context.on('weberror', (error) => errors.push(error.error().message));
+    context.on('console', (message) => {
       if (message.text().includes('Content Security Policy')) errors.push(message.text());
     });
     onTestFinished(async () => {
       await context.close();
       expect(errors).toEqual([]);
     });
-    return page;
+    return context.newPage();
   };
   const open = async (secret: string, view = '', url = proxy.url) => {
     const page = await blank();
@@ -66,6 +65,16 @@ export const connection = (page: Page, state: string): Locator =>
   page.getByRole('status', { name: 'Connection' }).filter({ hasText: state });
 
 export const button = (within: Page | Locator, name: string): Locator => within.getByRole('button', { name });
+
+/** Returns the badge beside the title of a page. */
+export const status = (page: Page, text: string): Locator =>
+  page.locator('.page-title .badge').filter({ hasText: text });
+
+/** Returns the notice of an outage. */
+export const outage = (page: Page, text: string | RegExp = ''): Locator =>
+  page.locator('.outage').filter({ hasText: text });
+
+export const stat = (page: Page, label: string): Locator => page.locator('.stat').filter({ hasText: label });
 
 export const table = (page: Page, name: string): Locator => page.getByRole('table', { name, exact: true });
 
