@@ -4,8 +4,8 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use evermind_client::{
-    Client, EndReason, Error, EventType, FreezeTarget, HistoryQuery, HistoryRecord, LockEvent,
-    Mode, Watch,
+    Client, EndReason, Error, EventType, Freeze, FreezeTarget, HistoryFreeze, HistoryQuery,
+    HistoryRecord, LockEvent, Mode, Watch,
 };
 use evermind_process::duration::parse_duration;
 use evermind_process::exit::Failure;
@@ -30,9 +30,10 @@ pub(super) struct Args {
     #[arg(help = "Watch only the locks with this prefix", long_help)]
     prefix: String,
     /// Event types to show. By default, lists the current holders, then shows all events except
-    /// `extended` and `session_ended`
+    /// `extended` and `session_ended`. `finished` reports an outcome while the lock stays taken.
+    /// `progress` marks the start of the live events, and has a cursor
     #[arg(long, value_delimiter = ',', value_name = "TYPE,...")]
-    #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "delay_ended", "downgraded", "limit_changed", "frozen", "unfrozen", "extended", "session_ended"])]
+    #[arg(value_parser = ["granted", "released", "finished", "expired", "force_released", "queued", "wait_ended", "delay_ended", "downgraded", "limit_changed", "frozen", "unfrozen", "extended", "session_ended", "progress"])]
     #[arg(help = "Event types to show", long_help)]
     types: Vec<String>,
     /// List the current holders first, even with --types, and end the list with a `progress` line
@@ -45,7 +46,8 @@ pub(super) struct Args {
     #[arg(help = "Resume after the event with this cursor", long_help)]
     after: Option<String>,
     /// Start with the events of this period, for example 10m, instead of the current holders. Past
-    /// events have no metadata or cursor, and omit extends, limits, freezes and sessions
+    /// events have no cursor, and omit extends, limits, sessions, the expiry of freezes,
+    /// and the metadata of requests that got no lock
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     #[arg(conflicts_with_all = ["snapshot", "after", "all_tenants"])]
     #[arg(help = "Start with past events, for example 10m", long_help)]
@@ -107,6 +109,7 @@ async fn print(args: &Args, client: &Client) -> Result<(), Failure> {
         }
     }
     let mut lists_freezes = watch.snapshot && watch.after.is_none() && !args.json;
+    let shows_progress = args.snapshot || watch.types.contains(&EventType::Progress);
     let mut events = client.watch(watch);
     loop {
         let event = progress::next_item(client, events.next()).await;
@@ -119,7 +122,7 @@ async fn print(args: &Args, client: &Client) -> Result<(), Failure> {
                 say!("evermind: {}", freezes::sentence(&current));
             }
         }
-        if event.value.kind == EventType::Progress && !args.snapshot {
+        if event.value.kind == EventType::Progress && !shows_progress {
             continue;
         }
         if event.value.kind == EventType::Lagged {
@@ -154,7 +157,7 @@ fn text(event: &LockEvent, time: SystemTime) -> String {
         let end = match (reason, freeze.expires_in_ms) {
             (Some(reason), _) => reason.to_string(),
             (None, Some(ms)) => format!("for {}", duration::show(ms)),
-            (None, None) => "no expiry".to_owned(),
+            (None, None) => shown(freeze.no_expiry.then_some("no expiry")),
         };
         let (owner, why) = (shown(freeze.owner.as_deref()), &freeze.reason);
         return format!(
@@ -186,8 +189,10 @@ fn text(event: &LockEvent, time: SystemTime) -> String {
         (Some(outcome), None) => format!("  {outcome}"),
         (None, _) => String::new(),
     };
+    let forced = event.forced.as_ref();
+    let forced = forced.map_or_default(|forced| format!("  {forced}"));
     let owner = shown(owner.as_deref());
-    format!("{time}  {kind:<14}  {lock}  {number}  {owner}{reason}{held}{outcome}")
+    format!("{time}  {kind:<14}  {lock}  {number}  {owner}{reason}{held}{outcome}{forced}")
 }
 
 /// Returns the events of the `last` period with their wall-clock times, oldest first, and the
@@ -199,7 +204,7 @@ async fn read(
     last: Duration,
 ) -> Result<(Vec<(SystemTime, LockEvent)>, String), Error> {
     let (mut records, mut cursor, mut since_ms) = (Vec::new(), None, 0);
-    let mut complete = (0, String::new());
+    let (mut freezes, mut complete) = (Vec::new(), (0, String::new()));
     loop {
         let query = HistoryQuery {
             identity: None,
@@ -208,12 +213,15 @@ async fn read(
             last: Some(last),
             outcome: None,
             failing: false,
+            search: None,
+            events: &[],
             limit: Some(1_000),
             cursor: cursor.as_deref(),
         };
         let page = progress::wait_for(client, NO_RESPONSE_YET, client.history(&query));
         let page = page.await?.value;
         records.extend(page.records);
+        freezes.extend(page.freezes);
         // The period starts a little later for each page.
         since_ms = since_ms.max(page.cluster_ms.saturating_sub(duration::as_ms(last)));
         complete = complete.max((page.complete_since_ms, page.complete_since));
@@ -223,15 +231,21 @@ async fn read(
                 let time = whole_seconds(&complete.1);
                 say!("evermind: events before {time} may be missing: the history starts there");
             }
-            return Ok((replay(&records, since_ms), page.event_cursor));
+            return Ok((replay(&records, &freezes, since_ms), page.event_cursor));
         }
     }
 }
 
-/// Returns the events of `records` from the cluster time `since_ms` on. Within one millisecond,
-/// changes of the queue come first, and then each grant's events in the order of the tokens.
-fn replay(records: &[HistoryRecord], since_ms: u64) -> Vec<(SystemTime, LockEvent)> {
-    let mut all = Vec::new();
+/// Returns the events of a history from the cluster time `since_ms` on. Within one millisecond,
+/// freezes come first, then changes of the queue, and then each grant's events in the order of the
+/// tokens.
+fn replay(
+    records: &[HistoryRecord],
+    freezes: &[HistoryFreeze],
+    since_ms: u64,
+) -> Vec<(SystemTime, LockEvent)> {
+    let mut all: Vec<_> = freezes.iter().flat_map(freeze_events).collect();
+    all.retain(|(_, event)| event.cluster_ms >= Some(since_ms));
     for record in records {
         let started = parse_rfc3339(&record.started_at).unwrap_or(SystemTime::UNIX_EPOCH);
         for event in events(record) {
@@ -257,11 +271,36 @@ fn replay(records: &[HistoryRecord], since_ms: u64) -> Vec<(SystemTime, LockEven
     all
 }
 
+/// Returns the start of a freeze, and its end if it has ended, with their wall-clock times.
+fn freeze_events(freeze: &HistoryFreeze) -> impl Iterator<Item = (SystemTime, LockEvent)> {
+    let start = (EventType::Frozen, (freeze.started_ms, &freeze.started_at));
+    let end = freeze.ended_ms.zip(freeze.ended_at.as_ref());
+    let end = end.map(|end| (EventType::Unfrozen, end));
+    std::iter::once(start).chain(end).map(|(kind, (ms, date))| {
+        let event = LockEvent {
+            freeze: Some(Freeze {
+                id: freeze.id.clone(),
+                key: freeze.key.clone(),
+                prefix: freeze.prefix.clone(),
+                reason: freeze.reason.clone(),
+                owner: freeze.owner.clone(),
+                frozen_for_ms: ms.saturating_sub(freeze.started_ms),
+                expires_in_ms: None,
+                no_expiry: false,
+            }),
+            cluster_ms: Some(ms),
+            ..LockEvent::new(kind)
+        };
+        (parse_rfc3339(date).unwrap_or(SystemTime::UNIX_EPOCH), event)
+    })
+}
+
 /// Returns the events that a record may have had, in order. The others have no time.
-fn events(record: &HistoryRecord) -> [LockEvent; 5] {
+fn events(record: &HistoryRecord) -> [LockEvent; 6] {
     let event = |kind, cluster_ms, fencing_token, ticket| LockEvent {
         key: Some(record.key.clone()),
         owner: record.owner.clone(),
+        metadata: record.metadata.clone(),
         mode: record.mode.clone(),
         fencing_token,
         ticket,
@@ -269,33 +308,46 @@ fn events(record: &HistoryRecord) -> [LockEvent; 5] {
         ..LockEvent::new(kind)
     };
     let (token, ticket) = (record.fencing_token, record.ticket);
+    let since = |from_ms: Option<u64>, to_ms: Option<u64>| Some(to_ms?.saturating_sub(from_ms?));
+    let mut granted = event(EventType::Granted, record.granted_ms, token, ticket);
+    granted.waited_ms = since(record.queued_ms, record.granted_ms);
+    let finished_ms = record.stage_failed_ms.or(record.released_ms);
+    let finished_ms = finished_ms.filter(|_| record.outcome.is_some());
+    let mut finished = event(EventType::Finished, finished_ms, token, None);
+    finished.held_ms = since(record.granted_ms, finished_ms);
     let mut downgraded = event(EventType::Downgraded, record.downgraded_ms, token, None);
     let mut ended = event(EventType::Released, record.ended_ms, token, None);
     match (token, &record.end) {
         (None, reason) => {
             (ended.kind, ended.ticket) = (EventType::WaitEnded, ticket);
             ended.reason.clone_from(reason);
+            ended.waited_ms = since(record.queued_ms, record.ended_ms);
         }
         (_, Some(EndReason::Expired)) => ended.kind = EventType::Expired,
         (_, Some(EndReason::ForceReleased)) => ended.kind = EventType::ForceReleased,
         _ => {}
     }
-    if record.released_ms.is_none() {
-        ended.outcome.clone_from(&record.outcome);
-        ended.outcome_message.clone_from(&record.outcome_message);
-    }
-    let held = record.granted_ms.zip(record.ended_ms);
-    ended.held_ms = held.map(|(from_ms, to_ms)| to_ms.saturating_sub(from_ms));
+    let report = if finished_ms.is_some() {
+        &mut finished
+    } else {
+        &mut ended
+    };
+    report.outcome.clone_from(&record.outcome);
+    report.outcome_message.clone_from(&record.outcome_message);
+    ended.forced.clone_from(&record.forced);
+    ended.held_ms = since(record.granted_ms, record.ended_ms);
     if record.downgraded_ms.is_some() {
         (downgraded.mode.mode, ended.mode.mode) = (Some(Mode::Shared), Some(Mode::Shared));
     }
     [
         event(EventType::Queued, record.queued_ms, None, ticket),
-        event(EventType::Granted, record.granted_ms, token, ticket),
+        granted,
         downgraded,
+        finished,
         ended,
         LockEvent {
             owner: None,
+            metadata: None,
             ..event(EventType::DelayEnded, record.delay_ended_ms, token, None)
         },
     ]
