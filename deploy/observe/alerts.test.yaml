@@ -597,3 +597,177 @@ tests:
             exp_annotations: {summary: The restored cluster grants no locks for another 23h 50m 0s}
       - eval_time: 12m
         alertname: EvermindHoldOff
+
+  # A job fails at 5 min, and succeeds at 20 min. Its node exports nothing from 10 to 14 min, and n2
+  # misses the success. `first` has never succeeded, and `silent` has never reported an outcome.
+  - interval: 1m
+    input_series:
+      - series: evermind_job_last_failure_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="report"}
+        values: 0x4 300x4 stale _x3 300x16
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="report"}
+        values: 60x9 stale _x3 60x5 1200x10
+      - series: evermind_job_last_failure_timestamp_seconds{job="evermind",instance="n2",tenant="t",key="report"}
+        values: _x16 300x14
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n2",tenant="t",key="report"}
+        values: _x16 60x14
+      - series: evermind_job_last_failure_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="first"}
+        values: 0x4 300x25
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="first"}
+        values: 0x30
+      - series: evermind_job_last_failure_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="silent"}
+        values: 0x30
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="silent"}
+        values: 0x30
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: EvermindJobFailed
+      - eval_time: 5m
+        alertname: EvermindJobFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: report}
+            exp_annotations: {summary: "The job report of t has failed; evermind lock history --failed shows why"}
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: first}
+            exp_annotations: {summary: "The job first of t has failed; evermind lock history --failed shows why"}
+      - eval_time: 13m30s
+        alertname: EvermindJobFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: report}
+            exp_annotations: {summary: "The job report of t has failed; evermind lock history --failed shows why"}
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: first}
+            exp_annotations: {summary: "The job first of t has failed; evermind lock history --failed shows why"}
+      - eval_time: 20m
+        alertname: EvermindJobFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: first}
+            exp_annotations: {summary: "The job first of t has failed; evermind lock history --failed shows why"}
+
+  # Two jobs fail at 1 min. One is retired. The other is in a cluster whose jobs have no schedule.
+  - interval: 1m
+    input_series:
+      - series: evermind:job_max_age_seconds{job="evermind",tenant="t",key="retired"}
+        values: Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3
+      - series: evermind:job_max_age_seconds{job="evermind-2"}
+        values: Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3 Inf _x3
+      - series: evermind_job_last_failure_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="retired"}
+        values: 60x65
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="retired"}
+        values: 0x65
+      - series: evermind_job_last_failure_timestamp_seconds{job="evermind-2",instance="n1",tenant="t",key="deploy"}
+        values: 60x65
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind-2",instance="n1",tenant="t",key="deploy"}
+        values: 0x65
+    alert_rule_test:
+      - eval_time: 60m
+        alertname: EvermindJobFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: retired}
+            exp_annotations: {summary: "The job retired of t has failed; evermind lock history --failed shows why"}
+          - exp_labels: {severity: warning, job: evermind-2, tenant: t, key: deploy}
+            exp_annotations: {summary: "The job deploy of t has failed; evermind lock history --failed shows why"}
+      - eval_time: 62m
+        alertname: EvermindJobFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind-2, tenant: t, key: deploy}
+            exp_annotations: {summary: "The job deploy of t has failed; evermind lock history --failed shows why"}
+
+  # A wait times out after 4 min. n2 is cut off, and still has it. The second cluster allows 10 min.
+  - interval: 1m
+    input_series:
+      - series: evermind_longest_wait_seconds{job="evermind",instance="n1"}
+        values: 0+60x4 240x4 0x5
+      - series: evermind_has_leader{job="evermind",instance="n1"}
+        values: 1x15
+      - series: evermind_longest_wait_seconds{job="evermind",instance="n2"}
+        values: 0+60x15
+      - series: evermind_has_leader{job="evermind",instance="n2"}
+        values: 1 0x14
+      - series: evermind_longest_wait_seconds{job="evermind-2",instance="m1"}
+        values: 0+60x15
+      - series: evermind_has_leader{job="evermind-2",instance="m1"}
+        values: 1x15
+      - series: evermind:max_wait_seconds{job="evermind-2"}
+        values: 600x15
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: EvermindLongWait
+      - eval_time: 3m
+        alertname: EvermindLongWait
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind}
+            exp_annotations: {summary: "A request has waited 3m 0s for a lock; evermind doctor names the lock"}
+      - eval_time: 9m
+        alertname: EvermindLongWait
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind}
+            exp_annotations: {summary: "A request has waited 4m 0s for a lock; evermind doctor names the lock"}
+      - eval_time: 11m
+        alertname: EvermindLongWait
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind-2}
+            exp_annotations: {summary: "A request has waited 11m 0s for a lock; evermind doctor names the lock"}
+
+  # At 5 min, a key has 7 days left. Only n1 knows it, and restarts from 10 to 14 min. The key is
+  # deleted at 20 min. A licence expires at 2 min while it is in use, and is renewed at 10 min.
+  - interval: 1m
+    input_series:
+      - series: evermind_api_key_expiry_timestamp_seconds{job="evermind",instance="n1"}
+        values: 605100.5x9 stale _x3 605100.5x5 stale
+      - series: evermind_api_key_expiry_timestamp_seconds{job="evermind",instance="n2"}
+        values: 9000000x30
+      - series: evermind_licence_expiry_timestamp_seconds{job="evermind",instance="n1"}
+        values: 120x9 9000000x20
+      - series: evermind_licence_expiry_timestamp_seconds{job="evermind",instance="n2"}
+        values: 121x9 9000000x20
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: EvermindApiKeyExpires
+      - eval_time: 6m
+        alertname: EvermindApiKeyExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind}
+            exp_annotations: {summary: "An API key in use is valid only until 1970-01-08 00:05:00 +0000 UTC; evermind doctor names the key"}
+      - eval_time: 13m30s
+        alertname: EvermindApiKeyExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind}
+            exp_annotations: {summary: "An API key in use is valid only until 1970-01-08 00:05:00 +0000 UTC; evermind doctor names the key"}
+      - eval_time: 25m
+        alertname: EvermindApiKeyExpires
+      - eval_time: 9m
+        alertname: EvermindLicenceExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind}
+            exp_annotations: {summary: "A licence in use is valid only until 1970-01-01 00:02:00 +0000 UTC; evermind doctor names the licence"}
+      - eval_time: 10m
+        alertname: EvermindLicenceExpires
+
+  # Two jobs stop running. One is frozen until 20 min.
+  - interval: 1m
+    input_series:
+      - series: evermind:job_max_age_seconds{job="evermind"}
+        values: 300x30
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="frozen"}
+        values: 60x30
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="frozen"}
+        values: 0x30
+      - series: evermind_job_frozen{job="evermind",instance="n1",tenant="t",key="frozen"}
+        values: 1x19 0x10
+      - series: evermind_job_last_success_timestamp_seconds{job="evermind",instance="n1",tenant="t",key="other"}
+        values: 60x30
+      - series: evermind_job_held_seconds{job="evermind",instance="n1",tenant="t",key="other"}
+        values: 0x30
+      - series: evermind_job_frozen{job="evermind",instance="n1",tenant="t",key="other"}
+        values: 0x30
+    alert_rule_test:
+      - eval_time: 19m
+        alertname: EvermindJobOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: other}
+            exp_annotations: {summary: The job other of t has not succeeded for 18m 0s}
+      - eval_time: 24m
+        alertname: EvermindJobOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: other}
+            exp_annotations: {summary: The job other of t has not succeeded for 23m 0s}
+          - exp_labels: {severity: warning, job: evermind, tenant: t, key: frozen}
+            exp_annotations: {summary: The job frozen of t has not succeeded for 23m 0s}

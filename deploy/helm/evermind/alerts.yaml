@@ -130,6 +130,19 @@ groups:
         annotations:
           summary: "Sessions wait for each other's locks; deadlocks: {{ $value }}"
 
+      - alert: EvermindLongWait
+        # The threshold is the recorded series, or else 3 minutes. The gauge keeps a wait for 5 minutes
+        # after its end, and leaves out the standbys of elections and the time behind a freeze.
+        expr: >-
+          max by (job) (evermind_longest_wait_seconds and evermind_has_leader == 1) >= (
+            max by (job) (evermind:max_wait_seconds)
+            or 0 * max by (job) (evermind_longest_wait_seconds) + 180
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: A request has waited {{ $value | humanizeDuration }} for a lock; evermind doctor names the lock
+
       - alert: EvermindFreezeForgotten
         expr: max by (job) (evermind_indefinite_freeze_age_seconds and evermind_has_leader == 1) > 24 * 3600
         for: 3m
@@ -144,6 +157,21 @@ groups:
           severity: warning
         annotations:
           summary: The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+
+      - alert: EvermindApiKeyExpires
+        # Only one node may know that the key is in use, and that node may restart.
+        expr: floor(min by (job) (last_over_time(evermind_api_key_expiry_timestamp_seconds[5m]))) < time() + 7 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: An API key in use is valid only until {{ $value | humanizeTimestamp }}; evermind doctor names the key
+
+      - alert: EvermindLicenceExpires
+        expr: floor(min by (job) (last_over_time(evermind_licence_expiry_timestamp_seconds[5m]))) < time() + 7 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: A licence in use is valid only until {{ $value | humanizeTimestamp }}; evermind doctor names the licence
 
       - alert: EvermindIssuerDown
         expr: evermind_trust_rules_failing > 0
@@ -203,9 +231,23 @@ groups:
   # examples. A node exports no job while it restarts, so each rule looks back for 5 minutes.
   - name: evermind-jobs
     rules:
+      - alert: EvermindJobFailed
+        # No success follows the last failure of a retired job, so its alert ends after an hour.
+        expr: >-
+          max by (job, tenant, key) (last_over_time(evermind_job_last_failure_timestamp_seconds[5m]))
+          > max by (job, tenant, key) (last_over_time(evermind_job_last_success_timestamp_seconds[5m]))
+          unless (
+            max by (job, tenant, key) (last_over_time(evermind_job_last_failure_timestamp_seconds[5m])) < time() - 3600
+            and max by (job, tenant, key) (evermind:job_max_age_seconds) == Inf
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: The job {{ $labels.key }} of {{ $labels.tenant }} has failed; evermind lock history --failed shows why
+
       - alert: EvermindJobOverdue
         # A job that has never succeeded counts from its first use. Without `abs`, a date from a wrong
-        # clock would silence the alert until that date.
+        # clock would silence the alert until that date. A frozen job is stopped on purpose.
         expr: >-
           abs(time() - (
             max by (job, tenant, key) (last_over_time(evermind_job_last_success_timestamp_seconds[5m])) > 0
@@ -216,6 +258,7 @@ groups:
               + on (job) group_left () max by (job) (evermind:job_max_age_seconds{key=""})
             or 0 * max by (job, tenant, key) (last_over_time(evermind_job_held_seconds[5m])) + 25 * 3600
           )
+          unless max by (job, tenant, key) (last_over_time(evermind_job_frozen[5m])) == 1
         for: 3m
         labels:
           severity: warning

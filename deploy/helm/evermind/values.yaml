@@ -92,6 +92,8 @@ metrics:
   # for which it may hold its lock. An entry without a key replaces the defaults of 25 h and 6 h.
   # Inf turns an alert off. Example: [{tenant: default, key: cron/weekly, maxAgeSeconds: 691200}]
   jobThresholds: []
+  # For the PrometheusRule: the wait for a lock that raises an alert, if not 180. Inf turns it off.
+  maxWaitSeconds: null
 
 resources:
   # A node needs about 400 MB for 1,000,000 locks. A CPU limit would delay heartbeats.

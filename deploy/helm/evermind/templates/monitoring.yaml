@@ -35,6 +35,11 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- toYaml $labels | nindent 4 }}
 spec: {{- .Files.Get "alerts.yaml" | nindent 2 }}
+    {{- with .Values.metrics.maxWaitSeconds }}
+    - name: evermind-wait-threshold
+      rules:
+        - { record: "evermind:max_wait_seconds", expr: "vector({{ . }})", labels: { job: {{ quote $job }} } }
+    {{- end }}
     {{- with .Values.metrics.jobThresholds }}
     - name: evermind-job-thresholds
       rules:
