@@ -289,6 +289,11 @@ guides: _debug
 workflows: _debug
     {{ with_debug }} python3 -m tests.interop.docs.workflows
 
+# The chat messages of the manual, from a real Alertmanager and from the notifier
+[group("full")]
+notifications: _debug
+    {{ with_debug }} python3 -m tests.interop.docs.notifications
+
 # The manual's pipelines for GitHub Actions and GitLab CI, with failed and cancelled jobs
 [group("full")]
 pipelines: _debug
@@ -489,6 +494,11 @@ counter-nightly: _debug
 [group("nightly")]
 guides-nightly: _debug
     {{ with_debug }} python3 -m tests.interop.docs --nightly
+
+# An hour of healthy work without a chat message
+[group("nightly")]
+notifications-nightly: _debug
+    {{ with_debug }} python3 -m tests.interop.docs.notifications healthy --seconds 3600
 
 # The manual's DAG in a real Airflow
 [group("nightly")]
