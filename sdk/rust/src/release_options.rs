@@ -48,16 +48,21 @@ impl ReleaseOptions {
         Self { after, ..self }
     }
 
-    pub(crate) fn request(&self, key: String, uuid: &str) -> ReleaseRequest {
+    /// Returns the outcome's message in a form that the cluster accepts.
+    pub(crate) fn message(&self) -> Option<String> {
         let mut message = self.outcome_message.replace(char::is_control, " ");
         message.truncate(message.floor_char_boundary(OUTCOME_MESSAGE_BYTES_MAX));
+        (self.outcome.is_some() && !message.is_empty()).then_some(message)
+    }
+
+    pub(crate) fn request(&self, key: String, uuid: &str) -> ReleaseRequest {
         ReleaseRequest {
             key: Some(key),
             uuid: uuid.to_owned(),
             fencing_token: self.fencing_token,
             after_ms: Some(as_ms(self.after)).filter(|ms| *ms > 0),
             outcome: self.outcome.clone(),
-            outcome_message: (self.outcome.is_some() && !message.is_empty()).then_some(message),
+            outcome_message: self.message(),
             ..ReleaseRequest::default()
         }
     }

@@ -19,7 +19,7 @@ mod stage;
 
 pub use guard::{HeldLock, LockGuard};
 pub(super) use in_use::LocksInUse;
-pub use lease::Lease;
+pub use lease::{Lease, MAX_HOLD_PASSED};
 pub(super) use release::Holder;
 pub use session::Session;
 pub use stage::StageOptions;

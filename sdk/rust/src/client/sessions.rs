@@ -10,6 +10,7 @@ use http::Method;
 
 use super::{CallSpec, Client, encode, needs_upgrade, parse, refused};
 use crate::error::Error;
+use crate::release_options::ReleaseOptions;
 use crate::response::Response;
 use crate::transport::Priority;
 
@@ -119,20 +120,27 @@ impl Client {
     /// Closes a session and releases its locks, unless another process supervises a job under them.
     /// Fails if the API key is rejected, or no node answers in time.
     pub async fn try_close_session(&self, id: &str) -> Result<CloseOutcome, Error> {
-        self.send_close(id, false).await
+        self.send_close(id, false, &ReleaseOptions::default()).await
     }
 
     pub(super) async fn send_close(
         &self,
         id: &str,
         is_supervisor: bool,
+        result: &ReleaseOptions,
     ) -> Result<CloseOutcome, Error> {
-        let send = |supervised| {
+        let send = |supervised: bool| {
             let spec = CallSpec {
                 priority: Priority::Release,
                 ..CallSpec::new(Method::POST, "/v1/sessions/close")
             };
-            self.send(session_call(spec, id, supervised))
+            self.send(spec.json(&SessionIdRequest {
+                session: id.to_owned(),
+                supervised,
+                outcome: result.outcome.clone().filter(|_| supervised),
+                outcome_message: result.message().filter(|_| supervised),
+                soft_fail: false,
+            }))
         };
         let mut reply = send(is_supervisor).await?;
         if is_supervisor && needs_upgrade(&reply) {
@@ -203,6 +211,6 @@ pub(super) fn session_call(spec: CallSpec, id: &str, supervised: bool) -> CallSp
     spec.json(&SessionIdRequest {
         session: id.to_owned(),
         supervised,
-        soft_fail: false,
+        ..SessionIdRequest::default()
     })
 }

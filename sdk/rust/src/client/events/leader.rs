@@ -168,6 +168,7 @@ mod tests {
             ("frozen", 0, None),
             ("granted", 4, Some(true)),
             ("unfrozen", 0, None),
+            ("finished", 4, None),
             // The leader did not change during the gap.
             ("lagged", 0, None),
             ("held", 4, None),

@@ -15,6 +15,7 @@ use super::{nested, warn};
 use crate::client::{Client, Report, normalized};
 use crate::clock::{Moment, TRUST_MAX};
 use crate::error::Error;
+use crate::release_options::ReleaseOptions;
 use crate::telemetry::AcquireOutcome;
 
 /// The delay between two attempts to start. Stages have no queue.
@@ -188,8 +189,9 @@ impl Drop for Unconfirmed {
         let runtime = Handle::try_current().unwrap_or_else(|_| self.runtime.clone());
         let until = Moment::now().plus(client.nodes.timeout);
         runtime.spawn(async move {
+            let no_outcome = ReleaseOptions::default();
             tokio::select! {
-                _ = extender.end(&client, Duration::ZERO, until) => {}
+                _ = extender.end(&client, Duration::ZERO, &no_outcome, until) => {}
                 () = client.until_close_ends() => {}
             }
             drop(pending);

@@ -12,6 +12,7 @@ use super::stage::Stage;
 use crate::client::{Client, parse};
 use crate::clock::{Moment, TRUST_MAX, as_ms, deadline};
 use crate::error::{Error, Loss};
+use crate::release_options::ReleaseOptions;
 use crate::response::Response;
 use crate::transport::{CallSpec, Reply};
 
@@ -75,22 +76,25 @@ impl Extender {
 
     /// Renews the lock, or starts its stage, within the client's time limit.
     pub(super) async fn start(&self, client: &Client) -> Result<Response<Extended>, Error> {
-        self.send(client, StageStep::Start, self.at_least).await
+        let stage = self.stage.as_ref().map(|it| it.request(StageStep::Start));
+        self.send(client, stage, self.at_least).await
     }
 
-    /// Ends the stage, and renews the grant to `lease`, within the time limit `until`. Returns the
-    /// grant's remaining time.
+    /// Ends the stage with the outcome in `result`, and renews the grant to `lease`, within the time
+    /// limit `until`. Returns the grant's remaining time.
     pub(super) async fn end(
         &self,
         client: &Client,
         lease: Duration,
+        result: &ReleaseOptions,
         until: Moment,
     ) -> Result<Duration, Error> {
         // The extend of a stage cannot remove the expiry, so a second extend does that.
         let is_endless = lease == Duration::MAX;
         let at_least = if is_endless { TRUST_MAX } else { lease };
         let limited = client.limited_to(until);
-        let mut ended = self.send(&limited, StageStep::End, at_least).await?.value;
+        let stage = self.stage.as_ref().map(|stage| stage.end(result));
+        let mut ended = self.send(&limited, stage, at_least).await?.value;
         if is_endless && ended.expires_in_ms > 0 && !ended.no_expiry {
             let limited = client.limited_to(until);
             let renewal = limited.renew(&self.key, &self.uuid, self.fencing_token, lease);
@@ -102,17 +106,16 @@ impl Extender {
     async fn send(
         &self,
         client: &Client,
-        step: StageStep,
+        stage: Option<StageRequest>,
         at_least: Duration,
     ) -> Result<Response<Extended>, Error> {
         // Without a number, the retry of an end would be refused once the next stage has started.
-        let is_operation = step == StageStep::End;
+        let is_operation = stage.as_ref().is_some_and(|it| it.step == StageStep::End);
         let send = |stage| {
             let mut spec = self.call(client, stage, at_least);
             spec.is_operation = is_operation;
             client.send(spec)
         };
-        let stage = self.stage.as_ref().map(|stage| stage.request(step));
         let mut reply = send(stage).await?;
         if self.falls_back(&reply) {
             reply = send(None).await?;

@@ -187,7 +187,7 @@ impl LockGuard {
             if let Uuid::Adopted(extender) = uuid {
                 plan.stage_deadline = lease.given_up_deadline().filter(|_| extender.has_stage());
                 if let Some(lease) = plan.keep {
-                    return Box::pin(holder.keep(&extender, lease, plan.stage_deadline)).await;
+                    return Box::pin(holder.keep(&extender, lease, plan)).await;
                 }
                 if !lease.was_given_up() {
                     holder.forget();
@@ -270,6 +270,22 @@ impl LockGuard {
     /// [`Error::Lost`] if the lock was lost before, and [`Error::Request`] if it was not adopted:
     /// the guard then releases it. After any other error, the stage lapses with its lease.
     pub async fn keep(self, lease: Duration) -> Result<Duration, Error> {
+        self.keep_with(lease, ReleaseOptions::default()).await
+    }
+
+    /// Ends the stage like [`keep`](Self::keep), and reports the outcome and the message of `result`,
+    /// from cluster version 6. The other fields of `result` are ignored. A failure is the grant's
+    /// outcome in the history until a later stage or the release reports another. A success only
+    /// clears such a failure, because more stages may be due.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`LockGuard::keep`].
+    pub async fn keep_with(
+        self,
+        lease: Duration,
+        result: ReleaseOptions,
+    ) -> Result<Duration, Error> {
         if !self.is_adopted {
             let why =
                 "only an adopted lock can be kept; hint: use `Client::acquire` for the first stage";
@@ -278,7 +294,7 @@ impl LockGuard {
         let earlier = self.lock.lease.loss();
         let plan = ReleasePlan {
             keep: Some(lease),
-            ..ReleasePlan::default()
+            ..ReleasePlan::with(result)
         };
         let left = self.carry_out(plan).await?.unwrap_or_default();
         earlier.map_or(Ok(left), |loss| Err(loss.into()))

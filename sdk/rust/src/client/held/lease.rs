@@ -11,7 +11,8 @@ use crate::error::Loss;
 use crate::timer::Timer;
 use crate::transport::KnownCluster;
 
-pub(super) const MAX_HOLD_PASSED: &str = "it has reached its maximum hold time";
+/// The [reason](Loss::reason) for the loss of a lock that was held for all of its `max_hold_ms`.
+pub const MAX_HOLD_PASSED: &str = "it has reached its maximum hold time";
 const RESTORED: &str = "the cluster was restored from a backup without it";
 const NOT_SENT: &str = "the process did not run in time to send a renewal";
 

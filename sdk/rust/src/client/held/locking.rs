@@ -3,11 +3,11 @@
 use std::any::type_name;
 use std::time::Duration;
 
-use evermind_protocol::{AcquireRequest, Code, Grant, Metadata, Wait};
+use evermind_protocol::{AcquireRequest, Code, Grant, Wait};
 
 use super::extender::Extender;
 use super::guard::{HeldLock, LockGuard, Uuid, granted_keys};
-use super::lease::Lease;
+use super::lease::{Lease, MAX_HOLD_PASSED};
 use super::nested;
 use super::release::Holder;
 use super::renewal::Renewer;
@@ -119,7 +119,8 @@ impl Client {
     /// but the lock stays renewed until the routine has ended.
     ///
     /// The lock's history records whether the routine succeeded. For a failure it has the name of
-    /// the type `E`, but not the error's text, which could contain secrets.
+    /// the type `E`, but not the error's text, which could contain secrets. A routine that
+    /// outlasts the request's `max_hold_ms` has [`MAX_HOLD_PASSED`] instead.
     ///
     /// # Errors
     ///
@@ -167,8 +168,9 @@ impl Client {
     }
 
     /// Waits until this candidate is the leader, through outages of any length. The request's key
-    /// names the election, its `owner` is shown to observers, and its wait is ignored. The default
-    /// metadata is `{"election": true}`, by which the console tells a standby from a stuck job.
+    /// names the election, its `owner` is shown to observers, and its wait is ignored. The call adds
+    /// `"election": true` (16 bytes) to the metadata, unless that has such a member. Alerts and the
+    /// console then take the wait for a standby, and not for a stuck job.
     ///
     /// The term lasts until the guard is [lost](crate::HeldLock::lost), released or dropped.
     /// Dropping the future withdraws the candidate.
@@ -188,8 +190,8 @@ impl Client {
         mut on_retry: impl FnMut(&Error),
     ) -> Result<LockGuard, Error> {
         let mut request = request.clone().with_wait(Wait::lasting(Duration::MAX));
-        let marker = || Metadata::from_iter([("election".to_owned(), true.into())]);
-        request.metadata.get_or_insert_with(marker);
+        let metadata = request.metadata.get_or_insert_default();
+        metadata.entry("election").or_insert(true.into());
         let candidate = Self {
             role: Role::Candidate,
             ..self.clone()
@@ -251,10 +253,11 @@ where
     guard.lease().begin_scope().map_err(Error::from)?;
     let lock = HeldLock::clone(&guard);
     let outcome = nested::under(client, request, lock.clone(), routine(lock)).await;
-    let options = match outcome {
-        Err(_) => ReleaseOptions::failure(type_name::<E>()),
-        Ok(_) if guard.lease().loss().is_some() => ReleaseOptions::failure(type_name::<Loss>()),
-        Ok(_) => ReleaseOptions::success(),
+    let options = match (&outcome, guard.lease().loss()) {
+        (_, Some(loss)) if loss.reason == MAX_HOLD_PASSED => ReleaseOptions::failure(loss.reason),
+        (Err(_), _) => ReleaseOptions::failure(type_name::<E>()),
+        (Ok(_), Some(_)) => ReleaseOptions::failure(type_name::<Loss>()),
+        (Ok(_), None) => ReleaseOptions::success(),
     };
     match (outcome, guard.end_scope(client, options).await) {
         (Ok(_), Err(lost @ Error::Lost(_))) => Err(lost.into()),

@@ -125,6 +125,11 @@ impl Release {
         }
     }
 
+    pub(super) fn with_options(self, options: ReleaseOptions) -> Self {
+        let plan = ReleasePlan::with(options);
+        Self { plan, ..self }
+    }
+
     /// Returns the outcome within the release timeout. If the release is still unconfirmed, it
     /// continues in the background.
     pub(super) async fn send(self: Arc<Self>) -> ReleaseResult {
@@ -209,7 +214,8 @@ impl Release {
             }
             Target::Session { id, is_supervised } => {
                 let client = client.limited_to(until);
-                client.send_close(id, *is_supervised).await.map(|_| None)
+                let closed = client.send_close(id, *is_supervised, &self.plan.options);
+                closed.await.map(|_| None)
             }
         }
     }
@@ -389,19 +395,20 @@ impl Holder {
     }
 
     /// Ends the stage of `extender`, and leaves the lock held for at least `lease`. The end of a
-    /// confirmed stage is repeated until its `deadline`.
+    /// confirmed stage is repeated until its deadline.
     pub(super) async fn keep(
         mut self,
         extender: &Extender,
         lease: Duration,
-        deadline: Option<Moment>,
+        plan: ReleasePlan,
     ) -> ReleaseResult {
         let Some(release) = self.release.take() else {
             return Ok(None);
         };
-        let client = &release.client;
+        let (client, deadline) = (&release.client, plan.stage_deadline);
         let until = release.stage_limit(deadline.unwrap_or_else(Moment::now));
-        let attempt = || async { Box::pin(extender.end(client, lease, until)).await.map(Some) };
+        let end = || Box::pin(extender.end(client, lease, &plan.options, until));
+        let attempt = || async { end().await.map(Some) };
         let ended = async {
             let outcome = attempt().await;
             match deadline {

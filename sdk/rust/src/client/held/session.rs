@@ -20,6 +20,7 @@ use crate::client::sessions::session_call;
 use crate::client::{Client, needs_upgrade, parse};
 use crate::clock::{Moment, deadline};
 use crate::error::{Error, Loss};
+use crate::release_options::ReleaseOptions;
 use crate::response::Response;
 use crate::transport::{CallSpec, Reply};
 
@@ -50,7 +51,7 @@ pub struct Session {
 struct Task {
     /// After a message, the task closes the session once its scoped calls have returned. After a
     /// drop, it waits for all guards.
-    open: oneshot::Sender<()>,
+    open: oneshot::Sender<ReleaseOptions>,
     closed: JoinHandle<Result<(), Error>>,
 }
 
@@ -133,26 +134,26 @@ impl Client {
         let signal = lease.clone();
         let closed = tokio::spawn(async move {
             let finished = async {
-                let is_explicit = tokio::select! {
+                let explicit = tokio::select! {
                     biased;
-                    message = dropped => message.is_ok(),
-                    () = client.until_closed() => false,
+                    message = dropped => message.ok(),
+                    () = client.until_closed() => None,
                 };
                 signal.give_up(CLIENT_CLOSED);
                 // A routine may work on after the signal, and the next holder must not overlap it.
                 routines.closed().await;
-                is_explicit
+                explicit
             };
-            let is_explicit = monitor.run(upkeep, finished).await;
+            let explicit = monitor.run(upkeep, finished).await;
             // Closing the session would free the locks of holders that are still at work.
-            if !is_explicit || client.is_closed() {
+            if explicit.is_none() || client.is_closed() {
                 tokio::select! {
                     biased;
                     () = all.closed() => {}
                     () = client.until_close_ends() => return Err(Error::Closed),
                 }
             }
-            match close {
+            match close.map(|close| close.with_options(explicit.unwrap_or_default())) {
                 Some(close) => Arc::new(close).send().await.map(drop),
                 None => Ok(()),
             }
@@ -300,11 +301,22 @@ impl Session {
     /// by default), or if no node confirms the close within that time. The close then continues in
     /// the background until the session has expired.
     pub async fn close(&self) -> Result<(), Error> {
+        self.close_with(ReleaseOptions::default()).await
+    }
+
+    /// Closes the session like [`close`](Self::close). For a [supervised](Client::supervised_session)
+    /// session, this records the outcome and the message of `result` in the history of each lock
+    /// that the close releases, from cluster version 6. The other fields of `result` are ignored.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Session::close`].
+    pub async fn close_with(&self, result: ReleaseOptions) -> Result<(), Error> {
         self.lease.give_up(CLOSED);
         let Some(Task { open, closed }) = self.task.lock().take() else {
             return Ok(());
         };
-        let _ = open.send(());
+        let _ = open.send(result);
         let routines = tokio::time::timeout(self.client.release_timeout(), self.scopes.closed());
         if routines.await.is_err() {
             let why = "a routine still uses a lock of the session, so the close waits for it";

@@ -8,6 +8,7 @@ use evermind_protocol::{AcquireRequest, Grant, StageName, StageRequest, StageSte
 use crate::client::needs_upgrade;
 use crate::clock::{TRUST_MAX, as_ms};
 use crate::holder::new_uuid;
+use crate::release_options::ReleaseOptions;
 use crate::transport::Reply;
 
 /// The options of a stage: the turn of one process under a grant that several processes hold.
@@ -49,6 +50,8 @@ impl Stage {
                 lease_ms: Some(as_ms(lease.min(TRUST_MAX))),
                 owner: options.owner.clone().or_else(|| request.owner.clone()),
                 ignore_freezes: options.ignore_freezes,
+                outcome: None,
+                outcome_message: None,
             },
             is_confirmed: AtomicBool::new(grant.next_stage.is_some()),
         }
@@ -58,9 +61,18 @@ impl Stage {
     /// the stage after an upgrade or a restore.
     pub(super) fn request(&self, step: StageStep) -> StageRequest {
         StageRequest {
-            lease_ms: self.start.lease_ms.filter(|_| step != StageStep::End),
             step,
             ..self.start.clone()
+        }
+    }
+
+    /// Returns the stage for the extend that ends it with the outcome in `result`.
+    pub(super) fn end(&self, result: &ReleaseOptions) -> StageRequest {
+        StageRequest {
+            lease_ms: None,
+            outcome: result.outcome.clone(),
+            outcome_message: result.message(),
+            ..self.request(StageStep::End)
         }
     }
 

@@ -40,6 +40,53 @@ async fn a_dropped_guard_is_released_and_its_clones_see_the_end() {
     assert_eq!(seen[1].body["uuid"], lock.uuid());
 }
 
+#[tokio::test]
+async fn a_candidate_adds_its_mark_to_the_metadata() {
+    use serde_json::json;
+    for (given, sent) in [
+        (json!(null), json!({ "election": true })),
+        (
+            json!({ "zone": "a" }),
+            json!({ "election": true, "zone": "a" }),
+        ),
+        (json!({ "election": false }), json!({ "election": false })),
+    ] {
+        let node = Node::new(granting()).await;
+        let request = AcquireRequest {
+            metadata: given.as_object().cloned(),
+            ..AcquireRequest::new("k", LONG)
+        };
+        let _term = client(&[&node]).campaign(&request).await.unwrap();
+        assert_eq!(node.seen()[0].body["metadata"], sent);
+    }
+}
+
+#[tokio::test]
+async fn a_routine_that_outlasts_the_maximum_hold_time_reports_that() {
+    // The renewal is due at once, and its response has less than the lease.
+    let node = Node::computing(async |seen| {
+        if seen.line.contains("/extend ") {
+            let extended = r#"{"extended":true,"message":null,"fencingToken":42,"expiresIn":2000}"#;
+            return (200, extended.to_owned());
+        }
+        if seen.line.contains("/acquire ") {
+            return (200, LONG_GRANT.replace("600000", "300000"));
+        }
+        (200, RELEASED.to_owned())
+    });
+    let node = node.await;
+    let client = client(&[&node]);
+    let routine = async |lock: HeldLock| Err::<(), Error>(lock.lost().await.into());
+    let request = AcquireRequest::new("k", LONG);
+    client.with_lock(&request, routine).await.unwrap_err();
+    let seen = node.seen();
+    let release = seen.iter().find(|it| it.line.contains("/release "));
+    assert_eq!(
+        release.unwrap().body["outcomeMessage"],
+        crate::MAX_HOLD_PASSED
+    );
+}
+
 /// Otherwise a delayed acquire could be granted after the release has found nothing to release.
 #[tokio::test]
 async fn the_release_after_a_cancellation_settles_the_acquire() {

@@ -32,7 +32,8 @@ async fn a_stage_has_its_own_lease_and_keeps_the_grant() {
     let client = client(&[&node]);
     let guard = client.adopt_with(&request, &options).await.unwrap();
     assert!(guard.remaining() <= Duration::from_secs(6));
-    guard.keep(Duration::MAX).await.unwrap();
+    let result = crate::ReleaseOptions::failure("exit\ncode 3");
+    guard.keep_with(Duration::MAX, result).await.unwrap();
     client.close().await;
     let extends = bodies(&node, "/extend ");
     let [start, .., end, last] = &extends[..] else {
@@ -42,6 +43,8 @@ async fn a_stage_has_its_own_lease_and_keeps_the_grant() {
     assert_eq!(start["stage"]["lease"], 6_000);
     assert_eq!(start["stage"]["owner"], "apply");
     assert_eq!(end["stage"]["step"], "end");
+    assert_eq!(end["stage"]["outcome"], "failure");
+    assert_eq!(end["stage"]["outcomeMessage"], "exit code 3");
     assert_eq!(end["stage"]["id"], start["stage"]["id"]);
     assert_eq!(last["noExpiry"], true);
     assert!(bodies(&node, "/release ").is_empty());
@@ -103,10 +106,12 @@ async fn a_supervised_session_is_marked_first_and_closed_with_the_flag() {
         let client = client(&[&node]);
         let session = client.supervised_session(LONG, None).await.unwrap();
         assert_eq!(bodies(&node, "/keepalive ")[0]["supervised"], true);
-        session.close().await.unwrap();
+        let result = crate::ReleaseOptions::failure("exit code 3");
+        session.close_with(result).await.unwrap();
         let closes = bodies(&node, "/close ");
         assert_eq!(closes[0]["supervised"], true);
-        let is_plain = closes.last().unwrap()["supervised"].is_null();
+        assert_eq!(closes[0]["outcomeMessage"], "exit code 3");
+        let is_plain = closes.last() == Some(&json!({ "session": "evs_1" }));
         assert_eq!(is_plain, old.is_some());
     }
 }
