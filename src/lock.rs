@@ -47,6 +47,9 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Acquire a lock, waiting if it is held
+    ///
+    /// With --json, the output also has the tenant in `identity`, and the cluster's id in
+    /// `clusterId`. Save it for the --grant of later commands.
     #[command(after_help = "Example:\n  evermind lock acquire deploy --lease 10m --wait 1m")]
     Acquire {
         #[command(flatten)]
@@ -308,7 +311,10 @@ async fn acquire_and_describe(
         grant.fencing_token,
         lock_text::lease_line(grant.expires_in_ms, grant.no_expiry)
     );
-    let json = response.body;
+    let mut json = response.body;
+    if common.json {
+        json = grant_file::with_origin(client, json).await;
+    }
     Ok(Output { json, text })
 }
 

@@ -1,21 +1,36 @@
 //! The file of `--grant`: the output of `lock acquire --json`, which an earlier stage has saved.
 
+mod end;
+mod origin;
+
 use std::fs::File;
 use std::io::{ErrorKind, Read as _};
 use std::path::Path;
+use std::time::Duration;
 
 use evermind_client::{Code, Error, Grant, GrantConfig};
 use evermind_process::exit::{Failure, NOT_HELD};
 use serde_json::Value;
 
+pub(super) use self::end::End;
+use self::origin::Origin;
+pub(super) use self::origin::with_origin;
+
+/// The time limit of a read that only describes a grant.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// More than any response to an acquire: 64 keys of 512 bytes, even if each byte is escaped.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The content of a file.
 pub(super) enum Saved {
-    Grant(Box<Grant>),
+    Grant(Box<SavedGrant>),
     /// The first stage has got no grant. Contains a sentence that says how that is known.
     NoGrant(String),
+}
+
+pub(super) struct SavedGrant {
+    pub(super) grant: Grant,
+    origin: Origin,
 }
 
 /// Reads a saved response. A cancelled first stage leaves no file or an empty one, and a refused
@@ -42,8 +57,10 @@ pub(super) fn read(path: &Path) -> Result<Saved, Failure> {
     if bytes.trim_ascii().is_empty() {
         return Ok(Saved::NoGrant(format!("{name} is empty")));
     }
-    if let Ok(grant @ Grant { acquired: true, .. }) = serde_json::from_slice(&bytes) {
-        return Ok(Saved::Grant(Box::new(grant)));
+    if let Ok(grant @ Grant { acquired: true, .. }) = serde_json::from_slice(&bytes)
+        && let Ok(origin) = serde_json::from_slice(&bytes)
+    {
+        return Ok(Saved::Grant(Box::new(SavedGrant { grant, origin })));
     }
     let response: Value = serde_json::from_slice(&bytes).unwrap_or_default();
     if matches!(
@@ -76,18 +93,6 @@ pub(super) fn has_ended(error: &Error) -> bool {
         error.code(),
         Some(Code::GrantEnded | Code::LockNotFound | Code::NotOwner | Code::ForceReleased)
     )
-}
-
-/// Says that the cluster does not have the grant of `keys`. The file names neither its cluster nor
-/// its tenant, so a wrong API key looks like an ended grant.
-pub(super) fn ended(keys: &[String], error: &Error) -> String {
-    let keys = keys.join(", ");
-    match error {
-        Error::Refused(problem) if problem.code == Code::ForceReleased => {
-            format!("the grant of {keys} has ended: {}", problem.message)
-        }
-        _ => format!("the grant of {keys} has ended, or belongs to another tenant or cluster"),
-    }
 }
 
 /// Returns the failure of a command that needs a grant, and has none.

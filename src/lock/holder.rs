@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{Code, Error, ExtendRequest, ReleaseOptions, Released, TRUST_MAX};
-use evermind_process::exit::Failure;
+use evermind_client::{Client, Code, Error, ExtendRequest, ReleaseOptions, Released, TRUST_MAX};
+use evermind_process::exit::{Failure, NOT_HELD};
 use evermind_process::say;
 
-use super::grant_file::{self, Saved};
+use super::grant_file::{self, Saved, SavedGrant};
 use crate::cli::client_error::{to_failure, to_failure_of_holder};
 use crate::cli::connection::ClientArgs;
 use crate::cli::duration::{self, as_ms};
@@ -18,6 +18,8 @@ use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
 const OTHER_GRANT: &str = "nothing was changed, because the uuid does not hold the grant with this --token; `evermind lock show` prints the current token";
+
+const NO_SUCCESS: &str = "the work may have run without its lock, or the lock may still be held; `evermind lock history KEY` shows its holders, and a cleanup needs --outcome failure or no outcome";
 
 const LONG_AFTER: &str = "the lock was not released: repeat the command with --after 24h or less; a longer time needs an exclusive lock without a session, and an API key with the permission `long_lease`";
 
@@ -37,8 +39,9 @@ struct GrantArgs {
     #[arg(help = "Fencing token of the grant", long_help)]
     token: Option<NonZeroU64>,
     /// File with the output of `lock acquire --json`, instead of KEY, --uuid and --token. If the
-    /// file is missing or empty, or has a refusal or a grant that has ended, `release` succeeds
-    /// and `extend` exits with 3
+    /// file is missing or empty, or has a refusal or a grant that has ended, `extend` exits
+    /// with 3, and `release` succeeds unless it has --outcome success. For the grant of another
+    /// tenant or cluster, the exit code is 77
     #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "uuid", "token"])]
     #[arg(help = "Saved output of `lock acquire --json`", long_help)]
     grant: Option<PathBuf>,
@@ -49,6 +52,23 @@ struct Holder {
     keys: Vec<String>,
     uuid: String,
     fencing_token: Option<u64>,
+    saved: Option<Box<SavedGrant>>,
+}
+
+impl Holder {
+    /// Returns the end of the grant of `--grant`, if `response` says that the grant is not held.
+    async fn end<T>(
+        &self,
+        client: &Client,
+        response: &Result<T, Error>,
+    ) -> Result<Option<grant_file::End>, Failure> {
+        match (&self.saved, response) {
+            (Some(saved), Err(error)) if grant_file::has_ended(error) => {
+                Box::pin(saved.end(client, error)).await.map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
 }
 
 impl GrantArgs {
@@ -59,26 +79,25 @@ impl GrantArgs {
                 keys: vec![self.key.clone().unwrap_or_default()],
                 uuid: self.uuid.clone().unwrap_or_default(),
                 fencing_token: self.token.map(u64::from),
+                saved: None,
             }));
         };
         Ok(match grant_file::read(path)? {
             Saved::NoGrant(why) => Err(why),
-            Saved::Grant(grant) => Ok(Holder {
-                keys: grant_file::keys(&grant.config),
-                uuid: grant.config.uuid,
-                fencing_token: Some(grant.fencing_token),
+            Saved::Grant(saved) => Ok(Holder {
+                keys: grant_file::keys(&saved.grant.config),
+                uuid: saved.grant.config.uuid.clone(),
+                fencing_token: Some(saved.grant.fencing_token),
+                saved: Some(saved),
             }),
         })
     }
+}
 
-    fn failure(&self, keys: &[String], error: Error) -> Failure {
-        if self.grant.is_some() && grant_file::has_ended(&error) {
-            return grant_file::no_grant(grant_file::ended(keys, &error));
-        }
-        match error.code() {
-            Some(Code::GrantEnded) => to_failure(error).hint(OTHER_GRANT),
-            _ => to_failure_of_holder(error),
-        }
+fn failure(error: Error) -> Failure {
+    match error.code() {
+        Some(Code::GrantEnded) => to_failure(error).hint(OTHER_GRANT),
+        _ => to_failure_of_holder(error),
     }
 }
 
@@ -115,7 +134,9 @@ pub(super) struct Release {
     #[arg(long, value_parser = duration::parse_hold_time, value_name = "TIME")]
     #[arg(help = "Keep the lock closed for this long", long_help)]
     after: Option<Duration>,
-    /// Result of the work, for the lock's history
+    /// Result of the work, for the lock's history. With `success`, the exit code is 3 unless the
+    /// grant is still held, or the history shows that the grant of --grant was released with a
+    /// success
     #[arg(long, value_parser = ["success", "failure"])]
     #[arg(help = "Result of the work", long_help)]
     outcome: Option<String>,
@@ -124,6 +145,12 @@ pub(super) struct Release {
     message: Option<String>,
     #[command(flatten)]
     common: ClientArgs,
+}
+
+impl Release {
+    fn claims_success(&self) -> bool {
+        self.outcome.as_deref() == Some("success")
+    }
 }
 
 pub(super) async fn extend(args: &Extend) -> Result<ExitCode, Failure> {
@@ -140,6 +167,7 @@ pub(super) async fn extend(args: &Extend) -> Result<ExitCode, Failure> {
     };
     let extend = client.change_lease(&holder.keys[0], &holder.uuid, change);
     let response = progress::wait_for(&client, NO_RESPONSE_YET, extend).await;
+    let end = holder.end(&client, &response).await;
     let output = response.map(|response| {
         let extended = response.value;
         if args
@@ -157,15 +185,17 @@ pub(super) async fn extend(args: &Extend) -> Result<ExitCode, Failure> {
         let json = response.body;
         Output { json, text }
     });
-    output::print(args.common.json, output, |error| {
-        args.held.failure(&holder.keys, error)
+    output::print(args.common.json, output, |error| match end {
+        Ok(Some(end)) => grant_file::no_grant(end.why),
+        Ok(None) => failure(error),
+        Err(foreign) => foreign,
     })
 }
 
 pub(super) async fn release(args: &Release) -> Result<ExitCode, Failure> {
     let holder = match args.held.holder()? {
         Ok(holder) => holder,
-        Err(why) => return nothing_to_release(args, &why),
+        Err(why) => return nothing_to_release(args, &why, false),
     };
     let client = args.common.connection.client()?.fail_fast();
     let options = ReleaseOptions {
@@ -175,21 +205,26 @@ pub(super) async fn release(args: &Release) -> Result<ExitCode, Failure> {
         fencing_token: holder.fencing_token,
     };
     let release = client.release_with(&holder.keys[0], &holder.uuid, &options);
-    let output = match progress::wait_for(&client, NO_RESPONSE_YET, release).await {
-        Err(error) if args.held.grant.is_some() && grant_file::has_ended(&error) => {
-            return nothing_to_release(args, &grant_file::ended(&holder.keys, &error));
-        }
-        response => response.map(|response| Output {
-            text: describe(&response.value, &holder.keys),
-            json: response.body,
-        }),
+    let response = progress::wait_for(&client, NO_RESPONSE_YET, release).await;
+    let foreign = match holder.end(&client, &response).await {
+        Ok(Some(end)) => return nothing_to_release(args, &end.why, end.has_succeeded),
+        outcome => outcome.err(),
     };
-    output::print(args.common.json, output, |error| match error.code() {
+    let was_waiting = response.as_ref().is_ok_and(|it| it.value.cancelled);
+    let output = response.map(|response| Output {
+        text: describe(&response.value, &holder.keys),
+        json: response.body,
+    });
+    let code = output::print(args.common.json, output, |error| match error.code() {
         Some(Code::Forbidden | Code::InvalidRequest) if args.after > Some(TRUST_MAX) => {
             to_failure(error).hint(LONG_AFTER)
         }
-        _ => args.held.failure(&holder.keys, error),
-    })
+        _ => foreign.unwrap_or_else(|| failure(error)),
+    })?;
+    if was_waiting && args.claims_success() {
+        return Err(no_success("the uuid was only waiting for the lock"));
+    }
+    Ok(code)
 }
 
 fn describe(released: &Released, requested: &[String]) -> String {
@@ -209,11 +244,20 @@ fn describe(released: &Released, requested: &[String]) -> String {
     }
 }
 
-/// Ends a clean-up that has no grant. It succeeds, because it runs after every kind of failure.
-fn nothing_to_release(args: &Release, why: &str) -> Result<ExitCode, Failure> {
-    say!("evermind: nothing was released, because {why}");
+/// Ends a release that has no grant. A cleanup succeeds, because it runs after every kind of
+/// failure. A claim of success fails, unless it repeats an earlier release that `has_succeeded`.
+fn nothing_to_release(args: &Release, why: &str, has_succeeded: bool) -> Result<ExitCode, Failure> {
     if args.common.json {
         output::line(r#"{"released":false}"#)?;
     }
+    if args.claims_success() && !has_succeeded {
+        return Err(no_success(why));
+    }
+    say!("evermind: nothing was released, because {why}");
     Ok(ExitCode::SUCCESS)
+}
+
+fn no_success(why: &str) -> Failure {
+    let failure = Failure::new(format!("no success was recorded, because {why}"));
+    failure.hint(NO_SUCCESS).code(NOT_HELD)
 }

@@ -31,6 +31,7 @@ use self::held::{Acquired, Ending, Held};
 use self::job::{Job, not_started};
 pub(crate) use self::options::JobOptions;
 use self::stage::{Stage, StageArgs};
+use self::watchdog::CrashReport;
 use super::{ACQUIRE_LEASE, AcquireArgs, RUN_LEASE, session_id};
 use crate::cli::client_error::to_failure_of_acquire;
 use crate::cli::connection::Connection;
@@ -225,6 +226,10 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     if request.owner.is_none() {
         request.owner = owner::unless_jwt(&args.connection, std::process::id());
     }
+    // The grant of a killed stage is left to its retry.
+    let reports_crash = args.min_hold.is_some() && stage.is_none();
+    let connection = reports_crash.then(|| args.connection.variables());
+    let connection = connection.transpose()?;
     let is_frozen = Cell::new(false);
     let begin = async {
         let session = match &args.session {
@@ -239,25 +244,33 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
             failure = end_of(session.as_deref()) => return Err(failure),
             outcome = Box::pin(acquire(args, stage, &client, &request)) => outcome,
         };
-        let guard = guard
-            .inspect_err(|error| is_frozen.set(error.freeze().is_some()))
-            .map_err(|error| match stage {
-                Some(stage) => stage.not_started(error),
-                None => not_acquired(lock, error),
-            })?;
+        let guard = guard.inspect_err(|error| is_frozen.set(error.freeze().is_some()));
+        let guard = match (guard, stage) {
+            (Ok(guard), _) => guard,
+            (Err(error), Some(stage)) => return Err(stage.not_started(&client, error).await),
+            (Err(error), None) => return Err(not_acquired(lock, error)),
+        };
         let set = vec![
             // Lock names cannot contain newlines.
             ("EVERMIND_LOCK_KEY", guard.keys().join("\n")),
             ("EVERMIND_FENCING_TOKEN", guard.fencing_token().to_string()),
             ("EVERMIND_FENCE_FROM", guard.fence_from().to_string()),
         ];
+        let closed_until = Moment::now().plus(args.min_hold.unwrap_or_default());
+        let expiry = lease.saturating_add(lock.share.lock_delay.unwrap_or_default());
+        let crash_report = connection.map(|it| CrashReport::new(it, &guard, closed_until, expiry));
         let held = Held::Lock {
             guard,
             ending: stage.map_or(Ending::Release, Stage::ending),
-            closed_until: Moment::now().plus(args.min_hold.unwrap_or_default()),
+            closed_until,
             session,
         };
-        Ok(Acquired { held, length, set })
+        Ok(Acquired {
+            held,
+            length,
+            set,
+            crash_report,
+        })
     };
     let job = Job {
         command: &args.command,

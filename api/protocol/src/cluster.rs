@@ -118,6 +118,10 @@ pub struct ClusterInfo {
     /// The ids of up to 16 clusters that this cluster has succeeded. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<String>,
+    /// The tenant (lock namespace) of the request's API key. Absent for the admin token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, required = false))]
+    pub identity: Option<String>,
     /// The node's current Raft role.
     #[cfg_attr(feature = "openapi", schema(schema_with = NodeRole::schema))]
     pub role: NodeRole,

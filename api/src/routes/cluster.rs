@@ -44,7 +44,7 @@ pub(crate) async fn show<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<StatusQuery>,
 ) -> Response<Body> {
-    cluster_status(&state, query, true).await
+    cluster_status(&state, query, None).await
 }
 
 /// Change the role of a member

@@ -147,7 +147,7 @@ async fn the_cluster() {
     assert_eq!(
         reply.json(),
         json!({
-            "id": 1, "clusterId": "c1c1c1c1", "role": "leader", "leader": 1, "term": 3,
+            "id": 1, "clusterId": "c1c1c1c1", "identity": "tests", "role": "leader", "leader": 1, "term": 3,
             "members": [{
                 "id": 1, "name": "", "http": "http://127.0.0.1:1", "peer": "127.0.0.1:2", "voter": true, "wanted": "voter",
                 "region": "eu", "version": "0.1.0", "maxClusterVersion": 1, "lag": null, "silenceMs": null,

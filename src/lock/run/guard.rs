@@ -78,6 +78,7 @@ impl<'a> Guard<'a> {
             schedule,
             grace: timing.grace,
             linger: options.linger,
+            crash_report: begun.crash_report.clone(),
         };
         let canary = Canary::start(platform)?;
         Ok(Self {

@@ -8,6 +8,10 @@ use evermind_client::{
 };
 use nix::sys::signal::Signal;
 
+use super::outcome::lost;
+use super::watchdog::CrashReport;
+use crate::cli::lock_text::lock_command;
+
 /// The time limit of the keep-alive that checks a session before it is closed.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -43,6 +47,7 @@ pub(super) struct Acquired {
     pub(super) length: Duration,
     /// The environment variables to set for the command.
     pub(super) set: Vec<(&'static str, String)>,
+    pub(super) crash_report: Option<CrashReport>,
 }
 
 /// The fate of a lock after its command.
@@ -125,6 +130,14 @@ impl Held {
         }
     }
 
+    /// Returns the command that lists the history of the lock, or of the session's locks.
+    pub(super) fn history_command(&self) -> String {
+        match self {
+            Self::Lock { guard, .. } => lock_command(None, "history", guard.key()),
+            Self::Session(..) => "evermind lock history".to_owned(),
+        }
+    }
+
     /// Returns the reason why the deadline has not moved, if it is known.
     pub(super) fn renewal_error(&self) -> Option<String> {
         let [own, session] = self.leases();
@@ -152,6 +165,15 @@ impl Held {
 
     /// Releases the lock or closes the session. `result` is `None` if the command did not start.
     pub(super) async fn release(self, client: &Client, result: Option<ReleaseOptions>) -> Released {
+        let (noun, has_started) = (self.noun(), result.is_some());
+        let result = result.unwrap_or_else(|| ReleaseOptions::failure("the command did not start"));
+        // A loss that only the last keep-alive reveals fails the job too.
+        let unless = |ended: Option<&String>| match ended {
+            Some(why) if result == ReleaseOptions::success() => {
+                ReleaseOptions::failure(lost(noun, why))
+            }
+            _ => result,
+        };
         let (ended, outcome) = match self {
             Self::Lock {
                 guard,
@@ -163,12 +185,14 @@ impl Held {
                     Some(session) => check(client, session).await.err(),
                     None => None,
                 };
-                let options = match (ending, result) {
-                    (Ending::Keep(lease), _) | (Ending::ReleaseIfStarted(lease), None) => {
-                        return keep(guard, lease).await;
+                let ended = ended.map(|why| format!("its session has ended: {why}"));
+                let result = unless(ended.as_ref());
+                let options = match (ending, has_started) {
+                    (Ending::Keep(lease), _) | (Ending::ReleaseIfStarted(lease), false) => {
+                        return keep(guard, lease, result).await;
                     }
-                    (_, Some(result)) => result.with_after(closed_until.left()),
-                    (Ending::Release, None) => ReleaseOptions::failure("the command did not start"),
+                    (_, true) => result.with_after(closed_until.left()),
+                    (Ending::Release, false) => result,
                 };
                 let is_long = options.after > TRUST_MAX;
                 let lock = HeldLock::clone(&guard);
@@ -186,16 +210,14 @@ impl Held {
                             is_closed: release.await.is_ok(),
                         };
                     }
-                    outcome => (
-                        ended.map(|why| format!("its session has ended: {why}")),
-                        outcome,
-                    ),
+                    outcome => (ended, outcome),
                 }
             }
             Self::Session(session, client) => {
                 let kept = check(&client, &session).await;
                 let ended = kept.map_or_else(Some, |kept| forced_release(&kept?));
-                (ended, session.close().await)
+                let result = unless(ended.as_ref());
+                (ended, session.close_with(result).await)
             }
         };
         match (ended, outcome) {
@@ -210,8 +232,8 @@ impl Held {
 }
 
 /// Ends the stage, and leaves the grant to the next stage with a full lease.
-async fn keep(guard: LockGuard, lease: Duration) -> Released {
-    match guard.keep(lease).await {
+async fn keep(guard: LockGuard, lease: Duration, result: ReleaseOptions) -> Released {
+    match guard.keep_with(lease, result).await {
         Ok(left) if left.is_zero() => Released::EndedByOther,
         Ok(_) => Released::Kept,
         // Only the deadline has passed, which the watchdog enforces.

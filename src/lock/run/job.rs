@@ -51,6 +51,7 @@ impl Job<'_> {
         };
         let mut outcome = self.supervise(&granted, &mut signals).await;
         let (noun, name) = (granted.held.noun(), granted.held.name());
+        let history = granted.held.history_command();
         let held_until = outcome.as_ref().ok().and_then(|outcome| outcome.held_until);
         let in_time = held_until.is_some_and(|end| Moment::now() < end);
         // The release comes first, because writing to stderr may block.
@@ -65,7 +66,7 @@ impl Job<'_> {
         } else {
             let result = outcome
                 .as_ref()
-                .map(|it| it.for_history(self.options.linger));
+                .map(|it| it.for_history(noun, self.options.linger));
             release(granted.held, client, result.ok(), &mut signals).await
         };
         match released {
@@ -127,7 +128,7 @@ impl Job<'_> {
             }
         });
         outcome.lost = outcome.lost.or(ended);
-        outcome.exit_status(noun, self.options.linger, success_code)
+        outcome.exit_status(noun, &history, self.options.linger, success_code)
     }
 
     /// Runs the command until it exits or the lease is lost.

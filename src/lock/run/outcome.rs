@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{Moment, ReleaseOptions};
+use evermind_client::{MAX_HOLD_PASSED, Moment, ReleaseOptions};
 use evermind_process::exit::{self, Failure};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::getpgrp;
@@ -35,9 +35,10 @@ impl RunOutcome {
     }
 
     /// Returns the outcome that the release reports.
-    pub(super) fn for_history(&self, linger: Duration) -> ReleaseOptions {
+    pub(super) fn for_history(&self, noun: &str, linger: Duration) -> ReleaseOptions {
         ReleaseOptions::failure(match self.exit {
-            _ if self.lost.is_some() => "the lock was lost".to_owned(),
+            _ if self.is_at_max_hold() => MAX_HOLD_PASSED.to_owned(),
+            _ if let Some(why) = &self.lost => lost(noun, why),
             Some(Exit::Code(0)) if self.is_cut_short(linger) => {
                 "background processes did not finish".to_owned()
             }
@@ -51,23 +52,34 @@ impl RunOutcome {
         })
     }
 
+    fn is_at_max_hold(&self) -> bool {
+        self.lost.as_deref() == Some(MAX_HOLD_PASSED)
+    }
+
     fn is_cut_short(&self, linger: Duration) -> bool {
         !self.leftovers.terminated.is_empty() && !linger.is_zero()
     }
 
     /// Returns the command's status, or fails if the job was cut short. `success_code` replaces
-    /// the status 0, to report a failed release.
+    /// the status 0, to report a failed release. `history` is the command that explains a loss.
     pub(super) fn exit_status(
         self,
         noun: &str,
+        history: &str,
         linger: Duration,
         success_code: u8,
     ) -> Result<ExitCode, Failure> {
         self.leftovers.warn();
         if let Some(why) = &self.lost {
-            return Err(Failure::new(format!("the {noun} was lost: {why}"))
-                .hint("the command's last changes may be incomplete, and another client may hold the lock now")
-                .code(exit::LOST));
+            let next = if self.is_at_max_hold() {
+                "raise --max-hold if the command needs more time".to_owned()
+            } else {
+                format!("`{history}` shows the holders, and the author of a forced release")
+            };
+            let hint = format!(
+                "the command's last changes may be incomplete, and another client may hold the lock now; {next}"
+            );
+            return Err(Failure::new(lost(noun, why)).hint(hint).code(exit::LOST));
         }
         let is_cut_short = self.is_cut_short(linger);
         let code = match self.exit {
@@ -93,4 +105,9 @@ impl RunOutcome {
         };
         Ok(ExitCode::from(u8::try_from(code).unwrap_or(exit::OTHER)))
     }
+}
+
+/// Describes the loss of a lock or a session.
+pub(super) fn lost(noun: &str, why: &str) -> String {
+    format!("the {noun} was lost: {why}")
 }

@@ -16,7 +16,7 @@ use crate::lock::session_id;
 /// The environment variables that the command does not inherit. They may select another cluster or
 /// other credentials than the session uses, so the variables of the session's connection replace
 /// them.
-const UNSET: &[&str] = &[
+pub(super) const CONNECTION_VARIABLES: &[&str] = &[
     "EVERMIND_CA_FILE",
     "EVERMIND_CERT_FILE",
     "EVERMIND_KEY_FILE",
@@ -52,12 +52,13 @@ pub(crate) async fn run(
             held: Held::Session(session, Box::new(client.clone())),
             length: ttl,
             set,
+            crash_report: None,
         })
     };
     let job = Job {
         command,
         options,
-        unset: UNSET,
+        unset: CONNECTION_VARIABLES,
     };
     job.run(&client, open).await
 }

@@ -4,17 +4,15 @@ use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use evermind_client::{
-    AcquireRequest, BlockedBy, Client, Error, Grant, LockGuard, Mode, StageOptions,
-};
-use evermind_process::exit::Failure;
+use evermind_client::{AcquireRequest, BlockedBy, Client, Error, LockGuard, Mode, StageOptions};
+use evermind_process::exit::{Failure, NOT_ACQUIRED, UNAVAILABLE};
 use evermind_process::say;
 
 use super::NOT_STARTED;
 use super::held::Ending;
 use super::job::not_started;
 use crate::cli::duration;
-use crate::lock::grant_file::{self, Saved};
+use crate::lock::grant_file::{self, Saved, SavedGrant};
 use crate::lock::share::ShareArgs;
 use crate::lock::{AcquireArgs, RUN_LEASE};
 
@@ -45,9 +43,9 @@ pub(super) struct StageArgs {
     /// Run the command as a stage of the grant in this file, the saved output of `lock acquire
     /// --json`, instead of acquiring KEY. If the file is missing or empty, or has a refusal or a
     /// grant that has ended, the exit code is 3. If another stage runs, or the lock is frozen, it
-    /// is 75. --lease, --owner and --wait apply to the stage. By default its lease is at least 3
-    /// times --grace, and it waits for another stage for that lease, plus the saved --lock-delay,
-    /// plus 5s, but not for a freeze
+    /// is 75. For the grant of another tenant or cluster it is 77. --lease, --owner and --wait apply
+    /// to the stage. By default its lease is at least 3 times --grace, and it waits for another
+    /// stage for that lease, plus the saved --lock-delay, plus 5s, but not for a freeze
     #[arg(long, value_name = "FILE", conflicts_with_all = SET_BY_GRANT)]
     #[arg(help = "Continue a saved `lock acquire --json`", long_help)]
     grant: Option<PathBuf>,
@@ -70,7 +68,7 @@ pub(super) struct StageArgs {
 
 /// A stage that has not started yet.
 pub(super) struct Stage {
-    grant: Box<Grant>,
+    saved: Box<SavedGrant>,
     /// The arguments that repeat the saved acquire, with the stage's lease, owner and wait.
     pub(super) lock: AcquireArgs,
     /// The lease to which the grant is renewed, so that it outlasts a crash of the stage.
@@ -86,14 +84,14 @@ impl StageArgs {
         given: &AcquireArgs,
         grace: Option<Duration>,
     ) -> Result<Option<Stage>, Failure> {
-        let grant = match self.grant.as_deref().map(grant_file::read).transpose()? {
+        let saved = match self.grant.as_deref().map(grant_file::read).transpose()? {
             None => return Ok(None),
-            Some(Saved::Grant(grant)) => grant,
+            Some(Saved::Grant(saved)) => saved,
             Some(Saved::NoGrant(why)) => {
                 return Err(grant_file::no_grant(format!("{NOT_STARTED} {why}")));
             }
         };
-        let config = &grant.config;
+        let config = &saved.grant.config;
         let saved_lease = match config.lease {
             _ if config.no_expiry => Duration::MAX,
             Some(ms) => Duration::from_millis(ms),
@@ -125,7 +123,7 @@ impl StageArgs {
         lock.share.check_long("--keep-lease", self.keep_lease)?;
         let grant_lease = self.keep_lease.or(given.lease);
         Ok(Some(Stage {
-            grant,
+            saved,
             lock,
             grant_lease: allowed(grant_lease.unwrap_or(saved_lease.max(RUN_LEASE))),
             keeps: self.keep,
@@ -150,7 +148,7 @@ impl Stage {
         };
         let request = AcquireRequest {
             lease_ms: Some(duration::as_ms(self.grant_lease)),
-            fencing_token: Some(self.grant.fencing_token),
+            fencing_token: Some(self.saved.grant.fencing_token),
             ..request.clone()
         };
         let guard = client.adopt_with(&request, &options).await?;
@@ -182,10 +180,14 @@ impl Stage {
     }
 
     /// Converts an error of [`Self::start`].
-    pub(super) fn not_started(&self, error: Error) -> Failure {
+    pub(super) async fn not_started(&self, client: &Client, error: Error) -> Failure {
         if grant_file::has_ended(&error) {
-            let why = grant_file::ended(&grant_file::keys(&self.grant.config), &error);
-            return grant_file::no_grant(format!("{NOT_STARTED} {why}"));
+            return match Box::pin(self.saved.end(client, &error)).await {
+                Ok(end) => grant_file::no_grant(format!("{NOT_STARTED} {}", end.why)),
+                // The exit code 75 means that another process runs the job.
+                Err(failure) if failure.code == NOT_ACQUIRED => failure.code(UNAVAILABLE),
+                Err(failure) => failure,
+            };
         }
         match &error {
             Error::Refused(problem) if problem.blocked_by == Some(BlockedBy::Freeze) => {

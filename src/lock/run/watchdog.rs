@@ -28,6 +28,7 @@
 
 mod canary;
 mod child;
+mod crash_report;
 mod handle;
 mod helper;
 pub(in crate::lock) mod launcher;
@@ -38,6 +39,7 @@ mod supervisor;
 mod tracker;
 
 pub(in crate::lock) use self::canary::{Canary, Received, run as run_canary};
+pub(in crate::lock) use self::crash_report::CrashReport;
 pub(in crate::lock) use self::handle::Watchdog;
 pub(in crate::lock) use self::messages::{Event, Exit, Request, Start};
 pub(in crate::lock) use self::supervisor::run;

@@ -13,12 +13,13 @@ use rustix::net::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::crash_report::CrashReport;
 use crate::lock::run::leftovers::{Leftovers, Process};
 use crate::lock::run::platform::Platform;
 use crate::lock::run::schedule::KillSchedule;
 
 /// The first message to the watchdog, sent right after the stdin file descriptor.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(in crate::lock) struct Start {
     pub(in crate::lock) words: Vec<Vec<u8>>,
     pub(in crate::lock) platform: Platform,
@@ -29,6 +30,7 @@ pub(in crate::lock) struct Start {
     pub(in crate::lock) schedule: KillSchedule,
     pub(in crate::lock) grace: Duration,
     pub(in crate::lock) linger: Duration,
+    pub(in crate::lock) crash_report: Option<CrashReport>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -298,14 +298,23 @@ fn supervise() -> io::Result<()> {
         }
         wait(&link, &sigchld, supervisor.time_to_next_step());
     };
+    let report = start.crash_report.filter(|_| leftovers.stuck.is_empty());
+    let mut unreported = None;
     if link.is_open {
         link.report(&Event::Done(leftovers));
-        // The guard kills this process when it reads the event. Until then it may still stop.
+        // The guard kills this process when it reads the event. Until then it may still stop or die.
         while link.is_open {
             wait(&link, &sigchld, TICK);
             supervisor.step_after_end(&mut link);
         }
     } else {
+        unreported = Some(leftovers);
+    }
+    // The release comes first, because writing to stderr may block.
+    if let Some(Err(error)) = report.map(|report| report.send(start.platform)) {
+        say!("warning: the failure is not recorded until --min-hold has passed: {error}");
+    }
+    if let Some(leftovers) = unreported {
         say!("warning: terminated the command, because the process that held its lock has died");
         leftovers.warn();
     }
