@@ -77,8 +77,9 @@ enum TeamCommand {
     /// their leases, unless another key of the same tenant releases them first. Locks with more
     /// than 24h left are listed.
     ///
-    /// Needs the licence key, or the admin token and the key's id. With the licence key or with
-    /// --licence, deleting a key twice is not an error.
+    /// Needs the licence key or the admin token. With the admin token, the output names the key and
+    /// its licence. With the licence key, or with --licence and an id, deleting a key twice is not
+    /// an error.
     Delete {
         /// Id from `evermind keys list`, such as `key_7`; or the API key itself; or - to read the
         /// key from stdin and keep it out of the process list
@@ -239,19 +240,12 @@ async fn list(args: &TeamArgs) -> Result<ExitCode, Failure> {
 }
 
 async fn delete(args: &TeamArgs, api_key: &str) -> Result<ExitCode, Failure> {
-    // The admin API has the key in its URL, so it takes only an id.
-    let is_id = api_key.starts_with("key_");
-    let has_licence_key = args.has_set_licence_key()? || (!is_id && args.has_licence_key()?);
-    match args.operator.client(args, has_licence_key)? {
-        Some(client) if is_id => return args.operator.delete(&client, api_key, args.json).await,
-        Some(_) => {
-            let failure = Failure::usage("the admin token deletes an API key only by its id");
-            return Err(failure.hint("`evermind keys list` shows the ids, such as key_7"));
-        }
-        None => {}
+    let api_key = check(SecretKind::ApiKey, api_key)?;
+    if let Some(client) = args.operator.client(args, args.has_set_licence_key()?)? {
+        return args.operator.delete(&client, api_key, args.json).await;
     }
     let (licence_key, client) = (args.licence_key()?, args.client()?);
-    let deletion = client.delete_api_key(&licence_key, check(SecretKind::ApiKey, api_key)?);
+    let deletion = client.delete_api_key(&licence_key, api_key);
     let outcome = progress::wait_for(&client, NO_RESPONSE_YET, deletion).await;
     let outcome = outcome.map(|key| {
         let text = "deleted: every node rejects this API key now\n".to_owned();

@@ -89,6 +89,27 @@ pub struct DeleteApiKeyRequest {
     pub soft_fail: bool,
 }
 
+/// A request to identify an API key by its secret.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(examples(json!({ "apiKey": "evk_api-key" }))))]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct FindApiKeyRequest {
+    /// The secret API key (`evk_…`).
+    #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 256, pattern = "^[!-~]+$"))]
+    pub api_key: String,
+}
+
+/// The public ids of an API key and its licence.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct FoundApiKey {
+    /// The id of the API key, for example `key_7`.
+    pub id: String,
+    /// The id of its licence, for example `lic_2`.
+    pub licence: String,
+}
+
 /// The locks that outlast a deleted API key or a revoked licence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
@@ -144,4 +165,7 @@ pub struct ApiKeyInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub trust_rule: Option<TrustRule>,
+    /// True for a trust rule whose issuer's keys the responding node has failed to fetch.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub failing: bool,
 }

@@ -1,5 +1,6 @@
 //! `GET`, `POST` and `DELETE /api-key`: a team lists, creates and deletes its own API keys with its
-//! licence key. `/admin/licences/{id}/keys`: the operator creates one with the admin token.
+//! licence key. `/admin/licences/{id}/keys` and `/admin/keys/find`: the operator creates one, or
+//! identifies one, with the admin token.
 
 use std::sync::Arc;
 
@@ -9,7 +10,11 @@ use axum::extract::State;
 use evermind_lock::command::{Action, KeyHash, LicenceId};
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::table::LockTable;
-use evermind_protocol::{ApiKeyRequest, Code, DeleteApiKeyRequest, IssueApiKeyRequest, NewApiKey};
+use evermind_protocol::{
+    ApiKeyRequest, Code, DeleteApiKeyRequest, FindApiKeyRequest, FoundApiKey, IssueApiKeyRequest,
+    NewApiKey,
+};
+use evermind_raft::api::Consistency::Linearizable;
 use http::{HeaderMap, Request, Response};
 
 use super::audit::{Record, Sender};
@@ -27,7 +32,7 @@ use crate::request::extract::{LicencePath, Operator};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::state::AppState;
-use crate::request::{auth, body, respond};
+use crate::request::{auth, body, respond, tenant};
 
 /// Create an API key
 ///
@@ -45,13 +50,15 @@ pub(crate) async fn create<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,
     sender: Sender,
+    headers: HeaderMap,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
     let request: ApiKeyRequest = decode::body_with_secrets(&bytes)?;
     let created = async {
         let terms = key_terms(&request, state.wall_ms())?;
-        let (id, licence) = find_licence(&state, &connection, &request.licence_key).await?;
+        let (id, licence) =
+            find_licence(&state, &connection, &headers, &request.licence_key).await?;
         let secret = Secret::new(SecretKind::ApiKey)?;
         let hash = secret.hash();
         let terms = (!terms.is_unlimited()).then_some(terms);
@@ -107,6 +114,39 @@ pub(crate) async fn issue<B: Backend>(
         .map_err(|problem: Problem| problem.soften(request.soft_fail))
 }
 
+/// Identify an API key
+///
+/// Returns the ids that the deletion of a leaked key needs. The secret is in the body, because a
+/// proxy would log a URL. An expired key is found too. The request changes nothing.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/admin/keys/find", operation_id = "findApiKey",
+    request_body(content = ref("#/components/schemas/FindApiKeyRequest")),
+    responses((status = 200, description = "The ids of the API key and its licence",
+        body = ref("#/components/schemas/FoundApiKey"))),
+    extensions(("x-errors" = json!("ApiKeyNotFound"))),
+))]
+pub(crate) async fn find<B: Backend>(
+    _: Operator,
+    State(state): State<Arc<AppState<B>>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let bytes = body::take(request, state.limits.body_timeout).await?;
+    let FindApiKeyRequest { api_key } = decode::body_with_secrets(&bytes)?;
+    check_secret("apiKey", &api_key)?;
+    let hash = hash(api_key.as_bytes());
+    let found = respond::read_table(&state, Linearizable, move |table| table.api_key(&hash));
+    let found = found.await?.ok_or_else(|| {
+        let kind = SecretKind::ApiKey;
+        let unknown = || format!("no licence has this API key{}", kind.advice(&api_key));
+        let detail = kind.fault(&api_key).unwrap_or_else(unknown);
+        Problem::new(Code::ApiKeyNotFound, detail)
+    })?;
+    Ok(json(&FoundApiKey {
+        id: key_id(found.id),
+        licence: licence_id(found.licence),
+    }))
+}
+
 fn show_secret(secret: Secret) -> impl FnOnce(Outcome) -> Result<Response<Body>, Outcome> {
     move |outcome| match outcome {
         Outcome::ApiKeyCreated(id) => Ok(json(&NewApiKey {
@@ -137,6 +177,7 @@ pub(crate) async fn list<B: Backend>(
     let (id, _) = find_licence(
         &state,
         &connection,
+        &headers,
         std::str::from_utf8(key).unwrap_or_default(),
     )
     .await?;
@@ -162,6 +203,7 @@ pub(crate) async fn delete<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,
     sender: Sender,
+    headers: HeaderMap,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
@@ -172,7 +214,8 @@ pub(crate) async fn delete<B: Backend>(
         if let Some(fault) = SecretKind::ApiKey.fault(&request.api_key) {
             return Err(Problem::new(Code::ApiKeyNotFound, fault));
         }
-        let (id, licence) = find_licence(&state, &connection, &request.licence_key).await?;
+        let (id, licence) =
+            find_licence(&state, &connection, &headers, &request.licence_key).await?;
         let (action, key, found) = if let Some(key) = parse_key_id(&request.api_key) {
             (
                 Action::DeleteApiKeyById { licence: id, key },
@@ -207,6 +250,7 @@ pub(crate) async fn delete<B: Backend>(
 async fn find_licence<B: Backend>(
     state: &AppState<B>,
     connection: &ClientConnection,
+    headers: &HeaderMap,
     key: &str,
 ) -> Result<(LicenceId, KeyHash), Problem> {
     let hash = hash(key.as_bytes());
@@ -224,7 +268,12 @@ async fn find_licence<B: Backend>(
         LockTable::licence_key,
     );
     match respond::read(state.limits.answer_margin, lookup).await? {
-        Some(found) if found.status.is_active() => Ok((found.id, hash)),
+        Some(found) if found.status.is_active() => {
+            let licence = state.find_local(|table| table.licence(found.id, 0));
+            let licence = licence.ok_or(Refusal::LicenceNotFound)?;
+            tenant::check(headers, &licence.tenant, "licence key")?;
+            Ok((found.id, hash))
+        }
         Some(_) => Err(Refusal::LicenceInactive.into()),
         None => Err(Problem::new(
             Code::LicenceUnknown,

@@ -3,7 +3,8 @@
 use std::process::ExitCode;
 
 use evermind_client::{
-    Client, Error, IssueApiKeyRequest, LicenceInfo, LicenceStatus, Response, TrustRuleRequest,
+    Client, Code, Error, FoundApiKey, IssueApiKeyRequest, LicenceInfo, LicenceStatus, Response,
+    TrustRuleRequest,
 };
 use evermind_process::exit::{Failure, NO_SUCH};
 use evermind_process::{escape, say};
@@ -144,7 +145,7 @@ impl Args {
         output::print(json, outcome, licences::failure)
     }
 
-    /// Deletes the API key with the id `key`.
+    /// Deletes an API key, given by its id or its secret.
     pub(super) async fn delete(
         &self,
         client: &Client,
@@ -152,14 +153,44 @@ impl Args {
         json: bool,
     ) -> Result<ExitCode, Failure> {
         let deletion = async {
-            let licence = self.licence_of(client, key).await?;
-            let outcome = licences::delete_key(client, &licence, key).await;
+            let FoundApiKey { id, licence } = if is_id(key) {
+                let (id, licence) = (key.to_owned(), self.licence_of(client, key).await?);
+                FoundApiKey { id, licence }
+            } else {
+                self.find(client, key).await?
+            };
+            let outcome = licences::delete_key(client, &licence, &id).await;
             output::print(json, outcome, super::failure)
         };
         progress::wait_for(client, NO_RESPONSE_YET, deletion).await
     }
 
-    /// Returns the id of the licence that has the API key `key`.
+    /// Identifies the API key `secret`. Fails if `--licence` names another licence than its own.
+    async fn find(&self, client: &Client, secret: &str) -> Result<FoundApiKey, Failure> {
+        let found = client.find_api_key(secret).await.map_err(|error| {
+            let hint = match error.code() {
+                Some(Code::ApiKeyNotFound) => {
+                    "it may already be deleted, or belong to another cluster; give the whole API key or its id, not its name"
+                }
+                Some(Code::NotFound) => {
+                    "this node is too old to identify a secret: upgrade it, or give the key's id from `evermind keys list`"
+                }
+                _ => return to_failure(error),
+            };
+            to_failure(error).hint(hint)
+        })?;
+        let FoundApiKey { id, licence } = &found.value;
+        match self.id(client).await? {
+            Some(given) if given != *licence => {
+                let message = format!("this is {id} of {licence}, not a key of {given}");
+                let hint = "nothing was deleted: repeat the command without --licence";
+                Err(Failure::new(message).hint(hint).code(NO_SUCH))
+            }
+            _ => Ok(found.value),
+        }
+    }
+
+    /// Returns the id of the licence that has the API key with the id `key`.
     async fn licence_of(&self, client: &Client, key: &str) -> Result<String, Failure> {
         if let Some(id) = self.id(client).await? {
             return Ok(id);
@@ -193,6 +224,13 @@ impl Args {
                 .hint("pass --licence with an id from `evermind licences list`")
         })
     }
+}
+
+/// Returns `true` for an id such as `key_7`. An id becomes part of a URL, and a secret that an
+/// operator has chosen may begin with `key_` too.
+fn is_id(text: &str) -> bool {
+    let number = text.strip_prefix("key_");
+    number.is_some_and(|number| number.parse::<u64>().is_ok())
 }
 
 /// Reads the licence `id`, or else every licence that has an API key.

@@ -487,9 +487,35 @@ fn the_admin_token_creates_lists_and_deletes_the_keys_of_every_licence() {
     let own = keys(&["list", "--licence", "lic_2", "--json"]).json();
     assert_eq!(own["licences"][0]["keys"][0]["id"], id);
 
-    keys(&["delete", secret]).failed(USAGE, "only by its id");
     output(&keys(&["delete", id]));
     assert_eq!(cluster.client_with(1, secret).get("/v1/locks").status, 401);
     keys(&["delete", id]).failed(NO_SUCH, "already be deleted");
     output(&keys(&["delete", id, "--licence", "lic_2"]));
+}
+
+#[test]
+fn the_admin_token_deletes_a_leaked_key_by_its_text() {
+    let cluster = TestCluster::start_alone();
+    cluster.succeeds("licences create --name a --tenant a");
+    let created = cluster.succeeds("keys create --licence a --json").json();
+    let [id, secret] = ["id", "apiKey"].map(|field| created[field].as_str().unwrap());
+    let delete = |flags: &str| {
+        let script = format!(r#"printf '%s\n' "$KEY" | "$0" keys delete {flags} -"#);
+        let mut shell = cluster.operator_as(stripped(Command::new("sh")), &["-c", &script]);
+        shell.arg(&*EVERMIND).env("KEY", secret);
+        let ended = run(shell, EXIT_TIMEOUT);
+        assert!(!format!("{ended:?}").contains(secret));
+        ended
+    };
+    let status = || cluster.client_with(1, secret).get("/v1/locks").status;
+
+    delete("--licence lic_1").failed(NO_SUCH, &format!("this is {id} of lic_2"));
+    assert_eq!(status(), 200);
+    assert!(output(&delete("")).starts_with(&format!("deleted {id} of lic_2")));
+    assert_eq!(status(), 401);
+    delete("").failed(NO_SUCH, "already be deleted");
+    let audit = cluster.succeeds("audit").stdout;
+    let is_deletion = |line: &str| line.contains("delete") && line.contains(id);
+    assert!(audit.lines().any(is_deletion), "{audit}");
+    assert!(!audit.contains(secret));
 }
