@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from unittest.mock import Mock
 
 import pytest
 from billiard.exceptions import WorkerLostError
@@ -209,11 +208,19 @@ def test_a_repeated_task_outwaits_the_lease_of_a_dead_worker(
     def sync() -> None:
         pass
 
-    lock = Mock(wraps=evermind_client.lock)
+    evermind_client.acquire("held", lease=600)
+    real, waits = evermind_client.lock, []
+
+    def lock(key: str, **options: Any) -> evermind.Lock:
+        if not options["wait"]:
+            return real("held", **options)
+        waits.append(options["wait"])
+        return real(key, **options)
+
     monkeypatch.setattr(evermind_client, "lock", lock)
     with Celery(set_as_current=False, broker="memory://") as app:
         options = {"lock_client": evermind_client, "lock_lease": lease, "shared": False}
         app.task(base=LockedTask, **options)(sync).apply(retries=1, throw=True)
         decorated = skip_if_locked(evermind_client, "k", lease=lease)(sync)
         app.task(name="decorated", shared=False)(decorated).apply(retries=1, throw=True)
-    assert [call.kwargs["wait"] for call in lock.call_args_list] == [wait, wait]
+    assert waits == [wait, wait]
