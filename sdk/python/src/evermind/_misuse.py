@@ -1,6 +1,29 @@
-"""Errors for the wrong kind of `with`. Type checkers do not see them, and so still object."""
+"""Errors for the wrong kind of `with` or function. Type checkers still object to such a `with`."""
 
+import contextlib
+import inspect
+from collections.abc import AsyncGenerator, Generator
 from typing import TYPE_CHECKING, NoReturn
+
+_GENERATORS = (Generator, AsyncGenerator, contextlib._GeneratorContextManagerBase)
+
+
+def finished[T](result: T) -> T:
+    """Return a decorated function's result, or raise if its work has yet to run.
+
+    Another decorator may have hidden an `async def` or a `yield`.
+    """
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError(
+            "the returned coroutine would run after the release; hint: await it, with evermind.aio"
+        )
+    if isinstance(result, _GENERATORS):
+        raise TypeError(
+            "the returned generator would run after the release; "
+            "hint: return a list, or take the lock inside the generator"
+        )
+    return result
 
 
 class BlockingOnly:

@@ -162,6 +162,8 @@ class Event:
     type: str
     """`granted`, `released`, `expired`, `force_released`, `queued` or another type of the API.
 
+    After `finished` the lock is not free: the holder has only reported its outcome.
+
     A snapshot consists of `held` events and one `progress`. `lagged` marks a gap in the stream.
     """
     key: str | None
@@ -176,7 +178,11 @@ class Event:
     cursor: str | None
     """The event's position. Pass it as `after` to resume."""
     data: Mapping[str, Any] = field(repr=False)
-    """The whole event as the API sent it, with times in milliseconds."""
+    """The whole event as the API sent it, with times in milliseconds.
+
+    It may have `outcome` and `outcomeMessage` after a run, `waitedMs` after a wait, and `forced`
+    with `by` and `reason` after a forced release.
+    """
 
     @property
     def freeze(self) -> Freeze | None:

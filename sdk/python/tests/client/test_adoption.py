@@ -14,7 +14,7 @@ from evermind._http.attempt import Attempt
 from evermind._http.spec import CallSpec
 from evermind.testing import DevCluster
 
-from .support import TEST_TIMEOUT, aio_twin, eventually
+from .support import TEST_TIMEOUT, aio_twin, eventually, outcomes
 
 
 def middle_task(client: Client) -> LockOptions:
@@ -51,6 +51,16 @@ def test_keep_leaves_a_full_lease(
     assert info.fencing_token == options["fencing_token"]
     assert info.expires_in > 3300
     assert not info.stage
+
+
+def test_keep_reports_a_failure_until_a_stage_succeeds(evermind_client: Client) -> None:
+    options = middle_task(evermind_client)
+    with pytest.raises(KeyError), evermind_client.lock("k", **options):
+        raise KeyError("secret")
+    assert outcomes(evermind_client, "k") == ["failure: KeyError"]
+    with evermind_client.lock("k", **options):
+        pass
+    assert outcomes(evermind_client, "k") == []
 
 
 def test_keep_lease_is_for_the_grant_and_lease_for_the_stage(evermind_client: Client) -> None:

@@ -1,14 +1,19 @@
 """Blocks in generators, which may end in any order and on any thread."""
 
 import asyncio
+import contextlib
 import gc
-from collections.abc import AsyncGenerator, Generator
+from collections.abc import AsyncGenerator, Callable, Generator
+from typing import Any
+
+import pytest
 
 import evermind
 from evermind import aio
+from evermind.integrations.tasks import skip_if_locked
 from evermind.testing import DevCluster
 
-from .support import aio_twin, eventually
+from .support import aio_twin, eventually, outcomes
 
 
 def hold(lock: evermind.Lock) -> Generator[evermind.HeldLock]:
@@ -58,3 +63,31 @@ def test_a_generator_is_collected_on_the_private_thread(evermind_client: evermin
     finally:
         gc.enable()
     eventually(lambda: evermind_client.get("k") is None)
+
+
+def rows() -> Generator[int]:
+    yield 1
+
+
+async def async_rows() -> AsyncGenerator[int]:
+    yield 1
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("guard", ["lock", "skip_if_locked"])
+@pytest.mark.parametrize("lazy", [rows, async_rows, contextlib.contextmanager(rows)])
+def test_a_decorated_function_that_returns_a_generator_fails(
+    evermind_cluster: DevCluster,
+    evermind_client: evermind.Client,
+    lazy: Callable[[], object],
+    guard: str,
+    is_async: bool,
+) -> None:
+    async def work() -> object:
+        return lazy()
+
+    client: Any = aio_twin(evermind_cluster, evermind_client) if is_async else evermind_client
+    decorate = client.lock("k") if guard == "lock" else skip_if_locked(client, "k")
+    with pytest.raises(TypeError, match="generator would run after the release"):
+        asyncio.run(decorate(work)()) if is_async else decorate(lambda: lazy())()
+    eventually(lambda: outcomes(evermind_client, "k") == ["failure: TypeError"])

@@ -5,7 +5,8 @@ from contextlib import suppress
 
 import pytest
 
-from evermind import Client
+from evermind import Client, Event, Leader
+from evermind._core.watcher import Leaders
 from evermind.integrations.tasks import skip_if_locked
 from evermind.testing import DevCluster
 
@@ -48,3 +49,9 @@ def test_an_explicit_release_overrides_its_block(evermind_client: Client) -> Non
         # `os.fsdecode` returns such surrogates.
         lock.release(outcome="failure", message="bad\udcff")
     eventually(lambda: outcomes(evermind_client, "k") == ["failure: bad?"])
+
+
+def test_an_observer_ignores_an_outcome_that_frees_no_lock() -> None:
+    leaders = Leaders()
+    events = [Event(kind, "k", 7, "ann", None, {}) for kind in ("granted", "finished", "released")]
+    assert [list(leaders.changes(event)) for event in events] == [[Leader(7, "ann")], [], [None]]

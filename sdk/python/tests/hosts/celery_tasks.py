@@ -1,6 +1,7 @@
 """A Celery application with the current directory as its broker and backend."""
 
 import os
+import signal
 import time
 from pathlib import Path
 from typing import Any
@@ -28,9 +29,17 @@ def hold(self: LockedTask, name: str) -> int:
     return self.held.fencing_token
 
 
+def crash(self: Any) -> str:
+    if not (mark := Path(self.request.id + "-crashed")).exists():
+        mark.touch()
+        os.kill(os.getpid(), signal.SIGKILL)
+    return "done"
+
+
 def create_app(client: evermind.Client, home: Path) -> Celery:
     app = Celery(broker="filesystem://", backend=f"file://{home}", set_as_current=False)
     app.conf.worker_enable_remote_control = False
+    app.conf.worker_lost_wait = 0.1
     app.conf.broker_transport_options = {
         "data_folder_in": str(home / "queue"),
         "data_folder_out": str(home / "outbox"),
@@ -42,6 +51,10 @@ def create_app(client: evermind.Client, home: Path) -> Celery:
     app.task(name="decorated", **common)(skip_if_locked(client, "decorated", min_hold=600)(flaky))
     app.task(name="flaky", **locked)(flaky)
     app.task(name="hold", lock_key="{name}", **locked)(hold)
+    late = {"acks_late": True, "reject_on_worker_lost": True}
+    app.task(name="crash", **late, **locked | {"lock_lease": 10})(crash)
+    decorated = skip_if_locked(client, "crash", lease=10, min_hold=15)(crash)
+    app.task(name="decorated_crash", **late, **common)(decorated)
     return app
 
 

@@ -47,6 +47,12 @@ def test_celery(pool: str, start: Start, evermind_client: evermind.Client, tmp_p
             deliver_until(retried.ready)
             assert retried.result == "done"
 
+        # This broker does not mark a redelivery. Only prefork survives the death of a task.
+        for name in ("crash", "decorated_crash") if pool == "prefork" else ():
+            redelivered = app.tasks[name].delay()
+            deliver_until(redelivered.ready)
+            assert redelivered.result == "done"
+
         hold.apply_async(["expired"], expires=0.001)
         time.sleep(0.002)
         deliver_until(lambda: not client.get("expired:queued"))

@@ -23,7 +23,7 @@ from evermind._core.holds import (
     wait_of,
 )
 from evermind._errors import EvermindError, LockLost, LockNotAcquired
-from evermind._misuse import BlockingOnly
+from evermind._misuse import BlockingOnly, finished
 from evermind._options import Terms
 from evermind._outcome import Outcome, block_outcome, release_fields
 from evermind._records import Lease
@@ -69,7 +69,7 @@ class HeldLock(Lease):
 
         Takes at most the client's `timeout`. An unconfirmed release is logged as a warning, and is
         repeated in the background until the lease has ended, unless the lock was adopted. With the
-        option `keep`, the call only ends the stage, and takes no arguments. The call repeats the
+        option `keep`, the call only ends the stage, and takes no `after`. The call repeats the
         release or the end of a stage beyond `timeout`: until the stage's deadline, for up to 60 s.
 
         Args:
@@ -85,8 +85,8 @@ class HeldLock(Lease):
                 session ends.
         """
         fields = release_fields(after, outcome, message)
-        if fields and self._grant.keep:
-            raise ValueError("keep=True sends no release: pass these arguments to client.release")
+        if "after" in fields and self._grant.keep:
+            raise ValueError("keep=True sends no release: pass after to client.release")
         self._release(fields, is_scoped=False)
 
     def _release(self, fields: dict[str, Any], is_scoped: bool) -> None:
@@ -242,11 +242,3 @@ class Lock(BlockingOnly):
             self._holds.forget(held)
             raise
         return held
-
-
-def finished[T](result: T) -> T:
-    """Return a decorated function's result. Another decorator may have hidden an `async def`."""
-    if inspect.iscoroutine(result):
-        result.close()
-        raise TypeError("the returned coroutine would run after the release: use evermind.aio")
-    return result

@@ -37,6 +37,8 @@ class _Stage:
     _has_warned = False
 
     def __init__(self, acquire: Acquire, granted: Granted) -> None:
+        self.outcome: dict[str, Any] = {}
+        """The fields with which the end reports the outcome of the work."""
         self._core = acquire.core
         self._holder = acquire.keys[0], acquire.uuid, granted.token
         self._name = acquire.names[0]
@@ -51,7 +53,7 @@ class _Stage:
 
     def request(self, step: Literal["start", "renew", "end"], at_least_ms: int) -> CallSpec:
         """Create the extend that takes this step."""
-        stage = {**self.identity, "step": step, **({} if step == "end" else self._terms)}
+        stage = {**self.identity, "step": step, **(self.outcome if step == "end" else self._terms)}
         spec = renewal_request(*self._holder, at_least_ms, stage=stage)
         spec.may_drop_stage = not self.is_supported
         return spec
@@ -158,7 +160,8 @@ class _StagedGrant(LeasedGrant):
         self.discard()
 
     def _begin_release(self, fields: dict[str, Any]) -> Release | None:
-        self._must_end_stage |= self.keep and self in self.core.in_use
+        if self.keep and self in self.core.in_use:
+            self._must_end_stage, self._stage.outcome = True, fields
         # The uuid may hold a later grant by now, and the grant may have a later stage.
         named = {"fencingToken": self.granted.token, "stage": self._stage.identity}
         if release := super()._begin_release(fields | named):

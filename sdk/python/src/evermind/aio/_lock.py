@@ -20,7 +20,7 @@ from evermind._core.holds import (
     wait_of,
 )
 from evermind._errors import EvermindError, LockNotAcquired
-from evermind._misuse import AsyncOnly
+from evermind._misuse import AsyncOnly, finished
 from evermind._options import Terms
 from evermind._outcome import Outcome, block_outcome, release_fields
 from evermind._records import Lease
@@ -67,7 +67,7 @@ class HeldLock(Lease):
 
         Takes at most the client's `timeout`. An unconfirmed release is logged as a warning, and is
         repeated in the background until the lease has ended, unless the lock was adopted. With the
-        option `keep`, the call only ends the stage, and takes no arguments. The call repeats the
+        option `keep`, the call only ends the stage, and takes no `after`. The call repeats the
         release or the end of a stage beyond `timeout`: until the stage's deadline, for up to 60 s.
 
         Args:
@@ -83,8 +83,8 @@ class HeldLock(Lease):
                 session ends.
         """
         fields = release_fields(after, outcome, message)
-        if fields and self._grant.keep:
-            raise ValueError("keep=True sends no release: pass these arguments to client.release")
+        if "after" in fields and self._grant.keep:
+            raise ValueError("keep=True sends no release: pass after to client.release")
         await self._release(fields, is_scoped=False)
 
     async def _release(self, fields: dict[str, Any], is_scoped: bool) -> None:
@@ -133,7 +133,6 @@ class HeldLock(Lease):
         if not (block and self._has_cancelled):
             return False
         return block.uncancel() <= self._cancelling
-        return True
 
 
 class Lock(AsyncOnly):
@@ -231,7 +230,7 @@ class Lock(AsyncOnly):
         @functools.wraps(function)
         async def locked(*args: P.args, **kwargs: P.kwargs) -> T:
             async with self:
-                result: T = await function(*args, **kwargs)
+                result: T = finished(await function(*args, **kwargs))
             return result
 
         return locked

@@ -5,6 +5,7 @@ import hashlib
 import inspect
 import time
 from annotationlib import Format
+from contextvars import ContextVar
 from typing import Any
 
 import celery
@@ -14,11 +15,23 @@ from kombu.utils import json
 
 import evermind
 from evermind._errors import GRANT_ENDED
+from evermind._misuse import finished
 from evermind._telemetry import log
 from evermind._time import DAY, Duration, seconds
-from evermind.integrations.tasks import _formatter, _retry_wait
+from evermind.integrations._run import Run
+from evermind.integrations.tasks import _formatter
 
 __all__ = ["Duplicate", "LockedTask", "Skipped"]
+
+# Celery sets one of these options when it sends a retry, a replacement, a callback, the next step
+# of a chain, or a part of a group or a chord.
+_WORKFLOW_OPTIONS = ("retries", "replaced_task_nesting", "parent_id", "group_id")
+_SUCCESSOR_HEADER = "evermind_successor"
+
+# The tasks that run in this thread or greenlet, with their locks. The innermost is the last.
+_running: ContextVar[tuple[tuple[LockedTask, evermind.HeldLock], ...]] = ContextVar(
+    "evermind_tasks", default=()
+)
 
 
 class Duplicate(Exception):
@@ -34,8 +47,12 @@ class LockedTask(celery.Task):  # type: ignore[misc]
 
     A run holds the lock `lock_key`, and a queued task holds that key with the suffix `:queued`.
     `delay` raises `Duplicate` while either is held. A task that finds its lock held nevertheless
-    fails with `Skipped`. A retry or a redelivery is never skipped: it waits for `lock_retry_wait`,
-    and then fails with `LockNotAcquired`. The API key needs the permissions `acquire` and `read`.
+    fails with `Skipped`, such as a later step of a chain or a member of a group, which is always
+    sent. The API key needs the permissions `acquire` and `read`.
+
+    A retry, and a successor that a run has queued for its own key, are never refused or skipped.
+    They wait for `lock_retry_wait`, and then fail with `LockNotAcquired`. A redelivery that finds
+    the lock of its earlier delivery waits for that outcome, and runs unless it is a success.
 
     A freeze is neither a duplicate nor a skip: `delay` or the task raises `LockNotAcquired`.
     """
@@ -52,7 +69,7 @@ class LockedTask(celery.Task):  # type: ignore[misc]
     The limit is 24 h, including the task's `countdown` or `eta`.
     """
     lock_retry_wait: Duration | None = None
-    """The seconds for which a retry or a redelivery waits for the previous run.
+    """The seconds for which a retry, a successor or a redelivery waits for another run.
 
     The default is `lock_lease` plus 30, which outlasts the lock of a worker that has died.
     """
@@ -63,8 +80,10 @@ class LockedTask(celery.Task):  # type: ignore[misc]
     @property
     def held(self) -> evermind.HeldLock:
         """The lock of the current run, with its `fencing_token`."""
-        held: evermind.HeldLock = self.request.evermind_held
-        return held
+        for task, held in reversed(_running.get()):
+            if task is self:
+                return held
+        raise AttributeError(f"{self.name} is not running in this thread, so it holds no lock")
 
     def apply_async(
         self,
@@ -76,13 +95,18 @@ class LockedTask(celery.Task):  # type: ignore[misc]
     ) -> Any:
         """Send the task, or raise `Duplicate`. An outage or a freeze is an `EvermindError`."""
         key, task_id = self._key(args, kwargs), task_id or celery.uuid()
+        if is_successor := _enclosing_lock(key) is not None:
+            options["headers"] = {**(options.get("headers") or {}), _SUCCESSOR_HEADER: True}
+        # A refusal would drop work that was accepted, or fail the task that has just succeeded.
+        must_send = is_successor or any(options.get(name) for name in _WORKFLOW_OPTIONS)
         try:
             try:
                 self._reserve(key, task_id, options)
-            except Duplicate, evermind.EvermindError:
-                # Refusing a retry would drop work that was accepted.
-                if not options.get("retries"):
+            except (Duplicate, evermind.EvermindError) as error:
+                if not must_send:
                     raise
+                if not isinstance(error, Duplicate):
+                    log.warning("the key %r does not refuse duplicates of a task: %s", key, error)
             return super().apply_async(args, kwargs, task_id, *rest, **options)
         except BaseException:
             self._unreserve(key, task_id)
@@ -91,27 +115,32 @@ class LockedTask(celery.Task):  # type: ignore[misc]
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Run the task under its lock."""
         key, request = self._key(args, kwargs), self.request
-        is_repeat = request.retries or (request.delivery_info or {}).get("redelivered")
-        wait = self.lock_retry_wait if is_repeat else 0
-        if wait is None:
-            wait = _retry_wait(self.lock_lease)
-        lock = self._client().lock(key, lease=self.lock_lease, wait=wait)
-        with contextlib.ExitStack() as stack:
+        is_successor = (request.headers or {}).get(_SUCCESSOR_HEADER)
+        with Run(request) as run:
+            if is_successor or (request.delivery_info or {}).get("redelivered"):
+                run.is_repeat = True
             try:
-                held = stack.enter_context(lock)
+                # With `task_always_eager`, a successor runs inside its predecessor.
+                held = (is_successor and request.is_eager and _enclosing_lock(key)) or run.acquire(
+                    self._client(), key, self.lock_lease, repeat_wait=self.lock_retry_wait
+                )
             except evermind.LockNotAcquired as error:
-                if is_repeat or error.freeze:
+                if run.is_repeat or error.freeze:
                     raise
-                raise Skipped(str(error)) from None
+                raise Skipped(str(error)) from error
             finally:
                 # From now on, a worker that dies blocks duplicates only for the short lease.
                 if request.id:
                     self._unreserve(key, request.id)
-            if request.called_directly:
-                self.push_request(args=args, kwargs=kwargs)
-                stack.callback(self.pop_request)
-            self.request.evermind_held = held
-            return self.run(*args, **kwargs)
+            run.callback(_running.reset, _running.set((*_running.get(), (self, held))))
+            try:
+                # Another base class may add a transaction or an application context.
+                return finished(super().__call__(*args, **kwargs))
+            except Skipped as error:
+                # This task has run, and has failed because a task that it has called was skipped.
+                if isinstance(error.__cause__, evermind.LockNotAcquired):
+                    raise error.__cause__ from None
+                raise
 
     def _client(self) -> evermind.Client:
         if not isinstance(self.lock_client, evermind.Client):
@@ -156,6 +185,10 @@ class LockedTask(celery.Task):  # type: ignore[misc]
             pass
         except evermind.EvermindError as error:
             log.warning("the key %r may refuse tasks for lock_queued_for: %s", key, error)
+
+
+def _enclosing_lock(key: str) -> evermind.HeldLock | None:
+    return next((held for _, held in _running.get() if held.key == key), None)
 
 
 def _digest(text: str) -> str:

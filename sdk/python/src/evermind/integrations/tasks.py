@@ -13,14 +13,13 @@ from typing import Any, Protocol, overload
 
 import evermind
 from evermind import aio
-from evermind._blocking.lock import finished
-from evermind._time import DEFAULT_RENEWED_LEASE, LEASE_MAX, Duration, now, seconds
+from evermind._misuse import finished
+from evermind._time import LEASE_MAX, Duration, seconds
+from evermind.integrations._run import Run
 
 __all__ = ["skip_if_locked"]
 
 _log = logging.getLogger("evermind")
-# Celery publishes a retry before the failed run has returned, and a failover prolongs a lease.
-_RETRY_MARGIN = 30.0
 
 
 class _Decorator(Protocol):
@@ -56,7 +55,9 @@ def skip_if_locked(
     lock's history records whether each run has succeeded.
 
     The retry of a Celery task is never skipped. It waits for up to `lease` or `min_hold`, whichever
-    is longer, plus 30 s, and then raises `LockNotAcquired`.
+    is longer, plus 30 s, and then raises `LockNotAcquired`. A redelivery that finds the lock of its
+    earlier delivery waits for that outcome, and runs unless it is a success. The redelivery needs
+    the permission `read`.
 
     Args:
         client: An `evermind.aio.Client` for an async function, otherwise an `evermind.Client`.
@@ -85,23 +86,15 @@ def skip_if_locked(
             @functools.wraps(task)
             def run(*args: Any, **kwargs: Any) -> Any:
                 name = key_of(*args, **kwargs)
-                wait = _retry_wait(lease, hold) if _is_celery_retry(task) else 0
-                with contextlib.ExitStack() as stack:
+                with Run(_celery_request(task)) as this_run:
                     try:
-                        lock = client.lock(name, lease=lease, wait=wait, min_hold=hold)
-                        held = stack.enter_context(lock)
+                        this_run.acquire(client, name, lease, hold)
                     except evermind.EvermindError as error:
-                        if wait:
+                        if this_run.is_repeat:
                             raise
                         _skip_or_raise(error)
                         return None
-                    try:
-                        return finished(task(*args, **kwargs))
-                    except Exception as error:
-                        # `min_hold` would keep the next delivery out.
-                        if _is_requeued(error):
-                            held._grant.closed_until = now()
-                        raise
+                    return finished(task(*args, **kwargs))
 
             return run
 
@@ -117,7 +110,7 @@ def skip_if_locked(
                     except evermind.EvermindError as error:
                         _skip_or_raise(error)
                         return None
-                    return await task(*args, **kwargs)
+                    return finished(await task(*args, **kwargs))
 
             return run_async
 
@@ -128,26 +121,10 @@ def skip_if_locked(
     return decorate
 
 
-def _retry_wait(lease: Duration | None, min_hold: float = 0) -> float:
-    """Return a wait that outlasts the lock of a worker that has died."""
-    lease = seconds("lease", DEFAULT_RENEWED_LEASE if lease is None else lease)
-    return max(lease, min_hold) + _RETRY_MARGIN
-
-
-def _is_requeued(error: Exception) -> bool:
-    celery = sys.modules.get("celery.exceptions")
-    if not celery:
-        return False
-    if isinstance(error, celery.Reject):
-        return bool(error.requeue)
-    return isinstance(error, celery.Retry)
-
-
-def _is_celery_retry(function: Callable[..., Any]) -> bool:
+def _celery_request(function: Callable[..., Any]) -> Any:
+    """Return the current request of Celery, if the function is the body of its task."""
     task = getattr(sys.modules.get("celery"), "current_task", None)
-    if not task or not task.request.retries:
-        return False
-    return inspect.unwrap(task.run) is inspect.unwrap(function)
+    return task.request if task and inspect.unwrap(task.run) is inspect.unwrap(function) else None
 
 
 def _skip_or_raise(error: evermind.EvermindError) -> None:
