@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 import tooz
+from client.support import eventually, outcomes
 from tooz import coordination
 
 import evermind
@@ -155,6 +156,8 @@ def test_a_block_keeps_its_lock_after_stop(start: Start) -> None:
         config.timeout = 60
         assert not rival.acquire(blocking=5)
     assert rival.acquire(blocking=False)
+    # `stop` would wait a minute for it.
+    rival.release()
 
 
 def test_the_environment_is_the_default(
@@ -196,3 +199,23 @@ def test_start_reports_a_wrong_api_key(start: Start, evermind_cluster: DevCluste
 def test_a_wrong_url_fails_at_once(url: str, message: str) -> None:
     with pytest.raises(ValueError, match=message):
         coordination.get_coordinator(url, b"member")
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_block_records_its_outcome(
+    start: Start, evermind_client: evermind.Client, fails: bool
+) -> None:
+    with contextlib.suppress(KeyError), start(prefix=evermind_client._prefix).get_lock(b"k"):
+        if fails:
+            raise KeyError("secret")
+    assert outcomes(evermind_client, "k") == ["failure: KeyError" if fails else "success"]
+
+
+def test_a_block_that_is_told_to_stop_records_no_success(
+    start: Start, evermind_client: evermind.Client
+) -> None:
+    driver = start(prefix=evermind_client._prefix)
+    with ThreadPoolExecutor() as pool, driver.get_lock(b"k") as lock:
+        pool.submit(driver.stop)
+        eventually(lambda: not lock.acquired)
+    eventually(lambda: outcomes(evermind_client, "k") == ["failure: LockLost"])

@@ -6,13 +6,14 @@ import math
 import threading
 import urllib.parse
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import tooz
 from tooz import coordination, locking, utils
 
 import evermind
 from evermind._errors import GRANT_ENDED
+from evermind._outcome import block_outcome
 
 # Half of the server's 512 bytes, so that the key of a name does not depend on the prefix.
 _KEY_BYTES_MAX = 256
@@ -28,7 +29,8 @@ class EvermindLock(locking.Lock):
     """A tooz lock, exclusive or shared. Threads may share it, and release it for each other.
 
     While the cluster is unavailable, a call retries for its wait plus `timeout`, and then raises
-    `ToozConnectionError`. Other failures raise `ToozError`.
+    `ToozConnectionError`. Other failures raise `ToozError`. The lock's history records whether a
+    `with` block has raised, and the name of the exception's class.
     """
 
     def __init__(
@@ -71,6 +73,9 @@ class EvermindLock(locking.Lock):
 
         Takes at most `timeout`. If no node responds, the release continues in the background.
         """
+        return self._release({})
+
+    def _release(self, outcome: dict[str, Any]) -> bool:
         with self._mutex:
             hold = self._newest()
             if hold is None:
@@ -78,9 +83,11 @@ class EvermindLock(locking.Lock):
             self._holds.remove(hold)
             if hold in self._holds:
                 return hold.held.remaining() > 0
+        if outcome == block_outcome(None) and not hold.held.remaining():
+            outcome = block_outcome(hold.held._grant.loss())
         with tooz_errors():
             try:
-                hold.held.release()
+                hold.held._release(outcome, is_scoped=False)
             except evermind.LockLost:
                 return False
         return True
@@ -138,10 +145,13 @@ class EvermindLock(locking.Lock):
     ) -> EvermindLock:
         # The base class decodes the name for its message, which fails unless it is UTF-8.
         if not self.acquire(blocking, shared, timeout):
-            raise coordination.LockAcquireFailed(f"the lock {self._key} is held")
+            raise coordination.LockAcquireFailed(f"the lock {self._key} is held or frozen")
         if held := self._held():
             held._runtime.post(held._grant.begin_block)
         return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._release(block_outcome(error))
 
     def _newest(self) -> _Hold | None:
         # A thread that has lost its grant must not act on a grant that another thread got since.
