@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import cron from 'node-cron';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { runCoordinator } from '@evermind-sh/sdk';
+import { createApiKey, deleteApiKey, runCoordinator } from '@evermind-sh/sdk';
 
 import { until } from '../tests/harness/until.ts';
 import { PERIOD } from './schedulers/job.mts';
@@ -75,4 +75,32 @@ test('node-cron releases the lock of a run that crashes, or is stopped during it
     .poll(sorted('background'), polling)
     .toEqual(['failure Error', 'failure RangeError', 'success']);
   await expect.poll(sorted('delayed'), polling).toEqual(['failure']);
+});
+
+test('only finished work is a success, and both schedulers log a deleted API key', async () => {
+  const cluster = await startCluster();
+  const licence = { licenceKey: cluster.announcement.licenceKey, endpoint: cluster.endpoints };
+  const { apiKey } = await createApiKey(licence);
+  const app = start(cluster, ['node', '--import=tsx', 'schedulers/failures.mts'], {
+    EVERMIND_API_KEY: apiKey,
+  });
+  const expected = {
+    'nest/observable': 'failure InvalidRequestError',
+    'nest/awaited': 'success',
+    'nest/transaction': 'failure CommitFailed',
+    'nest/inner': 'failure LockNotAcquiredError',
+    'cron/inner': 'failure LockNotAcquiredError',
+    'cron/generator': 'failure InvalidRequestError',
+  };
+  const polling = { timeout: 60_000, interval: 500 };
+  for (const [key, outcome] of Object.entries(expected)) {
+    await expect.poll(async () => [...new Set(await outcomes(cluster, key))], polling).toEqual([outcome]);
+  }
+  const output = () => app.lines.join('\n');
+  await expect.poll(output, polling).toMatch(/Scheduler.*would run after the release/);
+  await expect.poll(output, polling).toMatch(/"cron\/generator".*would run after the release/);
+
+  await deleteApiKey({ ...licence, apiKey });
+  await expect.poll(output, polling).toMatch(/Scheduler.*AuthError/);
+  await expect.poll(output, polling).toMatch(/Run coordinator failed.*AuthError/);
 });

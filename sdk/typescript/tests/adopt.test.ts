@@ -70,6 +70,18 @@ test('keep ends the stage, and a release during a stage takes effect at its end'
   expect(await evermind.getLock('k')).toBeNull();
 });
 
+test('keep reports the outcome of its stage', async () => {
+  const evermind = client({ prefix: 'adopt-outcome/' });
+  await evermind.acquire({ key: 'k', uuid: 'plan', lease: 600_000 });
+  const events = evermind.events({ key: 'k', types: ['finished'], snapshot: true });
+  while ((await events.next()).value?.type !== 'progress');
+  const stage = (routine: () => unknown) => evermind.withLock('k', { ...ADOPTION, keep: true }, routine);
+  await expect(stage(() => Promise.reject(new RangeError('secret')))).rejects.toThrow('secret');
+  await stage(() => undefined);
+  expect((await events.next()).value).toMatchObject({ outcome: 'failure', outcomeMessage: 'RangeError' });
+  expect((await events.next()).value).toMatchObject({ outcome: 'success' });
+});
+
 test('keepLease is for the grant, and lease for the stage', async () => {
   const { evermind, sent } = faked(healthy);
   const terms = { ...ADOPTION, keep: true, keepLease: 3_600_000 };

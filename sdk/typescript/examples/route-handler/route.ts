@@ -18,7 +18,7 @@ export function checkoutRoute(
       );
       return Response.json({ order });
     } catch (error) {
-      if (!LockNotAcquiredError.is(error)) throw error;
+      if (!LockNotAcquiredError.is(error) || error.key !== `checkout/${cart}`) throw error;
       const seconds = Math.ceil((error.retryAfter ?? 1_000) / 1_000);
       return Response.json(
         { error: 'this cart is being checked out' },

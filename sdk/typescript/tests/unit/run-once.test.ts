@@ -51,6 +51,36 @@ test.for([
   expect([outcome, outcomeMessage]).toEqual(['failure', message]);
 });
 
+test.for([
+  ['a generator', (function* () {})()],
+  ['an async generator', (async function* () {})()],
+  ['an Observable', { subscribe: vi.fn(), pipe: vi.fn() }],
+] as const)('a routine that returns %s fails', async ([, result]) => {
+  const { evermind, sent } = faked(granting);
+  await expect(evermind.withLock('k', () => result)).rejects.toThrow('would run after the release');
+  expect(sent('/lock/release')).toMatchObject([{ outcome: 'failure' }]);
+});
+
+test('a routine may return data that only resembles a generator', async () => {
+  const { evermind } = faked(granting);
+  for (const result of [null, { next: 1, throw: 2 }, [1].values(), { subscribe: vi.fn() }]) {
+    expect(await evermind.withLock('k', () => result)).toBe(result);
+  }
+});
+
+test('the process of a run warns about the ticks that the run overlaps', async () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  const { evermind } = faked(granting);
+  const descriptor = { value: () => pause(1_000).then(() => 'ran') };
+  RunOnce('job', { minHold: 0 })({}, 'run', descriptor);
+  const run = () => descriptor.value.call({ evermind });
+  expect(await after(100, run())).toBe('pending');
+  expect(await after(2_000, run())).toBeUndefined();
+  expect(await after(2_000, run())).toBe('ran');
+  expect(warn.mock.calls).toEqual([[expect.stringContaining('is skipped'), 'EvermindWarning']]);
+  warn.mockRestore();
+});
+
 test('a decorated method keeps its name', () => {
   const report = () => undefined;
   const descriptor = { value: report };

@@ -83,3 +83,20 @@ test('an observer reports the current leader after each gap, once', async () => 
   const leaders = await collect(4_000, evermind.observeLeader('k'));
   expect(leaders.map((leader) => leader?.fencingToken)).toEqual([1, undefined, 2, undefined]);
 });
+
+test('an observer ignores an outcome that frees no lock', async () => {
+  const { evermind } = faked(
+    script([{ key: 'k', fencingToken: 1 }], ['a'], { a: page('b', event('finished', 1)) }),
+  );
+  expect(await collect(1_000, evermind.observeLeader('k'))).toMatchObject([{ fencingToken: 1 }]);
+});
+
+test('a candidate is marked as a standby, also beside metadata of its caller', async () => {
+  const { evermind, sent } = faked(() => 'hang');
+  const options = { value: 'ann', metadata: { zone: 'a' } };
+  await after(
+    100,
+    evermind.elect('k', options, () => undefined),
+  );
+  expect(sent('/lock/acquire')).toMatchObject([{ metadata: { election: true, zone: 'a' } }]);
+});

@@ -80,7 +80,7 @@ export interface LockTerms
   readonly adopt?: boolean | undefined;
   /**
    * True to leave an adopted lock held for at least `keepLease`, even if the routine throws. The end of the
-   * stage replaces the release, and the call rejects if the cluster does not confirm it.
+   * stage replaces the release, and reports the outcome. The call rejects if the cluster does not confirm it.
    */
   readonly keep?: boolean | undefined;
   /**

@@ -131,9 +131,10 @@ export class Evermind extends Requests {
   async elect<T>(name: string, second: ElectOptions | Routine<T>, third?: Routine<T>): Promise<T> {
     const core = this.#core;
     const routine = routineOf(second, third);
-    const { value, ...options }: ElectOptions = typeof second === 'function' ? {} : second;
+    const { value, ...options }: ElectOptions & LockTerms = typeof second === 'function' ? {} : second;
     // The metadata tells a standby from a stuck job.
-    const terms: LockTerms = { metadata: { election: true }, ...options, owner: value, wait: Infinity };
+    const metadata = { election: true, ...options.metadata };
+    const terms: LockTerms = { ...options, metadata, owner: value, wait: Infinity };
     return hold(core, await core.persist(options.signal, () => take(core, LEASE, name, terms)), routine);
   }
 
@@ -156,7 +157,8 @@ export class Evermind extends Requests {
    *
    * Watching begins shortly after the first `next()`. Use `snapshot` to start from a known state. An
    * event of type `lagged` marks a gap: the client was too slow or disconnected for too long. No
-   * change after that event is missed.
+   * change after that event is missed. After `finished` the lock is not free: its holder has only
+   * reported the outcome.
    *
    * @throws the signal's reason after an abort; an {@link EvermindError} that a retry cannot fix.
    */

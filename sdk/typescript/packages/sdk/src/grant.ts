@@ -129,8 +129,8 @@ export abstract class Grant implements HeldLock {
 
   /** Implements {@link Lock.release}. */
   release(terms?: ReleaseTerms): Promise<boolean> {
-    if (this.#terms.keep && (terms?.after || terms?.outcome)) {
-      return Promise.reject(invalid('keep sends no release; hint: pass these options to evermind.release'));
+    if (this.#terms.keep && terms?.after) {
+      return Promise.reject(invalid('keep sends no release; hint: pass after to evermind.release'));
     }
     return (this.#released ??= this.#release(false, terms ?? {}));
   }
@@ -221,11 +221,12 @@ export abstract class Grant implements HeldLock {
     this.#owner.forget(this);
     // The caller may have reacquired the lock under its own uuid. Do not release that grant.
     if (this.#lost && !isHeld && (!this.#terms.ours || this.#session?.aborted)) throw this.#lost;
-    if (this.#terms.keep && this.#terms.stage) return this.#keep(this.#terms.stage);
     if (this.#lost && terms === SUCCESS) terms = failureOf(this.#lost);
+    const job = { outcome: terms.outcome, outcomeMessage: cleanMessage(terms) };
+    if (this.#terms.keep && this.#terms.stage) return this.#keep(this.#terms.stage, job);
     const delay = terms.after ?? this.#closedUntil - monotonic();
     const after = delay > 0 ? Math.min(Math.ceil(delay), LONG_LEASE_MAX) : undefined;
-    const outcome = await this.#sendRelease(isAsync && !doubted && !after, after, terms);
+    const outcome = await this.#sendRelease(isAsync && !doubted && !after, after, job);
     // `softened` means that an earlier attempt probably released the lock. It does not prove that
     // the lock was held until then.
     const error = outcome.softened && !doubted ? undefined : outcome.error;
@@ -237,11 +238,11 @@ export abstract class Grant implements HeldLock {
     return error === undefined;
   }
 
-  async #keep(stage: Stage): Promise<boolean> {
+  async #keep(stage: Stage, job: JobOutcome): Promise<boolean> {
     const { lease } = this.#terms;
     const name = JSON.stringify(this.key);
     const atLeast = stage.keepLease || (lease === Infinity ? LEASE_MAX : lease);
-    const outcome = await stage.end(atLeast, stage.repeatUntil(this.timeLeft()));
+    const outcome = await stage.end(atLeast, job, stage.repeatUntil(this.timeLeft()));
     const { expiresIn } = (outcome.body ?? {}) as { expiresIn?: unknown };
     const error = outcome.error ?? (typeof expiresIn === 'number' ? undefined : notUnderstood());
     if (isOver(error)) this.lose(error);
@@ -262,18 +263,16 @@ export abstract class Grant implements HeldLock {
     warn(`the release of the lock ${JSON.stringify(this.key)} ${outcome}: ${error.message}`);
   }
 
-  #sendRelease(isAsync: boolean, after: number | undefined, terms: JobOutcome): Promise<ReleaseOutcome> {
+  #sendRelease(isAsync: boolean, after: number | undefined, job: JobOutcome): Promise<ReleaseOutcome> {
     const { key, uuid } = this;
     const { prefix, releases, onEvent } = this.#owner;
     const keys = this.keys.map((each) => prefix + each);
     // The caller's own uuid may hold a later grant by now.
     const fencingToken = this.#terms.ours ? undefined : this.fencingToken;
-    const outcomeMessage = cleanMessage(terms);
-    const { outcome } = terms;
     const { stage } = this.#terms;
     return releases.send({
       path: '/lock/release',
-      body: { key: prefix + key, uuid, fencingToken, after, outcome, outcomeMessage, stage: stage?.name },
+      body: { key: prefix + key, uuid, fencingToken, after, ...job, stage: stage?.name },
       onDropStage: stage?.fallback(),
       // A release that ends the minimum hold time early is needed until the first lease ends.
       until: Math.max(this.expiresBy(), after ? 0 : this.#closedUntil),

@@ -38,7 +38,10 @@ const LOCK_OPTIONS: Record<Exclude<keyof LockTerms, `retry${string}`>, true> = {
 /** The other fields of an acquire, which are accepted but not suggested. */
 const OTHER_FIELDS = /^(keys?|anyOf|retry.+|softFail)$/;
 
-/** A function that runs while a lock is held. It must stop when the lock's `signal` is aborted. */
+/**
+ * A function that runs while a lock is held. It must stop when the lock's `signal` is aborted. The call
+ * fails if the function returns a generator or an Observable, whose work would run after the release.
+ */
 export type Routine<T> = (lock: HeldLock) => Promise<T> | T;
 
 /** Creates a grant that is kept alive by its own lease, or by a session. */
@@ -163,6 +166,11 @@ export async function hold<T>({ transport }: Core, lock: Grant, routine: Routine
     // The lock was lost just now.
     if (lock.hasEnded()) throw lock.signal.reason;
     const result = await routine(lock);
+    if (isLazy(result)) {
+      throw invalid(
+        'the returned generator or Observable would run after the release; hint: consume it in the function',
+      );
+    }
     await lock.dispose(SUCCESS);
     return result;
   } catch (error) {
@@ -173,6 +181,14 @@ export async function hold<T>({ transport }: Core, lock: Grant, routine: Routine
     transport.scopedCalls -= 1;
     allowExit();
   }
+}
+
+/** Returns true for a generator, also a transpiled one, and for an Observable of RxJS. */
+function isLazy(result: unknown): boolean {
+  const object = Object(result) as Record<string, unknown>;
+  // A proxy may throw if an unknown property is read.
+  const has = (name: string) => name in object && typeof object[name] === 'function';
+  return (has('next') && has('throw')) || (has('subscribe') && has('pipe'));
 }
 
 /** Returns true if the client already holds the grant in `reply` through an adoption. */

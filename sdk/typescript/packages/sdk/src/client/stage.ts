@@ -1,6 +1,6 @@
 // An adoption, whose work runs as a stage of the grant. See "Stages" in docs/reference/spec.md.
 import { LEASE_MAX, monotonic } from '../clock.js';
-import type { AcquireResponse, CallOptions } from '../contract.js';
+import type { AcquireResponse, CallOptions, JobOutcome } from '../contract.js';
 import { LockNotAcquiredError, errorOf, isDecision, isUnsure, lacksStages } from '../errors.js';
 import type { CallSpec } from '../http/call-spec.js';
 import { type Reply, hasNumbers, notUnderstood } from '../http/sender.js';
@@ -56,11 +56,11 @@ export class Stage {
     this.keepLease = keepLease;
   }
 
-  /** Returns the body of the extend that takes this step. */
-  body(step: 'start' | 'renew' | 'end', atLeast: number): object {
+  /** Returns the body of the extend that takes this step, with these fields in its `stage`. */
+  body(step: 'start' | 'renew' | 'end', atLeast: number, fields = this.#terms): object {
     this.#isDropped = false;
     if (step !== 'end') atLeast = Math.max(atLeast, this.keepLease);
-    return { ...this.#holder, atLeast, stage: { ...this.name, step, ...(step !== 'end' && this.#terms) } };
+    return { ...this.#holder, atLeast, stage: { ...this.name, step, ...fields } };
   }
 
   /** Starts the stage, and leaves the grant with at least `atLeast` ms. */
@@ -73,10 +73,10 @@ export class Stage {
   }
 
   /** Ends the stage, also while the client closes. Never rejects. */
-  end(atLeast: number, waitUntil?: number): Promise<ReleaseOutcome> {
+  end(atLeast: number, outcome: JobOutcome, waitUntil?: number): Promise<ReleaseOutcome> {
     return this.#core.releases.send({
       path: '/lock/extend',
-      body: this.body('end', atLeast),
+      body: this.body('end', atLeast, outcome),
       onDropStage: this.fallback(),
       until: Infinity,
       isForeground: true,
@@ -97,7 +97,7 @@ export class Stage {
 
   /** Tries once to end the stage, in the background. After a failure, the stage lapses. */
   discard(): void {
-    if (!this.#isDropped) void this.end(1);
+    if (!this.#isDropped) void this.end(1, {});
   }
 
   /** Returns the `onDropStage` of the next request. */

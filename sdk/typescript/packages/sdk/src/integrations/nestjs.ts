@@ -1,3 +1,4 @@
+import { warn } from '../client/environment.js';
 import type { Routine } from '../client/hold.js';
 import type { LockTerms } from '../contract.js';
 import type { Evermind } from '../evermind.js';
@@ -22,7 +23,8 @@ interface Metadata {
 /**
  * Makes a `@Cron` method of `@nestjs/schedule` run in only one process for each tick. The class needs a
  * client in its property `evermind`. The method gets the held lock as its only argument, and is skipped
- * while the lock `key` is held. The lock's history records whether it has thrown.
+ * while the lock `key` is held, with a warning from the process that still runs an earlier tick. The lock's
+ * history records whether the method has thrown. Put the decorator above one that starts a transaction.
  *
  * The decorated method rejects with the errors of {@link Evermind.withLock}, which NestJS logs. A frozen
  * lock is such an error.
@@ -38,11 +40,28 @@ export function RunOnce(key: string, options: RunOnceOptions) {
   ): void => {
     const method = descriptor.value;
     if (!method) throw new TypeError(`@RunOnce needs a method, which ${String(name)} is not`);
+    // Instances with different clients may have different locks.
+    const running = new WeakSet<Evermind>();
     async function run(this: { evermind?: Evermind }): Promise<unknown> {
-      if (this.evermind) return runOnce(this.evermind, key, options, (lock) => method?.call(this, lock));
-      throw new TypeError(
-        `@RunOnce on ${String(name)} has no client; hint: inject it with constructor(readonly evermind: Evermind)`,
-      );
+      const { evermind } = this;
+      if (!evermind) {
+        throw new TypeError(
+          `@RunOnce on ${String(name)} has no client; hint: inject it with constructor(readonly evermind: Evermind)`,
+        );
+      }
+      // The other processes cannot tell this from a tick that has run elsewhere.
+      if (running.has(evermind)) {
+        warn(`a tick of ${JSON.stringify(key)} is skipped, because the lock of its task is still held`);
+        return undefined;
+      }
+      return runOnce(evermind, key, options, async (lock) => {
+        running.add(evermind);
+        try {
+          return await method?.call(this, lock);
+        } finally {
+          running.delete(evermind);
+        }
+      });
     }
     // NestJS stores the schedule on the function, so a `@Cron` below this decorator would be lost.
     const reflect = Reflect as unknown as Metadata;

@@ -1,6 +1,7 @@
 import { warn } from '../client/environment.js';
 import { DEFAULT_RENEWED_LEASE_MS } from '../client/renewer.js';
 import { LEASE_MAX } from '../clock.js';
+import { InvalidRequestError } from '../errors.js';
 import type { Evermind } from '../evermind.js';
 import { Grant } from '../grant.js';
 import { runOnce } from './run-once.js';
@@ -18,7 +19,7 @@ type TaskEvent = (typeof EVENTS)[number];
 interface TaskContext {
   readonly date: Date;
   readonly error?: Error;
-  readonly execution?: { readonly error?: Error };
+  readonly execution?: { readonly error?: Error; readonly result?: unknown };
 }
 
 interface Task {
@@ -82,8 +83,13 @@ export function runCoordinator(
           // The end of the scope would record a skipped tick as a success.
           if (tick instanceof Grant) void tick.release().catch(() => undefined);
         })
-          // Once the run has begun, node-cron reports its error, and the client reports a loss.
-          .catch(reject)
+          .catch((error: unknown) => {
+            // Once the run has begun, a rejection has no effect, and node-cron reports only the task's error.
+            if (releases.has(key) && !execution.hasEnded && InvalidRequestError.is(error)) {
+              warn(`the task ${JSON.stringify(name)} has failed: ${error.message}`);
+            }
+            reject(error as Error);
+          })
           .finally(() => {
             resolve(false);
             releases.delete(key);
@@ -99,12 +105,12 @@ export function runCoordinator(
 /** Follows one tick through the task's events: `onComplete` has no outcome, and misses a crash or a stop. */
 class Execution {
   hasEnded = false;
-  readonly result: Promise<void>;
+  readonly result: Promise<unknown>;
   readonly #task: Task;
   readonly #time: number;
   readonly #listeners = EVENTS.map((event) => [event, this.#onEvent.bind(this, event)] as const);
   #hasStarted = false;
-  #resolve!: () => void;
+  #resolve!: (result: unknown) => void;
   #reject!: (reason: unknown) => void;
 
   constructor(task: Task, time: number) {
@@ -130,7 +136,7 @@ class Execution {
   #onEvent(event: TaskEvent, { date, error, execution }: TaskContext): void {
     if (event.startsWith('execution:') && date.getTime() !== this.#time) return;
     if (event === 'execution:started') this.#hasStarted = true;
-    else if (event === 'execution:finished') this.#resolve();
+    else if (event === 'execution:finished') this.#resolve(execution?.result);
     // A stopped task finishes the executions that have started.
     else if (event.endsWith(':failed') || !this.#isRunning()) {
       this.hasEnded = true;
