@@ -170,6 +170,11 @@ final class Feed implements LockWatcher {
     throw Failure.NOT_UNDERSTOOD.toException();
   }
 
+  private static LockEvent.Forced forced(JsonObject forced) {
+    return new LockEvent.Forced(
+        forced.getString("by", ""), Optional.ofNullable(forced.getString("reason")));
+  }
+
   private LockEvent event(JsonObject event) {
     return new LockEvent(
         event.getString("type", ""),
@@ -179,6 +184,10 @@ final class Feed implements LockWatcher {
         LockInfo.metadata(event),
         event.getBoolean("released"),
         Optional.ofNullable(core.freezeOf(event)),
+        Optional.ofNullable(event.getString("outcome"))
+            .map(name -> new Outcome(name.equals("success"), event.getString("outcomeMessage"))),
+        Optional.ofNullable(event.getObject("forced")).map(Feed::forced),
+        Duration.ofMillis(event.getLong("waitedMs")),
         Optional.ofNullable(event.getString("cursor")));
   }
 }

@@ -35,7 +35,8 @@ public interface LockClient extends LockSource, AutoCloseable {
    * until the lock is lost or closed. An interrupt withdraws the candidate.
    *
    * @param request its key names the election, its owner is the value that observers see, and its
-   *     wait is ignored
+   *     wait is ignored. Its metadata gets the member {@code "election": true}, unless it has that
+   *     name already, so that a standby raises no alert.
    * @throws LockNotAcquiredException if an operator evicted the candidate
    */
   HeldLock campaign(LockRequest request) throws InterruptedException;

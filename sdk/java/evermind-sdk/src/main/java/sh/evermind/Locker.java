@@ -87,23 +87,23 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
     acquisition.outlastsClose = true;
     HeldLock lock = acquisition.await(HeldLock::new);
     T result;
-    boolean isUnfinished;
+    Optional<Outcome> outcome;
     try {
       result = new Scope(core, session, request, lock).run(routine);
-      isUnfinished = isUnfinished(result);
+      outcome = outcomeOf(result);
     } catch (Throwable e) {
       try (lock) {
         lock.recordOutcome(Outcome.failure(e));
         throw e;
       }
     }
-    if (isUnfinished) {
+    if (outcome.isEmpty()) {
       lock.hold.leaveToExpire(UNFINISHED);
       throw new IllegalStateException(
           "the lock \"" + lock.key() + "\" is left to expire: " + UNFINISHED.message());
     }
     try (lock) {
-      lock.recordOutcome(lock.hold.loss.failure() == null ? Outcome.SUCCESS : Outcome.FAILURE);
+      lock.recordOutcome(lock.hold.loss.failure() == null ? outcome.get() : Outcome.FAILURE);
       return result;
     }
   }
@@ -175,12 +175,20 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
     return new Acquisition(core, session, request.terms(defaultWait), kind);
   }
 
-  private static boolean isUnfinished(Object result) {
+  /** Returns the outcome of a routine that has returned, or nothing if its work is unfinished. */
+  private static Optional<Outcome> outcomeOf(Object result) {
     // A minimal stage is a Future too, but does not support isDone.
     Object work = result instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : result;
-    return work instanceof Future<?> future
-        ? !future.isDone()
-        : work != null && isPublisher(work.getClass());
+    if (work instanceof Future<?> future) {
+      return switch (future.state()) {
+        case RUNNING -> Optional.empty();
+        case SUCCESS -> Optional.of(Outcome.SUCCESS);
+        case FAILED -> Optional.of(Outcome.failure(future.exceptionNow()));
+        case CANCELLED -> Optional.of(new Outcome(false, "cancelled"));
+      };
+    }
+    boolean isLazy = work != null && isPublisher(work.getClass());
+    return isLazy ? Optional.empty() : Optional.of(Outcome.SUCCESS);
   }
 
   /** A publisher, such as a {@code Mono}, does its work only when the caller subscribes. */

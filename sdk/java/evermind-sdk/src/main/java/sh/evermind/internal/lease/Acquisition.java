@@ -146,8 +146,10 @@ public final class Acquisition {
       body.putIfAbsent("owner", core.owner);
     }
     if (kind == Kind.CANDIDATE) {
-      // The console uses this metadata to show a waiting candidate as a standby.
-      body.putIfAbsent("metadata", Map.of("election", true));
+      // The cluster tells a standby from a stuck waiter by this member.
+      JsonObject metadata = new JsonObject(Map.of("election", true));
+      metadata.putAll(body.getObject("metadata", new JsonObject()));
+      body.put("metadata", metadata);
     }
     if (kind != Kind.PLAIN && session == null && !body.has("noExpiry")) {
       long maxHoldMs = body.getLong("maxHold", Long.MAX_VALUE);
