@@ -3,6 +3,8 @@ package sh.evermind.shedlock;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
@@ -21,8 +23,9 @@ import sh.evermind.errors.LockNotAcquiredException;
  * <p>The name of a lock is its key, after the prefix of the client. {@code lockAtMostFor} is the
  * lease. Unless the provider is {@link #renewing}, a task that runs longer loses its lock. No task
  * is stopped, so send {@link #fencingToken} with its writes. {@code lockAtLeastFor} counts from the
- * grant or the last extension. Neither duration depends on a wall clock. A duration above 24 hours
- * needs an API key with the permission {@code long_lease}.
+ * start of the acquire or the last extension. The lock opens 10 % earlier, at most 1 s, so that a
+ * task whose period equals {@code lockAtLeastFor} runs at every tick. Neither duration depends on a
+ * wall clock. A duration above 24 hours needs an API key with the permission {@code long_lease}.
  *
  * <p>{@link SimpleLock#extend} sets the remaining lease to its {@code lockAtMostFor}, and returns
  * an empty result if the lock has expired or was force-released. {@link SimpleLock#unlock} logs a
@@ -88,11 +91,20 @@ public final class EvermindLockProvider implements ExtensibleLockProvider {
 
   /**
    * Sets the outcome of the innermost task that runs in this thread, as {@link Grant#recordOutcome}
-   * does. ShedLock does not tell a provider how a task has ended, so the Spring Boot starter calls
-   * this for each method with {@code @SchedulerLock}. Outside a task it has no effect.
+   * does. ShedLock does not tell a provider how a task has ended. The Spring Boot starter records
+   * the outcome of each method with {@code @SchedulerLock}. Outside a task the call has no effect.
    */
   public static void recordOutcome(Outcome outcome) {
-    TaskGrant.innermost().ifPresent(grant -> grant.recordOutcome(outcome));
+    finishWith(CompletableFuture.completedFuture(outcome));
+  }
+
+  /**
+   * Like {@link #recordOutcome}, for work that may continue after the task has returned. The task's
+   * lock is released only when the stage has completed, in the thread that completes it. A stage
+   * that completes exceptionally is a failure.
+   */
+  public static void finishWith(CompletionStage<Outcome> outcome) {
+    TaskGrant.innermost().ifPresent(task -> task.finishWith(outcome));
   }
 
   /**
@@ -132,19 +144,19 @@ public final class EvermindLockProvider implements ExtensibleLockProvider {
     }
     var task = new TaskGrant(client, grant);
     Duration delay = Duration.ofNanos(System.nanoTime() - startNanos);
-    if (isLate(delay, configuration.getLockAtLeastFor())) {
-      task.release(Duration.ZERO);
+    if (isLate(delay, LeasedLock.minHold(configuration))) {
+      task.release(() -> Duration.ZERO);
       throw new LockException(
           ("lock \"%s\" was granted after %d ms, so another instance may have run this tick\n"
                   + "hint: set lockAtLeastFor above the client's timeout")
               .formatted(name, delay.toMillis()));
     }
-    return Optional.of(new LeasedLock(task, configuration));
+    return Optional.of(new LeasedLock(task, configuration, startNanos));
   }
 
-  private static boolean isLate(Duration delay, Duration lockAtLeastFor) {
-    return !lockAtLeastFor.isZero()
-        && delay.compareTo(lockAtLeastFor) > 0
+  private static boolean isLate(Duration delay, Duration minHold) {
+    return !minHold.isZero()
+        && delay.compareTo(minHold) > 0
         && delay.compareTo(TOLERATED_DELAY) > 0;
   }
 }

@@ -14,26 +14,44 @@ final class LeasedLock extends AbstractSimpleLock {
   /** The shortest lease, because the API counts whole milliseconds. */
   private static final Duration MIN_LEASE = Duration.ofMillis(1);
 
-  private final TaskGrant grant;
-  private final long startNanos = System.nanoTime();
+  /** The most by which a lock opens before the end of {@code lockAtLeastFor}. */
+  private static final Duration MAX_MARGIN = Duration.ofSeconds(1);
 
-  LeasedLock(TaskGrant grant, LockConfiguration configuration) {
+  private final TaskGrant grant;
+
+  /** The moment before the request, from which {@code lockAtLeastFor} counts. */
+  private final long startNanos;
+
+  LeasedLock(TaskGrant grant, LockConfiguration configuration, long startNanos) {
     super(configuration);
+    this.startNanos = startNanos;
     this.grant = grant;
   }
 
   @Override
   protected void doUnlock() {
-    Duration rest =
-        lockConfiguration.getLockAtLeastFor().minusNanos(System.nanoTime() - startNanos);
-    grant.release(rest.isNegative() ? Duration.ZERO : rest);
+    grant.release(() -> {
+      Duration rest = minHold(lockConfiguration).minusNanos(System.nanoTime() - startNanos);
+      return rest.isNegative() ? Duration.ZERO : rest;
+    });
   }
 
   @Override
   protected Optional<SimpleLock> doExtend(LockConfiguration next) {
+    long nowNanos = System.nanoTime();
     return grant.extend(lockAtMostFor(next), next.getLockAtLeastFor())
-        ? Optional.of(new LeasedLock(grant, next))
+        ? Optional.of(new LeasedLock(grant, next, nowNanos))
         : Optional.empty();
+  }
+
+  /**
+   * Returns {@code lockAtLeastFor} less a margin. If the task's period is {@code lockAtLeastFor},
+   * the scheduler's jitter and the latency of the release would otherwise keep the next tick out.
+   */
+  static Duration minHold(LockConfiguration configuration) {
+    Duration value = configuration.getLockAtLeastFor();
+    Duration margin = value.dividedBy(10);
+    return value.minus(margin.compareTo(MAX_MARGIN) < 0 ? margin : MAX_MARGIN);
   }
 
   /** Returns {@code lockAtMostFor}. A shorter lease would let a task overlap, so none is cut. */

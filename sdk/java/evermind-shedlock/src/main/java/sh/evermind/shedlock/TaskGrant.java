@@ -8,10 +8,15 @@ import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Supplier;
 import net.javacrumbs.shedlock.support.LockException;
 import sh.evermind.Grant;
 import sh.evermind.HeldLock;
 import sh.evermind.LockClient;
+import sh.evermind.Outcome;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.LockLostException;
 import sh.evermind.errors.LockNotFoundException;
@@ -26,7 +31,7 @@ final class TaskGrant {
    * The innermost grant is first. A lookup by name would give a run that has outlasted its lease
    * the token of the next run. The references are weak, because a caller may never unlock.
    */
-  private static final ThreadLocal<Deque<Reference<Grant>>> OF_THREAD =
+  private static final ThreadLocal<Deque<Reference<TaskGrant>>> OF_THREAD =
       ThreadLocal.withInitial(ArrayDeque::new);
 
   /** An extension overshoots by the margin for clock drift, and must not make a long lock. */
@@ -34,24 +39,38 @@ final class TaskGrant {
 
   private final LockClient client;
   private final Grant grant;
-  private final Reference<Grant> registration;
+  private final Reference<TaskGrant> registration;
+
+  /** Completes when the work has ended, and its outcome is recorded. */
+  private volatile CompletableFuture<?> work = CompletableFuture.completedFuture(null);
 
   TaskGrant(LockClient client, Grant grant) {
     this.client = client;
     this.grant = grant;
-    registration = new WeakReference<>(grant);
+    registration = new WeakReference<>(this);
     OF_THREAD.get().removeIf(reference -> reference.refersTo(null));
     OF_THREAD.get().push(registration);
   }
 
-  static Optional<Grant> innermost() {
+  static Optional<TaskGrant> innermost() {
     return OF_THREAD.get().stream().map(Reference::get).filter(Objects::nonNull).findFirst();
   }
 
   static Grant current() {
     String message =
         "this thread runs no locked task\nhint: call this in the method that has @SchedulerLock";
-    return innermost().orElseThrow(() -> new IllegalStateException(message));
+    return innermost().orElseThrow(() -> new IllegalStateException(message)).grant;
+  }
+
+  /** Records the outcome when the stage completes, and delays the release until then. */
+  void finishWith(CompletionStage<Outcome> outcome) {
+    var recorded = outcome.exceptionally(TaskGrant::failureOf).thenAccept(grant::recordOutcome);
+    work = CompletableFuture.allOf(work, recorded.toCompletableFuture());
+  }
+
+  private static Outcome failureOf(Throwable error) {
+    boolean isWrapper = error instanceof CompletionException && error.getCause() != null;
+    return Outcome.failure(isWrapper ? error.getCause() : error);
   }
 
   /** Applies the new durations of the task to its lease. Returns false if the lock was lost. */
@@ -82,9 +101,24 @@ final class TaskGrant {
     }
   }
 
-  /** Releases the grant from any thread, even if it was interrupted, as at shutdown. */
-  void release(Duration after) {
+  /** Releases the grant once the work has ended, with the delay that {@code after} then returns. */
+  void release(Supplier<Duration> after) {
     registration.clear();
+    if (work.isDone()) {
+      releaseNow(after.get());
+      return;
+    }
+    work.whenComplete((_, _) -> {
+      try {
+        releaseNow(after.get());
+      } catch (LockException e) {
+        LOG.log(Level.WARNING, e.getMessage(), e);
+      }
+    });
+  }
+
+  /** Releases the grant from any thread, even if it was interrupted, as at shutdown. */
+  private void releaseNow(Duration after) {
     try {
       if (!client.release(grant, after)) {
         throw new LockException("the release of lock \"" + grant.key() + "\" is not confirmed yet");

@@ -10,6 +10,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.lang.reflect.InvocationHandler;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import net.javacrumbs.shedlock.core.LockConfiguration;
@@ -87,7 +88,7 @@ class LockProviderTest extends ProviderFixture {
   }
 
   @Test
-  void lockAtLeastForCountsFromTheGrant() throws Exception {
+  void lockAtLeastForDoesNotCountFromTheUnlock() throws Exception {
     SimpleLock lock = lock(HOUR.multipliedBy(2), HOUR);
     long start = System.nanoTime();
     await(() -> System.nanoTime() - start > Duration.ofMillis(500).toNanos());
@@ -95,6 +96,27 @@ class LockProviderTest extends ProviderFixture {
     assertExpiresInAbout(HOUR);
     assertTrue(expiresIn().compareTo(HOUR.minusMillis(500)) <= 0);
     assertTrue(provider.lock(config(HOUR, ZERO)).isEmpty());
+  }
+
+  @Test
+  void theLockIsFreeWhenATickComesAfterExactlyLockAtLeastFor() throws Exception {
+    var delays = new ArrayList<Duration>();
+    InvocationHandler recording =
+        (proxy, method, arguments) -> {
+          if (method.getName().equals("release")) {
+            delays.add((Duration) arguments[1]);
+          } else {
+            Thread.sleep(500);
+          }
+          return method.invoke(client, arguments);
+        };
+    new EvermindLockProvider(intercepted(recording))
+        .lock(config(HOUR, HOUR))
+        .orElseThrow()
+        .unlock();
+    // The time of the acquire counts, and 1 s is left for the release and the scheduler's jitter.
+    assertTrue(delays.getFirst().compareTo(HOUR.minusMillis(1_500)) <= 0, delays.toString());
+    assertExpiresInAbout(HOUR);
   }
 
   @Test
