@@ -24,6 +24,9 @@ import sh.evermind.errors.LockLostException;
  * unavailable, or if the thread re-enters a lock that it has lost. {@code unlock()} throws {@link
  * ConcurrentModificationException} if the lock was lost. Conditions are not supported.
  *
+ * <p>A standby of {@code LockRegistryLeaderInitiator} waits in the lock's queue for up to 10
+ * minutes at a time, as the candidate of an election. Its errors are logged as warnings.
+ *
  * <p>The registry has no cache: a key uses memory only while a thread holds or awaits its lock.
  */
 public final class EvermindLockRegistry
@@ -69,7 +72,12 @@ public final class EvermindLockRegistry
   public DistributedLock obtain(Object lockKey) {
     String key = key(lockKey);
     LockRequest request = LockRequest.of(key).outlastingClose();
-    return new RegistryLock(client, key, ttl == null ? request : request.withLease(ttl));
+    if (ttl != null) {
+      request = request.withLease(ttl);
+    }
+    return CandidateLock.isForInitiator()
+        ? new CandidateLock(client, key, request)
+        : new RegistryLock(client, key, request);
   }
 
   /**

@@ -13,7 +13,7 @@ import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.LockLostException;
 
 /** The client's re-entrant lock, with a lease for each acquire and with Spring's exceptions. */
-final class RegistryLock implements DistributedLock {
+sealed class RegistryLock implements DistributedLock permits CandidateLock {
   private final LockClient client;
   private final String key;
   private final LockRequest request;

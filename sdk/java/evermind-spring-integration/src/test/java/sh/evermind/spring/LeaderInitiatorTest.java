@@ -6,8 +6,12 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
+import java.util.logging.Logger;
+import java.util.logging.SimpleFormatter;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.integration.leader.AbstractCandidate;
@@ -15,6 +19,9 @@ import org.springframework.integration.leader.Context;
 import org.springframework.integration.support.leader.LockRegistryLeaderInitiator;
 import sh.evermind.Evermind;
 import sh.evermind.HeldLock;
+import sh.evermind.events.LockWatcher;
+import sh.evermind.events.Telemetry;
+import sh.evermind.events.WatchRequest;
 import sh.evermind.junit.DevCluster;
 
 /** Spring's own leader election on top of Evermind. */
@@ -40,6 +47,56 @@ class LeaderInitiatorTest extends RegistryFixture {
     assertTrue(second.granted.take().fencingToken() > firstTerm.fencingToken());
     second.initiator.stop();
     await(this::isFree);
+  }
+
+  @Test
+  void aStandbyKeepsItsPlaceInTheQueueAsACandidate() throws Exception {
+    new Member(registry).granted.take();
+    LockWatcher events = client.watch(WatchRequest.key(key));
+    Member standby = new Member(rival);
+    assertEquals(Map.of("election", true), events.next().metadata());
+    assertEquals("wait_ended", events.next().type());
+    assertEquals("queued", events.next().type());
+
+    // Several heartbeats pass, and then the stop must interrupt the wait.
+    Thread.sleep(1_000);
+    standby.initiator.stop();
+    assertEquals("wait_ended", events.next().type());
+    await(() -> client.get(key).orElseThrow().waiting() == 0);
+    members.getFirst().initiator.stop();
+    assertEquals("released", events.next().type());
+  }
+
+  @Test
+  void anOrdinaryLockIsNoCandidate() throws Exception {
+    registry.obtain(key).lock();
+    assertEquals(Map.of(), client.get(key).orElseThrow().metadata());
+    registry.obtain(key).unlock();
+  }
+
+  @Test
+  void aRefusedApiKeyIsLoggedOnce(DevCluster cluster) throws Exception {
+    BlockingQueue<String> warnings = new LinkedBlockingQueue<>();
+    Logger logger = Logger.getLogger(EvermindLockRegistry.class.getName());
+    logger.setFilter(line -> !warnings.add(new SimpleFormatter().formatMessage(line)));
+    var attempts = new Semaphore(0);
+    Telemetry counter =
+        new Telemetry() {
+          @Override
+          public Acquire acquireStarted(String name) {
+            return (_, _) -> attempts.release();
+          }
+        };
+    try (Evermind refused = cluster.builder().apiKey("evk_deleted").telemetry(counter).build()) {
+      Member member = new Member(new EvermindLockRegistry(refused));
+      attempts.acquire(3);
+      member.initiator.stop();
+      String warning = warnings.take();
+      assertTrue(warning.contains(key) && warning.contains("API key"), warning);
+      assertEquals(List.of(), List.copyOf(warnings));
+    } finally {
+      logger.setFilter(null);
+    }
   }
 
   @Test
