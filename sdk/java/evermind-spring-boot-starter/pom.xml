@@ -15,6 +15,7 @@
   <properties>
     <boot3.version>3.5.16</boot3.version>
     <boot4.version>4.0.10</boot4.version>
+    <spring6.version>6.2.19</spring6.version>
   </properties>
 
   <dependencies>
@@ -40,6 +41,12 @@
           <artifactId>*</artifactId>
         </exclusion>
       </exclusions>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-tx</artifactId>
+      <version>${spring6.version}</version>
+      <scope>provided</scope>
     </dependency>
     <dependency>
       <groupId>sh.evermind</groupId>

@@ -20,6 +20,7 @@ import org.springframework.context.annotation.Role;
 import org.springframework.integration.support.locks.DistributedLock;
 import org.springframework.integration.support.locks.LockRegistry;
 import org.springframework.scheduling.TaskScheduler;
+import org.springframework.transaction.interceptor.TransactionAspectSupport;
 import sh.evermind.Evermind;
 import sh.evermind.LockClient;
 import sh.evermind.events.Telemetry;
@@ -31,7 +32,12 @@ import sh.evermind.spring.EvermindLockRegistry;
  * and a Spring Integration registry if their libraries are on the class path. The application's own
  * beans take precedence.
  */
-@AutoConfiguration
+@AutoConfiguration(
+    // Advisors of the same precedence run in the order of their registration.
+    afterName = {
+      "org.springframework.boot.autoconfigure.transaction.TransactionAutoConfiguration",
+      "org.springframework.boot.transaction.autoconfigure.TransactionAutoConfiguration"
+    })
 @EnableConfigurationProperties(EvermindProperties.class)
 @Import({Boot3HealthConfiguration.class, Boot4HealthConfiguration.class})
 public final class EvermindAutoConfiguration {
@@ -65,12 +71,10 @@ public final class EvermindAutoConfiguration {
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnClass({LockProvider.class, EvermindLockProvider.class})
   static class ShedLockConfiguration {
-    // In ShedLock's other mode the beans have no proxies, and adding some could break injection.
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    @ConditionalOnBean(type = "net.javacrumbs.shedlock.spring.aop.MethodProxyScheduledLockAdvisor")
-    static Advisor evermindTaskOutcomeAdvisor() {
-      return new TaskOutcomeAdvisor();
+    static TaskOutcomes evermindTaskOutcomes() {
+      return new TaskOutcomes();
     }
 
     @Bean
@@ -79,6 +83,22 @@ public final class EvermindAutoConfiguration {
       return properties.shedlock().renew()
           ? EvermindLockProvider.renewing(client)
           : new EvermindLockProvider(client);
+    }
+  }
+
+  @Configuration(proxyBeanMethods = false)
+  @ConditionalOnClass({
+    LockProvider.class,
+    EvermindLockProvider.class,
+    TransactionAspectSupport.class
+  })
+  static class TransactionConfiguration {
+    // In ShedLock's other mode the beans have no proxies, and adding some could break injection.
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    @ConditionalOnBean(type = TaskOutcomes.SHEDLOCK_ADVISOR)
+    static Advisor evermindTaskTransactionAdvisor() {
+      return new TaskTransactionAdvisor();
     }
   }
 
