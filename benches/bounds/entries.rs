@@ -57,12 +57,12 @@ cases! {
     Action::Abandon(_) => locks::abandon_hands_over_64_keys;
     Action::Reattach(_) => locks::reattach_to_64_queues;
     Action::DetachNode { .. } => locks::detach_heavy_waits;
-    Action::ForceRelease(_) => locks::force_64_keys_with_all_records;
+    Action::ForceRelease(_) | Action::ForceReleaseBy(..) => locks::force_64_keys_with_all_records;
     Action::EvictWaiter(_) => locks::evict_heavy_wait;
     Action::SetLimit(_) => locks::limit_ends_10000_waits, locks::limit_as_api_keys_expire,
         locks::limit_as_node_fails;
     Action::Session(_) => locks::close_hands_over_64_keys;
-    Action::CloseSession(_) => locks::force_close_hands_over_64_keys;
+    Action::CloseSession(_) | Action::CloseSessionBy(..) => locks::force_close_hands_over_64_keys;
     Action::KeepSessions(_) => locks::keep_1000_sessions;
     Action::Expire => expiry::expire_leases, expiry::expire_waits_of_4000_clients,
         expiry::expire_waits_in_1000_queues,

@@ -56,7 +56,8 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         }
         Action::Session(command) => return session::run(t, *command),
         Action::KeepSessions(all) => return Ok(session::keep_all(t, all)),
-        Action::ForceRelease(force) => return force::release(t, force),
+        Action::ForceRelease(force) => return force::release(t, force, None),
+        Action::ForceReleaseBy(force, by) => return force::release(t, force, Some(by)),
         Action::SetLimit(set) => return force::set_limit(t, set),
         Action::AddFreeze(add) => return freeze::add(t, add),
         Action::ChangeFreeze(change) => return freeze::change(t, change),
@@ -93,7 +94,8 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
             return Ok(Outcome::Audited(state.audit_log.add(entry, state.wall_ms)));
         }
         Action::JoinMember(join) => return state.cluster.join(join).map(Outcome::MemberAdded),
-        Action::CloseSession(close) => return session::force_close(t, close),
+        Action::CloseSession(close) => return session::force_close(t, close, None),
+        Action::CloseSessionBy(close, by) => return session::force_close(t, close, Some(by)),
         Action::EvictWaiter(evict) => force::evict(t, evict)?,
         Action::AddApiKey { hash, tenant } => accounts::add_api_key(t, hash, &tenant)?,
         Action::UpdateLicence(update) => accounts::update_licence(t, update)?,

@@ -121,7 +121,7 @@ pub use format::record;
 pub use model::{
     audit, claim, cluster_version, command, conditional, description, details, freeze, key_set,
     key_terms, licence, limits, lineage, lock_event, logout, member, metering, names, outcome,
-    session, stage, trust_rule, view,
+    search, session, stage, trust_rule, view, warning,
 };
 pub(crate) use model::{
     client_operation, ids, job_outcome, key_selection, lock_mode, pattern, request,

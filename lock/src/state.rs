@@ -25,6 +25,7 @@ use receipts::{ReceiptKey, Receipts};
 use sessions::Sessions;
 
 use crate::claim::LockMode;
+use crate::cluster_version::CLUSTER_VERSION_6;
 use crate::collections::{CowMap, HashKey};
 use crate::conditional::{ReceiptId, TargetState};
 use crate::freeze::{FreezeRecord, FreezeView};
@@ -32,7 +33,9 @@ use crate::ids::{NodeId, SessionId};
 use crate::job_outcome::JobOutcome;
 use crate::key_set::KeySet;
 use crate::lineage::Lineage;
-use crate::lock_event::{AcquireParams, EventDetails, LockChange, LockEvent, LockUse, WaitEnd};
+use crate::lock_event::{
+    AcquireParams, EventDetails, Forced, LockChange, LockEvent, LockUse, WaitEnd,
+};
 use crate::names::{Holder, Owner, Resource, TenantId};
 use crate::outcome::Refusal;
 
@@ -131,12 +134,20 @@ impl State {
         }
     }
 
+    /// Returns `true` if every node derives the events of cluster version 6 from an entry.
+    pub(crate) fn has_version_6(&self) -> bool {
+        self.cluster.settings().cluster_version >= CLUSTER_VERSION_6
+    }
+
     /// Emits a lock event for each key of a grant or wait. `lead` is the lock of the first key, or
     /// the granted member of a pool.
     pub(crate) fn emit_event(&mut self, lead: &Resource, subject: Subject<'_>, change: LockChange) {
         let description = self.descriptions.get(lead, subject.holder);
         let has_details = description.is_some() || subject.mode != LockMode::Exclusive;
         let asked = subject.waiter.map(|waiter| waiter.params(description));
+        let is_arrival = matches!(change, LockChange::Queued(_) | LockChange::Granted(..));
+        let request = subject.waiter.filter(|_| is_arrival && self.has_version_6());
+        let api_key = request.and_then(|waiter| Some(waiter.attached.last()?.caller));
         for resource in lead.each(subject.keys) {
             if matches!(change, LockChange::WaitEnded(_, WaitEnd::OtherMember))
                 && *resource == *lead
@@ -158,6 +169,7 @@ impl State {
                 }),
                 asked: asked.unwrap_or_default(),
                 outcome: None,
+                api_key,
             });
         }
     }
@@ -180,6 +192,7 @@ impl State {
                 ..asked
             },
             outcome: None,
+            api_key: None,
         });
     }
 
@@ -200,6 +213,7 @@ impl State {
                 details: Some(Box::new(EventDetails::Admission(by.clone()))),
                 asked: AcquireParams::default(),
                 outcome: None,
+                api_key: None,
             });
         }
     }
@@ -215,6 +229,30 @@ impl State {
         for event in events.take_while(|event| event.change == change) {
             event.outcome = outcome.cloned();
         }
+    }
+
+    /// Adds the cause to the events of a forced release that begin at the index `first`.
+    pub(crate) fn note_forced(&mut self, first: usize, fencing_token: u64, forced: &Forced) {
+        let change = LockChange::ForceReleased(fencing_token);
+        let events = self.lock_events[first..].iter_mut();
+        for event in events.take_while(|event| event.change == change) {
+            let description = event.description().cloned().unwrap_or_default();
+            let details = EventDetails::Forced(description, event.mode(), forced.clone());
+            event.details = Some(Box::new(details));
+        }
+    }
+
+    /// Emits the outcome of work under a grant that goes on.
+    pub(crate) fn note_finished(
+        &mut self,
+        lead: &Resource,
+        subject: Subject<'_>,
+        fencing_token: u64,
+        outcome: &JobOutcome,
+    ) {
+        let (change, first) = (LockChange::Finished(fencing_token), self.lock_events.len());
+        self.emit_event(lead, subject, change);
+        self.note_outcome(first, change, Some(outcome));
     }
 
     /// Returns the freeze that refuses a new stage of `holder`'s grant: of several, the last to end.
@@ -261,6 +299,7 @@ impl State {
             ))),
             asked: AcquireParams::default(),
             outcome: None,
+            api_key: None,
         });
     }
 

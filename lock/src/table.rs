@@ -10,6 +10,7 @@ mod snapshot;
 #[cfg(test)]
 mod snapshot_tests;
 mod stages;
+mod warnings;
 
 use std::mem::take;
 

@@ -12,6 +12,7 @@
 
 pub mod advice;
 mod arrivals;
+mod ended_waits;
 mod failovers;
 mod hashing;
 mod histogram;
@@ -26,6 +27,7 @@ mod shared;
 mod summary;
 
 pub use self::arrivals::{Arrival, ArrivalEnd};
+pub use self::ended_waits::EndedWaits;
 pub use self::lock_statistics::{ARRIVALS_OF_MAX, LockStatistics, RECORDS_MAX};
 pub use self::period::Counts;
 pub use self::shared::SharedStatistics;

@@ -163,6 +163,7 @@ impl LockRecord {
             | LockChange::Downgraded(_)
             | LockChange::ReleaseDeferred(_)
             | LockChange::Admitted(_)
+            | LockChange::Finished(_)
             | LockChange::Frozen
             | LockChange::Unfrozen(_)
             | LockChange::LimitChanged(_) => {}

@@ -7,6 +7,7 @@ use evermind_lock::names::{Resource, TenantId};
 use parking_lot::Mutex;
 
 use crate::arrivals::Arrival;
+use crate::ended_waits::EndedWaits;
 use crate::lock_statistics::LockStatistics;
 use crate::summary::LockSummary;
 
@@ -14,6 +15,8 @@ use crate::summary::LockSummary;
 #[derive(Debug)]
 pub struct SharedStatistics {
     statistics: Mutex<LockStatistics>,
+    /// The long waits that have recently ended.
+    pub ended_waits: EndedWaits,
 }
 
 impl SharedStatistics {
@@ -21,6 +24,7 @@ impl SharedStatistics {
     pub fn new(since_ms: u64) -> Self {
         Self {
             statistics: Mutex::new(LockStatistics::new(since_ms)),
+            ended_waits: EndedWaits::default(),
         }
     }
 

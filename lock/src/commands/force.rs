@@ -6,7 +6,7 @@ use crate::description::{ClaimId, Description};
 use crate::ids::KeyId;
 use crate::key_terms::Permission;
 use crate::limits::{FORCED_RELEASE_MS, LEASE_MS_MAX, PERMITS_MAX};
-use crate::lock_event::{AcquireParams, LockChange};
+use crate::lock_event::{AcquireParams, Forced, LockChange};
 use crate::names::{Holder, Owner, Reason, Resource};
 use crate::outcome::{HeldReason, Outcome, Refusal};
 use crate::state::accounts::Caller;
@@ -22,7 +22,11 @@ use crate::transition::Transition;
 /// The holder learns of this only at its next renewal. So unless the release is immediate, the
 /// grant passes to a placeholder holder, which keeps others out until the lease and its lock delay
 /// have ended. The lock is *closed* for that time. A retry gets the time that remains.
-pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Outcome, Refusal> {
+pub(super) fn release(
+    t: &mut Transition<'_>,
+    force: ForceRelease,
+    by: Option<Owner>,
+) -> Result<Outcome, Refusal> {
     let (resource, caller) = authorized(t, force.caller, force.resource)?;
     let token = force.fencing_token;
     t.expire_due_grants(&resource);
@@ -53,12 +57,18 @@ pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Out
         return Err(Refusal::NeedsImmediate);
     }
     if !holder.is_forced() {
-        remember(t, &lead, token, owner.clone(), force.reason);
+        remember(t, &lead, token, owner.clone(), force.reason.clone());
     }
+    let first_event = t.state.lock_events.len();
     match until_ms {
         None => t.end_grant(&lead, token, LockChange::ForceReleased),
         Some(_) if holder.is_forced() => {}
         Some(until_ms) => keep_closed(t, &lead, token, until_ms),
+    }
+    if let Some(by) = by {
+        let reason = Some(force.reason);
+        t.state
+            .note_forced(first_event, token, &Forced { by, reason });
     }
     Ok(released(owner, closed_ms))
 }

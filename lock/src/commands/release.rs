@@ -145,18 +145,22 @@ pub(super) fn release_lock(
     let (change, result) = match t.state.held_by(resource, holder) {
         Ok((lock, grant)) if after_ms > 0 => {
             let lead = resource.first_lock(lock.grants.keys()).into_owned();
-            let anonymous = Holder::released(grant.fencing_token);
+            let token = grant.fencing_token;
+            let anonymous = Holder::released(token);
             let now_ms = t.now_ms();
-            let options = lock.grants.options_of(grant.fencing_token).clone();
+            let options = lock.grants.options_of(token).clone();
             let latest_ms = lock.latest_end_ms(grant).unwrap_or(u64::MAX);
             crate::mutant!(AfterEndsWithLease: let latest_ms = grant.expires_at_ms);
             let until_ms = now_ms.saturating_add(after_ms).min(latest_ms).max(now_ms);
-            let change = LockChange::ReleaseDeferred(grant.fencing_token);
+            let change = LockChange::ReleaseDeferred(token);
             let subject = Subject {
                 held_ms: Some(grant.origin.held_ms(now_ms)),
                 ..Subject::holder(holder, options.mode, options.keys.all())
             };
             t.state.emit_event(&lead, subject, change);
+            if let Some(outcome) = outcome.filter(|_| t.state.has_version_6()) {
+                t.state.note_finished(&lead, subject, token, outcome);
+            }
             t.state.descriptions.pass_to(&lead, holder, &anonymous);
             t.state.locks.release_after(&lead, holder, until_ms, now_ms);
             let deferred = Outcome::ReleaseDeferred {

@@ -3,6 +3,7 @@
 use super::idempotency::look_up;
 use crate::ids::{KeyId, SessionId};
 use crate::key_terms::Permission;
+use crate::names::Owner;
 use crate::outcome::{Missing, Outcome, Refusal};
 use crate::request::OperationKind;
 use crate::session::{CloseSession, Session, SessionCommand, SessionStep};
@@ -64,11 +65,11 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
             let ends_ms = now_ms.saturating_add(ttl_ms);
             t.state.sessions.change(id, |session| {
                 session.ends_ms = ends_ms;
-                session.is_supervised |= command.step == SessionStep::KeepSupervised;
+                session.additions.is_supervised |= command.step == SessionStep::KeepSupervised;
             });
             Ok(opened(t, ends_ms - now_ms))
         }
-        SessionStep::Close | SessionStep::CloseSupervised => {
+        SessionStep::Close | SessionStep::CloseSupervised(_) => {
             // After a forced close, the session's owner notices and closes the session too, as part
             // of its clean-up. Other processes may still be using the session's locks, so that
             // close must not free them.
@@ -77,7 +78,7 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
                 .filter(|session| session.forced_ms.is_none())
                 .ok_or(NOT_FOUND)?;
             // The supervisor closes the session when its job has ended, or else the session expires.
-            if session.is_supervised
+            if session.additions.is_supervised
                 && command.step == SessionStep::Close
                 && !crate::mutant!(SupervisionIgnored)
             {
@@ -85,9 +86,12 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
                 return Ok(Outcome::SessionOpen { expires_in_ms });
             }
             let closed_ms = Some(close_ms(t));
-            t.state
-                .sessions
-                .change(id, |session| session.closed_ms = closed_ms);
+            t.state.sessions.change(id, |session| {
+                session.closed_ms = closed_ms;
+                if let SessionStep::CloseSupervised(outcome) = command.step {
+                    session.additions.outcome = outcome;
+                }
+            });
             Ok(Outcome::Done)
         }
     }
@@ -101,6 +105,7 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
 pub(super) fn force_close(
     t: &mut Transition<'_>,
     command: CloseSession,
+    by: Option<Owner>,
 ) -> Result<Outcome, Refusal> {
     let mut tenant = command.tenant;
     if let Some(key) = command.caller {
@@ -123,6 +128,7 @@ pub(super) fn force_close(
     t.state.sessions.change(id, |session| {
         session.runs_out = true;
         session.forced_ms.get_or_insert(at_ms);
+        session.additions.forced_by = session.additions.forced_by.take().or(by);
         session.closed_ms = is_immediate.then_some(at_ms);
     });
     let closed_ms = if command.is_immediate { 0 } else { left_ms };

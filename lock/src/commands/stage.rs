@@ -6,12 +6,13 @@
 //! 2. A grant expires no earlier than its live stage. A release that does not name the stage is
 //!    *pending*: it only shortens the grant to the stage, so the grant expires if the stage lapses.
 
+use crate::job_outcome::JobOutcome;
 use crate::key_set::KeySet;
 use crate::limits::{HOLDING_BYTES, LEASE_MS_MAX, OWNER_BYTES_MAX, STAGE_BYTES};
 use crate::names::{Holder, Owner, Resource};
 use crate::outcome::Refusal;
 use crate::stage::{PendingRelease, Stage, StageName, StageRequest, StageStep};
-use crate::state::State;
+use crate::state::{State, Subject};
 use crate::transition::Transition;
 
 const RELEASED: Refusal = Refusal::GrantEnded { attempts: 0 };
@@ -57,7 +58,7 @@ pub(super) fn named<'a>(
 pub(super) fn conflict(step: &StageStep) -> Refusal {
     match step {
         StageStep::Start { .. } => Refusal::StageBlocked,
-        StageStep::Renew(_) | StageStep::End => Refusal::StageEnded,
+        StageStep::Renew(_) | StageStep::End(_) => Refusal::StageEnded,
     }
 }
 
@@ -85,7 +86,7 @@ pub(super) fn step(
         Some(_) => return Err(conflict(&request.step)),
         None => start(t, resource, holder, request)?,
     };
-    let due = if let Some(terms) = terms {
+    let mut due = if let Some(terms) = terms {
         let lease_ms = terms.lease_ms.clamp(1, LEASE_MS_MAX);
         stage.renew(lease_ms.min(allowed_ms), now_ms);
         None
@@ -93,7 +94,34 @@ pub(super) fn step(
         stage.end(now_ms)
     };
     t.state.locks.set_stage(resource, holder, &stage);
+    if let StageStep::End(Some(outcome)) = &request.step {
+        report(t, resource, holder, outcome)?;
+        // The release was sent before the work ended, so it cannot know better.
+        if let Some(due) = due.as_mut().filter(|_| !outcome.is_success) {
+            due.outcome = None;
+        }
+    }
     Ok((stage, due))
+}
+
+/// Emits the outcome of a stage.
+fn report(
+    t: &mut Transition<'_>,
+    resource: &Resource,
+    holder: &Holder,
+    outcome: &JobOutcome,
+) -> Result<(), Refusal> {
+    let (lock, grant) = t.state.held_by(resource, holder)?;
+    let token = grant.fencing_token;
+    let options = lock.grants.options_of(token).clone();
+    let keys = options.keys.all();
+    let subject = Subject {
+        held_ms: Some(grant.origin.held_ms(t.now_ms())),
+        ..Subject::holder(holder, options.mode, keys)
+    };
+    t.state
+        .note_finished(&resource.first_lock(keys), subject, token, outcome);
+    Ok(())
 }
 
 /// Checks the limits and the freezes for a new stage, and returns that stage.

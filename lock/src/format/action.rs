@@ -17,8 +17,9 @@ impl Action {
                 SessionStep::Open { .. } | SessionStep::KeepAlive | SessionStep::Close => {
                     CLUSTER_VERSION_5
                 }
-                SessionStep::KeepSupervised | SessionStep::CloseSupervised => CLUSTER_VERSION_6,
+                SessionStep::KeepSupervised | SessionStep::CloseSupervised(_) => CLUSTER_VERSION_6,
             },
+            Self::ForceReleaseBy(..) | Self::CloseSessionBy(..) => CLUSTER_VERSION_6,
             Self::Abandon(_)
             | Self::Reattach(_)
             | Self::DetachNode { .. }

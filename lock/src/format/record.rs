@@ -16,7 +16,7 @@ use crate::logout::{LoginGroup, Logouts};
 use crate::member::Member;
 use crate::names::{Resource, TenantId};
 pub use crate::request::{ClientKey, IdempotencyId, KeyDigest, OperationKind};
-pub use crate::session::Session;
+pub use crate::session::{Session, SessionAdditions};
 use crate::state::accounts::revocations::Revocations;
 use crate::state::cluster::Settings;
 pub use crate::state::dedup::client_record::ClientRecord;
@@ -132,16 +132,17 @@ pub enum Record {
     Freeze(FreezeRecord),
     Receipt(Receipt),
     Sweep(Sweep),
-    /// A session that only its supervisor can close. Its key is [`RecordKey::Session`].
-    SupervisedSession(Session),
+    /// A session with state of cluster version 6. Its key is [`RecordKey::Session`].
+    SessionWith(Session, SessionAdditions),
 }
 
 impl From<Session> for Record {
-    fn from(session: Session) -> Self {
-        if session.is_supervised {
-            Self::SupervisedSession(session)
-        } else {
+    fn from(mut session: Session) -> Self {
+        let additions = std::mem::take(&mut session.additions);
+        if additions == SessionAdditions::default() {
             Self::Session(session)
+        } else {
+            Self::SessionWith(session, additions)
         }
     }
 }
@@ -151,7 +152,7 @@ impl Record {
     pub fn cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Lock(lock) => lock.cluster_version(),
-            Self::SupervisedSession(_) => CLUSTER_VERSION_6,
+            Self::SessionWith(..) => CLUSTER_VERSION_6,
             // The outcomes in other records can be as new as the table. This record is read first, so
             // an older binary reports the version, and does not take them for damage.
             Self::Meta(meta) => meta.cluster.cluster_version.max(CLUSTER_VERSION_5),

@@ -19,5 +19,6 @@ pub const CLUSTER_VERSION_MAX: ClusterVersion = CLUSTER_VERSION_6;
 
 /// The first cluster version, of release 0.4.0. Unpublished builds used the lower numbers.
 pub const CLUSTER_VERSION_5: ClusterVersion = 5;
-/// The cluster version of release 0.5.0. It adds [stages](crate::stage) and supervised sessions.
+/// The cluster version of release 0.5.0. It adds [stages](crate::stage), supervised sessions, and the
+/// outcomes, API keys and causes in [lock events](crate::lock_event).
 pub const CLUSTER_VERSION_6: ClusterVersion = 6;

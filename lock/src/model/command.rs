@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::audit::AuditEntry;
 pub use crate::claim::{Claim, ClaimOptions, KeySelection, LockMode};
 pub use crate::client_operation::{ClientOperation, Settled};
-use crate::cluster_version::ClusterVersion;
+use crate::cluster_version::{CLUSTER_VERSION_6, ClusterVersion};
 pub use crate::conditional::Conditional;
 pub use crate::description::Description;
 pub use crate::freeze::{AddFreeze, AdmitWaiter, ChangeFreeze, RemoveFreeze};
@@ -19,7 +19,7 @@ use crate::licence::Period;
 use crate::logout::{Login, LoginGroup};
 use crate::member::Role;
 pub use crate::member::{ChangeMember, InitialMember, Initialize, JoinMember, MemberReport};
-use crate::names::{AuditText, Holder, LicenceName, NodeName, Reason, Resource, TenantId};
+use crate::names::{AuditText, Holder, LicenceName, NodeName, Owner, Reason, Resource, TenantId};
 pub use crate::request::{Idempotency, RequestName};
 pub use crate::session::{CloseSession, SessionCommand, SessionStep};
 pub use crate::stage::{StageName, StageRequest, StageStep, StageTerms};
@@ -217,6 +217,10 @@ pub enum Action {
     ChangeFreeze(ChangeFreeze),
     /// Grants one waiter in spite of freezes.
     AdmitWaiter(AdmitWaiter),
+    /// [`Self::ForceRelease`] with the caller's name, for the events. Needs cluster version 6.
+    ForceReleaseBy(ForceRelease, Owner),
+    /// [`Self::CloseSession`] with the caller's name, for the events. Needs cluster version 6.
+    CloseSessionBy(CloseSession, Owner),
 }
 
 impl Action {
@@ -243,11 +247,11 @@ impl Action {
             Action::UpdateLicence(_) => "update-licence",
             Action::BeginAudit(_) => "begin-audit",
             Action::EndAudit { .. } => "end-audit",
-            Action::ForceRelease(_) => "force-release",
+            Action::ForceRelease(_) | Action::ForceReleaseBy(..) => "force-release",
             Action::EvictWaiter(_) => "evict-waiter",
             Action::Session(_) | Action::KeepSessions(_) => "session",
             Action::SetLimit(_) => "set-limit",
-            Action::CloseSession(_) => "close-session",
+            Action::CloseSession(_) | Action::CloseSessionBy(..) => "close-session",
             Action::EndHoldOff => "end-hold-off",
             Action::Initialize(_) => "initialize",
             Action::AdmitName { .. } => "admit-name",
@@ -262,6 +266,17 @@ impl Action {
             Action::RemoveFreeze(_) => "remove-freeze",
             Action::ChangeFreeze(_) => "change-freeze",
             Action::AdmitWaiter(_) => "admit-waiter",
+        }
+    }
+
+    /// Adds the caller's name to a forced release or close, if `cluster_version` can store it.
+    #[must_use]
+    pub fn by(self, name: Owner, cluster_version: ClusterVersion) -> Self {
+        match self {
+            _ if cluster_version < CLUSTER_VERSION_6 => self,
+            Action::ForceRelease(force) => Action::ForceReleaseBy(force, name),
+            Action::CloseSession(close) => Action::CloseSessionBy(close, name),
+            _ => self,
         }
     }
 

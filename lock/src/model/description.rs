@@ -21,6 +21,12 @@ impl Description {
         self.owner.is_none() && self.metadata.is_none()
     }
 
+    /// Returns `true` for a candidate of an election. Metadata is stored in compact form.
+    pub(crate) fn is_candidate(&self) -> bool {
+        let metadata = self.metadata.as_ref();
+        metadata.is_some_and(|json| json.as_str().contains(r#""election":true"#))
+    }
+
     pub(crate) fn or(&self, defaults: &Self) -> Self {
         Self {
             owner: self.owner.as_ref().or(defaults.owner.as_ref()).cloned(),

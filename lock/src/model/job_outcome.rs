@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::names::OutcomeMessage;
 
-/// The result of the work under a lock, as its release reports it. It appears in the lock's history,
+/// The result of the work under a lock, as its holder reports it. It appears in the lock's history,
 /// and affects no rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobOutcome {

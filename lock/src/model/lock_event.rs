@@ -5,8 +5,9 @@ use serde::{Deserialize, Serialize};
 use crate::claim::LockMode;
 use crate::description::Description;
 use crate::freeze::FreezeView;
+use crate::ids::KeyId;
 pub use crate::job_outcome::JobOutcome;
-use crate::names::{Owner, Resource};
+use crate::names::{Owner, Reason, Resource};
 use crate::outcome::{HeldReason, RevokeReason};
 
 /// A change to a lock or its queue. All nodes emit the same events in the same order.
@@ -24,9 +25,28 @@ pub struct LockEvent {
     pub details: Option<Box<EventDetails>>,
     /// The acquire's parameters. All zero if the event does not concern an acquire request.
     pub asked: AcquireParams,
-    /// The outcome that a release reported. Only on [`LockChange::Released`] and
-    /// [`LockChange::ReleaseDeferred`].
+    /// The outcome that the holder reported. Only on [`LockChange::Released`],
+    /// [`LockChange::ReleaseDeferred`] and [`LockChange::Finished`].
     pub outcome: Option<JobOutcome>,
+    /// The API key of the request. Only on [`LockChange::Queued`] and [`LockChange::Granted`], from
+    /// cluster version 6.
+    pub api_key: Option<KeyId>,
+}
+
+/// The caller and the reason of a forced release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forced {
+    /// The name of the caller.
+    pub by: Owner,
+    /// The reason that was given; `None` for the forced close of a session, which takes none.
+    pub reason: Option<Reason>,
+}
+
+impl Forced {
+    /// Returns the name and the reason, if there is one.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(self.by.as_str()).chain(self.reason.as_ref().map(Reason::as_str))
+    }
 }
 
 /// The parts of a [`LockEvent`] that most events lack.
@@ -34,6 +54,8 @@ pub struct LockEvent {
 pub enum EventDetails {
     /// The client's owner label, metadata and lock mode.
     Client(Description, LockMode),
+    /// The labels and the lock mode of a force-released client, and the cause.
+    Forced(Description, LockMode, Forced),
     /// The freeze, as of the event.
     Freeze(FreezeView),
     /// The name of the caller that admitted a waiter.
@@ -72,7 +94,9 @@ impl LockEvent {
     /// Returns the client's owner label and metadata.
     pub fn description(&self) -> Option<&Description> {
         match self.details.as_deref()? {
-            EventDetails::Client(description, _) => Some(description),
+            EventDetails::Client(description, _) | EventDetails::Forced(description, ..) => {
+                Some(description)
+            }
             EventDetails::Freeze(_) | EventDetails::Admission(_) => None,
         }
     }
@@ -80,7 +104,7 @@ impl LockEvent {
     /// Returns the client's lock mode.
     pub fn mode(&self) -> LockMode {
         match self.details.as_deref() {
-            Some(EventDetails::Client(_, mode)) => *mode,
+            Some(EventDetails::Client(_, mode) | EventDetails::Forced(_, mode, _)) => *mode,
             Some(EventDetails::Freeze(_) | EventDetails::Admission(_)) | None => {
                 LockMode::Exclusive
             }
@@ -91,7 +115,7 @@ impl LockEvent {
     pub fn freeze(&self) -> Option<&FreezeView> {
         match self.details.as_deref()? {
             EventDetails::Freeze(freeze) => Some(freeze),
-            EventDetails::Client(..) | EventDetails::Admission(_) => None,
+            _ => None,
         }
     }
 
@@ -99,8 +123,25 @@ impl LockEvent {
     pub fn admitted_by(&self) -> Option<&Owner> {
         match self.details.as_deref()? {
             EventDetails::Admission(name) => Some(name),
-            EventDetails::Client(..) | EventDetails::Freeze(_) => None,
+            _ => None,
         }
+    }
+
+    /// Returns the cause of a [`LockChange::ForceReleased`], from cluster version 6.
+    pub fn forced(&self) -> Option<&Forced> {
+        match self.details.as_deref()? {
+            EventDetails::Forced(.., forced) => Some(forced),
+            _ => None,
+        }
+    }
+
+    /// Returns the time that the request has spent in the queue, in ms, if the event ends a wait.
+    pub fn waited_ms(&self) -> Option<u64> {
+        matches!(
+            self.change,
+            LockChange::WaitEnded(..) | LockChange::Granted(_, Some(_))
+        )
+        .then(|| self.at_ms.saturating_sub(self.asked.since_ms))
     }
 }
 
@@ -143,6 +184,9 @@ pub enum LockChange {
     /// The grant with this fencing token, earlier in the same entry, was made by an admission: see
     /// [`LockEvent::admitted_by`]. Used only for the history.
     Admitted(u64),
+    /// Work under the grant with this fencing token has reported its outcome, and the lock is not
+    /// free: after a [`Self::ReleaseDeferred`], or at the end of a stage. From cluster version 6.
+    Finished(u64),
 }
 
 /// The reason why a freeze ended.

@@ -4,9 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::description::Description;
 use crate::ids::{KeyId, SessionId};
+use crate::job_outcome::JobOutcome;
 use crate::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
 use crate::lock_event::SessionEnd;
-use crate::names::TenantId;
+use crate::names::{Owner, TenantId};
 use crate::request::Idempotency;
 
 /// A request to open, keep alive or close a session.
@@ -40,8 +41,9 @@ pub enum SessionStep {
     /// Resets the session's time to live, and marks it as supervised: a job runs under its locks. Needs
     /// cluster version 6.
     KeepSupervised,
-    /// Closes the session, even if it is supervised. Needs cluster version 6.
-    CloseSupervised,
+    /// Closes the session, even if it is supervised. Its locks are released with the outcome of its
+    /// job. Needs cluster version 6.
+    CloseSupervised(Option<JobOutcome>),
 }
 
 impl SessionStep {
@@ -84,10 +86,20 @@ pub struct Session {
     /// True if keep-alives and acquires are refused, after a restore from a backup or a forced close.
     pub(crate) runs_out: bool,
     pub(crate) forced_count: u64,
-    /// True if only [`SessionStep::CloseSupervised`] closes the session. The layout is frozen, so the
-    /// variant of the record stores this.
+    /// The layout is frozen, so a variant of the record stores these.
     #[serde(skip)]
+    pub(crate) additions: SessionAdditions,
+}
+
+/// The state of a session that needs cluster version 6.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionAdditions {
+    /// True if only [`SessionStep::CloseSupervised`] closes the session.
     pub(crate) is_supervised: bool,
+    /// The outcome that the close has reported. Its grants can end in later entries.
+    pub(crate) outcome: Option<JobOutcome>,
+    /// The name of the first caller that has closed the session by force.
+    pub(crate) forced_by: Option<Owner>,
 }
 
 impl Session {
@@ -112,7 +124,7 @@ impl Session {
             description,
             runs_out: false,
             forced_count: 0,
-            is_supervised: false,
+            additions: SessionAdditions::default(),
         }
     }
 

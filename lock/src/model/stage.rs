@@ -39,8 +39,8 @@ pub enum StageStep {
     /// Renews the stage during its work. Starts it if the cluster does not know it, as after an
     /// upgrade or a restore.
     Renew(StageTerms),
-    /// Ends the stage, and keeps the grant unless a release is pending.
-    End,
+    /// Ends the stage with the outcome of its work, and keeps the grant unless a release is pending.
+    End(Option<JobOutcome>),
 }
 
 impl StageStep {
@@ -48,7 +48,7 @@ impl StageStep {
     pub fn terms(&self) -> Option<&StageTerms> {
         match self {
             Self::Start { terms, .. } | Self::Renew(terms) => Some(terms),
-            Self::End => None,
+            Self::End(_) => None,
         }
     }
 }

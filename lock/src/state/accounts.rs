@@ -195,6 +195,18 @@ impl Accounts {
         Ok(caller)
     }
 
+    /// Returns the API key `only`, or else those that were used after `since_ms`, with their licences.
+    pub(crate) fn keys_in_use(
+        &self,
+        only: Option<KeyId>,
+        since_ms: u64,
+    ) -> impl Iterator<Item = (KeyId, LicenceId)> {
+        let ids = only.unwrap_or(KeyId(0))..=only.unwrap_or(KeyId(u64::MAX));
+        let keys = self.index.keys.range(ids);
+        keys.filter(move |(_, key)| only.is_some() || key.used_ms > Some(since_ms))
+            .map(|(id, key)| (*id, key.licence))
+    }
+
     pub(crate) fn tenant_of(&self, key: KeyId) -> Option<&TenantId> {
         let known = self.index.keys.get(&key)?;
         let licence = self.licences.get(&known.licence)?;

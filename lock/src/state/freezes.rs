@@ -75,6 +75,17 @@ impl Freezes {
             .chain(self.index.of_target(&resource.tenant, own))
     }
 
+    /// Returns the records of a tenant's freezes that have recently ended.
+    pub(crate) fn ended(&self, tenant: &TenantId) -> impl Iterator<Item = &FreezeRecord> {
+        let ids = self.index.tombstones.items(tenant);
+        ids.chain(self.index.unswept.items(tenant))
+            .filter_map(|id| {
+                let (tenant, id) = (tenant.clone(), id.clone());
+                self.records.get(&FreezeKey { tenant, id })
+            })
+            .filter(|record| record.freeze().is_none())
+    }
+
     #[inline]
     pub(crate) fn is_frozen(&self, resource: &Resource) -> bool {
         self.has_any(&resource.tenant) && self.has_freeze_over(resource)

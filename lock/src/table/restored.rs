@@ -191,8 +191,9 @@ impl TableView {
                     Record::Meta(meta)
                 }
                 Record::Lock(lock) => Record::Lock(lock.restored(now_ms, &sessions)?),
-                Record::Session(session) | Record::SupervisedSession(session) => {
-                    session.restored(now_ms)?.into()
+                Record::Session(session) => Record::Session(session.restored(now_ms)?),
+                Record::SessionWith(session, additions) => {
+                    Record::SessionWith(session.restored(now_ms)?, additions)
                 }
                 Record::Freeze(record) if record.is_in_force(now_ms) => {
                     Record::Freeze(FreezeRecord {

@@ -404,8 +404,8 @@ impl TableView {
                 let releases = Arc::make_mut(&mut self.forced_releases);
                 releases.insert(id, forced).is_some()
             }
-            (key @ RecordKey::Session(_), Record::SupervisedSession(mut session)) => {
-                session.is_supervised = true;
+            (key @ RecordKey::Session(_), Record::SessionWith(mut session, additions)) => {
+                session.additions = additions;
                 return self.add(key, Record::Session(session), has_meta, tenants, leads);
             }
             (RecordKey::Session(id), Record::Session(mut session)) => {

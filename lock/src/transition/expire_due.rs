@@ -8,7 +8,7 @@ use super::Transition;
 use crate::claim::Claim;
 use crate::ids::{KeyId, OpId};
 use crate::limits::EXPIRED_KEYS_PER_UNIT;
-use crate::lock_event::{LockChange, SessionEnd};
+use crate::lock_event::{Forced, LockChange, SessionEnd};
 use crate::names::{Holder, Key, Resource};
 use crate::outcome::{Limit, Refusal, RevokeReason};
 use crate::session::Session;
@@ -198,6 +198,9 @@ impl Transition<'_> {
             Some(SessionEnd::Expired) | None => LockChange::Expired,
         };
         let has_run_out = !is_released && !is_closed;
+        // A lock that was released before the end of its session keeps the outcome of that release.
+        let of_session = session.filter(|_| !is_released);
+        let additions = of_session.map_or_default(|session| session.additions.clone());
         if let Some(session) = session.filter(|_| has_run_out) {
             // A lock delay counts from the end of the session.
             let end_ms = session.ends_ms;
@@ -205,9 +208,13 @@ impl Transition<'_> {
         }
         let (change, first_event) = (change(fencing_token), self.state.lock_events.len());
         self.remove_grant(resource, fencing_token, change, has_run_out);
-        if let Some(pending) = pending {
-            self.state
-                .note_outcome(first_event, change, pending.outcome.as_ref());
+        let outcome = pending.and_then(|pending| pending.outcome);
+        if let Some(outcome) = outcome.or(additions.outcome) {
+            self.state.note_outcome(first_event, change, Some(&outcome));
+        }
+        if let Some(by) = additions.forced_by {
+            let forced = Forced { by, reason: None };
+            self.state.note_forced(first_event, fencing_token, &forced);
         }
     }
 

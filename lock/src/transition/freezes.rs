@@ -76,6 +76,7 @@ impl State {
             details: Some(Box::new(EventDetails::Freeze(freeze))),
             asked: AcquireParams::default(),
             outcome: None,
+            api_key: None,
         });
     }
 

@@ -17,3 +17,4 @@ mod scripts;
 mod support;
 mod tenants;
 mod text;
+mod warnings;

@@ -314,8 +314,10 @@ fn event_text(event: &LockEvent) -> String {
         .outcome
         .as_ref()
         .map_or_else(String::new, |outcome| format!(" {outcome:?}"));
+    let key = event.api_key.map_or_default(|key| format!(" with {key:?}"));
+    let forced = event.forced().map_or_default(|by| format!(" {by:?}"));
     format!(
-        "@{at_ms} {}: {change:?}{mode}{owner}{held}{outcome}",
+        "@{at_ms} {}: {change:?}{mode}{owner}{key}{held}{outcome}{forced}",
         resource.key
     )
 }
@@ -346,7 +348,7 @@ fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
     let after = after.map(|key| Key::new(key).unwrap());
     let page = table.view().locks(
         &line.resource(0)?.tenant,
-        line.options.get("prefix").unwrap_or(&""),
+        *line.options.get("prefix").unwrap_or(&""),
         after.as_ref(),
         PageSize::listing(usize::try_from(line.option("limit", 100)?).unwrap()),
     );

@@ -122,7 +122,26 @@ fn initialize(line: &Line<'_>) -> Result<Initialize, String> {
 }
 
 #[allow(clippy::too_many_lines, reason = "one arm for each action")]
+/// Reads `failed=MESSAGE` or `succeeded=MESSAGE`.
+pub(crate) fn outcome(line: &Line<'_>) -> Option<JobOutcome> {
+    let failed = line.options.get("failed");
+    let message = failed.or(line.options.get("succeeded"))?;
+    Some(JobOutcome {
+        is_success: failed.is_none(),
+        message: OutcomeMessage::new(message).ok(),
+    })
+}
+
+/// Reads an action. `named=NAME` names the caller of a forced release or close.
 pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
+    let action = unnamed_action(line)?;
+    Ok(match line.options.get("named") {
+        Some(name) => action.by(Owner::new(name).unwrap(), u8::MAX),
+        None => action,
+    })
+}
+
+fn unnamed_action(line: &Line<'_>) -> Result<Action, String> {
     Ok(match line.word(0)? {
         "acquire" => Action::Acquire(acquire(line)?),
         "resume" => Action::Resume(Box::new(Resume {
@@ -142,7 +161,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
                 "keep" => SessionStep::KeepAlive,
                 "close" => SessionStep::Close,
                 "keep-supervised" => SessionStep::KeepSupervised,
-                "close-supervised" => SessionStep::CloseSupervised,
+                "close-supervised" => SessionStep::CloseSupervised(outcome(line)),
                 other => return Err(format!("no such step: {other}")),
             },
         })),
@@ -198,10 +217,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             holder: line.holder(2)?,
             fencing_token: line.given("token")?,
             after_ms: line.option("after", 0)?,
-            outcome: line.options.get("failed").map(|message| JobOutcome {
-                is_success: false,
-                message: OutcomeMessage::new(message).ok(),
-            }),
+            outcome: outcome(line),
             stage: crate::support::stages::name(line)?.map(Box::new),
             idempotency: line.idempotency()?,
         }),

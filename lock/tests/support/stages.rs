@@ -30,7 +30,7 @@ pub(crate) fn request(line: &Line<'_>) -> Result<Option<Box<StageRequest>>, Stri
             ignores_freezes: line.words.contains(&"ignore-freezes"),
         },
         (_, Some(lease_ms)) => StageStep::Renew(StageTerms { lease_ms, owner }),
-        _ if line.words.contains(&"end") => StageStep::End,
+        _ if line.words.contains(&"end") => StageStep::End(super::actions::outcome(line)),
         _ => return Err("a stage needs start=, renew= or end".to_owned()),
     };
     Ok(Some(Box::new(StageRequest { name, step })))

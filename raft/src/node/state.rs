@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::{LogPoint, Moment};
+use evermind_advice::retry_costs::RetryCosts;
 use evermind_lock::command::NodeId;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::{Event, Outcome};
@@ -36,6 +37,7 @@ pub(crate) struct NodeState {
     pub(crate) history: Arc<LockHistory>,
     pub(crate) counters: Counters,
     pub(crate) scripts: ScriptCache,
+    pub(crate) retry_costs: RetryCosts,
 }
 
 impl NodeState {
@@ -78,6 +80,7 @@ impl NodeState {
             history: Arc::new(history),
             counters: Counters::default(),
             scripts: ScriptCache::default(),
+            retry_costs: RetryCosts::new(std::time::Instant::now()),
         };
         (Arc::new(state), queue)
     }
@@ -121,6 +124,9 @@ impl Observer for NodeState {
             wall_ms: table.wall_ms(),
         };
         self.history.record(LogPoint { log_index, at }, events);
+        for wait in table.ended_waits(events) {
+            self.replica.statistics.ended_waits.add(wait);
+        }
     }
 
     fn persist(&self) {

@@ -33,6 +33,7 @@ fn happens(statistics: &mut LockStatistics, at_ms: u64, since_ms: u64, change: L
             caller: u32::try_from(since_ms).unwrap(),
         },
         outcome: None,
+        api_key: None,
     });
 }
 
@@ -127,6 +128,7 @@ fn refusals_during_a_long_lock_give_no_advice() {
             ..AcquireParams::default()
         },
         outcome: None,
+        api_key: None,
     });
     let is_advised = |known: &mut LockStatistics, at_ms| {
         let refused = LockChange::WaitEnded(1, WaitEnd::Refused(HeldReason::WindowPassed));
@@ -161,6 +163,7 @@ fn refusals_during_a_freeze_give_no_advice() {
                 ..AcquireParams::default()
             },
             outcome: None,
+            api_key: None,
         });
         assert_eq!(super::advise(&summary(known, 5_000)).is_empty(), is_frozen);
     }
@@ -216,6 +219,7 @@ fn contend(statistics: &mut LockStatistics, tenant: &str, keys: usize, times: us
             details: None,
             asked: AcquireParams::default(),
             outcome: None,
+            api_key: None,
         });
     }
 }
@@ -289,6 +293,7 @@ fn the_hottest_of_a_million_locks_are_known_in_12_mib() {
             details: None,
             asked: AcquireParams::default(),
             outcome: None,
+            api_key: None,
         };
         for change in changes {
             event.change = *change;

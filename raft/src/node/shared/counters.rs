@@ -34,6 +34,7 @@ impl Counters {
                 | LockChange::Unfrozen(_)
                 | LockChange::ReleaseDeferred(_)
                 | LockChange::Admitted(_)
+                | LockChange::Finished(_)
                 | LockChange::Used(_) => continue,
             };
             counter.fetch_add(1, Ordering::Relaxed);

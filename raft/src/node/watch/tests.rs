@@ -23,6 +23,7 @@ fn event(tenant: &str, key: &str, token: u64) -> LockEvent {
         details: None,
         asked: AcquireParams::default(),
         outcome: None,
+        api_key: None,
     }
 }
 

@@ -116,14 +116,14 @@ impl WriteLimits {
 /// Returns the API key that has requested an administrative action, such as a forced release.
 pub(crate) fn forcing_key(action: &Action) -> Option<KeyId> {
     match action {
-        Action::ForceRelease(force) => force.caller,
+        Action::ForceRelease(force) | Action::ForceReleaseBy(force, _) => force.caller,
         Action::EvictWaiter(evict) => evict.caller,
         Action::SetLimit(set) => set.caller,
         Action::AddFreeze(add) => add.caller,
         Action::ChangeFreeze(change) => change.caller,
         Action::AdmitWaiter(admit) => admit.caller,
         Action::RemoveFreeze(remove) => remove.caller,
-        Action::CloseSession(close) => close.caller,
+        Action::CloseSession(close) | Action::CloseSessionBy(close, _) => close.caller,
         _ => None,
     }
 }

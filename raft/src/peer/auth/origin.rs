@@ -58,6 +58,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         Action::Acquire(_)
         | Action::Resume(_)
         | Action::ForceRelease(_)
+        | Action::ForceReleaseBy(..)
         | Action::EvictWaiter(_)
         | Action::SetLimit(_)
         | Action::AddFreeze(_)
@@ -65,6 +66,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::AdmitWaiter(_)
         | Action::RemoveFreeze(_)
         | Action::CloseSession(_)
+        | Action::CloseSessionBy(..)
         | Action::EndHoldOff
         | Action::LogOut(..)
         | Action::Extend(_)

@@ -33,6 +33,7 @@ fn event(name: &str, change: LockChange) -> LockEvent {
         details: None,
         asked: AcquireParams::default(),
         outcome: None,
+        api_key: None,
     }
 }
 

@@ -197,7 +197,7 @@ async fn an_action_of_the_next_version_is_not_proposed_before_the_raise() {
     let command = SessionCommand {
         caller: KeyId(1),
         id: SessionId([1; 16]),
-        step: SessionStep::CloseSupervised,
+        step: SessionStep::CloseSupervised(None),
     };
     let decided = writer.decide(Action::Session(Box::new(command))).await;
     assert_eq!(decided, Err(NodeError::NotUpgraded));
