@@ -3,6 +3,7 @@
 //! `EVERMIND_PREVIOUS` is the earlier binary, and `EVERMIND_CLIENTS` the number of background
 //! clients. `cargo xtask upgrade rolling` builds both binaries and runs these tests.
 
+mod history;
 mod mistakes;
 mod pipelines;
 mod workload;
@@ -185,6 +186,8 @@ fn each_version_installs_the_snapshot_of_the_other() {
             });
             cluster.await_ready();
         });
+        // The follower has missed entries, so it copies the image of the other version.
+        assert!(!history::agreed(&cluster, "lock-").is_empty());
         println!("a snapshot was sent from {direction}");
     }
     holders.assert_kept();

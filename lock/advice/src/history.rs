@@ -21,6 +21,7 @@ mod query;
 mod reading;
 mod record;
 mod store;
+mod stored_record;
 mod time;
 
 use evermind_lock::freeze::FreezeView;
@@ -33,7 +34,7 @@ pub use self::job_prefix::{JOB_PREFIXES_MAX, JobPrefix};
 pub use self::jobs::{Job, JobReport};
 pub use self::lock::ENDED_PER_LOCK_MAX;
 pub use self::note::{End, LogPoint, Note};
-pub use self::query::{Filter, Position, Query};
+pub use self::query::{EventKind, Filter, Position, Query};
 pub use self::reading::{Page, Reading};
 pub use self::record::Entry;
 use self::store::Store;

@@ -35,10 +35,12 @@ fn ago(page: &HistoryPage, date: Option<&str>) -> String {
 
 /// Formats the records as a table. An optional column appears only if a record needs it. REFUSED
 /// counts the acquires that were refused during a grant. ADMITTED BY names the caller that let a
-/// request pass a freeze. `has_keys` adds the column KEY.
+/// request pass a freeze. API KEY appears if the records have several. `has_keys` adds the column KEY.
 pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
     let has_modes = page.records.iter().any(|record| mode(record).is_some());
-    let has_outcomes = page.records.iter().any(|record| record.outcome.is_some());
+    let has_outcomes = page.records.iter().any(|record| outcome(record).is_some());
+    let mut api_keys = page.records.iter().filter_map(|record| record.api_key.as_ref());
+    let has_api_keys = (api_keys.next()).is_some_and(|first| api_keys.any(|key| key != first));
     let has_refusals = page.records.iter().any(|record| record.refused.is_some());
     let has_admissions = page
         .records
@@ -52,7 +54,7 @@ pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
         )
     };
     let row = |record: &HistoryRecord| {
-        let ended = ago(page, record.finished_at());
+        let ended = ago(page, record.released_at.as_deref().or(record.ended_at.as_deref()));
         let mut row = vec![whole_seconds(&record.started_at), ended];
         row.extend(has_keys.then(|| record.key.clone()));
         row.extend([
@@ -63,8 +65,9 @@ pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
         row.extend(has_modes.then(|| mode(record).unwrap_or_else(|| "exclusive".to_owned())));
         row.extend(has_refusals.then(|| record.refused.unwrap_or(0).to_string()));
         row.extend([state(record), shown(record.owner.as_deref())]);
+        row.extend(has_api_keys.then(|| shown(record.api_key.as_deref())));
         row.extend(has_admissions.then(|| shown(record.admitted_by.as_deref())));
-        row.extend(has_outcomes.then(|| outcome(record)));
+        row.extend(has_outcomes.then(|| shown(outcome(record).as_deref())));
         row
     };
     let mut header = vec!["STARTED", "ENDED"];
@@ -73,6 +76,7 @@ pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
     header.extend(has_modes.then_some("MODE"));
     header.extend(has_refusals.then_some("REFUSED"));
     header.extend(["STATE", "OWNER"]);
+    header.extend(has_api_keys.then_some("API KEY"));
     header.extend(has_admissions.then_some("ADMITTED BY"));
     header.extend(has_outcomes.then_some("OUTCOME"));
     let rows: Vec<_> = page.records.iter().map(row).collect();
@@ -123,10 +127,11 @@ fn state(record: &HistoryRecord) -> String {
     }
 }
 
-fn outcome(record: &HistoryRecord) -> String {
-    match (&record.outcome, &record.outcome_message) {
-        (Some(outcome), Some(message)) => format!("{outcome}: {message}"),
-        (Some(outcome), None) => outcome.to_string(),
-        (None, _) => shown(None),
-    }
+/// Describes the outcome that the holder reported, and the cause of a forced release.
+fn outcome(record: &HistoryRecord) -> Option<String> {
+    let message = record.outcome_message.as_ref();
+    let message = message.map_or_default(|message| format!(": {message}"));
+    let reported = (record.outcome.iter()).map(|outcome| format!("{outcome}{message}"));
+    let forced = (record.forced.iter()).map(|forced| format!("force-released {forced}"));
+    reported.chain(forced).reduce(|all, next| format!("{all}; {next}"))
 }

@@ -52,7 +52,7 @@ impl Store {
             let open = self.open_of(slot);
             open.map_while(|(id, record)| matches!(id, Open::Grant(_)).then_some(record))
         };
-        // A release with `after` has reported its outcome, although its record is still open.
+        // A release with `after`, or a failed stage, has reported its outcome, although its record is still open.
         let latest_ms = |ended: Option<&Record>, is_match: fn(&Record) -> bool| {
             let released = grants().filter(|record| is_match(record));
             let released = released.filter_map(Record::finished).max();

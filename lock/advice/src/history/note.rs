@@ -1,10 +1,11 @@
 //! The input of the history: a *note* is a lock event, reduced to the facts that the history needs.
 //!
-//! Notes are stored in the history's file, so their layout never changes.
+//! Notes are stored in the history's file, so their layout never changes. A variant at the end of an
+//! enum comes only from the events of cluster version 6, which no older release gets to read.
 
 use evermind_lock::claim::LockMode;
-use evermind_lock::command::Description;
-use evermind_lock::lock_event::{LockChange, LockEvent, LockUse, WaitEnd};
+use evermind_lock::command::{Description, KeyId};
+use evermind_lock::lock_event::{Forced, LockChange, LockEvent, LockUse, WaitEnd};
 use evermind_lock::names::{Metadata, OutcomeMessage, Owner, Resource, TenantId};
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +34,24 @@ pub(super) enum Fact {
     Gap,
     Event(Event),
     Freeze(TenantId, Box<FreezePeriod>),
+    EventBy(Event, Cause),
+}
+
+/// The caller behind an event.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) enum Cause {
+    Request(KeyId),
+    Forced(Box<Forced>),
+}
+
+impl Fact {
+    pub(super) fn event(&self) -> Option<(&Event, Option<&Cause>)> {
+        match self {
+            Self::Event(event) => Some((event, None)),
+            Self::EventBy(event, cause) => Some((event, Some(cause))),
+            Self::Progress | Self::Gap | Self::Freeze(..) => None,
+        }
+    }
 }
 
 /// The part of a [`LockEvent`] that the history needs.
@@ -59,6 +78,7 @@ pub(super) enum Change {
     DelayEnded { token: u64 },
     Refused,
     Admitted { token: u64 },
+    Finished { token: u64 },
 }
 
 /// Identifies an open record within its lock.
@@ -117,6 +137,7 @@ impl Note {
             LockChange::DelayEnded(token) => Change::DelayEnded { token },
             LockChange::Used(LockUse::RefusedAtOnce) => Change::Refused,
             LockChange::Admitted(token) => Change::Admitted { token },
+            LockChange::Finished(token) => Change::Finished { token },
             LockChange::Frozen | LockChange::Unfrozen(_) => {
                 let mut period = FreezePeriod::new(event.freeze()?, point.at);
                 period.ended = (event.change != LockChange::Frozen).then_some(point.at);
@@ -128,12 +149,6 @@ impl Note {
             | LockChange::LimitChanged(_)
             | LockChange::Used(_) => return None,
         };
-        let age_ms = match event.change {
-            LockChange::WaitEnded(..) | LockChange::Granted(_, Some(_)) => {
-                Some(event.at_ms.saturating_sub(event.asked.since_ms))
-            }
-            _ => event.held_ms,
-        };
         let mut description = event.description().cloned().unwrap_or_default();
         if let LockChange::Queued(_) | LockChange::WaitEnded(..) = event.change {
             description.metadata = None;
@@ -142,32 +157,43 @@ impl Note {
             description.owner = Some(name.clone());
         }
         let outcome = event.outcome.as_ref();
-        let fact = Fact::Event(Event {
+        let forced = event.forced().cloned().map(Box::new);
+        let cause = (event.api_key.map(Cause::Request)).or(forced.map(Cause::Forced));
+        let event = Event {
             resource: event.resource.clone(),
             change,
             description,
             mode: event.mode(),
-            age_ms,
+            age_ms: event.waited_ms().or(event.held_ms),
             is_success: outcome.map(|outcome| outcome.is_success),
             message: outcome.and_then(|outcome| outcome.message.clone()),
-        });
+        };
+        let fact = match cause {
+            Some(cause) => Fact::EventBy(event, cause),
+            None => Fact::Event(event),
+        };
         Some(Self { point, fact })
     }
 
     /// Returns the approximate memory of the note, in bytes.
     pub fn bytes(&self) -> usize {
         let event = match &self.fact {
-            Fact::Event(event) => event,
+            Fact::Event(event) | Fact::EventBy(event, _) => event,
             Fact::Freeze(..) => return size_of::<Self>() + FreezePeriod::BYTES_MAX,
             Fact::Progress | Fact::Gap => return size_of::<Self>(),
         };
         let texts = texts(&event.description, event.message.as_ref());
-        size_of::<Self>() + event.resource.key.as_str().len() + texts.map(str::len).sum::<usize>()
+        let cause = match &self.fact {
+            Fact::EventBy(_, Cause::Forced(forced)) => forced.texts().map(str::len).sum(),
+            _ => 0,
+        };
+        let texts: usize = texts.map(str::len).sum();
+        size_of::<Self>() + event.resource.key.as_str().len() + texts + cause
     }
 
     /// Returns the part of [`Self::bytes`] that is in the same allocations as the texts of `other`.
     pub fn bytes_shared_with(&self, other: &Self) -> usize {
-        let (Fact::Event(own), Fact::Event(other)) = (&self.fact, &other.fact) else {
+        let (Some((own, _)), Some((other, _))) = (self.fact.event(), other.fact.event()) else {
             return 0;
         };
         texts(&own.description, own.message.as_ref())

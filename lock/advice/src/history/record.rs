@@ -1,21 +1,25 @@
 //! The record of one request for one lock.
 
-use std::num::NonZeroU64;
+use std::num::{NonZeroU32, NonZeroU64};
 
 use evermind_lock::claim::LockMode;
-use evermind_lock::command::Description;
+use evermind_lock::command::{Description, KeyId};
 use evermind_lock::limits::text_bytes;
+use evermind_lock::lock_event::Forced;
 use evermind_lock::names::{Key, OutcomeMessage, Owner};
 use serde::{Deserialize, Serialize};
 
-use super::note::{End, Event, Open, texts};
+use super::note::{Cause, End, Event, Open, texts};
 use super::time::{Moment, Stamp};
 
 /// The memory of a name in addition to its text: the reference count, the length and alignment.
 pub(super) const NAME_BYTES: usize = 32;
 
-/// The stored form of an [`Entry`].
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+/// The memory counted for a [`Rare`] that has more than an admission.
+const RARE_BYTES: usize = 64;
+
+/// The compact form of an [`Entry`].
+#[derive(Debug, Clone, Default)]
 pub(super) struct Record {
     pub(super) description: Description,
     pub(super) mode: LockMode,
@@ -23,7 +27,7 @@ pub(super) struct Record {
     pub(super) token: Option<NonZeroU64>,
     pub(super) queued: Option<Stamp>,
     pub(super) granted: Option<Stamp>,
-    pub(super) admitted_by: Option<Owner>,
+    pub(super) rare: Option<Box<Rare>>,
     pub(super) downgraded: Option<Stamp>,
     pub(super) ended: Option<Stamp>,
     pub(super) end: Option<End>,
@@ -36,6 +40,24 @@ pub(super) struct Record {
     pub(super) message: Option<OutcomeMessage>,
     /// The refusals during the grant. While the record is open, the lock's counter at its start.
     pub(super) refused: u32,
+    /// The id of the API key, in the space that the other fields leave.
+    pub(super) api_key: Option<NonZeroU32>,
+}
+
+/// The fields that most records lack.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Rare {
+    pub(super) admitted_by: Option<Owner>,
+    pub(super) forced: Option<Forced>,
+    /// The stamp and the date of the failed stage whose outcome the record has.
+    pub(super) stage_failed: Option<(Stamp, u64)>,
+}
+
+impl Rare {
+    /// Returns `true` if a field needs cluster version 6.
+    pub(super) fn has_additions(&self) -> bool {
+        self.forced.is_some() || self.stage_failed.is_some()
+    }
 }
 
 /// One request for one lock: its wait, if it waited, and its grant, if it got the lock. Times are
@@ -46,6 +68,8 @@ pub struct Entry {
     pub key: Key,
     /// The client's owner label, and the metadata of a grant.
     pub description: Description,
+    /// The API key of the grant, or else of the wait.
+    pub api_key: Option<KeyId>,
     /// The mode in which the lock was requested.
     pub mode: LockMode,
     /// The queue ticket, and the time at which the request joined the queue.
@@ -60,13 +84,17 @@ pub struct Entry {
     pub downgraded_ms: Option<u64>,
     /// The kind and the time of the end; `None` while the request holds the lock or waits.
     pub ended: Option<(End, Moment)>,
+    /// The cause of a forced release.
+    pub forced: Option<Forced>,
     /// The time at which the lock delay after the expiry ended.
     pub delay_ended_ms: Option<u64>,
     /// The date of the earliest time of the request, in ms since 1970.
     pub started_wall_ms: u64,
     /// The time of a release that took effect only later.
     pub released: Option<Moment>,
-    /// The outcome that the release reported.
+    /// The end of the failed stage that has set the outcome.
+    pub stage_failed: Option<Moment>,
+    /// The outcome that the release reported, or else the failure of the last stage.
     pub is_success: Option<bool>,
     /// The holder's note on the outcome.
     pub message: Option<OutcomeMessage>,
@@ -97,11 +125,63 @@ impl Record {
         Self::new(event, id, start_ms.map(Stamp::inferred), now)
     }
 
+    pub(super) fn by(mut self, cause: Option<&Cause>) -> Self {
+        match cause {
+            Some(Cause::Request(KeyId(id))) => {
+                self.api_key = u32::try_from(*id).ok().and_then(NonZeroU32::new);
+            }
+            Some(Cause::Forced(forced)) => {
+                self.rare.get_or_insert_default().forced = Some((**forced).clone());
+            }
+            None => {}
+        }
+        self
+    }
+
+    /// Adds the outcome of a release. It replaces that of a stage, but not that of an earlier release.
     pub(super) fn add_outcome(&mut self, event: &Event) {
+        if event.is_success.is_some() {
+            self.forget_stage();
+        }
         if self.is_success.is_none() {
             self.is_success = event.is_success;
             self.message.clone_from(&event.message);
         }
+    }
+
+    /// Adds the outcome of a stage. A success only makes up for an earlier failure, because further
+    /// stages may be due.
+    pub(super) fn end_stage(&mut self, event: &Event, stamp: Stamp, now: Moment) {
+        // The event also follows a deferred release, which has already brought its outcome.
+        if self.released.is_some() {
+            return;
+        }
+        self.forget_stage();
+        if event.is_success == Some(false) {
+            self.add_outcome(event);
+            self.rare.get_or_insert_default().stage_failed = Some((stamp, now.wall_ms));
+        }
+    }
+
+    fn forget_stage(&mut self) {
+        if let Some(rare) = &mut self.rare
+            && rare.stage_failed.take().is_some()
+        {
+            (self.is_success, self.message) = (None, None);
+            (self.rare).take_if(|rare| rare.admitted_by.is_none() && !rare.has_additions());
+        }
+    }
+
+    fn stage_failed(&self) -> Option<(Stamp, u64)> {
+        self.rare.as_ref()?.stage_failed
+    }
+
+    /// Returns the stamp from which a grant has its result: that of its failed stage, its release or
+    /// its end. Returns `None` if that is after `at`.
+    pub(super) fn decided(&self, at: u64) -> Option<Stamp> {
+        let stage = self.stage_failed().map(|(stamp, _)| stamp);
+        let stamp = stage.or(self.released).or(self.ended);
+        stamp.filter(|stamp| self.token.is_some() && stamp.get() <= at)
     }
 
     pub(super) fn has_succeeded(&self) -> bool {
@@ -116,19 +196,25 @@ impl Record {
             .map_or(is_lost && self.released.is_none(), |is_success| !is_success)
     }
 
-    /// Returns the time of the release, or else of the end.
+    /// Returns the time of the failed stage, or else of the release, or else of the end.
     pub(super) fn finished(&self) -> Option<Moment> {
-        let released = self.released.map(|at| at.dated(self.released_wall_ms));
-        released.or(self.ended.map(|at| at.dated(self.ended_wall_ms)))
+        let released = self.released.map(|at| (at, self.released_wall_ms));
+        let ended = self.ended.map(|at| (at, self.ended_wall_ms));
+        let (at, wall_ms) = self.stage_failed().or(released).or(ended)?;
+        Some(at.dated(wall_ms))
     }
 
     /// Returns the memory of the record's texts, as if no other record shared them.
     pub(super) fn text_bytes(&self) -> usize {
+        let bytes = |text: &str| NAME_BYTES + text_bytes(text.len());
+        let rare = self.rare.as_ref().map_or(0, |rare| {
+            let forced = rare.forced.iter().flat_map(Forced::texts);
+            let texts = forced.chain(rare.admitted_by.as_ref().map(Owner::as_str));
+            // Cluster version 5 counts an admission by its text alone, and all builds must agree.
+            texts.map(bytes).sum::<usize>() + RARE_BYTES * usize::from(rare.has_additions())
+        });
         let texts = texts(&self.description, self.message.as_ref());
-        texts
-            .chain(self.admitted_by.as_ref().map(Owner::as_str))
-            .map(|text| NAME_BYTES + text_bytes(text.len()))
-            .sum()
+        texts.map(bytes).sum::<usize>() + rare
     }
 
     /// Returns the time at which the request ended, or else was granted or queued.
@@ -158,7 +244,7 @@ impl Record {
 
     /// Returns the outcome as of the stamp `at`.
     pub(super) fn outcome(&self, at: u64) -> Option<bool> {
-        self.is_success.filter(|_| self.is_finished(at))
+        self.is_success.filter(|_| self.decided(at).is_some())
     }
 
     /// Returns the stamp of the request's grant or else its queueing, as of the stamp `at`. Returns
@@ -177,22 +263,27 @@ impl Record {
         let dated = |stamp, wall_ms| past(stamp).map(|stamp| stamp.dated(wall_ms));
         let is_granted = self.is_granted(at);
         let is_success = self.outcome(at);
+        let rare = self.rare.as_deref();
+        let ended = self.end.zip(dated(self.ended, self.ended_wall_ms));
         Entry {
             key: key.clone(),
             description: Description {
                 owner: self.description.owner.clone(),
                 metadata: self.description.metadata.clone().filter(|_| is_granted),
             },
+            api_key: self.api_key.map(|id| KeyId(id.get().into())),
             mode: self.mode,
             queued: ms(self.queued).map(|ms| (self.ticket, ms)),
             fencing_token: self.token.filter(|_| is_granted).map(NonZeroU64::get),
             granted_ms: ms(self.granted),
-            admitted_by: self.admitted_by.clone().filter(|_| is_granted),
+            admitted_by: rare.and_then(|rare| rare.admitted_by.clone().filter(|_| is_granted)),
             downgraded_ms: ms(self.downgraded),
-            ended: self.end.zip(dated(self.ended, self.ended_wall_ms)),
+            ended,
+            forced: ended.and_then(|_| rare?.forced.clone()),
             delay_ended_ms: ms(self.delay_ended),
             started_wall_ms: self.started_wall_ms,
             released: dated(self.released, self.released_wall_ms),
+            stage_failed: (self.stage_failed()).and_then(|(stamp, ms)| dated(Some(stamp), ms)),
             is_success,
             message: self.message.clone().filter(|_| is_success.is_some()),
             refused: match self.ended {

@@ -23,7 +23,7 @@ use super::gaps::Gaps;
 use super::groups::{Groups, Member};
 use super::job_prefix::JobPrefix;
 use super::lock::Lock;
-use super::note::{Change, End, Event, Fact, LogPoint, Note, Open};
+use super::note::{Cause, Change, End, Event, Fact, LogPoint, Note, Open};
 use super::record::Record;
 use super::time::{Moment, Stamp};
 use crate::hashing::{HashedAlready, random_hasher};
@@ -207,16 +207,18 @@ impl Store {
             // If this node has missed entries, other nodes may have seen more events in the
             // millisecond in which it continues, and would give this event another stamp. So the
             // events of that millisecond are ignored.
-            Fact::Event(event) if now.cluster_ms >= self.head.since.cluster_ms => {
+            fact if let Some((event, cause)) = fact.event()
+                && now.cluster_ms >= self.head.since.cluster_ms =>
+            {
                 self.sweep(now.cluster_ms);
                 self.head.stamp = self.head.stamp.next(now.cluster_ms);
-                self.record(event, now);
+                self.record(event, cause, now);
             }
             Fact::Freeze(tenant, period) => {
                 self.sweep(now.cluster_ms);
                 self.freezes.record(tenant, period);
             }
-            Fact::Event(_) | Fact::Progress => {}
+            Fact::Event(_) | Fact::EventBy(..) | Fact::Progress => {}
         }
         self.head.last = note.point;
     }
@@ -233,10 +235,11 @@ impl Store {
         }
     }
 
-    fn record(&mut self, event: &Event, now: Moment) {
+    fn record(&mut self, event: &Event, cause: Option<&Cause>, now: Moment) {
         let stamp = Some(self.head.stamp);
         let slot = match event.change {
             Change::Admitted { .. }
+            | Change::Finished { .. }
             | Change::Downgraded { .. }
             | Change::DelayEnded { .. }
             | Change::Refused => self.find(&event.resource),
@@ -252,11 +255,11 @@ impl Store {
         match event.change {
             Change::Queued { ticket } => {
                 let id = Open::Wait(ticket);
-                self.put(slot, id, Record::new(event, id, stamp, now));
+                self.put(slot, id, Record::new(event, id, stamp, now).by(cause));
             }
             Change::Granted { token, ticket } => {
                 let id = Open::Grant(token);
-                let mut record = Record::new(event, id, stamp, now);
+                let mut record = Record::new(event, id, stamp, now).by(cause);
                 if let Some(wait) = ticket.map(Open::Wait).map(resume) {
                     record.ticket = wait.ticket;
                     record.queued = wait.queued;
@@ -268,7 +271,7 @@ impl Store {
             // Otherwise one request would leave up to 64 records.
             Change::Ended(id, End::NotGranted(WaitEnd::OtherMember)) => drop(self.take(slot, id)),
             Change::Ended(id, end) => {
-                let mut record = resume(id);
+                let mut record = resume(id).by(cause);
                 record.end = Some(end);
                 record.ended = stamp;
                 record.ended_wall_ms = now.wall_ms;
@@ -284,7 +287,14 @@ impl Store {
             }
             Change::Admitted { token } => {
                 if let Some(mut record) = self.take(slot, Open::Grant(token)) {
-                    record.admitted_by.clone_from(&event.description.owner);
+                    let rare = record.rare.get_or_insert_default();
+                    rare.admitted_by.clone_from(&event.description.owner);
+                    self.put(slot, Open::Grant(token), record);
+                }
+            }
+            Change::Finished { token } => {
+                if let Some(mut record) = self.take(slot, Open::Grant(token)) {
+                    record.end_stage(event, self.head.stamp, now);
                     self.put(slot, Open::Grant(token), record);
                 }
             }

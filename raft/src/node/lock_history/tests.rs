@@ -1,13 +1,13 @@
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use evermind_advice::history::Moment;
+use evermind_advice::history::{Filter, Moment, Query};
 use evermind_lock::claim::LockMode;
-use evermind_lock::command::Description;
+use evermind_lock::command::{Description, KeyId};
 use evermind_lock::lock_event::{
-    AcquireParams, EventDetails, JobOutcome, LockChange, LockUse, WaitEnd,
+    AcquireParams, EventDetails, Forced, JobOutcome, LockChange, LockUse, WaitEnd,
 };
-use evermind_lock::names::{Key, Metadata, OutcomeMessage, Owner, Resource, TenantId};
+use evermind_lock::names::{Key, Metadata, OutcomeMessage, Owner, Reason, Resource, TenantId};
 use evermind_storage::disk::Disk;
 use evermind_storage::testing::{Fault, InlineExecutor, SimDisk};
 use futures_util::FutureExt;
@@ -76,6 +76,7 @@ fn apply(history: &LockHistory, entries: RangeInclusive<u64>) {
                 is_success: run % 3 == 0,
                 message: OutcomeMessage::new("exit").ok(),
             }),
+            api_key: None,
         };
         history.record(point(index), &[(index, event)]);
     }
@@ -226,6 +227,7 @@ fn the_metadata_of_a_multi_key_request_fills_the_queue_only_once() {
         ))),
         asked: AcquireParams::default(),
         outcome: None,
+        api_key: None,
     };
     let events: Vec<_> = (0..64).map(|key| (1, event(key))).collect();
     let disk = disk();
@@ -251,4 +253,61 @@ fn the_layout_is_frozen() {
         (bytes.len(), bytes.iter().fold(0, mix)),
         (18_324, 1_605_498_432)
     );
+}
+
+#[test]
+fn the_fields_of_cluster_version_6_survive_the_image_and_the_journal() {
+    let forced = Forced {
+        by: Owner::new("ops").unwrap(),
+        reason: Reason::new("hotfix").ok(),
+    };
+    let resource = Resource {
+        tenant: TenantId::new("a").unwrap(),
+        key: Key::new("k").unwrap(),
+    };
+    let event = |index: u64| {
+        let token = index.div_ceil(3);
+        let cause = EventDetails::Forced(Description::default(), LockMode::Exclusive, forced.clone());
+        let (change, details) = match index % 3 {
+            1 => (LockChange::Granted(token, None), None),
+            2 => (LockChange::Finished(token), None),
+            _ => (LockChange::ForceReleased(token), Some(Box::new(cause))),
+        };
+        LockEvent {
+            resource: resource.clone(),
+            change,
+            at_ms: index,
+            held_ms: None,
+            details,
+            asked: AcquireParams::default(),
+            outcome: (index % 3 == 2).then_some(JobOutcome {
+                is_success: false,
+                message: None,
+            }),
+            api_key: (index % 3 == 1).then_some(KeyId(7)),
+        }
+    };
+    let disk = disk();
+    let history = start(&disk, 1, 0);
+    for index in 1..=6 {
+        history.record(point(index), &[(index, event(index))]);
+        history.persist();
+    }
+    let restarted = start(&disk.kill(), 1, 6);
+    let copy = SharedHistory::default();
+    copy.install(codec::decode(&contents(&restarted)).unwrap());
+    let mut reading = copy.begin(Query {
+        tenant: resource.tenant.clone(),
+        key: Some(resource.key.clone()),
+        prefix: String::new(),
+        filter: Filter::default(),
+        limit: 10,
+        after: None,
+    });
+    let entries = copy.step(&mut reading).unwrap().entries.into_iter();
+    let found: Vec<_> = entries
+        .map(|entry| (entry.api_key, entry.stage_failed, entry.forced))
+        .collect();
+    let expected = |index| (Some(KeyId(7)), Some(point(index).at), Some(forced.clone()));
+    assert_eq!(found, [expected(5), expected(2)]);
 }

@@ -88,3 +88,32 @@ fn a_pool_has_a_record_only_for_the_granted_member() {
     assert_eq!(lines(&page), ["x ticket 1@1 token 1 granted@2"]);
     assert_eq!(page.complete_since.cluster_ms, 1);
 }
+
+#[test]
+fn a_failed_stage_is_the_outcome_until_a_later_one_replaces_it() {
+    let mut node = Node::new();
+    let mut failing = query("a", "k");
+    failing.filter.is_failing_only = true;
+    let state = |node: &Node| {
+        let entry = node.read(query("a", "k")).entries.remove(0);
+        let failed_ms = entry.stage_failed.map(|at| at.cluster_ms);
+        let listed = node.read(failing.clone()).entries.len();
+        (entry.is_success, failed_ms, listed)
+    };
+    node.change("k", &[Granted(1, None)]);
+    report(&mut node, LockChange::Finished(1), true);
+    assert_eq!(state(&node), (None, None, 0));
+    report(&mut node, LockChange::Finished(1), false);
+    assert_eq!(state(&node), (Some(false), Some(3), 1));
+    report(&mut node, LockChange::Finished(1), true);
+    assert_eq!(state(&node), (None, None, 0));
+    report(&mut node, LockChange::Finished(1), false);
+    node.change("k", &[Released(1)]);
+    assert_eq!(state(&node), (Some(false), Some(5), 1));
+
+    node.change("k", &[Granted(2, None)]);
+    report(&mut node, LockChange::Finished(2), false);
+    report(&mut node, LockChange::ReleaseDeferred(2), true);
+    report(&mut node, LockChange::Finished(2), true);
+    assert_eq!(state(&node), (Some(true), None, 0));
+}
