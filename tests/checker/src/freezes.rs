@@ -44,7 +44,7 @@ fn may_pass_as_stage(action: &Action) -> bool {
             ignores_freezes, ..
         } => ignores_freezes,
         StageStep::Renew(_) => true,
-        StageStep::End => false,
+        StageStep::End(_) => false,
     })
 }
 

@@ -13,7 +13,7 @@ mod trust_rules;
 use std::collections::BTreeMap;
 
 use evermind_lock::audit::AuditEvent;
-use evermind_lock::command::{Description, KeyHash, KeyId, LicenceId, NodeId, SessionId};
+use evermind_lock::command::{Description, JobOutcome, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::licence::Period;
 use evermind_lock::member::{Member, Role};
@@ -84,8 +84,19 @@ pub enum TableRecord {
     Receipt(LockValue, u64),
     /// The running sweep of a tenant.
     Sweep(SweepRecord),
-    /// A session that only its supervisor can close.
-    SupervisedSession(SessionRecord),
+    /// A session with state of cluster version 6.
+    SessionWith(SessionRecord, SessionAdditionsRecord),
+}
+
+/// The state of a session that needs cluster version 6. It is not stored while it is empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+pub struct SessionAdditionsRecord {
+    /// True if only its supervisor can close the session.
+    pub is_supervised: bool,
+    /// The outcome of its close.
+    pub outcome: Option<JobOutcome>,
+    /// The first caller that has closed it by force.
+    pub forced_by: Option<Owner>,
 }
 
 /// The names of the nodes, and the first fencing token. An empty roster is not stored.

@@ -45,7 +45,7 @@ use evermind_lock::table::EntryContext;
 use self::holders::Holding;
 use crate::records::{
     ApiKeyRecord, ClientRecord, ForcedReleaseRecord, FreezeRecord, IdempotencyRecord,
-    LicenceRecord, RosterRecord, SessionRecord, SweepRecord, TrustRuleRecord, WaiterRecord,
+    LicenceRecord, RosterRecord, SessionAdditionsRecord, SessionRecord, SweepRecord, TrustRuleRecord, WaiterRecord,
 };
 use expiry::{Budget, Scheduled};
 use idempotency::nodes::NodeState;
@@ -177,8 +177,8 @@ pub struct Model {
     /// The cluster time before which nothing new is granted.
     hold_off_until_ms: u64,
     sessions: BTreeMap<SessionId, SessionRecord>,
-    /// The sessions that only their supervisors can close.
-    supervised: BTreeSet<SessionId>,
+    /// The sessions that are supervised, or whose close had an outcome or a named caller.
+    session_additions: BTreeMap<SessionId, SessionAdditionsRecord>,
     /// The descriptions that holders and waiters supplied.
     descriptions: BTreeMap<(Resource, Holder), Description>,
     forced: BTreeMap<(Resource, Holder), ForcedReleaseRecord>,
@@ -323,8 +323,10 @@ impl Model {
             ) => Outcome::Stale,
             (Action::KeepSessions(all), _) => self.keep_sessions(&all),
             (Action::Session(command), _) => self.session(&command),
-            (Action::CloseSession(close), _) => self.force_close(close),
-            (Action::ForceRelease(force), _) => self.force_release(&force),
+            (Action::CloseSession(close), _) => self.force_close(close, None),
+            (Action::CloseSessionBy(close, by), _) => self.force_close(close, Some(by)),
+            (Action::ForceRelease(force), _) => self.force_release(&force, None),
+            (Action::ForceReleaseBy(force, by), _) => self.force_release(&force, Some(by)),
             (Action::EvictWaiter(evict), _) => self.evict(&evict),
             (Action::SetLimit(set), _) => self.set_limit(&set),
             (Action::AddFreeze(add), _) => self.add_freeze(add).unwrap_or_else(no),

@@ -31,7 +31,7 @@ pub struct Options {
     pub adopted_token: Option<u64>,
     /// The field `after` of a release, in ms.
     pub after_ms: u64,
-    /// The `outcome` of a release: true for `success`.
+    /// The `outcome` of a release or of a supervised close: true for `success`.
     #[serde(default)]
     pub is_success: Option<bool>,
     /// The field `stage` of an extend, or with the step `End` of a release.

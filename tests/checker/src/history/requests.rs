@@ -84,6 +84,7 @@ pub fn post(sent: &Sent<'_>) -> Option<(&'static str, Value)> {
     }
     if options.is_supervised {
         body["supervised"] = json!(true);
+        add_outcome(&mut body, options.is_success);
     }
     if sent.soft_fail {
         body["softFail"] = json!(true);
@@ -98,8 +99,11 @@ fn stage_fields(StageRequest { name, step }: &StageRequest, op: &Op) -> Value {
             ignores_freezes, ..
         } => (fields["step"], fields["ignoreFreezes"]) = (json!("start"), json!(ignores_freezes)),
         StageStep::Renew(_) => fields["step"] = json!("renew"),
-        StageStep::End if *op == Op::Release => {}
-        StageStep::End => fields["step"] = json!("end"),
+        StageStep::End(_) if *op == Op::Release => {}
+        StageStep::End(outcome) => {
+            fields["step"] = json!("end");
+            add_outcome(&mut fields, outcome.as_ref().map(|outcome| outcome.is_success));
+        }
     }
     if let Some(terms) = step.terms() {
         fields["lease"] = json!(terms.lease_ms);
@@ -110,12 +114,19 @@ fn stage_fields(StageRequest { name, step }: &StageRequest, op: &Op) -> Value {
     fields
 }
 
+fn add_outcome(fields: &mut Value, is_success: Option<bool>) {
+    match is_success {
+        None => {}
+        Some(true) => fields["outcome"] = json!("success"),
+        Some(false) => {
+            (fields["outcome"], fields["outcomeMessage"]) = (json!("failure"), json!("exit code 1"));
+        }
+    }
+}
+
 fn release_fields(options: &Options) -> Value {
-    let mut fields = match options.is_success {
-        None => json!({}),
-        Some(true) => json!({"outcome": "success"}),
-        Some(false) => json!({"outcome": "failure", "outcomeMessage": "exit code 1"}),
-    };
+    let mut fields = json!({});
+    add_outcome(&mut fields, options.is_success);
     if options.after_ms > 0 {
         fields["after"] = json!(options.after_ms);
     }

@@ -134,7 +134,7 @@ impl Logged {
                 options.is_success = r.outcome.as_ref().map(|outcome| outcome.is_success);
                 options.stage = r.stage.as_deref().cloned().map(|name| StageRequest {
                     name,
-                    step: StageStep::End,
+                    step: StageStep::End(None),
                 });
                 (r.caller, r.keys.first(), &r.holder, &r.idempotency, op)
             }

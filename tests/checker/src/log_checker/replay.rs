@@ -147,7 +147,6 @@ impl Replay<'_> {
         if let Some(action) = decided {
             self.coverage.situations(action, &step, &self.model);
         }
-        self.note_wait_starts(&mut step.lock_events);
         self.events
             .add(at.log_index, std::mem::take(&mut step.lock_events));
         self.names.learn(&self.model);
@@ -223,16 +222,6 @@ impl Replay<'_> {
             }
             if is_first && self.model.has_forced_grant() {
                 verdict.count_reached(&format!("forced release outlasts a {fault}"));
-            }
-        }
-    }
-
-    /// Adds the start of each new wait to its event. A resumed wait began before it was queued.
-    fn note_wait_starts(&self, events: &mut [LockEvent]) {
-        for event in events {
-            if let LockChange::Queued(ticket) = event.change {
-                let joined_ms = self.model.joined_ms(&event.resource, ticket);
-                event.asked.since_ms = joined_ms.unwrap_or(event.at_ms);
             }
         }
     }

@@ -51,14 +51,14 @@ pub(super) fn of(action: &Action, outcome: &Outcome) -> Option<Vec<Decided>> {
             let op = match command.step {
                 SessionStep::Open { ttl_ms, .. } => SessionOp::Open { ttl_ms },
                 SessionStep::KeepAlive | SessionStep::KeepSupervised => SessionOp::KeepAlive,
-                SessionStep::Close | SessionStep::CloseSupervised => SessionOp::Close,
+                SessionStep::Close | SessionStep::CloseSupervised(_) => SessionOp::Close,
             };
             match outcome {
                 Outcome::SessionOpenedBefore { id, .. } => one(op, session_text(*id)),
                 _ => one(op, session_text(command.id)),
             }
         }
-        (Action::CloseSession(close), _) => {
+        (Action::CloseSession(close) | Action::CloseSessionBy(close, _), _) => {
             let name = format!("ses_{}", close.number);
             let is_immediate = close.is_immediate;
             one(SessionOp::ForceClose { name, is_immediate }, String::new())

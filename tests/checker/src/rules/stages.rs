@@ -134,7 +134,7 @@ fn stages<'a>(history: &'a History, clocks: ClockBound<'_>) -> Vec<Stage<'a>> {
         else {
             continue;
         };
-        if request.step == StageStep::End {
+        if request.step.terms().is_none() {
             continue;
         }
         let (name, deadline) = (
@@ -156,7 +156,7 @@ fn stages<'a>(history: &'a History, clocks: ClockBound<'_>) -> Vec<Stage<'a>> {
     let immediate = Forced::first(history.forced.iter().filter(|one| one.is_immediate));
     let is_end = |record: &Record| {
         let stage = record.details.options.stage.as_ref();
-        record.op == Op::Release || stage.is_some_and(|stage| stage.step == StageStep::End)
+        record.op == Op::Release || stage.is_some_and(|stage| stage.step.terms().is_none())
     };
     for stage in stages.values_mut() {
         let ends = records.iter().filter(|r| is_end(r) && stage.is_named_by(r));

@@ -317,6 +317,9 @@ impl Model {
             for event in self.tell(&locks, holder, held.terms.mode, change) {
                 event.held_ms = held_ms;
             }
+            if let Some(outcome) = outcome.filter(|_| self.cluster_version >= 6) {
+                self.tell_outcome(resource, held, outcome);
+            }
             self.release_later(resource, holder, Holder::released, until_ms);
             KeptAnswer::ReleaseDeferred { until_ms }
         } else {

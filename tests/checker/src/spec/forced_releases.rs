@@ -2,7 +2,7 @@
 
 use evermind_lock::command::{Description, EvictWaiter, ForceRelease, KeyId};
 use evermind_lock::key_terms::Permission;
-use evermind_lock::lock_event::LockChange;
+use evermind_lock::lock_event::{Forced, LockChange};
 use evermind_lock::names::{Holder, Owner, Reason, Resource};
 use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
 use evermind_lock::record::{ClaimId, RecordKey};
@@ -92,7 +92,7 @@ impl Model {
         Ok((caller.lock(&resource.key), Some(caller)))
     }
 
-    pub(super) fn force_release(&mut self, force: &ForceRelease) -> Outcome {
+    pub(super) fn force_release(&mut self, force: &ForceRelease, by: Option<Owner>) -> Outcome {
         let allowed = self.allowed(force.caller, Permission::Force, &force.resource);
         let (resource, caller) = match allowed {
             Ok(allowed) => allowed,
@@ -143,12 +143,14 @@ impl Model {
         }
         if opens {
             self.end_grant(&resource, token, LockChange::ForceReleased);
-            return released(owner, 0);
-        }
-        if !holder.is_forced() {
+        } else if !holder.is_forced() {
             self.close_for(&first, &held, closed_ms);
         }
-        released(owner, closed_ms)
+        if let Some(by) = by {
+            let reason = Some(force.reason.clone());
+            self.tell_cause(token, &Forced { by, reason });
+        }
+        released(owner, if opens { 0 } else { closed_ms })
     }
 
     /// Ends a grant for its client. Its keys or permits stay taken for `closed_ms`.

@@ -57,10 +57,14 @@ impl Model {
         let answer = self.grant(member, waiter, answering);
         let details = self.details(member, holder, waiter.terms.mode);
         let change = LockChange::WaitEnded(waiter.ticket, WaitEnd::OtherMember);
+        let first_event = self.lock_events.len();
         for other in queues_of(first, &waiter.terms) {
             if other != *member {
                 self.tell_of(other, change, details.clone());
             }
+        }
+        for event in &mut self.lock_events[first_event..] {
+            event.asked.since_ms = waiter.joined_ms;
         }
         answer
     }

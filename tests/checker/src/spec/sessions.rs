@@ -2,8 +2,8 @@
 
 use evermind_lock::command::{Description, KeyId, SessionId};
 use evermind_lock::key_terms::Permission;
-use evermind_lock::lock_event::{LockChange, WaitEnd};
-use evermind_lock::names::{Resource, TenantId};
+use evermind_lock::lock_event::{Forced, LockChange, WaitEnd};
+use evermind_lock::names::{Owner, Resource, TenantId};
 use evermind_lock::outcome::{Event, Limit, Missing, Outcome, Refusal};
 use evermind_lock::record::{OperationKind, RecordKey};
 use evermind_lock::session::{CloseSession, SessionCommand, SessionStep};
@@ -36,8 +36,8 @@ impl SessionRecord {
 impl Model {
     pub(super) fn session_records(&self) -> impl Iterator<Item = (RecordKey, TableRecord)> {
         self.sessions.iter().map(|(id, session)| {
-            let record = if self.supervised.contains(id) {
-                TableRecord::SupervisedSession(session.clone())
+            let record = if let Some(additions) = self.session_additions.get(id) {
+                TableRecord::SessionWith(session.clone(), additions.clone())
             } else {
                 TableRecord::Session(session.clone())
             };
@@ -92,12 +92,13 @@ impl Model {
                 let session = self.open_mut(id, &caller.tenant)?;
                 session.ends_ms = now_ms + session.ttl_ms;
                 if command.step == SessionStep::KeepSupervised {
-                    self.supervised.insert(id);
+                    self.session_additions.entry(id).or_default().is_supervised = true;
                 }
             }
-            SessionStep::Close | SessionStep::CloseSupervised => {
-                let is_ignored =
-                    command.step == SessionStep::Close && self.supervised.contains(&id);
+            SessionStep::Close | SessionStep::CloseSupervised(_) => {
+                let additions = self.session_additions.get(&id);
+                let is_supervised = additions.is_some_and(|session| session.is_supervised);
+                let is_ignored = command.step == SessionStep::Close && is_supervised;
                 let session = self.lasting_mut(id, &caller.tenant)?;
                 if session.forced_ms.is_some() {
                     return Err(NOT_FOUND);
@@ -108,7 +109,10 @@ impl Model {
                     return Ok(Outcome::SessionOpen { expires_in_ms });
                 }
                 session.closed_ms = Some(now_ms.max(1));
-                if self.supervised.contains(&id) {
+                if let SessionStep::CloseSupervised(Some(outcome)) = &command.step {
+                    self.session_additions.entry(id).or_default().outcome = Some(outcome.clone());
+                }
+                if is_supervised {
                     self.note("supervised session closed");
                 }
                 return Ok(Outcome::Done);
@@ -163,7 +167,7 @@ impl Model {
     }
 
     /// Closes the session with a public number. An API key with a prefix may not.
-    pub(super) fn force_close(&mut self, close: CloseSession) -> Outcome {
+    pub(super) fn force_close(&mut self, close: CloseSession, by: Option<Owner>) -> Outcome {
         let mut tenant = close.tenant;
         if let Some(key) = close.caller {
             let caller = match self.caller(key, Some((Permission::Force, None))) {
@@ -179,7 +183,7 @@ impl Model {
         let named = self.sessions.iter().find(|(_, s)| s.number == close.number);
         let id = named.map(|(id, _)| *id).ok_or(NOT_FOUND);
         let now_ms = self.now_ms;
-        let session = match id.and_then(|id| self.lasting_mut(id, &tenant)) {
+        let session = match id.clone().and_then(|id| self.lasting_mut(id, &tenant)) {
             Ok(session) => session,
             Err(refusal) => return no(refusal),
         };
@@ -189,6 +193,10 @@ impl Model {
         if close.is_immediate {
             session.closed_ms = Some(now_ms.max(1));
             closed_ms = 0;
+        }
+        if let (Ok(id), Some(by)) = (id, by) {
+            let additions = self.session_additions.entry(id).or_default();
+            additions.forced_by.get_or_insert(by);
         }
         Outcome::ForceClosed { closed_ms }
     }
@@ -287,6 +295,7 @@ impl Model {
         let held = holding.and_then(|holding| holding.held.get_mut(&token));
         let mut how: fn(u64) -> LockChange = LockChange::Expired;
         let mut is_expired = true;
+        let mut additions = None;
         // A grant whose stage has lapsed ends as released, but with its lock delay.
         if let Some(held) = held.as_deref()
             && let Some(pending) = held.pending()
@@ -306,7 +315,8 @@ impl Model {
         {
             (how, is_expired) = (LockChange::Released, false);
         } else if let Some(held) = held
-            && let Some(session) = held.terms.session.and_then(|id| self.sessions.get(&id))
+            && let Some(id) = held.terms.session
+            && let Some(session) = self.sessions.get(&id)
             && session.over_since_ms() <= held.grant.expires_ms
         {
             match session.closed_ms {
@@ -316,8 +326,18 @@ impl Model {
             if session.forced_ms.is_some() {
                 how = LockChange::ForceReleased;
             }
+            additions = self.session_additions.get(&id).cloned();
         }
         self.remove_grant(resource, token, how(token), is_expired);
+        let Some(additions) = additions else { return };
+        if let Some(by) = additions.forced_by {
+            self.tell_cause(token, &Forced { by, reason: None });
+        }
+        for event in &mut self.lock_events {
+            if event.change == LockChange::Released(token) {
+                event.outcome.clone_from(&additions.outcome);
+            }
+        }
     }
 
     /// Ends a wait whose session has expired or was closed.

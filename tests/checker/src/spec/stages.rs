@@ -43,7 +43,7 @@ impl HeldRecord {
 fn refusal_of(step: &StageStep) -> Refusal {
     match step {
         StageStep::Start { .. } => Refusal::StageBlocked,
-        StageStep::Renew(_) | StageStep::End => Refusal::StageEnded,
+        StageStep::Renew(_) | StageStep::End(_) => Refusal::StageEnded,
     }
 }
 
@@ -134,7 +134,7 @@ impl Model {
         let mut stage =
             match self.named_stage(&held, &request.name, is_renewal, refusal_of(step))? {
                 None => self.new_stage(resource, &held, request)?,
-                Some(latest) if *step == StageStep::End => latest,
+                Some(latest) if step.terms().is_none() => latest,
                 Some(latest) if latest.left_ms(now_ms).is_none() => return Err(refusal_of(step)),
                 Some(latest) => {
                     self.note(match latest.pending {
@@ -148,7 +148,14 @@ impl Model {
         let Some(terms) = step.terms() else {
             let pending = stage.end(now_ms);
             let held = self.store_stage(resource, &held, stage);
+            let mut has_failed = false;
+            if let StageStep::End(Some(outcome)) = step {
+                self.note("stage ended with an outcome");
+                self.tell_outcome(resource, &held, outcome);
+                has_failed = !outcome.is_success;
+            }
             if let Some(PendingRecord { until_ms, outcome }) = pending {
+                let outcome = outcome.filter(|_| !has_failed);
                 self.note("pending release at the end of its stage");
                 let until_ms = Some(until_ms).filter(|ms| *ms > now_ms);
                 self.release_grant(resource, &held, until_ms, outcome.as_ref());
@@ -204,7 +211,7 @@ impl Model {
                 held.terms.admitted_ticket.is_some() && *since_ms < held.grant.origin.granted_ms
             });
         match step {
-            StageStep::End => {
+            StageStep::End(_) => {
                 self.note("stage ended without a start");
                 return Ok(stage);
             }

@@ -23,6 +23,7 @@ fn event(key: &str, change: LockChange) -> LockEvent {
         details: None,
         asked: AcquireParams::default(),
         outcome: None,
+        api_key: None,
     }
 }
 

@@ -62,6 +62,10 @@ fn take_lock_events(table: &mut LockTable) -> Vec<LockEvent> {
         .map(|event| LockEvent {
             asked: AcquireParams {
                 is_pool: event.asked.is_pool && is_request(event.change),
+                since_ms: match event.change {
+                    LockChange::Used(_) => 0,
+                    _ => event.asked.since_ms,
+                },
                 ..AcquireParams::default()
             },
             ..event

@@ -1,7 +1,7 @@
 //! Forced changes to the grants, waits and sessions of other clients.
 
 use evermind_lock::command::{Action, CloseSession, EvictWaiter, ForceRelease, SetLimit};
-use evermind_lock::names::{Reason, Resource};
+use evermind_lock::names::{Owner, Reason, Resource};
 
 use crate::mix::Mix;
 use crate::names::{self, SEMAPHORE};
@@ -15,17 +15,23 @@ fn resource(step: &mut Step<'_>) -> Resource {
     }
 }
 
+fn named(step: &Step<'_>, action: Action) -> Action {
+    let name = Owner::new("ann").expect("a name");
+    action.by(name, step.table.cluster_version())
+}
+
 pub(crate) fn release(step: &mut Step<'_>) -> Action {
     let age_max = if step.mix == Mix::Floods { 200 } else { 5 };
     let age = step.choices.within(1..=age_max);
     let token = step.table.next_fencing_token().saturating_sub(age);
-    Action::ForceRelease(ForceRelease {
+    let action = Action::ForceRelease(ForceRelease {
         caller: step.forcing_caller(),
         resource: resource(step),
         fencing_token: step.choices.distort(token),
         reason: Reason::new("it hangs").expect("a reason"),
         is_immediate: step.choices.percent(40),
-    })
+    });
+    named(step, action)
 }
 
 pub(crate) fn evict(step: &mut Step<'_>) -> Action {
@@ -61,10 +67,11 @@ pub(crate) fn close_session(step: &mut Step<'_>) -> Action {
         Some(session) => (session.tenant.clone(), session.number),
         None => (tenant_of(step.caller()), step.choices.within(0..=2)),
     };
-    Action::CloseSession(CloseSession {
+    let action = Action::CloseSession(CloseSession {
         caller: step.forcing_caller(),
         tenant,
         number: step.choices.distort(number),
         is_immediate: step.choices.percent(40),
-    })
+    });
+    named(step, action)
 }

@@ -41,7 +41,10 @@ pub(crate) fn keep_or_close(step: &mut Step<'_>) -> Action {
         0 => command(caller, id, SessionStep::Close),
         1 => command(caller, id, SessionStep::KeepAlive),
         2 => Action::KeepSessions(vec![(caller, id), (step.caller(), step.session())]),
-        3 if step.choices.percent(50) => command(caller, id, SessionStep::CloseSupervised),
+        3 if step.choices.percent(50) => {
+            let outcome = super::locks::outcome(step);
+            command(caller, id, SessionStep::CloseSupervised(outcome))
+        }
         _ => command(caller, id, SessionStep::KeepSupervised),
     }
 }

@@ -45,6 +45,7 @@ pub const SITUATIONS: &[&str] = &[
     "stage of a pool",
     "stage of a long lock",
     "stage ended",
+    "stage ended with an outcome",
     "stage ended without a start",
     "stage ends with maxHold",
     "stage outlasts a shorter lease",
@@ -92,7 +93,7 @@ fn of_outcome(action: &Action, step: &Step, model: &Model) -> Vec<String> {
             }
         }
         (_, Outcome::ForceClosed { closed_ms: 1.. }) => "forced close of a session that runs out",
-        (Action::ForceRelease(force), Outcome::ForceReleased { closed_ms, .. }) => {
+        (Action::ForceRelease(force) | Action::ForceReleaseBy(force, _), Outcome::ForceReleased { closed_ms, .. }) => {
             let token = force.fencing_token;
             match (has(LockChange::ForceReleased(token)), closed_ms) {
                 (true, 1..) => {

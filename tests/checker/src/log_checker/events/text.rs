@@ -22,6 +22,7 @@ pub(super) fn kind(event: &LockEvent) -> &'static str {
     match event.change {
         LockChange::Granted(..) => "granted",
         LockChange::Released(_) => "released",
+        LockChange::Finished(_) => "finished",
         LockChange::Expired(_) => "expired",
         LockChange::ForceReleased(_) => "force_released",
         LockChange::Queued(_) => "queued",
@@ -64,16 +65,10 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
     if let Some(held_ms) = event.held_ms {
         value["heldMs"] = json!(held_ms);
     }
-    if let Some(outcome) = &event.outcome {
-        value["outcome"] = json!(if outcome.is_success {
-            "success"
-        } else {
-            "failure"
-        });
-        if let Some(message) = &outcome.message {
-            value["outcomeMessage"] = json!(message.as_str());
-        }
+    if let LockChange::WaitEnded(..) | LockChange::Granted(_, Some(_)) = event.change {
+        value["waitedMs"] = json!(event.at_ms - event.asked.since_ms);
     }
+    add_result(&mut value, event);
     if is_for_operator {
         value["identity"] = json!(event.resource.tenant.as_str());
     }
@@ -85,6 +80,7 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
             }
         }
         LockChange::Released(token)
+        | LockChange::Finished(token)
         | LockChange::Expired(token)
         | LockChange::Extended(token)
         | LockChange::DelayEnded(token)
@@ -115,6 +111,26 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
     }
     add_mode(&mut value, event.mode());
     value
+}
+
+/// Adds the outcome of the work, or the cause of a forced release.
+pub(super) fn add_result(value: &mut Value, event: &LockEvent) {
+    if let Some(outcome) = &event.outcome {
+        value["outcome"] = json!(if outcome.is_success {
+            "success"
+        } else {
+            "failure"
+        });
+        if let Some(message) = &outcome.message {
+            value["outcomeMessage"] = json!(message.as_str());
+        }
+    }
+    if let Some(forced) = event.forced() {
+        value["forced"] = json!({"by": forced.by.as_str()});
+        if let Some(reason) = &forced.reason {
+            value["forced"]["reason"] = json!(reason.as_str());
+        }
+    }
 }
 
 /// Adds the fields of a shared lock or a semaphore.

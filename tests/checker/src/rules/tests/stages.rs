@@ -54,7 +54,7 @@ fn a_stage_excludes_another_until_it_ends_or_lapses() {
     assert_eq!(broken(&works(first(), "y", 50)), [Check::StageExclusion]);
     passes(&works(first(), "x", 50));
     passes(&works(first(), "y", 110));
-    let ended = |id| add(first(), id, StageStep::End, 40, Reply::Unknown);
+    let ended = |id| add(first(), id, StageStep::End(None), 40, Reply::Unknown);
     passes(&works(ended("x"), "y", 50));
     assert_eq!(broken(&works(ended("z"), "y", 50)), [Check::StageExclusion]);
 }

@@ -109,7 +109,7 @@ impl Model {
             Work::Revoked(key) => self.process_revoked_key(key),
             Work::Unfreeze(id) => self.end_freeze(&id, FreezeEnd::Expired),
             Work::Session(id) => {
-                self.supervised.remove(&id);
+                self.session_additions.remove(&id);
                 if let Some(session) = self.sessions.remove(&id) {
                     self.tell_end(session);
                 }

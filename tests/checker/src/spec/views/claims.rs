@@ -54,11 +54,6 @@ impl Model {
         grants
     }
 
-    /// The cluster time at which a wait began, in ms; `None` if it has ended.
-    pub(crate) fn joined_ms(&self, lock: &Resource, ticket: u64) -> Option<u64> {
-        Some(self.waiter_at(lock, ticket)?.joined_ms)
-    }
-
     /// Every wait of a tenant.
     pub(crate) fn waits_of(&self, tenant: &str) -> Vec<Wait> {
         let all = self.queues.iter();

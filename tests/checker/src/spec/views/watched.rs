@@ -2,13 +2,13 @@
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::lock_event::{
-    AcquireParams, EventDetails, LockChange, LockEvent, SessionEnd, WaitEnd,
+    AcquireParams, EventDetails, Forced, JobOutcome, LockChange, LockEvent, SessionEnd, WaitEnd,
 };
 use evermind_lock::names::{Holder, Resource};
 
-use crate::records::{SessionRecord, WaiterRecord};
+use crate::records::{HeldRecord, SessionRecord, WaiterRecord};
 use crate::spec::Model;
-use crate::spec::multi_key::queues_of;
+use crate::spec::multi_key::{locks_of, queues_of};
 
 impl Model {
     /// Emits an event about a holder or a waiter, for each lock of its claim.
@@ -34,8 +34,37 @@ impl Model {
         waiter: &WaiterRecord,
         change: LockChange,
     ) {
+        let request = waiter.attached.last().filter(|_| self.cluster_version >= 6);
         for event in self.tell(locks, &waiter.holder, waiter.terms.mode, change) {
             event.asked.is_pool = waiter.terms.pool.is_some();
+            event.asked.since_ms = waiter.joined_ms;
+            event.api_key = request.map(|request| request.caller);
+        }
+    }
+
+    /// Emits the outcome of work whose lock stays closed.
+    pub(in crate::spec) fn tell_outcome(
+        &mut self,
+        resource: &Resource,
+        held: &HeldRecord,
+        outcome: &JobOutcome,
+    ) {
+        let HeldRecord { grant, terms } = held;
+        let held_ms = Some(self.now_ms - grant.origin.granted_ms);
+        let change = LockChange::Finished(grant.token);
+        for event in self.tell(&locks_of(resource, terms), &grant.holder, terms.mode, change) {
+            (event.held_ms, event.outcome) = (held_ms, Some(outcome.clone()));
+        }
+    }
+
+    /// Adds the caller and the reason to this entry's events of the forced release of a grant.
+    pub(in crate::spec) fn tell_cause(&mut self, token: u64, forced: &Forced) {
+        for event in &mut self.lock_events {
+            if event.change == LockChange::ForceReleased(token) && event.forced().is_none() {
+                let says = event.description().cloned().unwrap_or_default();
+                let details = EventDetails::Forced(says, event.mode(), forced.clone());
+                event.details = Some(Box::new(details));
+            }
         }
     }
 
@@ -69,6 +98,7 @@ impl Model {
             at_ms: self.now_ms,
             held_ms: None,
             outcome: None,
+            api_key: None,
             details,
             // For statistics only.
             asked: AcquireParams::default(),
@@ -98,7 +128,9 @@ impl Model {
         let waiter = self.leave(resource, ticket)?;
         let locks = queues_of(resource, &waiter.terms);
         let change = LockChange::WaitEnded(ticket, why);
-        self.tell(&locks, &waiter.holder, waiter.terms.mode, change);
+        for event in self.tell(&locks, &waiter.holder, waiter.terms.mode, change) {
+            event.asked.since_ms = waiter.joined_ms;
+        }
         self.descriptions
             .remove(&(resource.clone(), waiter.holder.clone()));
         Some(waiter)

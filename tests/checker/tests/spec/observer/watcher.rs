@@ -44,6 +44,7 @@ impl Watcher {
                 LockChange::Extended(token)
                 | LockChange::Downgraded(token)
                 | LockChange::Admitted(token)
+                | LockChange::Finished(token)
                 | LockChange::ReleaseDeferred(token) => known.tokens.contains(&token),
                 LockChange::Used(_)
                 | LockChange::SessionEnded(_)

@@ -70,7 +70,7 @@ impl Process<'_> {
                 let id = id.expect("a valid id");
                 let name = StageName { number, id };
                 self.work_as(token, &name).await;
-                self.step(token, &name, StageStep::End).await;
+                self.step(token, &name, StageStep::End(None)).await;
             }
         }
     }

@@ -6,8 +6,8 @@ use evermind_checker::history::freezes::FreezeOp;
 use evermind_checker::history::sessions::SessionOp;
 use evermind_checker::history::{NO_EXPIRY, Op, Reply};
 use evermind_lock::claim::LockMode;
-use evermind_lock::command::{StageName, StageRequest, StageStep, StageTerms};
-use evermind_lock::names::{Holder, Owner};
+use evermind_lock::command::{JobOutcome, StageName, StageRequest, StageStep, StageTerms};
+use evermind_lock::names::{Holder, OutcomeMessage, Owner};
 
 use super::{Client, SHORT_TIMEOUT, acquire};
 use crate::clients::Clients;
@@ -137,7 +137,7 @@ impl Client<'_> {
                 self.pause(40).await;
                 if self.rng.chance(50) {
                     // The start is cancelled, and the end overtakes it.
-                    self.step(grant, &name, StageStep::End).await;
+                    self.step(grant, &name, StageStep::End(None)).await;
                     self.step(grant, &name, start).await;
                     return;
                 }
@@ -146,7 +146,7 @@ impl Client<'_> {
                     return self.work_as(grant, &name, terms, start).await;
                 }
                 if reply == Reply::Unknown {
-                    self.step(grant, &name, StageStep::End).await;
+                    self.step(grant, &name, StageStep::End(None)).await;
                 }
             }
             if !has_code(&reply, "lock_held") || self.clients.is_over() {
@@ -185,11 +185,17 @@ impl Client<'_> {
             let mut release = self.release_of_grant(grant);
             release.options.stage = Some(StageRequest {
                 name: name.clone(),
-                step: StageStep::End,
+                step: StageStep::End(None),
             });
             self.invoke(&mut release, SHORT_TIMEOUT).await;
         } else {
-            self.step(grant, name, StageStep::End).await;
+            let is_success = self.made.is_multiple_of(2);
+            let message = OutcomeMessage::new("exit code 1").ok();
+            let outcome = JobOutcome {
+                is_success,
+                message: message.filter(|_| !is_success),
+            };
+            self.step(grant, name, StageStep::End(Some(outcome))).await;
         }
         if self.rng.chance(300) {
             // The network delivers a copy of an earlier request.
@@ -289,8 +295,10 @@ impl Client<'_> {
     }
 
     async fn invoke_supervised(&mut self, id: &str, op: SessionOp) {
+        let is_success = (op == SessionOp::Close).then(|| self.made.is_multiple_of(2));
         let mut request = self.for_session(id, op);
         request.options.is_supervised = true;
+        request.options.is_success = is_success;
         self.invoke(&mut request, SHORT_TIMEOUT).await;
     }
 }

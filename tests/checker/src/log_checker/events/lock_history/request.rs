@@ -6,7 +6,7 @@ use evermind_lock::lock_event::{LockChange, LockEvent, LockUse, WaitEnd};
 use serde_json::{Value, json};
 
 use crate::log_checker::events::Place;
-use crate::log_checker::events::text::{add_mode, kind, reason};
+use crate::log_checker::events::text::{add_mode, add_result, kind, reason};
 
 /// An event, and its position.
 type Placed = (Place, LockEvent);
@@ -50,6 +50,7 @@ impl<'a> Requests<'a> {
                 | LockChange::ForceReleased(token)
                 | LockChange::Downgraded(token)
                 | LockChange::Admitted(token)
+                | LockChange::Finished(token)
                 | LockChange::ReleaseDeferred(token)
                 | LockChange::DelayEnded(token) => (Number::Token(token), None),
                 _ => continue,
@@ -148,7 +149,7 @@ impl<'a> Request<'a> {
     pub(super) fn compare(&self, record: &Value, complete_ms: u64) -> Result<(), String> {
         let mut record = record.clone();
         // The reference model's events have no wall-clock time.
-        for name in ["startedAt", "releasedAt", "endedAt"] {
+        for name in ["startedAt", "releasedAt", "endedAt", "stageFailedAt"] {
             remove(&mut record, name);
         }
         let refused = remove(&mut record, "refused").unwrap_or(0);
@@ -163,6 +164,12 @@ impl<'a> Request<'a> {
                 && expected["delayEndedMs"].as_u64() < Some(complete_ms)
             {
                 remove(&mut expected, "delayEndedMs");
+            }
+            // A later page lacks the failure of a stage, if another outcome has replaced it since.
+            if record["stageFailedMs"].is_null()
+                && self.future.iter().any(|(_, later)| later.outcome.is_some())
+            {
+                forget_stage(&mut expected);
             }
             // A later page may show a wait with the owner and the mode of its grant.
             if let Some(grant) = grant.filter(|_| expected != record) {
@@ -206,6 +213,16 @@ impl<'a> Request<'a> {
                 LockChange::Admitted(_) => {
                     record["admittedBy"] = json!(event.admitted_by());
                 }
+                // The deferred release has reported this outcome.
+                LockChange::Finished(_) if !record["releasedMs"].is_null() => continue,
+                LockChange::Finished(_) => {
+                    forget_stage(&mut record);
+                    if event.outcome.as_ref().is_some_and(|outcome| !outcome.is_success) {
+                        record["stageFailedMs"] = at_ms;
+                        add_result(&mut record, event);
+                    }
+                    continue;
+                }
                 LockChange::Downgraded(_) => record["downgradedMs"] = at_ms,
                 LockChange::DelayEnded(_) => record["delayEndedMs"] = at_ms,
                 _ => (record["endedMs"], record["end"]) = (at_ms, json!(end(event))),
@@ -217,16 +234,10 @@ impl<'a> Request<'a> {
             {
                 record["metadata"] = serde_json::from_str(metadata.as_str()).unwrap_or_default();
             }
-            if let Some(outcome) = &event.outcome {
-                record["outcome"] = json!(if outcome.is_success {
-                    "success"
-                } else {
-                    "failure"
-                });
-                if let Some(message) = &outcome.message {
-                    record["outcomeMessage"] = json!(message.as_str());
-                }
+            if event.outcome.is_some() {
+                forget_stage(&mut record);
             }
+            add_result(&mut record, event);
         }
         (!record.is_null()).then_some(record)
     }
@@ -262,7 +273,16 @@ fn is_amendment(event: &LockEvent) -> bool {
             | LockChange::DelayEnded(_)
             | LockChange::Used(_)
             | LockChange::Admitted(_)
+            | LockChange::Finished(_)
     )
+}
+
+/// Removes the outcome of a record, if it is that of a stage.
+fn forget_stage(record: &mut Value) {
+    if remove(record, "stageFailedMs").is_some() {
+        remove(record, "outcome");
+        remove(record, "outcomeMessage");
+    }
 }
 
 fn is_refusal(event: &LockEvent) -> bool {
@@ -289,10 +309,14 @@ fn end(event: &LockEvent) -> Option<&'static str> {
     }
 }
 
-/// Copies the owner and the mode from an event to a record.
+/// Copies the owner, the API key and the mode from an event to a record.
 fn label(record: &mut Value, event: &LockEvent) {
     if let Some(fields) = record.as_object_mut() {
-        fields.retain(|name, _| !["owner", "mode", "permits", "limit"].contains(&name.as_str()));
+        let labels = ["owner", "apiKey", "mode", "permits", "limit"];
+        fields.retain(|name, _| !labels.contains(&name.as_str()));
+    }
+    if let Some(key) = event.api_key {
+        record["apiKey"] = json!(format!("key_{}", key.0));
     }
     if let Some(owner) = event.description().and_then(|says| says.owner.as_ref()) {
         record["owner"] = json!(owner.as_str());
