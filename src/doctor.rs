@@ -10,6 +10,7 @@ mod majority;
 mod progress;
 mod redis;
 mod regions;
+mod warnings;
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

@@ -17,6 +17,7 @@ pub(crate) mod lock_requests;
 pub(crate) mod lock_statistics;
 pub(crate) mod metadata;
 pub(crate) mod origin;
+pub(crate) mod outcome;
 pub(crate) mod problem;
 pub(crate) mod query;
 pub(crate) mod refusals;

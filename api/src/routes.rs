@@ -22,12 +22,14 @@ pub(crate) mod read;
 pub(crate) mod session_admin;
 pub(crate) mod sessions;
 pub(crate) mod trust_rules;
+pub(crate) mod warnings;
 
 use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::{MethodRouter, get, post};
 
+use self::audit::listing as audit_log;
 use self::cluster::{backup, bootstrap, names};
 use self::read::{deadlocks, statistics};
 use crate::backend::Backend;
@@ -89,6 +91,7 @@ documented_routes! {
     "/v1/waiters/{ticket}/admit" => post(admit::waiter);
     "/v1/blockers" => get(deadlocks::blockers);
     "/v1/deadlocks" => get(deadlocks::list);
+    "/v1/warnings" => get(warnings::own);
     "/v1/sessions" => get(session_admin::list), post(sessions::open);
     "/v1/sessions/keepalive" => post(sessions::keep_alive);
     "/v1/sessions/close" => post(sessions::close);
@@ -100,6 +103,7 @@ documented_routes! {
     "/v1/stats/keys" => get(statistics::keys);
     "/v1/stats/arrivals" => get(statistics::arrivals);
     "/api-key" => get(keys::list), post(keys::create), delete(keys::delete);
+    "/admin/keys/find" => post(keys::find);
     "/admin/licences" => get(licences::list), post(licences::create);
     "/admin/licences/{id}" =>
         get(licences::show), patch(licences::update), delete(licences::revoke);
@@ -116,13 +120,14 @@ documented_routes! {
     "/admin/waiters/{identity}/{ticket}/admit" => post(admit::waiter);
     "/admin/blockers/{identity}" => get(deadlocks::blockers_of_any);
     "/admin/deadlocks" => get(deadlocks::list_all);
+    "/admin/warnings" => get(warnings::all);
     "/admin/sessions" => get(session_admin::list_all);
     "/admin/sessions/{identity}/{name}" => delete(session_admin::close);
     "/admin/events" => get(events::watch_all);
     "/admin/history/{identity}" => get(history::any);
     "/admin/stats/{identity}" => get(statistics::keys_of_any);
     "/admin/optimize/{identity}" => get(statistics::optimize_any);
-    "/admin/audit" => get(audit::list);
+    "/admin/audit" => get(audit_log::list);
     "/admin/backup" => get(backup::download);
     "/admin/cluster" => get(cluster::show);
     "/admin/cluster/bootstrap" => post(bootstrap::create);

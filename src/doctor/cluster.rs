@@ -82,6 +82,7 @@ pub(super) async fn check(
     }
     if has_committed {
         findings.extend(super::freezes::check(&client, is_operator).await);
+        findings.extend(super::warnings::check(&client, is_operator).await);
     }
     findings.extend(clocks(&client).await);
     let may_be_up = majority::may_be_up(&views);

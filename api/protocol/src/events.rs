@@ -17,6 +17,9 @@ string_enum! {
         Granted = "granted",
         /// The holder released the lock.
         Released = "released",
+        /// Work under the lock has ended with `outcome`, and the lock is not free: the release had
+        /// `after`, or a stage has ended and kept its grant.
+        Finished = "finished",
         /// The holder's lease expired.
         Expired = "expired",
         /// The lock was force-released.
@@ -81,6 +84,25 @@ string_enum! {
     }
 }
 
+/// The caller and the reason of a forced release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Forced {
+    /// The subject of the caller's token, or else the name of its API key or admin token.
+    pub by: String,
+    /// The reason that was given. Absent if the lock's session was closed by force.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub reason: Option<String>,
+}
+
+impl std::fmt::Display for Forced {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let reason = self.reason.as_deref().unwrap_or("its session was closed");
+        write!(f, "by {}: {reason}", self.by)
+    }
+}
+
 /// A change to a lock, or a control message in an event stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
@@ -127,7 +149,7 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Freeze))]
     pub freeze: Option<Freeze>,
-    /// Set on a `released` event if the release had an outcome.
+    /// Set on a `finished` event, and on a `released` event if the release had an outcome.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = JobOutcome::schema))]
     pub outcome: Option<JobOutcome>,
@@ -135,7 +157,16 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub outcome_message: Option<S>,
-    /// The time for which the lock was held, in ms. Set on the event that ends a grant.
+    /// Set on a `force_released` event, from cluster version 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Forced))]
+    pub forced: Option<Forced>,
+    /// The time in the queue, in ms. Set on `wait_ended`, and on `granted` if the request waited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub waited_ms: Option<u64>,
+    /// The time for which the lock was held, in ms. Set on `finished`, and on the event that ends a
+    /// grant.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub held_ms: Option<u64>,
@@ -177,6 +208,8 @@ impl<S, M> LockEvent<S, M> {
             freeze: None,
             outcome: None,
             outcome_message: None,
+            forced: None,
+            waited_ms: None,
             held_ms: None,
             owner: None,
             metadata: None,
@@ -196,6 +229,11 @@ pub struct EventsPage<S = String, M = Metadata> {
     pub events: Vec<LockEvent<S, M>>,
     /// The `after` parameter for the next request.
     pub cursor: String,
+    /// The current cluster time in ms, with which a client can date the events. Cluster time skips
+    /// an outage, so this estimate can be too high until the first event after one.
+    #[serde(rename = "clusterMs", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub cluster_ms: Option<u64>,
 }
 
 #[cfg(test)]

@@ -72,11 +72,27 @@ pub struct HistoryRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = EndReason::schema))]
     pub end: Option<EndReason>,
+    /// Set if `end` is `force_released`, from cluster version 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = crate::Forced))]
+    pub forced: Option<crate::Forced>,
+    /// The id of the API key or trust rule of the request, such as `key_7`. From cluster version 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub api_key: Option<String>,
+    /// The time at which a stage failed, if `outcome` is that stage's. The grant may still last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub stage_failed_ms: Option<u64>,
+    /// The wall-clock time of `stageFailedMs`, in RFC 3339 format.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub stage_failed_at: Option<String>,
     /// The time at which the `lockDelay` after an expired lease ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub delay_ended_ms: Option<u64>,
-    /// The outcome that the release reported, if any.
+    /// The outcome that the release reported, or else the failure of the grant's last stage.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = JobOutcome::schema))]
     pub outcome: Option<JobOutcome>,
@@ -95,9 +111,11 @@ pub struct HistoryRecord {
 }
 
 impl HistoryRecord {
-    /// Returns the wall-clock time of the release or else of the end, in RFC 3339 format.
+    /// Returns the wall-clock time of the failed stage, or else of the release, or else of the end,
+    /// in RFC 3339 format.
     pub fn finished_at(&self) -> Option<&str> {
-        self.released_at.as_deref().or(self.ended_at.as_deref())
+        let times = [&self.stage_failed_at, &self.released_at, &self.ended_at];
+        times.into_iter().find_map(Option::as_deref)
     }
 
     /// Returns the record's earliest cluster time in ms, which corresponds to `started_at`.

@@ -46,6 +46,7 @@ mod statistics;
 mod string_enum;
 mod trust_rules;
 mod wait;
+mod warnings;
 
 pub use admit::*;
 pub use api_keys::*;
@@ -72,3 +73,4 @@ pub use stages::*;
 pub use statistics::*;
 pub use trust_rules::*;
 pub use wait::*;
+pub use warnings::*;

@@ -214,11 +214,6 @@ fn mode() -> utoipa::openapi::Object {
     crate::schema::nullable(Mode::schema())
 }
 
-#[cfg(feature = "openapi")]
-fn outcome() -> utoipa::openapi::Object {
-    crate::schema::nullable(JobOutcome::schema())
-}
-
 /// A request to change a lease. It requires `uuid`, either `key` or `keys`, and one of `extendBy`,
 /// `atLeast`, `lease` and `noExpiry`. The requested lease must not exceed 24 h, or 366 days for an
 /// exclusive lock and an API key with the `long_lease` permission.
@@ -313,7 +308,7 @@ pub struct ReleaseRequest<S = String> {
     pub after_ms: Option<u64>,
     /// The result of the work that the lock protected, for the lock's history.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(schema_with = outcome))]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::outcome))]
     pub outcome: Option<JobOutcome>,
     /// A note on `outcome`, which it requires: 1 to 256 bytes of UTF-8 without control characters.
     /// Every client that can read the lock sees it.

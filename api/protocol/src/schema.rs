@@ -73,3 +73,7 @@ pub(crate) fn quota() -> Object {
     let about = "The licence's quota: acquire attempts per period. Null means unlimited.";
     nullable(integer(about, 0))
 }
+
+pub(crate) fn outcome() -> utoipa::openapi::Object {
+    nullable(crate::JobOutcome::schema())
+}

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::job_outcome::JobOutcome;
 use crate::metadata::Metadata;
 use crate::request_fields::required_millis;
 
@@ -44,6 +45,15 @@ pub struct SessionIdRequest {
     /// such a close closes the session. Requires cluster version 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub supervised: bool,
+    /// The result of the supervised job, for the history of each lock that the close releases.
+    /// Requires a close with `supervised`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::outcome))]
+    pub outcome: Option<JobOutcome>,
+    /// A note on `outcome`, which it requires: 1 to 256 bytes of UTF-8 without control characters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 256, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub outcome_message: Option<String>,
     /// If true, most errors are returned with HTTP status 200.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::job_outcome::JobOutcome;
 use crate::request_fields::{flag, millis};
 use crate::string_enum::string_enum;
 
@@ -50,6 +51,15 @@ pub struct StageRequest<S = String> {
     #[serde(deserialize_with = "flag")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>))]
     pub ignore_freezes: bool,
+    /// The result of the stage's work. Requires `end`. A failure is the outcome of the grant, until a
+    /// later stage or the release reports another. A success is not, because more stages may be due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::outcome))]
+    pub outcome: Option<JobOutcome>,
+    /// A note on `outcome`, which it requires: 1 to 256 bytes of UTF-8 without control characters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 256, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub outcome_message: Option<S>,
 }
 
 /// The stage that sends a release. The release fails with `stage_ended` if another stage has started

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use data_encoding::HEXLOWER;
 use evermind_lock::limits::NO_EXPIRY;
-use evermind_lock::lock_event::{FreezeEnd, LockChange, LockEvent, SessionEnd, WaitEnd};
+use evermind_lock::lock_event::{Forced, FreezeEnd, LockChange, LockEvent, SessionEnd, WaitEnd};
 use evermind_lock::names::{Key, OutcomeMessage};
 use evermind_lock::outcome::HeldReason;
 use evermind_lock::view::GrantView;
@@ -38,6 +38,8 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
         metadata: description.and_then(metadata),
         cluster_ms: Some(event.at_ms),
         held_ms: event.held_ms,
+        waited_ms: event.waited_ms(),
+        forced: event.forced().map(forced),
         freeze: event.freeze().map(freeze_info),
         mode: mode_fields(event.mode()),
         ..EventReply::new(kind(event.change))
@@ -53,6 +55,7 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
     (reply.fencing_token, reply.ticket) = match event.change {
         LockChange::Granted(token, ticket) => (Some(token), ticket),
         LockChange::Released(token)
+        | LockChange::Finished(token)
         | LockChange::Expired(token)
         | LockChange::ForceReleased(token)
         | LockChange::DelayEnded(token)
@@ -91,6 +94,13 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
     reply
 }
 
+pub(crate) fn forced(forced: &Forced) -> evermind_protocol::Forced {
+    evermind_protocol::Forced {
+        by: forced.by.to_string(),
+        reason: forced.reason.as_ref().map(ToString::to_string),
+    }
+}
+
 /// Builds the event that tells a watcher of a grant that already exists.
 pub(crate) fn held<'a>(key: &'a Key, grant: &'a GrantView) -> EventReply<'a> {
     EventReply {
@@ -123,6 +133,7 @@ pub(crate) fn kind(change: LockChange) -> EventType {
     match change {
         LockChange::Granted(..) => EventType::Granted,
         LockChange::Released(_) => EventType::Released,
+        LockChange::Finished(_) => EventType::Finished,
         LockChange::Expired(_) => EventType::Expired,
         LockChange::ForceReleased(_) => EventType::ForceReleased,
         LockChange::Queued(_) => EventType::Queued,

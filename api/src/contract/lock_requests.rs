@@ -14,9 +14,9 @@ use evermind_lock::command::{
 use evermind_lock::limits::{
     LEASE_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY, SEVERAL_WINDOW_MS_MAX, WINDOW_MS_MAX,
 };
-use evermind_lock::names::{Holder, Key, NameError, OutcomeMessage, Owner};
+use evermind_lock::names::{Holder, Key, NameError, Owner};
 use evermind_protocol::{
-    self as protocol, AcquireRequest, ExtendRequest, Mode, ReleaseRequest, Text, Wait,
+    AcquireRequest, ExtendRequest, Mode, ReleaseRequest, Text, Wait,
 };
 use serde_json::value::RawValue;
 
@@ -24,7 +24,7 @@ use super::accounts::optional_name;
 use super::idempotency::fingerprint;
 use super::ids::parse_session;
 use super::problem::Problem;
-use super::{metadata, stages};
+use super::{metadata, outcome, stages};
 
 /// The caller in a fingerprint: a client may retry with another API key of its tenant.
 const ANY_CALLER: KeyId = KeyId(0);
@@ -143,7 +143,7 @@ impl ReleaseBody {
             uuid: uuid(&request.uuid)?,
             fencing_token: request.fencing_token,
             after_ms: request.after_ms.unwrap_or(0),
-            outcome: outcome(request)?,
+            outcome: outcome::read(request.outcome.as_ref(), request.outcome_message.as_deref())?,
             stage: stage.transpose()?.map(Box::new),
             soft_fail: request.soft_fail,
         })
@@ -174,24 +174,6 @@ impl ReleaseBody {
 
 fn uuid(text: &str) -> Result<Holder, Problem> {
     Holder::new(text).map_err(|error| Problem::invalid_name("uuid", &error))
-}
-
-fn outcome(request: &ReleaseRequest<Text<'_>>) -> Result<Option<JobOutcome>, Problem> {
-    let message = request.outcome_message.as_deref();
-    let message = optional_name("outcomeMessage", message, OutcomeMessage::new)?;
-    let is_success = match request.outcome {
-        Some(protocol::JobOutcome::Success) => true,
-        Some(protocol::JobOutcome::Failure) => false,
-        Some(_) => return Err(Problem::invalid("outcome must be success or failure")),
-        None if message.is_some() => {
-            return Err(Problem::invalid("`outcomeMessage` requires `outcome`"));
-        }
-        None => return Ok(None),
-    };
-    Ok(Some(JobOutcome {
-        is_success,
-        message,
-    }))
 }
 
 const LEASE_MS_DEFAULT: u64 = 10_000;

@@ -5,6 +5,7 @@ use evermind_lock::stage::{StageName, StageRequest, StageStep, StageTerms, Stage
 use evermind_protocol::{self as protocol, ExtendRequest, Text, format_ms};
 
 use super::accounts::optional_name;
+use super::outcome;
 use super::problem::Problem;
 
 /// The highest number of a stage: the largest integer that JavaScript represents exactly.
@@ -35,13 +36,17 @@ pub(super) fn request(
     let terms = stage
         .lease_ms
         .map(|lease_ms| StageTerms { lease_ms, owner });
+    let outcome = outcome::read(stage.outcome.as_ref(), stage.outcome_message.as_deref())?;
     let step = match (&stage.step, terms) {
+        (protocol::StageStep::End, _) => StageStep::End(outcome),
+        _ if outcome.is_some() => {
+            return Err(Problem::invalid("stage.outcome requires the step end"));
+        }
         (protocol::StageStep::Start, Some(terms)) => StageStep::Start {
             terms,
             ignores_freezes: stage.ignore_freezes,
         },
         (protocol::StageStep::Renew, Some(terms)) => StageStep::Renew(terms),
-        (protocol::StageStep::End, _) => StageStep::End,
         (protocol::StageStep::Start | protocol::StageStep::Renew, None) => {
             return Err(Problem::invalid(
                 "stage.lease is required to start or renew a stage",

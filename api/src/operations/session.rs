@@ -11,7 +11,7 @@ use super::reply::Reply;
 use crate::backend::{Backend, Condition};
 use crate::contract::ids::parse_session;
 use crate::contract::problem::Problem;
-use crate::contract::{decode, session};
+use crate::contract::{decode, outcome, session};
 use crate::request::auth::{Authentication, prefix_of};
 use crate::request::respond::{self, refused};
 use crate::request::state::AppState;
@@ -26,11 +26,19 @@ pub(crate) async fn decide_by_body<B: Backend>(
     let SessionIdRequest {
         session,
         supervised,
+        outcome,
+        outcome_message,
         soft_fail,
     } = decode::body_with_secrets(body)?;
+    let soften = |problem: Problem| problem.soften(soft_fail);
+    let outcome = outcome::read(outcome.as_ref(), outcome_message.as_deref()).map_err(soften)?;
     let step = match step {
+        SessionStep::Close if supervised => SessionStep::CloseSupervised(outcome),
+        _ if outcome.is_some() => {
+            let problem = Problem::invalid("`outcome` requires a close with `supervised`");
+            return Err(soften(problem));
+        }
         SessionStep::KeepAlive if supervised => SessionStep::KeepSupervised,
-        SessionStep::Close if supervised => SessionStep::CloseSupervised,
         step => step,
     };
     let decided = match (caller.key(), parse_session(&session)) {
@@ -38,7 +46,7 @@ pub(crate) async fn decide_by_body<B: Backend>(
         (Ok(caller), Some(id)) => decide(state, caller, id, step).await,
         (Ok(_), None) => Err(Refusal::SessionNotFound { attempts: 0 }.into()),
     };
-    decided.map_err(|problem| problem.soften(soft_fail))
+    decided.map_err(soften)
 }
 
 /// Applies `step` to the session `id`. Returns the session, or `None` if `step` closed it.

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use evermind_admission::FairShare;
 use evermind_admission::limits::{LIST_RESPONSES, requests};
-use evermind_advice::retry_costs::RetryCosts;
 use evermind_lock::table::LockTable;
 use evermind_raft::api::Consistency;
 use futures_util::FutureExt as _;
@@ -22,7 +21,7 @@ use crate::admission::slots::Slots;
 use crate::admission::time_budget::TimeBudget;
 use crate::admission::unknown_keys::UnknownKeys;
 use crate::backend::{Backend, Clock, Events};
-use crate::console::{Browser, Browsers};
+use crate::console::{Browser, Browsers, PENDING_LOGOUTS_MAX};
 use crate::limits::Limits;
 use crate::metrics::deadlocks::DeadlockCounts;
 use crate::metrics::gauges::Gauges;
@@ -61,7 +60,8 @@ pub(crate) struct AppState<B> {
     pub(crate) deadlocks: DeadlockCounts,
     pub(crate) probes: Probes,
     pub(crate) browsers: Arc<Browsers>,
-    pub(crate) retry_costs: RetryCosts,
+    /// Has a permit for each logout that may wait for a leader in the background.
+    pub(crate) pending_logouts: Arc<Semaphore>,
     pub(crate) advises: bool,
 }
 
@@ -124,7 +124,7 @@ impl<B: Backend> AppState<B> {
             probes: Probes::default(),
             advises: access.advises,
             browsers: Arc::new(browsers),
-            retry_costs: RetryCosts::new(std::time::Instant::now()),
+            pending_logouts: Arc::new(Semaphore::new(PENDING_LOGOUTS_MAX)),
             address_rate: AddressRate::new(limits.address_requests_per_second),
             audited_rate: AuditedRate::new(limits.address_requests_per_second),
             refusal_log: RefusalLog::default(),
@@ -153,6 +153,11 @@ impl<B: Backend> AppState<B> {
     ) -> Option<T> {
         let read = self.backend.read(Consistency::Stale, find);
         read.now_or_never()?.ok()?
+    }
+
+    /// Returns the cluster version that this node has applied. The cluster's is never lower.
+    pub(crate) fn cluster_version(&self) -> u8 {
+        (self.find_local(|table| Some(table.cluster_version()))).unwrap_or_default()
     }
 
     /// Returns Unix time, in ms.

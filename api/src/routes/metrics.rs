@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::extract::State;
 use evermind_advice::history::{Job, JobPrefix, JobReport};
 use evermind_lock::limits::NO_EXPIRY;
+use evermind_lock::names::Resource;
 use evermind_lock::table::LockTable;
 use evermind_protocol::Code;
 use evermind_raft::api::{ClusterStatus, Consistency, Role};
@@ -18,6 +19,7 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response};
 use tokio::time::timeout;
 
+use super::warnings::longest_wait;
 use crate::access::MetricsAccess;
 use crate::backend::{Backend, Clock, Condition};
 use crate::contract::problem::Problem;
@@ -26,8 +28,8 @@ use crate::metrics::process;
 use crate::metrics::table::{
     ACCEPTED_RELEASES, APPLIED_INDEX, BUILD_INFO, DISK_STALLED, DISK_SYNC, FAILING_RULES,
     FAILOVERS, FAILURE_TOLERANCE, FREEZE_AGE, FREEZES, GRANTS, HAS_LEADER, HEARTBEAT_INTERVAL,
-    HOLD_OFF, IS_LEADER, JOB_FIRST_SEEN, JOB_HELD, JOB_LAST_FAILURE, JOB_LAST_SUCCESS, JOB_WAITERS,
-    JOBS_EXPORTED, JOBS_OMITTED, LAST_CONTACT, LEASES, LEASES_ENDED, LIMIT_USAGE, Metric,
+    HOLD_OFF, IS_LEADER, JOB_FIRST_SEEN, JOB_FROZEN, JOB_HELD, JOB_LAST_FAILURE, JOB_LAST_SUCCESS, JOB_WAITERS,
+    JOBS_EXPORTED, JOBS_OMITTED, KEY_EXPIRY, LAST_CONTACT, LEASES, LEASES_ENDED, LICENCE_EXPIRY, LIMIT_USAGE, LONGEST_WAIT, Metric,
     REPLICATION_LAG, REPLICATION_LAG_TIME, ROUND_TRIP, SCHEDULING_DELAY, TERM, VOTERS, WAITERS,
     WRITES_STALLED,
 };
@@ -95,6 +97,7 @@ async fn page<B: Backend>(state: &AppState<B>) -> Page {
         .write(&state.backend, &state.time_budget, &mut page)
         .await;
     write_freezes(&state.backend, &mut page).await;
+    write_warnings(state, &mut page).await;
     write_jobs(state, &mut page).await;
     let status = state.backend.status();
     write_cluster(
@@ -211,6 +214,24 @@ async fn write_freezes<B: Backend>(backend: &B, page: &mut Page) {
     }
 }
 
+/// Writes the longest wait and the first expiries. They have no labels, so that they name no tenant.
+async fn write_warnings<B: Backend>(state: &AppState<B>, page: &mut Page) {
+    // A node that is cut off would see every wait go on, and miss a renewal.
+    if !state.backend.is(Condition::Ready) {
+        return;
+    }
+    let waited_ms = longest_wait(state, None).await.map_or(0, |wait| wait.waited_ms);
+    page.number(LONGEST_WAIT, &[], Duration::from_millis(waited_ms).as_secs_f64());
+    let wall_ms = state.wall_ms();
+    let expiries = state.find_local(|table| Some(table.expiries(None, wall_ms)));
+    for (metric, is_key) in [(KEY_EXPIRY, true), (LICENCE_EXPIRY, false)] {
+        let own = expiries.iter().flatten().filter(|expiry| expiry.key.is_some() == is_key);
+        if let Some(ms) = own.map(|expiry| expiry.expires_ms).min() {
+            page.count(metric, &[], ms / 1_000);
+        }
+    }
+}
+
 /// The time for which a scrape waits for the history. The other metrics must arrive in any case.
 const HISTORY_WAIT_MAX: Duration = Duration::from_millis(500);
 
@@ -231,6 +252,11 @@ async fn write_jobs<B: Backend>(state: &AppState<B>, page: &mut Page) {
     if let Ok(Some(report)) = timeout(HISTORY_WAIT_MAX, read).await {
         let now_ms = state.backend.now_ms(Clock::Current);
         write_report(page, &prefixes, &report, now_ms);
+        for job in &report.jobs {
+            let (tenant, key) = (job.tenant.clone(), job.key.clone());
+            let freeze = state.find_local(|table| table.freeze_of(&Resource { tenant, key }));
+            page.count(JOB_FROZEN, &labels(job), freeze.is_some().into());
+        }
     }
 }
 

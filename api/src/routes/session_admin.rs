@@ -1,5 +1,6 @@
 //! Session administration: list sessions and close them by force, without their secret ids.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -8,13 +9,16 @@ use evermind_lock::command::{Action, CloseSession};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::TenantId;
 use evermind_lock::outcome::Outcome;
+use evermind_lock::search::Search;
 use evermind_lock::table::LockTable;
+use evermind_lock::view::SessionsPage;
 use evermind_protocol::ForceClosed;
 use http::Response;
 
 use super::audit::{Record, Sender};
 use crate::backend::Backend;
 use crate::contract::encode::{json, json_bytes, ok};
+use crate::contract::ids::{key_id, session_name};
 use crate::contract::problem::Problem;
 use crate::contract::query::{ForceCloseQuery, SessionsQuery};
 use crate::contract::session;
@@ -32,10 +36,11 @@ const ALL_LOCKS: &str = "";
 /// List the open sessions
 ///
 /// Returns the sessions of this tenant, oldest first, without their secret ids. Requires an API
-/// key with the `read` permission and without a prefix.
+/// key with the `read` permission and without a prefix. `search` applies to the `limit` sessions of
+/// each page, so a page can be short or empty before the last.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/sessions", operation_id = "listSessions", tag = "sessions",
-    params(param::Page, param::Consistency),
+    params(param::SessionSearch, param::Page, param::Consistency),
     responses((status = 200, description = "A page of sessions",
         body = ref("#/components/schemas/SessionsPage"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
@@ -58,7 +63,7 @@ pub(crate) async fn list<B: Backend>(
         checked.map(|()| table.list_sessions(tenant, query.after.as_ref(), query.limit))
     };
     let page = respond::read_table(&state, query.consistency, read).await??;
-    let encode = || json_bytes(&session::page(&page, false));
+    let encode = || json_bytes(&session::page(&matching(page, &query.search), false));
     let bytes = state.time_budget.run(Some(caller.licence), encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
@@ -68,7 +73,7 @@ pub(crate) async fn list<B: Backend>(
 /// Works like `/v1/sessions`, but requires the admin token. Each session includes its tenant.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/sessions", operation_id = "listSessionsAsOperator",
-    params(param::TenantFilter, param::Page, param::Consistency),
+    params(param::TenantFilter, param::SessionSearch, param::Page, param::Consistency),
     responses((status = 200, description = "A page of sessions",
         body = ref("#/components/schemas/SessionsPage"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
@@ -83,9 +88,17 @@ pub(crate) async fn list_all<B: Backend>(
     let after = query.after.as_ref();
     let read = |table: &LockTable| table.list_sessions(tenant, after, query.limit);
     let page = respond::read_table(&state, query.consistency, read).await?;
-    let encode = || json_bytes(&session::page(&page, true));
+    let encode = || json_bytes(&session::page(&matching(page, &query.search), true));
     let bytes = state.time_budget.run(None, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
+}
+
+fn matching(mut page: SessionsPage, search: &Search) -> SessionsPage {
+    page.sessions.retain(|session| {
+        let ids = [session_name(session.number), key_id(session.api_key)].map(Cow::from);
+        search.matches(ids.into_iter().chain(session.description.searched_texts()))
+    });
+    page
 }
 
 /// Close a session by its name
@@ -176,5 +189,6 @@ async fn force_close<B: Backend>(
         other => Err(other),
     };
     let record = Record::new(sender, who.actor(), &action);
+    let action = action.by(who.name(), state.cluster_version());
     record.decide(state, action, reply).await
 }

@@ -42,6 +42,7 @@ fn happens_to(fake: &Fake, log_index: u64, tenant: &str, key: &str, change: Lock
             .then(|| Box::new(EventDetails::Client(description, LockMode::Exclusive))),
         asked: AcquireParams::default(),
         outcome: None,
+        api_key: None,
     };
     fake.events
         .log

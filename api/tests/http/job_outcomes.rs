@@ -48,3 +48,24 @@ async fn an_invalid_outcome_is_named() {
         );
     }
 }
+
+#[tokio::test]
+async fn only_the_end_of_a_stage_and_a_supervised_close_take_an_outcome() {
+    let server = Server::start(Answer::Apply).await;
+    let stage = json!({"number": 1, "id": "x", "step": "renew", "lease": 1, "outcome": "failure"});
+    let extend = json!({"key": "k", "uuid": "ann", "atLeast": 1, "stage": stage});
+    let session = format!("evs_{}", "0".repeat(32));
+    let close = json!({"session": session, "outcome": "failure"});
+    let keep_alive = json!({"session": session, "supervised": true, "outcome": "failure"});
+    for (path, body) in [
+        ("/lock/extend", extend),
+        ("/v1/sessions/close", close),
+        ("/v1/sessions/keepalive", keep_alive),
+    ] {
+        let reply = server.post(path, body.to_string()).await;
+        assert!(
+            reply.status == 400 && reply.message().contains("requires"),
+            "{reply:?}"
+        );
+    }
+}

@@ -135,6 +135,7 @@ async fn only_monitored_locks_are_named_and_only_by_a_ready_node() {
         format!("evermind_job_waiters{labels} 1"),
         r#"evermind_jobs_exported{tenant="acme",prefix="cron/"} 1"#.to_owned(),
         r#"evermind_jobs_omitted{tenant="acme",prefix="cron/"} 0"#.to_owned(),
+        format!("evermind_job_frozen{labels} 0"),
     ];
     assert_eq!(samples.collect::<Vec<_>>(), expected);
 

@@ -217,6 +217,7 @@ LARGE_READS = [
     http("GET /v1/waiters", "key=k.queue&limit=1000"),
     http("GET /v1/blockers", "key=k.ring.0"),
     http("GET /v1/deadlocks"),
+    http("GET /v1/warnings"),
     http("GET /v1/sessions", "limit=1000"),
     http("GET /v1/events", f"{ALL}&wait=1"),
     http("GET /v1/history", f"{ALL}&limit=1000"),
