@@ -110,19 +110,23 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
         (None, _) => {
             let (costs, statistics) = runtime.block_on(async {
-                let costs = ask_all(&client, async |node| {
-                    client.retry_costs(node, &args.prefix).await
-                });
+                let costs = client.cluster_retry_costs(&args.prefix);
                 tokio::join!(costs, locks_for(&client, &args.prefix, args.goal))
             });
-            let (costs, statistics) = (costs?, statistics?);
-            let advice = retries::add_up(&costs);
-            let since_ms = costs.iter().map(|costs| costs.since_ms).max();
-            let mut text = retries::text(&advice, since_ms.unwrap_or_default());
+            let (costs, statistics) = (costs.map_err(to_failure)?.value, statistics?);
+            if costs.complete == Some(false) {
+                say!(
+                    "warning: a node did not report its waits, so the advice on retries is incomplete"
+                );
+            }
+            let mut text = retries::text(&costs.settings, costs.since_ms);
             if args.goal.is_none() {
                 text = format!("{text}\n{}", locks::table(&statistics));
             }
-            (json!({"retries": advice, "locks": statistics}), text)
+            (
+                json!({"retries": costs.settings, "locks": statistics}),
+                text,
+            )
         }
     };
     if args.json {
@@ -133,16 +137,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Warns if `--url` omits some nodes, since each node has statistics only for its own clients.
 /// Fails if the nodes belong to different clusters.
 async fn check_nodes(client: &Client) -> Result<(), Failure> {
     let views = views::query_all(client, false).await;
-    let members = views::statuses(&views).map(|info| info.members.len()).max();
-    if let Some(members) = members.filter(|members| *members > client.endpoints().len()) {
-        say!(
-            "warning: --url lists only some of the {members} nodes, so the statistics are incomplete"
-        );
-    }
     views::mixed_clusters_error(&views).map_or(Ok(()), Err)
 }
 

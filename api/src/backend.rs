@@ -6,12 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::SharedHistory;
+use evermind_advice::retry_costs::{CostReport, RetryCosts};
 use evermind_lock::command::{Acquire, Action, LicenceId, NodeId, Release};
 use evermind_lock::details::DetailedDecision;
 use evermind_lock::names::{Key, TenantId};
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
-use evermind_lock::view::{LocksPage, PageSize};
+use evermind_lock::view::{LockFilter, LocksPage, PageSize};
 use evermind_raft::api::{
     AcceptedAt, BackupStream, ClusterStatus, Consistency, MemberState, NodeError,
 };
@@ -63,7 +64,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
         read: impl FnOnce(&LockTable) -> T + Send,
     ) -> impl Future<Output = Result<T, NodeError>> + Send;
 
-    /// Lists a tenant's locks whose keys start with `prefix` and sort after `after`. Also
+    /// Lists a tenant's locks that match `filter`, and whose keys sort after `after`. Also
     /// returns the position in the event log at which the page was read. Fails like
     /// [`Backend::read`], or if 16 listings of `payer` are already queued. It is `None` for an
     /// operator.
@@ -72,7 +73,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
         consistency: Consistency,
         payer: Option<LicenceId>,
         tenant: &TenantId,
-        prefix: &str,
+        filter: LockFilter,
         after: Option<&Key>,
         size: PageSize,
     ) -> impl Future<Output = Result<(LocksPage, EventPosition), NodeError>> + Send;
@@ -83,6 +84,17 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Returns the history of locks, up to the last applied entry at least. Fails if the node is
     /// still loading it.
     fn history(&self) -> impl Future<Output = Result<Arc<SharedHistory>, NodeError>> + Send;
+
+    /// Returns the cost of the waits that this node has served.
+    fn retry_costs(&self) -> &RetryCosts;
+
+    /// Asks every member for the cost of a tenant's waits: see [`Node::retry_costs_of_members`].
+    fn retry_costs_of_members(
+        &self,
+        payer: Option<LicenceId>,
+        tenant: &TenantId,
+        prefix: &str,
+    ) -> impl Future<Output = Vec<Option<CostReport>>> + Send;
 
     /// Returns the node's current status, without contacting other nodes.
     fn status(&self) -> NodeStatus;
@@ -233,12 +245,12 @@ impl Backend for Node {
         consistency: Consistency,
         payer: Option<LicenceId>,
         tenant: &TenantId,
-        prefix: &str,
+        filter: LockFilter,
         after: Option<&Key>,
         size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
         self.wait_for(consistency).await?;
-        self.lock_snapshot(payer, tenant, prefix, after, size).await
+        self.lock_snapshot(payer, tenant, filter, after, size).await
     }
 
     fn events(&self) -> Events {
@@ -251,6 +263,19 @@ impl Backend for Node {
 
     async fn history(&self) -> Result<Arc<SharedHistory>, NodeError> {
         Node::history(self).await
+    }
+
+    fn retry_costs(&self) -> &RetryCosts {
+        Node::retry_costs(self)
+    }
+
+    async fn retry_costs_of_members(
+        &self,
+        payer: Option<LicenceId>,
+        tenant: &TenantId,
+        prefix: &str,
+    ) -> Vec<Option<CostReport>> {
+        Node::retry_costs_of_members(self, payer, tenant, prefix).await
     }
 
     fn status(&self) -> NodeStatus {

@@ -35,6 +35,8 @@ pub(crate) const FROM_CONSOLE: HeaderName = HeaderName::from_static("x-evermind-
 const LOGIN_LIFETIME_MS: u64 = 8 * 60 * 60 * 1_000;
 /// A ticket is a credential, and only has to last until a browser redeems it.
 pub(crate) const TICKET_LIFETIME_MS: u64 = 60_000;
+/// The most logouts that one node keeps proposing while the cluster has no leader.
+pub(crate) const PENDING_LOGOUTS_MAX: usize = 1_024;
 /// The cookie name prefix that makes browsers accept the cookie only from this host over HTTPS, so
 /// that another site of the domain cannot replace it (RFC 6265bis, section 4.1.3.2).
 const HOST_ONLY: &str = "__Host-";
@@ -52,8 +54,7 @@ pub(crate) struct Browsers {
     cookie: String,
     seal: Seal,
     ticket_seal: Seal,
-    /// The logouts at this node that a cluster version below 3 could not replicate, and the
-    /// tickets that were used here.
+    /// The logouts that this node could not replicate at once, and the tickets that were used here.
     local_logouts: Mutex<BTreeMap<LoginGroup, Logouts>>,
     /// Returns `true` if the lock table has the logout of a login.
     is_logged_out: Box<dyn Fn(Browser) -> bool + Send + Sync>,

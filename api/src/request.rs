@@ -11,4 +11,5 @@ pub(crate) mod policy;
 mod probes;
 pub(crate) mod respond;
 pub(crate) mod state;
+pub(crate) mod tenant;
 pub(crate) mod timeout;

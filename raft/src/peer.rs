@@ -10,7 +10,7 @@
 //! | purpose | carries | order |
 //! | --- | --- | --- |
 //! | append | log entries, pipelined | one reply per request, in order |
-//! | control | heartbeats, votes, pre-votes, leader transfer, read index, health reports, the history of locks, scripts | matched by request id |
+//! | control | heartbeats, votes, pre-votes, leader transfer, read index, health reports, the history of locks, scripts, retry costs | matched by request id |
 //! | forward | commands for the leader | in order |
 //! | snapshot | one snapshot, then it is closed | in order |
 //! | enrol | one survey, bootstrap or join request | |

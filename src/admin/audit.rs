@@ -34,6 +34,15 @@ pub(crate) struct Args {
     #[arg(long, value_name = "ID")]
     #[arg(help = "Show only the events after this id", long_help)]
     after: Option<u64>,
+    /// Show only events with each of these words in some field, ignoring case, for example a tenant
+    /// or `failed`
+    #[arg(long, value_name = "WORDS", conflicts_with = "follow")]
+    #[arg(help = "Search all events", long_help)]
+    search: Option<String>,
+    /// Pagination cursor from the previous page, for older events
+    #[arg(long, conflicts_with_all = ["after", "follow"])]
+    #[arg(help = "Pagination cursor from the previous page", long_help)]
+    cursor: Option<String>,
     /// Keep printing new events until interrupted, also through an outage
     #[arg(long, short)]
     #[arg(help = "Keep printing new events", long_help)]
@@ -55,7 +64,8 @@ async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
     // An event without an outcome is delayed by one poll, in case the outcome arrives.
     let mut pending = None;
     loop {
-        let reading = client.audit_events(after, args.page_size);
+        let (search, cursor) = (args.search.as_deref(), args.cursor.as_deref());
+        let reading = client.search_audit(search, after, cursor, args.page_size);
         let page = match progress::wait_for(client, NO_RESPONSE_YET, reading).await {
             Err(error) if args.follow && error.is_temporary() => {
                 say!("evermind: retrying: {error}");
@@ -80,6 +90,9 @@ async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
             after = Some(event.id);
         }
         if !args.follow {
+            if let Some(cursor) = page.value.cursor {
+                say!("hint: for older events, repeat the command with --cursor {cursor}");
+            }
             return Ok(());
         }
         after = after.or(Some(0));

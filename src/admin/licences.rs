@@ -22,7 +22,7 @@ use crate::cli::admin_connection::AdminConnection;
 use crate::cli::client_error::to_failure;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::tenant::all_licences;
+use crate::cli::tenant::matching_licences;
 use crate::cli::{duration, help};
 
 const ID: &str = "Id of the licence, such as lic_2, or its name";
@@ -49,6 +49,11 @@ enum Command {
     },
     /// List all licences
     List {
+        /// List only licences with each of these words in their id, name, tenant or status,
+        /// ignoring case; "used up" finds those whose quota is used up
+        #[arg(long, value_name = "WORDS")]
+        #[arg(help = "Search ids, names, tenants and statuses", long_help)]
+        search: Option<String>,
         #[command(flatten)]
         common: OperatorArgs,
     },
@@ -158,7 +163,7 @@ impl LicenceArgs {
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (Command::Create { common, .. }
-    | Command::List { common }
+    | Command::List { common, .. }
     | Command::Show { common, .. }
     | Command::Update { common, .. }
     | Command::DeleteKey { common, .. }
@@ -213,8 +218,8 @@ async fn execute(client: &Client, command: &Command, id: &str) -> Result<Output,
             say!("hint: set EVERMIND_LICENCE_KEY to this key, then run `evermind keys create`");
             (response.body, created.licence_key + "\n")
         }
-        Command::List { .. } => {
-            let (bodies, licences) = all_licences(client).await?;
+        Command::List { search, .. } => {
+            let (bodies, licences) = matching_licences(client, search.as_deref()).await?;
             let body = json!({ "licences": bodies, "cursor": null });
             (body.to_string(), view::list(&licences))
         }

@@ -317,6 +317,10 @@ fn of_code(code: Code) -> (u8, &'static str) {
         Code::LicenceInactive | Code::LicenceUnknown => {
             (REFUSED, "ask the cluster's operator for an active licence")
         }
+        Code::WrongTenant => (
+            REFUSED,
+            "the command names no tenant, so check the headers that a proxy adds",
+        ),
         Code::QuotaExceeded => (
             REFUSED,
             "the licence's quota is used up: ask the cluster's operator for more",

@@ -229,11 +229,19 @@ impl Scope {
 
 /// Fetches all licences, and returns them both as raw JSON and parsed.
 pub(crate) async fn all_licences(client: &Client) -> Result<(Vec<Value>, Vec<LicenceInfo>), Error> {
+    matching_licences(client, None).await
+}
+
+/// Works like [`all_licences`], for the licences that have each word of `search`.
+pub(crate) async fn matching_licences(
+    client: &Client,
+    search: Option<&str>,
+) -> Result<(Vec<Value>, Vec<LicenceInfo>), Error> {
     let mut bodies = Vec::new();
     let mut licences = Vec::new();
     let mut cursor = None;
     loop {
-        let page = client.licences(cursor.as_deref()).await?;
+        let page = client.search_licences(search, cursor.as_deref()).await?;
         let mut body: Value = serde_json::from_str(&page.body).unwrap_or_default();
         if let Value::Array(more) = body["licences"].take() {
             bodies.extend(more);

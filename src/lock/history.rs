@@ -16,6 +16,9 @@ use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::tenant::{Found, Scope};
 
+/// The events of `--problems`.
+const PROBLEMS: &[&str] = &["failure", "expired", "force_released", "wait_ended"];
+
 /// List who held a lock and who waited for it, latest first
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -34,10 +37,20 @@ pub(super) struct Args {
     #[arg(long)]
     #[arg(help = "List only the locks whose last run failed", long_help)]
     failed: bool,
+    /// List only the runs that failed, expired or were broken, and the waits that ended without the
+    /// lock, even if a later run succeeded
+    #[arg(long, conflicts_with = "failed")]
+    #[arg(help = "List only failed runs and failed waits", long_help)]
+    problems: bool,
+    /// List only records with each of these words in their lock name, owner, metadata values or
+    /// outcome message, ignoring case
+    #[arg(long, value_name = "WORDS")]
+    #[arg(help = "Search names, owners, metadata and messages", long_help)]
+    search: Option<String>,
     /// Exit with 0 only if a run succeeded within this time, for example 25h, and otherwise with 1;
     /// at most 90d
     #[arg(long, value_parser = check::parse_time, value_name = "TIME", requires = "key")]
-    #[arg(conflicts_with_all = ["prefix", "since", "failed", "page_size", "cursor"])]
+    #[arg(conflicts_with_all = ["prefix", "since", "failed", "problems", "search", "page_size", "cursor"])]
     #[arg(help = "Fail unless a run succeeded within this time", long_help)]
     check: Option<Duration>,
     /// Maximum number of records to list, up to 1000 [default: 100]
@@ -72,6 +85,8 @@ async fn list(client: &Client, args: &Args) -> Result<Found, Error> {
         last: args.since,
         outcome: None,
         failing: args.failed,
+        search: args.search.as_deref(),
+        events: if args.problems { PROBLEMS } else { &[] },
         limit: args.page_size,
         cursor: args.cursor.as_deref(),
     };

@@ -8,6 +8,11 @@ use serde::{Deserialize, Serialize};
 pub struct AuditPage {
     /// The events, oldest first.
     pub events: Vec<AuditEvent>,
+    /// The `cursor` parameter for the page of older events. Absent if there are none, and with
+    /// `after`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub cursor: Option<String>,
 }
 
 /// An administrative change in the audit log.
@@ -28,6 +33,10 @@ pub struct AuditEvent {
     pub request_id: String,
     /// The type of change, for example `update-licence`.
     pub action: String,
+    /// The tenant that the change concerns. Absent for a change of the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub identity: Option<String>,
     /// The object that the administrative action changed, and its new values.
     pub details: String,
     /// The result: `done`, followed by the id of any created object, or an error code. Null if the

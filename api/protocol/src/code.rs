@@ -82,6 +82,7 @@ codes! {
     LicenceUnknown = "licence_inactive" 401 false "The licence key is invalid",
     LicenceInactive = "licence_inactive" 403 true "The licence is expired or revoked",
     Forbidden = "forbidden" 403 true "The API key lacks the required permission",
+    WrongTenant = "wrong_tenant" 403 false "The request names another tenant than its key; nothing was done",
     QuotaExceeded = "quota_exceeded" 402 true "The quota of the licence is used up",
     LicenceNotFound = "licence_not_found" 404 true "The licence does not exist",
     ApiKeyNotFound = "api_key_not_found" 404 true "The licence has no such API key",

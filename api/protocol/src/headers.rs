@@ -1,4 +1,7 @@
-//! The headers of the leader preference and of early responses.
+//! The headers of the tenant, the leader preference and early responses.
+
+/// The request header that names the tenant for which a request is meant.
+pub const EVERMIND_TENANT: &str = "evermind-tenant";
 
 /// The request header of RFC 7240. The only supported preference is [`RESPOND_ASYNC`].
 pub const PREFER: &str = "prefer";

@@ -58,6 +58,20 @@ pub struct WaitersPage<S = String, M = Metadata> {
     pub cursor: Option<String>,
 }
 
+/// The queue of one lock, in a page of locks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
+pub struct LockQueue<S = String, M = Metadata> {
+    /// The lock key.
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub key: S,
+    /// The number of waiters whose client is connected.
+    pub waiting: u64,
+    /// The first 100 waiters, in queue order.
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<WaiterInfo>))]
+    pub waiters: Vec<WaiterInfo<S, M>>,
+}
+
 /// A grant (with `fencingToken`) or a waiting request (with `ticket`) in the wait-for graph.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::freezes::Freeze;
+use crate::lock_admin::LockQueue;
 use crate::lock_mode::LockMode;
 use crate::metadata::Metadata;
 use crate::stages::StageInfo;
@@ -315,7 +316,13 @@ pub struct LocksPage<S = String, M = Metadata> {
     /// The locks, sorted by key.
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<LockInfo>))]
     pub locks: Vec<LockInfo<S, M>>,
-    /// The `cursor` parameter for the next page. Null on the last page.
+    /// With `waiters=true`, the queues of this page's keys, sorted by key. A key with waiters but no
+    /// holder, such as a frozen key, is listed only here. Absent if there are none.
+    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<LockQueue>))]
+    pub queues: Vec<LockQueue<S, M>>,
+    /// The `cursor` parameter for the next page. Null on the last page. With `search` or `closed`,
+    /// a page can be short or empty before the last page.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub cursor: Option<String>,
 }

@@ -134,15 +134,21 @@ pub struct Arrival {
     pub polled: bool,
 }
 
-/// The quota used by waiting acquires on one node, and the locks that have tuning advice.
+/// The quota used by waiting acquires, and the locks that have tuning advice.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct RetryCosts {
-    /// The period covered, in ms: the node's uptime, at most 2 h.
+    /// The period covered, in ms: the longest uptime of a node that was asked, at most 2 h.
     pub since_ms: u64,
-    /// The quota usage, grouped by retry settings. Empty if the query has a `goal` other than `cost`.
+    /// The quota usage, grouped by retry settings: first those with `isAdvised`, and then by their
+    /// saving. Empty if the query has a `goal` other than `cost`.
     pub settings: Vec<RetryCost>,
+    /// Set with `allNodes=true`: false if a member's waits are missing from `settings`, because it
+    /// did not answer, or because the cluster version is below 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = bool))]
+    pub complete: Option<bool>,
     /// The locks that have tuning advice.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
@@ -170,10 +176,14 @@ pub struct RetryCost {
     pub last_key: String,
     /// The retry settings that would wait equally long and use the least quota.
     pub advised: AdvisedRetries,
+    /// True if `advised` is recommended: at least 200 acquires have waited, and it would have saved
+    /// at least 10 % of their attempts.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub is_advised: bool,
 }
 
 /// The retry settings that use the least quota without changing the maximum wait.
-/// `evermind optimize` recommends them only if at least 200 acquires have waited.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = AdvisedSettings))]
 #[serde(rename_all = "camelCase")]

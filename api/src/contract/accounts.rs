@@ -1,11 +1,13 @@
 //! Converts licences and API keys between JSON and the state machine's types.
 
+use std::sync::Arc;
+
 use evermind_lock::command::{CreateLicence, KeyHash, LicenceId, UpdateLicence};
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::{ApiKeyView, LicenceStatus, LicenceView, Period, Usage};
 use evermind_lock::limits::ALLOWANCE_MAX;
 use evermind_lock::names::{Key, KeyName, LicenceName, NameError, TenantId};
-use evermind_lock::trust_rule::TrustRules;
+use evermind_lock::trust_rule::{TrustRule, TrustRules};
 use evermind_protocol::{
     self as protocol, ApiKeyInfo, ApiKeyRequest, CreateLicenceRequest, IssueApiKeyRequest,
     LicenceInfo, PastUsage, UpdateLicenceRequest, UsageInfo,
@@ -146,7 +148,12 @@ fn expiry(text: Option<&str>, now_ms: u64) -> Result<Option<u64>, Problem> {
 }
 
 /// The API keys of a licence, and the trust rules of the cluster.
-pub(crate) type LicenceKeys = (Vec<ApiKeyView>, TrustRules);
+pub(crate) struct LicenceKeys {
+    pub(crate) keys: Vec<ApiKeyView>,
+    pub(crate) rules: TrustRules,
+    /// The trust rules whose issuers' keys this node has failed to fetch.
+    pub(crate) failing: Vec<Arc<TrustRule>>,
+}
 
 pub(crate) fn licence_info(view: &LicenceView, keys: Option<&LicenceKeys>) -> LicenceInfo {
     LicenceInfo {
@@ -170,15 +177,17 @@ pub(crate) fn licence_info(view: &LicenceView, keys: Option<&LicenceKeys>) -> Li
         expires: view.expires_ms.and_then(dates::format),
         revoked: view.revoked_ms.and_then(dates::format),
         api_keys: view.api_keys as u64,
-        keys: keys.map(|(keys, rules)| {
-            keys.iter()
-                .map(|key| key_info(key, rules, view.is_built_in))
+        keys: keys.map(|all| {
+            all.keys
+                .iter()
+                .map(|key| key_info(key, all, view.is_built_in))
                 .collect()
         }),
     }
 }
 
-fn key_info(key: &ApiKeyView, rules: &TrustRules, is_built_in: bool) -> ApiKeyInfo {
+fn key_info(key: &ApiKeyView, all: &LicenceKeys, is_built_in: bool) -> ApiKeyInfo {
+    let rule = all.rules.get(&key.id);
     let terms = key.terms.as_ref();
     let permissions = key_permissions(terms, is_built_in);
     ApiKeyInfo {
@@ -189,7 +198,8 @@ fn key_info(key: &ApiKeyView, rules: &TrustRules, is_built_in: bool) -> ApiKeyIn
         expires: terms.and_then(|terms| dates::format(terms.expires_ms?)),
         prefix: terms.and_then(|terms| Some(terms.prefix.as_ref()?.to_string())),
         permissions: permission_words(permissions).map(String::from).collect(),
-        trust_rule: rules.get(&key.id).map(|rule| trust_rule_info(rule)),
+        trust_rule: rule.map(|rule| trust_rule_info(rule)),
+        failing: rule.is_some_and(|rule| all.failing.contains(rule)),
     }
 }
 

@@ -228,6 +228,7 @@ pub(crate) fn cluster_info(
         disk_sync_ms: millis(metrics.recent_sync),
         disk_free_bytes,
         scheduling_delay_ms: millis(metrics.scheduling_delay),
+        identity: None,
         committed: None,
         backups: Some(backups),
         failing_trust_rules: 0,
@@ -269,6 +270,7 @@ pub(crate) fn audit_event((AuditId(id), event): &(AuditId, audit::AuditEvent)) -
         address: entry.address.to_string(),
         request_id: entry.request.to_string(),
         action: entry.action.to_string(),
+        identity: None,
         details: entry.details.to_string(),
         outcome: event.outcome.as_ref().map(ToString::to_string),
     }

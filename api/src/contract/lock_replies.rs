@@ -7,8 +7,8 @@ use evermind_lock::names::{Holder, Key, Metadata, Owner};
 use evermind_lock::stage::StageView;
 use evermind_lock::view::{self, GrantView, LockView, WaiterView};
 use evermind_protocol::{
-    self as protocol, GrantConfig, LockInfo, LocksPage, Mode, SharedHolder, StageInfo, WaiterInfo,
-    WaitersPage,
+    self as protocol, GrantConfig, LockInfo, LockQueue, LocksPage, Mode, SharedHolder, StageInfo,
+    WaiterInfo, WaitersPage,
 };
 use serde_json::value::RawValue;
 
@@ -109,12 +109,20 @@ pub(crate) fn locks_page<'a>(
     page: &'a view::LocksPage,
     prefix: &str,
 ) -> LocksPage<&'a str, &'a RawValue> {
+    let queues = page.queues.iter().map(|queue| LockQueue {
+        key: queue.key.as_str(),
+        waiting: queue.waiting,
+        waiters: (queue.waiters.iter())
+            .map(|waiter| waiter_info(waiter, prefix))
+            .collect(),
+    });
     LocksPage {
         locks: page
             .locks
             .iter()
             .map(|lock| lock_info(lock, prefix))
             .collect(),
+        queues: queues.collect(),
         cursor: page.next_after.as_ref().map(cursor),
     }
 }

@@ -1,11 +1,9 @@
 //! The queries and responses of `GET /v1/stats/keys`, `/v1/stats/arrivals` and `/v1/optimize`.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::time::Duration;
 
 use evermind_advice::advice::{Advice, Goal, advise, is_confident, mostly_expires};
-use evermind_advice::retry_costs::{Cost, RetrySettings};
+use evermind_advice::retry_costs::CostReport;
 use evermind_advice::{Arrival, LockSummary, Times};
 use evermind_lock::names::Key;
 use evermind_protocol::{
@@ -244,6 +242,8 @@ pub(crate) struct OptimizeQuery {
     /// Selects only the advice that serves this optimisation goal. `None` selects all advice.
     #[serde(default, deserialize_with = "goal")]
     pub(crate) goal: Option<Goal>,
+    #[serde(default, rename = "allNodes")]
+    pub(crate) has_all_nodes: bool,
 }
 
 fn goal<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Goal>, D::Error> {
@@ -252,11 +252,13 @@ fn goal<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Goal>, D::Error> {
 }
 
 pub(crate) fn retry_costs_reply(
-    since: Duration,
-    costs: &BTreeMap<RetrySettings, Cost>,
+    report: &CostReport,
+    complete: Option<bool>,
     locks: LockStatistics,
 ) -> RetryCosts {
-    let settings = costs.iter().map(|(settings, cost)| {
+    let mut costs: Vec<_> = report.costs.iter().collect();
+    costs.sort_by_key(|(_, cost)| Reverse((cost.is_advised(), cost.saving())));
+    let settings = costs.into_iter().map(|(settings, cost)| {
         let advised = settings.advised();
         RetryCost {
             retry_attempts: settings.attempts,
@@ -272,11 +274,13 @@ pub(crate) fn retry_costs_reply(
                 retry_jitter: advised.jitter_ms,
                 attempts: cost.advised_attempts,
             },
+            is_advised: cost.is_advised(),
         }
     });
     RetryCosts {
-        since_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+        since_ms: u64::try_from(report.since.as_millis()).unwrap_or(u64::MAX),
         settings: settings.collect(),
+        complete,
         locks,
     }
 }

@@ -3,6 +3,8 @@
 use data_encoding::HEXLOWER_PERMISSIVE;
 use evermind_lock::command::LicenceId;
 use evermind_lock::names::{Key, Reason, TenantId};
+use evermind_lock::search::{SEARCH_BYTES_MAX, SEARCH_WORDS_MAX, Search};
+use evermind_lock::view::LockFilter;
 use evermind_raft::api::Consistency;
 use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer};
@@ -13,6 +15,8 @@ use super::problem::Problem;
 
 pub(crate) const PAGE_DEFAULT: usize = 100;
 pub(crate) const PAGE_MAX: usize = 1000;
+/// The number of licences or audit events that a search copies from the lock table at a time.
+pub(crate) const SCAN_STEP: usize = 256;
 
 const CURSOR: &str = "the cursor of the previous page";
 
@@ -32,12 +36,15 @@ pub(crate) enum LocksQuery {
     /// path `/v1/locks/{key}` does not work for every key: clients and proxies resolve `.` and
     /// `..`, and proxies decode `%2F`.
     One(Key, Consistency),
-    Page {
-        prefix: String,
-        after: Option<Key>,
-        limit: usize,
-        consistency: Consistency,
-    },
+    Page(LocksPageQuery),
+}
+
+#[derive(Debug)]
+pub(crate) struct LocksPageQuery {
+    pub(crate) filter: LockFilter,
+    pub(crate) after: Option<Key>,
+    pub(crate) limit: usize,
+    pub(crate) consistency: Consistency,
 }
 
 #[derive(Deserialize)]
@@ -45,6 +52,12 @@ pub(crate) enum LocksQuery {
 struct LocksParameters {
     key: Option<Key>,
     prefix: Option<String>,
+    #[serde(default, deserialize_with = "search")]
+    search: Search,
+    #[serde(default)]
+    closed: bool,
+    #[serde(default)]
+    waiters: bool,
     cursor: Option<String>,
     /// The page size, or 0 if the parameter is missing.
     #[serde(default, deserialize_with = "limit")]
@@ -59,15 +72,24 @@ impl TryFrom<LocksParameters> for LocksQuery {
     fn try_from(given: LocksParameters) -> Result<Self, String> {
         let limit = Some(given.limit).filter(|limit| *limit > 0);
         let after = |text: String| parse_cursor(&text).ok_or(format!("cursor must be {CURSOR}"));
+        let has_filter = !given.search.is_empty() || given.closed || given.waiters;
         match (given.key, given.prefix, given.cursor, limit) {
+            (Some(_), ..) if has_filter => {
+                Err("`key` does not allow `search`, `closed` or `waiters`".into())
+            }
             (Some(key), None, None, None) => Ok(Self::One(key, given.consistency)),
             (Some(_), ..) => Err("`key` does not allow `prefix`, `cursor` or `limit`".into()),
-            (None, prefix, cursor, _) => Ok(Self::Page {
-                prefix: prefix.unwrap_or_default(),
+            (None, prefix, cursor, _) => Ok(Self::Page(LocksPageQuery {
+                filter: LockFilter {
+                    prefix: prefix.unwrap_or_default(),
+                    search: given.search,
+                    is_closed_only: given.closed,
+                    has_queues: given.waiters,
+                },
                 after: cursor.map(after).transpose()?,
                 limit: limit.unwrap_or(PAGE_DEFAULT),
                 consistency: given.consistency,
-            }),
+            })),
         }
     }
 }
@@ -139,6 +161,8 @@ pub(crate) struct SessionsQuery {
     /// The tenant and the number of the last session on the previous page.
     #[serde(default, rename = "cursor", deserialize_with = "parse_session_cursor")]
     pub(crate) after: Option<(TenantId, u64)>,
+    #[serde(default, deserialize_with = "search")]
+    pub(crate) search: Search,
     #[serde(default = "default_limit", deserialize_with = "limit")]
     pub(crate) limit: usize,
     #[serde(default = "linearizable", deserialize_with = "consistency")]
@@ -189,6 +213,10 @@ impl ForceQuery {
 pub(crate) struct LicencesQuery {
     #[serde(default, rename = "cursor", deserialize_with = "licence_cursor")]
     pub(crate) after: Option<LicenceId>,
+    #[serde(default, deserialize_with = "search")]
+    pub(crate) search: Search,
+    #[serde(default = "linearizable", deserialize_with = "consistency")]
+    pub(crate) consistency: Consistency,
     #[serde(default = "default_limit", deserialize_with = "limit")]
     pub(crate) limit: usize,
 }
@@ -198,6 +226,11 @@ pub(crate) struct LicencesQuery {
 pub(crate) struct AuditQuery {
     /// The id of the last event that the client has. `None` selects the newest events.
     pub(crate) after: Option<u64>,
+    /// The id of the oldest event on the previous page.
+    #[serde(default, rename = "cursor", deserialize_with = "audit_cursor")]
+    pub(crate) before: Option<u64>,
+    #[serde(default, deserialize_with = "search")]
+    pub(crate) search: Search,
     #[serde(default = "default_limit", deserialize_with = "limit")]
     pub(crate) limit: usize,
 }
@@ -214,7 +247,7 @@ fn parse_cursor(cursor: &str) -> Option<Key> {
 }
 
 /// Deserializes a parameter with `parse`. `expected` completes the error "NAME must be …".
-pub(super) fn parameter<'de, D: Deserializer<'de>, T>(
+pub(crate) fn parameter<'de, D: Deserializer<'de>, T>(
     input: D,
     expected: &str,
     parse: impl FnOnce(&str) -> Option<T>,
@@ -225,6 +258,15 @@ pub(super) fn parameter<'de, D: Deserializer<'de>, T>(
 
 fn licence_cursor<'de, D: Deserializer<'de>>(input: D) -> Result<Option<LicenceId>, D::Error> {
     parameter(input, CURSOR, parse_licence_id).map(Some)
+}
+
+fn audit_cursor<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u64>, D::Error> {
+    parameter(input, CURSOR, |text| text.parse().ok()).map(Some)
+}
+
+pub(crate) fn search<'de, D: Deserializer<'de>>(input: D) -> Result<Search, D::Error> {
+    let expected = format!("at most {SEARCH_WORDS_MAX} words and {SEARCH_BYTES_MAX} bytes");
+    parameter(input, &expected, Search::new)
 }
 
 /// Returns the cursor of the page after this session. It is opaque to clients.

@@ -15,7 +15,7 @@ use utoipa::openapi::schema::{Components, OneOfBuilder, Schema};
 use utoipa::openapi::security::SecurityRequirement;
 use utoipa::openapi::{Content, Ref, RefOr, Required, Response};
 
-use crate::request::parameters::{Cluster, RequestId, count, text};
+use crate::request::parameters::{Cluster, OwnTenant, RequestId, count, text};
 
 const JSON: &str = "application/json";
 
@@ -36,11 +36,15 @@ pub(super) fn complete(path: &str, operation: &mut Operation, shared: &mut Compo
     };
     let security = scheme.map(|scheme| SecurityRequirement::new(scheme, [""; 0]));
     (operation.security.get_or_insert_default()).extend(security);
-    share_header_parameters(operation, shared);
+    let has_tenant = scheme == Some("apiKey") || path == "/api-key";
+    share_header_parameters(operation, has_tenant, shared);
 
     let own = operation.extensions.take();
     let own = own.as_ref().and_then(|own| own["x-errors"].as_str());
     let mut names = [own.unwrap_or_default(), credential_errors, "WrongCluster"].join(" ");
+    if has_tenant {
+        names += " WrongTenant";
+    }
     let mut has_json = false;
     if let Some(RefOr::T(body)) = &mut operation.request_body {
         // The only other body is the optional backup of a bootstrap.
@@ -90,10 +94,13 @@ pub(super) fn complete(path: &str, operation: &mut Operation, shared: &mut Compo
 
 /// Adds the headers that every request may have, and moves all header parameters to the shared
 /// components.
-fn share_header_parameters(operation: &mut Operation, shared: &mut Components) {
+fn share_header_parameters(operation: &mut Operation, has_tenant: bool, shared: &mut Components) {
     let parameters = operation.parameters.get_or_insert_default();
     parameters.extend(RequestId::into_params(|| None).into_iter().map(RefOr::T));
     parameters.extend(Cluster::into_params(|| None).into_iter().map(RefOr::T));
+    if has_tenant {
+        parameters.extend(OwnTenant::into_params(|| None).into_iter().map(RefOr::T));
+    }
     for parameter in parameters {
         if let RefOr::T(header) = parameter
             && header.parameter_in == ParameterIn::Header

@@ -331,7 +331,8 @@ fn note_wait<B: Backend>(
         waited_ms,
         attempts,
     };
-    state.retry_costs.note(&wait, std::time::Instant::now());
+    let costs = state.backend.retry_costs();
+    costs.note(&wait, std::time::Instant::now());
 }
 
 /// Returns the lowest fencing token that a protected resource should accept from now on. Semaphores

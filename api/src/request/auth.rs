@@ -20,6 +20,7 @@ use http::header::AUTHORIZATION;
 
 use super::connection::ClientConnection;
 use super::state::AppState;
+use super::tenant;
 use super::timeout::poll_or_timeout;
 use crate::admission::Purpose;
 use crate::admission::rate_limit::AddressRate;
@@ -105,7 +106,8 @@ impl Actor {
     }
 }
 
-/// Authenticates a request by its API key, and applies the limits of the key's licence.
+/// Authenticates a request by its API key, applies the limits of the key's licence, and checks the
+/// tenant that the request names.
 pub(crate) async fn authenticate<B: Backend>(
     state: &AppState<B>,
     headers: &HeaderMap,
@@ -113,10 +115,14 @@ pub(crate) async fn authenticate<B: Backend>(
     purpose: Purpose,
 ) -> Result<Authentication, Problem> {
     let key = bearer(headers, "API key")?;
-    authenticate_key(state, key, connection, purpose).await
+    let authentication = authenticate_key(state, key, connection, purpose).await?;
+    if let Authentication::Succeeded(auth) = &authentication {
+        tenant::check(headers, &auth.caller.tenant, "API key")?;
+    }
+    Ok(authentication)
 }
 
-/// Works like [`authenticate`], for a key from any protocol.
+/// Works like [`authenticate`], for a key from any protocol. Checks no tenant.
 #[inline]
 pub(crate) async fn authenticate_key<B: Backend>(
     state: &AppState<B>,

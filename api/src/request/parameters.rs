@@ -1,7 +1,9 @@
 //! Describes path, query and header parameters for the `OpenAPI` document.
 
 use evermind_advice::advice::Goal;
+use evermind_advice::history::EventKind;
 use evermind_lock::limits::{KEY_BYTES_MAX, REASON_BYTES_MAX, TENANT_BYTES_MAX};
+use evermind_lock::search::{SEARCH_BYTES_MAX, SEARCH_WORDS_MAX};
 use evermind_protocol::EventType;
 use serde_json::Value;
 use utoipa::IntoParams;
@@ -37,6 +39,19 @@ parameters! {
     KeyQuery = required(query("key", key()));
     KeyFilter = query("key", key());
     Prefix = query("prefix", text("Only include locks whose key starts with this prefix."));
+    LockSearch = search("locks", "the key, or in the owner or a metadata value of any holder or waiter"),
+        query("closed", text(
+            "Only include the locks that are in their lock delay, or that a released or \
+            force-released grant still blocks.")
+            .schema_type(Type::Boolean)),
+        query("waiters", text("Also return `queues`. `limit` then counts the keys of both lists.")
+            .schema_type(Type::Boolean));
+    SessionSearch = search("sessions", "the name, API key id, owner or a metadata value");
+    LicenceSearch = search("licences", "the id, name, tenant or status, which includes \"quota used up\"");
+    AuditSearch = search("events", "any field. The outcome also counts as `failed` or `unknown`, where that applies");
+    AllNodes = query("allNodes", text(
+        "Add up `settings` over all nodes, so that every node returns the same advice.")
+        .schema_type(Type::Boolean));
     FreezeFilter =
         query("key", name("Only include the freezes that cover this key.", KEY_BYTES_MAX, PRINTABLE)),
         query("prefix", text("Only include the freezes that cover any key with this prefix."));
@@ -82,6 +97,12 @@ parameters! {
         query("to", text("Omit the records that started after this date or RFC 3339 time.")),
         query("contains", text(
             "Only include records whose key or owner contains this text, ignoring ASCII case.")),
+        search("records and freezes",
+            "a record's `key`, `owner`, `outcomeMessage`, `forced` or a metadata value, or be its \
+            `apiKey`. For a freeze, it must occur in the target, id, owner or reason"),
+        query("events", text(&format!(
+            "Only include the records and freezes with one of these events, separated by commas: {}.",
+            EventKind::ALL.map(|(name, _)| name).join(", "))).min_length(Some(1))),
         query("outcome", text("Only include the grants whose release reported this outcome.")
             .enum_values(Some(["success", "failure"]))),
         query("finished", text("Only include the grants that have `endedMs` or `releasedMs`.")
@@ -94,7 +115,8 @@ parameters! {
             Unlike `outcome=failure`, this omits a lock that has run again since.")
             .schema_type(Type::Boolean));
     AuditAfter = query("after", count(
-        "Only return events with a higher id. By default, the newest events are returned."));
+        "Only return events with a higher id. By default, the newest events are returned. Not \
+        allowed with `cursor`."));
     Consistency = query("consistency", text(
         "`linearizable` reflects every operation that completed before the request. `stale` reads \
         this node's local state, which may lag behind the leader.")
@@ -155,6 +177,9 @@ parameters! {
         "The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` \
         header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md.",
         29, "^[0-9A-Fa-f]{8}(/[0-9]+)?$"));
+    OwnTenant = header("Evermind-Tenant", tenant(
+        "The tenant that the request is meant for. If the API key or the licence key belongs to \
+        another tenant, the request returns 403 `wrong_tenant`."));
     // Any value is accepted, so the schema has no constraints.
     RequestId = header("X-Request-Id", text(
         "An id that is echoed in the response and written to the server's log. 1 to 128 visible \
@@ -187,6 +212,14 @@ fn key() -> ObjectBuilder {
 
 fn tenant(about: &str) -> ObjectBuilder {
     name(about, TENANT_BYTES_MAX, "^[A-Za-z0-9_-]+$")
+}
+
+fn search(items: &str, place: &str) -> Parameter {
+    let about = format!(
+        "Only include the {items} that match these words, ignoring case: at most \
+        {SEARCH_WORDS_MAX}, separated by white space. Each word must occur in {place}."
+    );
+    query("search", text(&about).max_length(Some(SEARCH_BYTES_MAX)))
 }
 
 fn limit() -> Parameter {

@@ -5,12 +5,14 @@
 //! unaudited. A request that is rejected before anything is proposed, for example for an invalid
 //! admin token, writes nothing.
 
+pub(crate) mod listing;
+
 use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{FromRequestParts, State};
+use axum::extract::FromRequestParts;
 use data_encoding::HEXLOWER;
 use evermind_lock::command::{Action, AuditEntry, AuditId};
 use evermind_lock::freeze::{FreezeKey, FreezeTarget};
@@ -19,8 +21,7 @@ use evermind_lock::limits::{AUDIT_TEXT_BYTES_MAX, NO_EXPIRY};
 use evermind_lock::names::AuditText;
 use evermind_lock::outcome::Outcome;
 use evermind_lock::trust_rule::{KeySource, TrustRule};
-use evermind_protocol::{AuditPage, Code};
-use evermind_raft::api::Consistency::Linearizable;
+use evermind_protocol::Code;
 use evermind_raft::api::NodeError;
 use http::request::Parts;
 use http::{HeaderValue, Response};
@@ -29,17 +30,13 @@ use tokio::sync::oneshot;
 
 use crate::backend::Backend;
 use crate::contract::accounts::permission_words;
-use crate::contract::cluster::{audit_event, wanted_role};
+use crate::contract::cluster::wanted_role;
 use crate::contract::dates;
-use crate::contract::encode::json as json_reply;
 use crate::contract::ids::{key_id, licence_id, session_name};
 use crate::contract::problem::Problem;
-use crate::contract::query::AuditQuery;
 use crate::contract::secrets::hash;
 use crate::request::auth::Actor;
-use crate::request::extract::{Operator, Query, connection};
-#[cfg(test)]
-use crate::request::parameters as param;
+use crate::request::extract::{Operator, connection};
 use crate::request::respond;
 use crate::request::state::AppState;
 use crate::request::timeout::poll_or_timeout;
@@ -422,52 +419,6 @@ pub(crate) async fn change<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let record = Record::new(sender, Actor::AdminToken(operator.0), &action);
     record.decide(state, action, respond::done).await
-}
-
-/// Read the audit log
-///
-/// The log has one event for each administrative change, and
-/// keeps the newest 65,536 events. To follow the log, repeat the request with the last event id as
-/// `after`.
-#[cfg_attr(test, utoipa::path(
-    get, path = "/admin/audit", operation_id = "listAuditEvents",
-    params(param::AuditAfter, param::Limit),
-    responses((status = 200, description = "The events, oldest first",
-        body = ref("#/components/schemas/AuditPage"))),
-    extensions(("x-errors" = json!("InvalidRequest AuditDropped"))),
-))]
-pub(crate) async fn list<B: Backend>(
-    _: Operator,
-    State(state): State<Arc<AppState<B>>>,
-    Query(AuditQuery { after, limit }): Query<AuditQuery>,
-) -> Result<Response<Body>, Problem> {
-    let read = |after, limit| {
-        respond::read_table(&state, Linearizable, move |table| {
-            table.audit_events(after, limit)
-        })
-    };
-    let (oldest, events) = read(after, limit).await?;
-    if events.is_empty() && after.is_some_and(|after| after > 0) {
-        let (_, newest) = read(None, 1).await?;
-        let newest = newest.last().map_or(0, |(AuditId(newest), _)| *newest);
-        if after > Some(newest) {
-            return Err(Problem::invalid(format!(
-                "`after` must be at most {newest}, the id of the newest event; restoring a backup discards the events that are newer than the backup"
-            )));
-        }
-    }
-    if after.is_some_and(|after| after.saturating_add(1) < oldest) {
-        return Err(Problem::new(
-            Code::AuditDropped,
-            format!(
-                "the audit log has dropped the events before id {oldest}: resume with `after={}`",
-                oldest - 1
-            ),
-        ));
-    }
-    Ok(json_reply(&AuditPage {
-        events: events.iter().map(audit_event).collect(),
-    }))
 }
 
 /// Quotes user-supplied text, so that it cannot be mistaken for another field.

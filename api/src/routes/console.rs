@@ -1,31 +1,41 @@
 //! `/console/session` and `/console/ticket`: logs a browser in to the console, and out.
 
-use std::future::ready;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{Action, LicenceId};
+use evermind_lock::outcome::Outcome;
 use evermind_protocol::{Code, ConsoleTicket};
+use evermind_raft::api::NodeError;
 use http::header::{AUTHORIZATION, ORIGIN, SET_COOKIE};
-use http::{HeaderMap, HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
 
 use crate::admission::Purpose;
-use crate::backend::Backend;
+use crate::backend::{Backend, Condition};
 use crate::console::{Browser, FROM_CONSOLE, TICKET_LIFETIME_MS};
 use crate::contract::accounts::permission_words;
 use crate::contract::decode::{self, Source};
 use crate::contract::encode::json;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::hash;
-use crate::request::auth::{authenticate, authenticate_operator, bearer, is_token, permissions_of};
+use crate::request::auth::{
+    authenticate_key, authenticate_operator, bearer, is_token, permissions_of,
+};
 use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;
 use crate::request::{body, respond};
 
 const NEITHER: &str = "this is neither an API key nor an admin token of this cluster";
+
+/// The time for which a browser waits until its logout is replicated.
+const LOGOUT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two attempts to replicate a logout in the background.
+const LOGOUT_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -66,7 +76,8 @@ async fn visitor<B: Backend>(
         let detail = "the console takes an API key or an admin token, not a JSON Web Token";
         return Err(Problem::new(Code::Unauthorized, detail));
     }
-    let authentication = authenticate(state, headers, connection, Purpose::Read).await;
+    // The console learns its tenant from this response, so it cannot name one yet.
+    let authentication = authenticate_key(state, secret, connection, Purpose::Read).await;
     if let Err(problem) = &authentication
         && problem.code() == Code::Unauthorized
     {
@@ -134,8 +145,9 @@ async fn credential<B: Backend>(state: &AppState<B>, body: &[u8]) -> Result<Head
     let login: Login = decode::object(body, Source::SecretBody)?;
     if let Some(ticket) = login.ticket {
         let (used, authorization) = state.browsers.redeem(&ticket)?;
-        // Without a leader, the ticket stays valid at the other nodes until it expires.
-        let _ = replicate_logout(state, used).await;
+        if !replicate_logout(state, used).await {
+            replicate_logout_later(state, used);
+        }
         return Ok(authorization);
     }
     let secret = login.secret.ok_or_else(|| {
@@ -168,44 +180,69 @@ pub(crate) async fn log_in<B: Backend>(
     let is_secure =
         connection.is_tls || origin.is_some_and(|origin| origin.starts_with("https://"));
     let who = (&authorization, visitor.tenant.as_deref());
-    // The new cookie replaces an earlier one, whose login is ended. That fails without a leader,
-    // but the operator must still be able to log in, so the error is ignored.
-    let _ = end_login(&state, &headers).await;
+    // The new cookie replaces an earlier one.
+    end_login(&state, &headers).await;
     let cookie = state.browsers.log_in(who, is_secure)?;
     Ok(with_cookie(json(&visitor), &cookie))
 }
 
-/// Logs a browser out. It keeps its cookie if the logout fails, so that it can try again.
+/// Logs a browser out, also without a majority: a cookie that stayed would let the next user of the
+/// browser in. Responds with 202 if the other nodes do not know of the logout yet.
 pub(crate) async fn log_out<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     headers: HeaderMap,
-) -> Result<Response<Body>, Problem> {
-    end_login(&state, &headers).await?;
-    let cookie = state.browsers.delete_cookie(&headers);
-    Ok(with_cookie(respond::no_content(), &cookie))
+) -> Response<Body> {
+    let mut response = respond::no_content();
+    if !end_login(&state, &headers).await {
+        *response.status_mut() = StatusCode::ACCEPTED;
+    }
+    with_cookie(response, &state.browsers.delete_cookie(&headers))
 }
 
-/// Makes the nodes refuse the request's cookie, if it has a valid one.
-async fn end_login<B: Backend>(state: &AppState<B>, headers: &HeaderMap) -> Result<(), Problem> {
+/// Makes the nodes refuse the request's cookie, if it has a valid one. Returns `false` if only this
+/// node refuses it so far.
+async fn end_login<B: Backend>(state: &AppState<B>, headers: &HeaderMap) -> bool {
     let Some(browser) = state.browsers.login_of(headers) else {
-        return Ok(());
+        return true;
     };
-    replicate_logout(state, browser).await
+    let is_replicated = replicate_logout(state, browser).await;
+    if !is_replicated && state.browsers.log_out_locally(browser) {
+        replicate_logout_later(state, browser);
+    }
+    is_replicated
 }
 
-async fn replicate_logout<B: Backend>(
-    state: &AppState<B>,
-    browser: Browser,
-) -> Result<(), Problem> {
+/// Returns `true` if the logout is committed. Does not wait for a leader, because an operator logs
+/// in to find out why there is none.
+async fn replicate_logout<B: Backend>(state: &AppState<B>, browser: Browser) -> bool {
+    let proposing = timeout(LOGOUT_TIMEOUT, propose_logout(&state.backend, browser));
+    state.backend.is(Condition::Ready) && matches!(proposing.await, Ok(Ok(true)))
+}
+
+/// Repeats a logout in the background, until it is decided or the node stops.
+fn replicate_logout_later<B: Backend>(state: &AppState<B>, browser: Browser) {
+    let Ok(permit) = Arc::clone(&state.pending_logouts).try_acquire_owned() else {
+        tracing::warn!("too many logouts wait for a leader; this one applies only to this node");
+        return;
+    };
+    let backend = state.backend.clone();
+    tokio::spawn(async move {
+        while let Err(error) = propose_logout(&backend, browser).await
+            && error != NodeError::Stopping
+        {
+            sleep(LOGOUT_RETRY_PAUSE).await;
+        }
+        drop(permit);
+    });
+}
+
+/// Returns `false` if the lock table refuses the logout.
+async fn propose_logout(backend: &impl Backend, browser: Browser) -> Result<bool, NodeError> {
     // Each group counts as a licence, so that a flood of logouts delays only that group.
     let licence = LicenceId(u64::from_le_bytes(browser.group.0));
     let action = Action::LogOut(browser.group, browser.login);
-    let decided = state.backend.decide_for(licence, action).await;
-    if decided.is_err() {
-        state.browsers.log_out_locally(browser);
-    }
-    respond::write(state, ready(decided), respond::done).await?;
-    Ok(())
+    let decision = backend.decide_for(licence, action).await?;
+    Ok(decision.outcome == Outcome::Done)
 }
 
 fn with_cookie(mut response: Response<Body>, cookie: &str) -> Response<Body> {

@@ -25,7 +25,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use tokio::time::{Instant, sleep_until};
 
 use self::encoding::{Format, Snapshot};
-use crate::backend::{Backend, Condition};
+use crate::backend::{Backend, Clock, Condition};
 use crate::console::Browser;
 use crate::contract::decode;
 use crate::contract::encode::{BUFFERING, json_bytes, ok};
@@ -177,7 +177,7 @@ async fn answer<B: Backend>(
             Consistency::Linearizable,
             who.payer(),
             tenant,
-            &query.prefix,
+            query.prefix.as_str().into(),
             None,
             size,
         );
@@ -326,6 +326,7 @@ impl<B: Backend> EventStream<B> {
             json_bytes(&EventsPage {
                 events: events.map(|(at, event)| self.reply(*at, event)).collect(),
                 cursor: self.cursor(batch.upto),
+                cluster_ms: Some(self.state.backend.now_ms(Clock::Current)),
             })
         }))
     }

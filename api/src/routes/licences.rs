@@ -5,13 +5,14 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{Action, LicenceId};
-use evermind_lock::licence::LicenceView;
+use evermind_lock::licence::{LicenceStatus, LicenceView};
 use evermind_lock::outcome::{Outcome, Refusal};
+use evermind_lock::search::Search;
 use evermind_lock::table::LockTable;
 use evermind_protocol::{
     Code, CreateLicenceRequest, LicencesPage, NewLicenceKey, UpdateLicenceRequest,
 };
-use evermind_raft::api::Consistency::Linearizable;
+use evermind_raft::api::Consistency::{Linearizable, Stale};
 use http::{Request, Response, StatusCode};
 
 use super::audit::{Record, Sender, change, quoted};
@@ -25,7 +26,7 @@ use crate::contract::decode;
 use crate::contract::encode::json;
 use crate::contract::ids::licence_id;
 use crate::contract::problem::Problem;
-use crate::contract::query::LicencesQuery;
+use crate::contract::query::{LicencesQuery, SCAN_STEP};
 use crate::contract::secrets::{Secret, SecretKind};
 use crate::request::auth::Actor;
 use crate::request::extract::{ApiKeyPath, LicencePath, Operator, Query};
@@ -85,7 +86,8 @@ async fn create_licence<B: Backend>(
 ///
 /// Returns the licences in creation order, including revoked licences.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/admin/licences", operation_id = "listLicences", params(param::Page),
+    get, path = "/admin/licences", operation_id = "listLicences",
+    params(param::LicenceSearch, param::Page, param::Consistency),
     responses((status = 200, description = "A page of licences",
         body = ref("#/components/schemas/LicencesPage"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
@@ -93,11 +95,21 @@ async fn create_licence<B: Backend>(
 pub(crate) async fn list<B: Backend>(
     _: Operator,
     State(state): State<Arc<AppState<B>>>,
-    Query(LicencesQuery { after, limit }): Query<LicencesQuery>,
+    Query(query): Query<LicencesQuery>,
 ) -> Result<Response<Body>, Problem> {
+    let (mut after, mut consistency, limit) = (query.after, query.consistency, query.limit);
+    let mut licences = Vec::new();
     // One more than requested shows whether there is another page.
-    let read = |table: &LockTable| table.licences(after, limit + 1, state.wall_ms());
-    let mut licences = respond::read_table(&state, Linearizable, read).await?;
+    while licences.len() <= limit {
+        let read = |table: &LockTable| table.licences(after, SCAN_STEP, state.wall_ms());
+        let step = respond::read_table(&state, consistency, read).await?;
+        let Some(last) = step.last() else {
+            break;
+        };
+        (after, consistency) = (Some(last.id), Stale);
+        let found = step.into_iter().filter(|view| matches(view, &query.search));
+        state.time_budget.run(None, || licences.extend(found)).await;
+    }
     let more = licences.len() > limit;
     licences.truncate(limit);
     let last = licences.last().filter(|_| more);
@@ -106,6 +118,18 @@ pub(crate) async fn list<B: Backend>(
         cursor: last.map(|last| licence_id(last.id)),
         licences: views.collect(),
     }))
+}
+
+fn matches(view: &LicenceView, search: &Search) -> bool {
+    let is_used_up = view.limit.is_some_and(|limit| view.usage.used >= limit);
+    let status = match view.status {
+        LicenceStatus::Active if is_used_up => "active, quota used up",
+        LicenceStatus::Active => "active",
+        LicenceStatus::Expired => "expired",
+        LicenceStatus::Revoked => "revoked",
+    };
+    let id = licence_id(view.id);
+    search.matches([&id, view.name.as_str(), view.tenant.as_str(), status])
 }
 
 /// Read a licence and its API keys
@@ -148,8 +172,13 @@ pub(super) async fn find<B: Backend>(
     state: &AppState<B>,
     id: LicenceId,
 ) -> Result<(LicenceView, LicenceKeys), Problem> {
+    let failing = state.tokens.failing_rules();
     let read = |table: &LockTable| {
-        let keys = (table.api_keys_of(id), Arc::clone(table.trust_rules()));
+        let keys = LicenceKeys {
+            keys: table.api_keys_of(id),
+            rules: Arc::clone(table.trust_rules()),
+            failing,
+        };
         Some((table.licence(id, state.wall_ms())?, keys))
     };
     let found = respond::read_table(state, Linearizable, read).await?;

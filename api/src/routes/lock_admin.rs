@@ -11,17 +11,16 @@ use evermind_lock::limits::PERMITS_MAX;
 use evermind_lock::names::{Owner, Resource};
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::LockTable;
-use evermind_lock::view::PageSize;
 use evermind_protocol::{ForceReleased, LimitRequest, LockInfo, SemaphoreLimit};
 use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 
 use super::audit::{Record, Sender};
-use super::read::held_lock;
+use super::read::{held_lock, page};
 use crate::backend::Backend;
 use crate::contract::decode;
 use crate::contract::encode::{json, json_bytes, ok};
-use crate::contract::lock_replies::{lock_info, locks_page, waiters_page};
+use crate::contract::lock_replies::{lock_info, waiters_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{ForceQuery, LocksQuery, WaitersQuery};
 use crate::request::auth::check_terms;
@@ -36,7 +35,8 @@ use crate::request::{body, respond};
 /// Returns the same response as `/v1/locks`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/locks/{identity}", operation_id = "listLocksAsOperator",
-    params(param::Tenant, param::KeyFilter, param::Prefix, param::Page, param::Consistency),
+    params(param::Tenant, param::KeyFilter, param::Prefix, param::LockSearch, param::Page,
+        param::Consistency),
     responses((status = 200, description = "A page of locks, or one lock if `key` is set",
         body = ref("#/components/schemas/LocksPageOrLock"))),
     extensions(("x-errors" = json!("InvalidRequest LockNotFound"))),
@@ -47,31 +47,17 @@ pub(crate) async fn locks<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<LocksQuery>,
 ) -> Result<Response<Body>, Problem> {
-    let (prefix, after, limit, consistency) = match query {
+    match query {
         LocksQuery::One(key, consistency) => {
             let resource = Resource { tenant, key };
             let wall_ms = state.wall_ms();
             let read = |table: &LockTable| held_lock(table, &resource, wall_ms);
             let (view, freeze) = respond::read_table(&state, consistency, read).await??;
             let lock = lock_info(&view, "");
-            return Ok(json(&LockInfo { freeze, ..lock }));
+            Ok(json(&LockInfo { freeze, ..lock }))
         }
-        LocksQuery::Page {
-            prefix,
-            after,
-            limit,
-            consistency,
-        } => (prefix, after, limit, consistency),
-    };
-    let permit = state.list_responses.take(None)?;
-    let size = PageSize::listing(limit);
-    let read = state
-        .backend
-        .list(consistency, None, &tenant, &prefix, after.as_ref(), size);
-    let (page, _) = respond::read(state.limits.answer_margin, read).await?;
-    let encode = || json_bytes(&locks_page(&page, ""));
-    let bytes = state.time_budget.run(None, encode).await;
-    Ok(ok(Body::from(permit.hold(bytes))))
+        LocksQuery::Page(query) => page(&state, None, &tenant, query).await,
+    }
 }
 
 /// List the waiters of a lock
@@ -159,6 +145,7 @@ pub(crate) async fn release<B: Backend>(
         other => Err(other),
     };
     let record = Record::new(sender, who.actor(), &action);
+    let action = action.by(who.name(), state.cluster_version());
     record.decide(&state, action, reply).await
 }
 

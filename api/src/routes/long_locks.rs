@@ -74,7 +74,14 @@ async fn search<B: Backend>(
     // This node has applied the change, so its table has every such grant.
     while let Ok((page, _)) = state
         .backend
-        .list(Stale, Some(licence), tenant, "", after.as_ref(), size)
+        .list(
+            Stale,
+            Some(licence),
+            tenant,
+            "".into(),
+            after.as_ref(),
+            size,
+        )
         .await
     {
         found.extend(page.locks.into_iter().filter(|lock| {

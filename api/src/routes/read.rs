@@ -11,7 +11,7 @@ use axum::extract::State;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::licence::FoundKey;
 use evermind_lock::mutant;
-use evermind_lock::names::{Key, Resource};
+use evermind_lock::names::{Key, Resource, TenantId};
 use evermind_lock::table::LockTable;
 use evermind_lock::view::{LockView, PageSize};
 use evermind_protocol::{Code, Freeze, Liveness, LockInfo, Readiness};
@@ -24,7 +24,7 @@ use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::freezes::{also_frozen, freeze_info};
 use crate::contract::lock_replies::{lock_info, locks_page};
 use crate::contract::problem::Problem;
-use crate::contract::query::{ConsistencyQuery, LocksQuery};
+use crate::contract::query::{ConsistencyQuery, LocksPageQuery, LocksQuery};
 use crate::contract::unavailable::reserved;
 use crate::request::auth::{check_key, check_terms, prefix_of};
 use crate::request::extract::{LockPath, Query, Reader};
@@ -120,12 +120,12 @@ pub(super) fn held_lock(
 /// List the held locks, or read one lock
 ///
 /// Without `key`, returns a page of locks, ordered by key. With `key`, returns the same response as
-/// `/v1/locks/{key}`, and `prefix`, `cursor` and `limit` are not allowed. The `key` parameter also
+/// `/v1/locks/{key}`, and the parameters of a page are not allowed. The `key` parameter also
 /// works for the keys `.` and `..`, and for keys with slashes if a proxy decodes `%2F`. The
 /// response never contains the holder's uuid, because the uuid authorises a release.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/locks", operation_id = "listLocks", tag = "reads",
-    params(param::KeyFilter, param::Prefix, param::Page, param::Consistency),
+    params(param::KeyFilter, param::Prefix, param::LockSearch, param::Page, param::Consistency),
     responses((status = 200, description = "A page of locks, or one lock if `key` is set",
         body = ref("#/components/schemas/LocksPageOrLock"))),
     extensions(("x-errors" = json!("InvalidRequest LockNotFound"))),
@@ -136,31 +136,37 @@ pub(crate) async fn locks<B: Backend>(
     Query(query): Query<LocksQuery>,
 ) -> Result<Response<Body>, Problem> {
     let caller = &auth.caller;
-    let (prefix, after, limit, consistency) = match query {
-        LocksQuery::One(key, consistency) => return one(&state, caller, &key, consistency).await,
-        LocksQuery::Page {
-            prefix,
-            after,
-            limit,
-            consistency,
-        } => (prefix, after, limit, consistency),
-    };
-    check_terms(caller, Permission::Read, &prefix)?;
-    let permit = state.list_responses.take(caller.licence)?;
-    let size = PageSize::listing(limit);
+    match query {
+        LocksQuery::One(key, consistency) => one(&state, caller, &key, consistency).await,
+        LocksQuery::Page(query) => {
+            check_terms(caller, Permission::Read, &query.filter.prefix)?;
+            page(&state, Some(caller), &caller.tenant, query).await
+        }
+    }
+}
+
+/// Lists locks for the API key `caller`, or for an operator if it is `None`.
+pub(super) async fn page<B: Backend>(
+    state: &AppState<B>,
+    caller: Option<&FoundKey>,
+    tenant: &TenantId,
+    query: LocksPageQuery,
+) -> Result<Response<Body>, Problem> {
+    let payer = caller.map(|caller| caller.licence);
+    let permit = state.list_responses.take(payer)?;
     let read = state.backend.list(
-        consistency,
-        Some(caller.licence),
-        &caller.tenant,
-        &prefix,
-        after.as_ref(),
-        size,
+        query.consistency,
+        payer,
+        tenant,
+        query.filter,
+        query.after.as_ref(),
+        PageSize::listing(query.limit),
     );
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     // Check the API key again after the listing, so that it never sees state after its deletion.
-    check_key(&state, caller.id)?;
-    let encode = || json_bytes(&locks_page(&page, prefix_of(caller)));
-    let bytes = state.time_budget.run(Some(caller.licence), encode).await;
+    caller.map_or(Ok(()), |caller| check_key(state, caller.id))?;
+    let encode = || json_bytes(&locks_page(&page, caller.map_or("", prefix_of)));
+    let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -175,17 +181,18 @@ pub(crate) async fn locks<B: Backend>(
     extensions(("x-errors" = json!("InvalidRequest"))),
 ))]
 pub(crate) async fn cluster<B: Backend>(
-    _: Reader,
+    Reader(auth): Reader,
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<StatusQuery>,
 ) -> Response<Body> {
-    cluster_status(&state, query, false).await
+    cluster_status(&state, query, Some(auth.caller.tenant.to_string())).await
 }
 
+/// Returns the status for an API key of `tenant`, or for an operator if that is `None`.
 pub(super) async fn cluster_status<B: Backend>(
     state: &Arc<AppState<B>>,
     query: StatusQuery,
-    is_operator: bool,
+    tenant: Option<String>,
 ) -> Response<Body> {
     const ISSUERS_LISTED_MAX: usize = 16;
     let mut committed = None;
@@ -206,10 +213,11 @@ pub(super) async fn cluster_status<B: Backend>(
     let failing = state.tokens.failing_rules();
     info.failing_trust_rules = failing.len() as u64;
     // An issuer's URL can identify another tenant.
-    if is_operator {
+    if tenant.is_none() {
         let issuers: BTreeSet<_> = failing.iter().map(|rule| rule.issuer.to_string()).collect();
         info.failing_issuers = issuers.into_iter().take(ISSUERS_LISTED_MAX).collect();
     }
+    info.identity = tenant;
     if query.probe {
         add_probes(&mut info, &state.probes.members(&state.backend).await);
     }

@@ -18,7 +18,7 @@ use crate::contract::origin::Origin;
 
 const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
     "authorization, content-type, evermind-client, evermind-cluster, evermind-operation, \
-    evermind-prefer-region, fly-prefer-region, idempotency-key, prefer, traceparent, x-request-id",
+    evermind-prefer-region, evermind-tenant, fly-prefer-region, idempotency-key, prefer, traceparent, x-request-id",
 );
 const RESPONSE_HEADERS: HeaderValue = HeaderValue::from_static(
     "evermind-advice, evermind-ancestors, evermind-cluster, evermind-log-index, evermind-prefer, evermind-region, preference-applied, retry-after, x-request-id, ratelimit, ratelimit-policy",

@@ -4,11 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use evermind_api::{Access, AdminTokens, App, Limits, MetricsAccess};
+use evermind_raft::api::NodeError;
 use serde_json::json;
 
 use crate::support::fake::Answer;
 use crate::support::script::API_KEY;
-use crate::support::server::{ADMIN_TOKEN, Server};
+use crate::support::server::{ADMIN_TOKEN, Server, within};
 
 /// The console sends this header; other sites cannot.
 const FROM: &str = "x-evermind-console: 1\r\n";
@@ -106,7 +107,7 @@ async fn a_browser_logs_in_with_a_key_or_a_token() {
         assert!(reply.contains(who) && !reply.contains(secret), "{reply}");
         let (_, cookie) = reply.split_once("set-cookie: ").unwrap();
         let cookie = cookie.split(';').next().unwrap();
-        let with = format!("{FROM}cookie: {cookie}\r\n");
+        let with = format!("{FROM}evermind-tenant: tests\r\ncookie: {cookie}\r\n");
         let (read, log_out) = (format!("GET {path}"), "DELETE /console/session");
         assert_eq!(status_of(&server, &read, &with).await, 200);
         let alone = format!("cookie: {cookie}\r\n");
@@ -155,6 +156,73 @@ async fn another_node_accepts_a_login_while_its_token_is_valid() {
         let response = other.call(request, [127, 0, 0, 1].into()).await;
         assert_eq!(response.status(), status);
     }
+}
+
+/// Logs in, and returns the headers that the browser sends from then on.
+async fn log_in(server: &Server, headers: &str, secret: &str) -> String {
+    let body = json!({ "secret": secret }).to_string();
+    let (_, reply) = send(server, "POST /console/session", headers, &body).await;
+    let (_, cookie) = reply.split_once("set-cookie: ").unwrap();
+    format!("{FROM}cookie: {}\r\n", cookie.split(';').next().unwrap())
+}
+
+#[tokio::test]
+async fn a_tab_cannot_act_on_the_tenant_of_a_later_login() {
+    let server = Server::start(Answer::Apply).await;
+    let acme = server.key_with(json!({ "permissions": ["freeze"] })).await;
+    let first = log_in(&server, FROM, API_KEY).await;
+    let second = log_in(&server, &first, &acme).await;
+    let old_tab = format!("{second}evermind-tenant: tests\r\n");
+    let freeze = json!({ "id": "f", "prefix": "deploy/", "reason": "sale", "expiresIn": 60_000 });
+    let freeze = freeze.to_string();
+    let proposed = server.fake.commands();
+    let (status, reply) = send(&server, "POST /v1/freezes", &old_tab, &freeze).await;
+    assert!(status == 403 && reply.contains("wrong_tenant"), "{reply}");
+    let (status, reply) = send(&server, "POST /v1/freezes", &second, &freeze).await;
+    assert!(
+        status == 400 && reply.contains("Evermind-Tenant"),
+        "{reply}"
+    );
+    assert_eq!(server.fake.commands(), proposed);
+
+    // The old tab can still find out who is logged in.
+    let (status, reply) = send(&server, "GET /console/session", &old_tab, "").await;
+    assert!(status == 200 && reply.contains("acme"), "{reply}");
+    let new_tab = format!("{second}evermind-tenant: acme\r\n");
+    let (status, reply) = send(&server, "POST /v1/freezes", &new_tab, &freeze).await;
+    assert!((200..300).contains(&status), "{reply}");
+}
+
+#[tokio::test]
+async fn a_logout_without_a_leader_deletes_the_cookie_and_is_replicated_later() {
+    let server = Server::start(Answer::Error(NodeError::NoLeader)).await;
+    let with = log_in(&server, FROM, ADMIN_TOKEN).await;
+    let (status, reply) = send(&server, "DELETE /console/session", &with, "").await;
+    assert!(status == 202 && reply.contains("Max-Age=0"), "{reply}");
+    assert_eq!(status_of(&server, "GET /admin/cluster", &with).await, 401);
+
+    let mut changes = server.fake.state.subscribe();
+    server.fake.answer(Answer::Grant);
+    let before = changes.borrow_and_update().applied;
+    within(changes.wait_for(|state| state.applied > before))
+        .await
+        .unwrap();
+    let other = App::new(server.fake.clone(), Limits::default(), Access::default());
+    other.reload(
+        AdminTokens::parse(ADMIN_TOKEN).ok(),
+        MetricsAccess::Off,
+        None,
+    );
+    let (_, cookie) = with.trim().split_once("cookie: ").unwrap();
+    let request = http::Request::get("/admin/cluster")
+        .header("host", "t")
+        .header("x-evermind-console", "1")
+        .header("cookie", cookie);
+    let request = request.body(axum::body::Body::empty()).unwrap();
+    assert_eq!(
+        other.call(request, [127, 0, 0, 1].into()).await.status(),
+        401
+    );
 }
 
 #[tokio::test]

@@ -12,10 +12,11 @@ use std::time::{Duration, Instant};
 use evermind_lock::metering::retries;
 use evermind_lock::names::{Key, TenantId};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use self::by_prefix::CostsByPrefix;
 use self::settings::advised_attempts;
-pub use self::settings::{Cost, RetrySettings};
+pub use self::settings::{Cost, RetrySettings, WAITS_MIN};
 
 /// Length of a counting period. Reports cover the current and the previous period.
 const PERIOD: Duration = Duration::from_hours(1);
@@ -38,6 +39,32 @@ pub struct Wait<'a> {
     pub waited_ms: Option<u64>,
     /// The number of acquisition attempts that this wait was charged, including the first.
     pub attempts: u32,
+}
+
+/// The quota that the waits of one tenant have used, at one node or at several.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CostReport {
+    /// The time span covered, up to 2 hours. Of several nodes, the longest.
+    pub since: Duration,
+    /// The totals for each retry setting.
+    pub costs: BTreeMap<RetrySettings, Cost>,
+}
+
+impl CostReport {
+    /// Adds the report of another node.
+    pub fn merge(&mut self, other: &Self) {
+        self.since = self.since.max(other.since);
+        for (settings, cost) in &other.costs {
+            self.add(*settings, cost);
+        }
+    }
+
+    fn add(&mut self, settings: RetrySettings, cost: &Cost) {
+        self.costs
+            .entry(settings)
+            .and_modify(|sum| sum.add(cost))
+            .or_insert_with(|| cost.clone());
+    }
 }
 
 type Costs = HashMap<TenantId, CostsByPrefix>;
@@ -92,14 +119,8 @@ impl RetryCosts {
         known.add(wait.settings, cost);
     }
 
-    /// Returns the time span covered (up to 2 hours) and the quota used by waiting acquires,
-    /// grouped by retry settings. Includes only the keys of `tenant` that start with `prefix`.
-    pub fn of(
-        &self,
-        tenant: &TenantId,
-        prefix: &str,
-        now: Instant,
-    ) -> (Duration, BTreeMap<RetrySettings, Cost>) {
+    /// Returns the quota used by the waits for the keys of `tenant` that start with `prefix`.
+    pub fn of(&self, tenant: &TenantId, prefix: &str, now: Instant) -> CostReport {
         let mut periods = self.0.lock();
         periods.turn(now);
         let began = periods
@@ -112,14 +133,14 @@ impl RetryCosts {
             .map(|(_, last)| last)
             .chain([&periods.current]);
         let own = both.filter_map(|period| period.get(tenant));
-        let mut costs = BTreeMap::<_, Cost>::new();
+        let mut report = CostReport {
+            since: now.duration_since(began),
+            costs: BTreeMap::new(),
+        };
         for (settings, cost) in own.flat_map(|own| own.under(prefix)) {
-            costs
-                .entry(settings)
-                .and_modify(|sum| sum.add(cost))
-                .or_insert_with(|| cost.clone());
+            report.add(settings, cost);
         }
-        (now.duration_since(began), costs)
+        report
     }
 }
 
@@ -170,14 +191,14 @@ mod tests {
         for waited_ms in [100, 1_200, 4_900, 5_000] {
             note(&costs, &acme, DEFAULT, waited_ms);
         }
-        let (_, known) = costs.of(&acme, "", Instant::now());
+        let known = costs.of(&acme, "", Instant::now()).costs;
         let cost = &known[&DEFAULT];
         assert_eq!((cost.waits, cost.refused), (4, 1));
         assert_eq!((cost.attempts, cost.advised_attempts), (2 + 4 + 11 + 11, 8));
         assert!(
             costs
                 .of(&TenantId::new("other").unwrap(), "", Instant::now())
-                .1
+                .costs
                 .is_empty()
         );
     }
@@ -197,15 +218,15 @@ mod tests {
         note(&costs, &acme, DEFAULT, 100);
         turn();
         note(&costs, &acme, DEFAULT, 100);
-        assert_eq!(costs.of(&acme, "", Instant::now()).1[&DEFAULT].waits, 2);
+        assert_eq!(costs.of(&acme, "", Instant::now()).costs[&DEFAULT].waits, 2);
         turn();
-        assert_eq!(costs.of(&acme, "", Instant::now()).1[&DEFAULT].waits, 1);
+        assert_eq!(costs.of(&acme, "", Instant::now()).costs[&DEFAULT].waits, 1);
         turn();
-        assert!(costs.of(&acme, "", Instant::now()).1.is_empty());
+        assert!(costs.of(&acme, "", Instant::now()).costs.is_empty());
         note(&costs, &acme, DEFAULT, 100);
         turn_after(2);
         assert!(
-            costs.of(&acme, "", Instant::now()).1.is_empty(),
+            costs.of(&acme, "", Instant::now()).costs.is_empty(),
             "both periods have ended"
         );
     }

@@ -5,9 +5,10 @@ use crate::description::Description;
 use crate::ids::KeyId;
 use crate::key_set::KeySet;
 use crate::names::{Key, Reason, TenantId};
+use crate::search::Search;
 use crate::stage::StageView;
 
-/// Maximum holders shown for one lock in a read or a listing.
+/// Maximum holders shown for one lock in a read or a listing. A listing shows as many waiters.
 pub const GRANTS_SHOWN_MAX: usize = 100;
 
 /// Approximate size limit of a page, in bytes. The last item may exceed it.
@@ -16,6 +17,29 @@ pub(crate) const PAGE_BYTES: usize = 1 << 20;
 pub(crate) fn shown_bytes(description: &Description, keys: Option<&KeySet>) -> usize {
     let keys = keys.into_iter().flat_map(KeySet::iter);
     100 + description.text_bytes() + keys.map(|key| key.as_str().len()).sum::<usize>()
+}
+
+/// Selects the locks of a [`LocksPage`]. A string converts to the filter with only that prefix.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LockFilter {
+    /// Only locks whose keys start with this prefix.
+    pub prefix: String,
+    /// Only locks with these words in their key, or in the owner or the metadata of any holder or
+    /// waiter.
+    pub search: Search,
+    /// Only locks in their lock delay, or with a grant that was released and still blocks them.
+    pub is_closed_only: bool,
+    /// True if the page also has the [`LocksPage::queues`].
+    pub has_queues: bool,
+}
+
+impl From<&str> for LockFilter {
+    fn from(prefix: &str) -> Self {
+        Self {
+            prefix: prefix.to_owned(),
+            ..Self::default()
+        }
+    }
 }
 
 /// The bounds of a [`LocksPage`].
@@ -150,8 +174,21 @@ impl LockView {
 pub struct LocksPage {
     /// The items, up to the requested page size.
     pub locks: Vec<LockView>,
-    /// The cursor for the next page: the last lock's key. `None` on the last page.
+    /// The queues of the page's keys, including the keys that have waiters but no holder.
+    pub queues: Vec<QueueView>,
+    /// The key after which the next page starts. `None` on the last page.
     pub next_after: Option<Key>,
+}
+
+/// The queue of one lock, as shown in a listing of locks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueView {
+    /// The lock's key.
+    pub key: Key,
+    /// The number of waiters with a connected client.
+    pub waiting: u64,
+    /// The first waiters, in queue order: at least 1, and at most [`GRANTS_SHOWN_MAX`].
+    pub waiters: Vec<WaiterView>,
 }
 
 /// An open session, as shown in listings. Omits its id, which authorises its use.

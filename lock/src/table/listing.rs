@@ -1,18 +1,58 @@
 //! Views of held locks, one at a time and in pages.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::iter;
 use std::ops::Bound;
 
 use super::TableView;
 use crate::claim::{KeySelection, LockMode};
+use crate::collections::CowMap;
 use crate::description::{ClaimId, Description};
+use crate::ids::SessionId;
 use crate::limits::LEASE_MS_MAX;
 use crate::names::{Holder, Key, Resource, TenantId};
+use crate::session::Session;
 use crate::state::locks::grant::{Grant, remaining_ms};
 use crate::state::locks::lock::Lock;
+use crate::state::locks::waiter::Waiter;
 use crate::state::sessions::end_ms;
-use crate::view::{GrantView, LockView, LocksPage, PageSize, shown_bytes};
+use crate::view::{
+    GRANTS_SHOWN_MAX, GrantView, LockFilter, LockView, LocksPage, PAGE_BYTES, PageSize, QueueView,
+    WaiterView, shown_bytes,
+};
+
+/// A filtered page ends once it has examined this many bytes, as [`shown_bytes`] counts them. It
+/// finishes its last lock.
+const EXAMINED_BYTES_MAX: usize = 4 * PAGE_BYTES;
+
+/// Returns `true` unless the wait is over, and only its removal is outstanding.
+pub(super) fn is_waiting(
+    waiter: &Waiter,
+    sessions: &CowMap<SessionId, Session>,
+    now_ms: u64,
+) -> bool {
+    let may_wait = |id| sessions.get(&id).map_or(0, Session::waits_over_ms) > now_ms;
+    waiter.ends_ms() >= now_ms && waiter.session().is_none_or(may_wait)
+}
+
+pub(super) fn waiter_view(
+    waiter: &Waiter,
+    description: Option<&Description>,
+    now_ms: u64,
+) -> WaiterView {
+    WaiterView {
+        ticket: waiter.ticket,
+        description: description.cloned().unwrap_or_default(),
+        waited_ms: now_ms.saturating_sub(waiter.joined_ms),
+        fifo: waiter.fifo,
+        mode: waiter.mode(),
+        keys: waiter.options().keys.clone(),
+        connected: !waiter.attached.is_empty(),
+        is_suspended: waiter.is_suspended,
+    }
+}
 
 /// Returns the view of a lock; `None` if it has no live grant. `end_ms` returns a grant's expiry.
 pub(super) fn view(
@@ -79,38 +119,113 @@ impl TableView {
         end_ms(&self.sessions, &lock.grants, grant)
     }
 
-    fn description(&self, resource: &Resource, holder: &Holder) -> Option<Description> {
+    fn description(&self, resource: &Resource, holder: &Holder) -> Option<&Description> {
         if self.descriptions.len() == 0 {
             return None;
         }
         let id = ClaimId::new(resource, holder);
-        self.descriptions.get(&id).cloned()
+        self.descriptions.get(&id)
+    }
+
+    fn lock_view(&self, resource: &Resource, lock: &Lock, grants_max: usize) -> Option<LockView> {
+        let lead = resource.first_lock(lock.grants.keys());
+        let describe = |holder: &Holder| self.description(&lead, holder).cloned();
+        let end_ms = |grant: &Grant| self.end_ms(lock, grant);
+        view(
+            &resource.key,
+            lock,
+            self.now_ms(),
+            grants_max,
+            end_ms,
+            describe,
+        )
+    }
+
+    fn waiters<'a>(
+        &'a self,
+        resource: &'a Resource,
+        lock: &'a Lock,
+    ) -> impl Iterator<Item = (&'a Waiter, Option<&'a Description>)> {
+        let queue = lock.queue.iter();
+        let waiting = queue.filter(|waiter| is_waiting(waiter, &self.sessions, self.now_ms()));
+        waiting.map(|waiter| {
+            let lead = resource.first_lock(waiter.keys());
+            (waiter, self.description(&lead, &waiter.holder))
+        })
+    }
+
+    /// Returns the queue of a lock; `None` if it is empty.
+    fn queue_view(&self, resource: &Resource, lock: &Lock) -> Option<QueueView> {
+        let waiters: Vec<_> = (self.waiters(resource, lock).take(GRANTS_SHOWN_MAX))
+            .map(|(waiter, description)| waiter_view(waiter, description, self.now_ms()))
+            .collect();
+        (!waiters.is_empty()).then(|| QueueView {
+            key: resource.key.clone(),
+            waiting: lock.queue.waiting() as u64,
+            waiters,
+        })
+    }
+
+    /// Tests all conditions of `filter` but the prefix, and adds the work to `examined_bytes`.
+    fn is_selected(
+        &self,
+        resource: &Resource,
+        lock: &Lock,
+        filter: &LockFilter,
+        examined_bytes: &mut usize,
+    ) -> bool {
+        if filter.search.is_empty() && !filter.is_closed_only {
+            return true;
+        }
+        let none = Description::default();
+        let mut examine = |description| *examined_bytes += shown_bytes(description, None);
+        examine(&none);
+        let grants = || {
+            let all = lock.grants.iter();
+            all.filter(|grant| self.end_ms(lock, grant) >= self.now_ms())
+        };
+        if filter.is_closed_only {
+            let delay = lock.grants.delay();
+            let is_delayed = delay.is_some_and(|(until_ms, _)| until_ms >= self.now_ms());
+            let mut grants = grants().inspect(|_| examine(&none));
+            if !is_delayed && !grants.any(|grant| grant.holder.is_released()) {
+                return false;
+            }
+        }
+        let lead = resource.first_lock(lock.grants.keys());
+        let texts = (grants().map(|grant| self.description(&lead, &grant.holder)))
+            .chain(self.waiters(resource, lock).map(|(_, waiter)| waiter))
+            .map(|description| description.unwrap_or(&none))
+            .inspect(|description| examine(description))
+            .flat_map(Description::searched_texts);
+        let key = Cow::from(resource.key.as_str());
+        filter.search.matches(iter::once(key).chain(texts))
     }
 
     /// Returns the locks of all tenants that a restore's hold-off does not cover, in unspecified
     /// order: those with more than 24 h left. Scans the whole table.
     pub fn long_locks(&self) -> impl Iterator<Item = (&Resource, GrantView)> {
         self.locks.iter().filter_map(|(resource, lock)| {
-            let end_ms = |grant: &Grant| self.end_ms(lock, grant);
-            let lead = resource.first_lock(lock.grants.keys());
-            let describe = |holder: &Holder| self.description(&lead, holder);
-            let mut view = view(&resource.key, lock, self.meta.now_ms, 1, end_ms, describe)?;
-            let grant = view.grants.pop()?;
+            let grant = self.lock_view(resource, lock, 1)?.grants.pop()?;
             (grant.expires_in_ms > LEASE_MS_MAX).then_some((resource, grant))
         })
     }
 
-    /// Returns a page of a tenant's held locks whose keys start with `prefix` and sort after
-    /// `after`. A `size` of 0 locks counts as 1. Can take milliseconds in a large table.
+    /// Returns a page of a tenant's held locks that match `filter`, and whose keys sort after
+    /// `after`. A `size` of 0 locks counts as 1. A page of a search can be short or empty without
+    /// being the last. Can take milliseconds in a large table.
     pub fn locks(
         &self,
         tenant: &TenantId,
-        prefix: &str,
+        filter: impl Into<LockFilter>,
         after: Option<&Key>,
         size: PageSize,
     ) -> LocksPage {
+        let filter = filter.into();
+        let prefix = filter.prefix.as_str();
         let mut page = LocksPage {
             locks: Vec::new(),
+            queues: Vec::new(),
             next_after: None,
         };
         let Some(first) = first_key(prefix) else {
@@ -136,33 +251,40 @@ impl TableView {
         let mut heads: BinaryHeap<_> = heads
             .filter_map(|(at, shard)| Some(Reverse((shard.peek()?.0, at))))
             .collect();
-        let mut bytes = 0;
+        let (mut listed, mut bytes, mut examined_bytes) = (0, 0, 0);
+        let mut last: Option<&Key> = None;
         while let Some(Reverse((_, at))) = heads.pop()
             && let Some((resource, lock)) = shards[at].next()
         {
             heads.extend(shards[at].peek().map(|(next, _)| Reverse((*next, at))));
-            let lead = resource.first_lock(lock.grants.keys());
-            let describe = |holder: &Holder| self.description(&lead, holder);
-            let end_ms = |grant: &Grant| self.end_ms(lock, grant);
-            let Some(view) = view(
-                &resource.key,
-                lock,
-                self.now_ms(),
-                size.grants,
-                end_ms,
-                describe,
-            ) else {
-                continue;
-            };
-            if page.locks.len() >= size.locks.max(1) || bytes >= size.bytes {
-                page.next_after = page.locks.last().map(|view| view.key.clone());
+            if examined_bytes >= EXAMINED_BYTES_MAX {
+                page.next_after = last.cloned();
                 break;
             }
-            for grant in &view.grants {
-                let keys = grant.keys.set().filter(|_| size.shows_keys);
-                bytes += view.key.as_str().len() + shown_bytes(&grant.description, keys);
+            if !self.is_selected(resource, lock, &filter, &mut examined_bytes) {
+                last = Some(&resource.key);
+                continue;
             }
-            page.locks.push(view);
+            let view = self.lock_view(resource, lock, size.grants);
+            let queue = filter.has_queues.then(|| self.queue_view(resource, lock));
+            let queue = queue.flatten();
+            if view.is_some() || queue.is_some() {
+                if listed >= size.locks.max(1) || bytes >= size.bytes {
+                    page.next_after = last.cloned();
+                    break;
+                }
+                listed += 1;
+            }
+            last = Some(&resource.key);
+            for grant in view.iter().flat_map(|view| &view.grants) {
+                let keys = grant.keys.set().filter(|_| size.shows_keys);
+                bytes += resource.key.as_str().len() + shown_bytes(&grant.description, keys);
+            }
+            for waiter in queue.iter().flat_map(|queue| &queue.waiters) {
+                bytes += shown_bytes(&waiter.description, waiter.keys.set());
+            }
+            page.locks.extend(view);
+            page.queues.extend(queue);
         }
         page
     }

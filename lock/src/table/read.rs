@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::listing::view;
+use super::listing::{is_waiting, view, waiter_view};
 use super::{LockTable, TableView};
 use crate::audit::AuditEvent;
 use crate::claim::LockMode;
@@ -233,13 +233,8 @@ impl LockTable {
         let now_ms = self.now_ms();
         let lock = self.state.locks.get(resource);
         let queue = lock.into_iter().flat_map(|lock| lock.queue.after(after));
-        let sessions = &self.state.sessions;
-        let is_over = |waiter: &Waiter| {
-            waiter
-                .session()
-                .is_some_and(|id| sessions.waits_over_ms(id) <= now_ms)
-        };
-        let mut waiting = queue.filter(|waiter| waiter.ends_ms() >= now_ms && !is_over(waiter));
+        let sessions = self.state.sessions.records();
+        let mut waiting = queue.filter(|waiter| is_waiting(waiter, sessions, now_ms));
         let view = |waiter| self.waiter_view(resource, waiter);
         let mut waiters = Vec::new();
         let mut bytes = 0;
@@ -271,16 +266,7 @@ impl LockTable {
     pub(super) fn waiter_view(&self, resource: &Resource, waiter: &Waiter) -> WaiterView {
         let lead = resource.first_lock(waiter.keys());
         let description = self.state.descriptions.get(&lead, &waiter.holder);
-        WaiterView {
-            ticket: waiter.ticket,
-            description: description.cloned().unwrap_or_default(),
-            waited_ms: self.now_ms().saturating_sub(waiter.joined_ms),
-            fifo: waiter.fifo,
-            mode: waiter.mode(),
-            keys: waiter.options().keys.clone(),
-            connected: !waiter.attached.is_empty(),
-            is_suspended: waiter.is_suspended,
-        }
+        waiter_view(waiter, description, self.now_ms())
     }
 
     /// Returns a member by its id.

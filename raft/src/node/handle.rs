@@ -12,20 +12,23 @@ use evermind_admission::limits::LISTINGS;
 use evermind_admission::{FairShare, RoundRobin};
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::{JobPrefix, SharedHistory};
+use evermind_advice::retry_costs::{CostReport, RetryCosts};
+use evermind_lock::cluster_version::CLUSTER_VERSION_6;
 use evermind_lock::command::{Acquire, Action, LicenceId, NodeId, Release, SessionStep, Stamp};
 use evermind_lock::limits::{
-    API_KEYS_MAX, CLIENTS_MAX, IDEMPOTENCY_KEYS_MAX, LOCKS_MAX, SESSIONS_MAX,
+    API_KEYS_MAX, CLIENTS_MAX, IDEMPOTENCY_KEYS_MAX, KEY_BYTES_MAX, LOCKS_MAX, SESSIONS_MAX,
 };
 use evermind_lock::names::{Key, Resource, TenantId};
 use evermind_lock::outcome::{Decision, MemberRefusal, Outcome, Refusal};
 use evermind_lock::table::{Acceptable, LockTable};
-use evermind_lock::view::{LocksPage, PageSize};
+use evermind_lock::view::{LockFilter, LocksPage, PageSize};
 use evermind_storage::blocking::{BlockingExecutor, offload};
 use evermind_storage::data_dir::ClusterId;
 use evermind_storage::disk;
 use evermind_storage::histogram::Distribution;
 use evermind_storage::rescue::{self, FileWatch};
 use evermind_storage::state_machine::{BackupOrigin, BackupStream};
+use futures_util::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use tokio::sync::oneshot;
@@ -404,7 +407,7 @@ impl Node {
         Ok(Arc::clone(&history.records))
     }
 
-    /// Returns a page of a tenant's locks whose keys start with `prefix` and sort after `after`,
+    /// Returns a page of a tenant's locks that match `filter`, and whose keys sort after `after`,
     /// from this node's table. Also returns the event position from which to watch for changes.
     ///
     /// # Errors
@@ -414,20 +417,53 @@ impl Node {
         &self,
         payer: Option<LicenceId>,
         tenant: &TenantId,
-        prefix: &str,
+        filter: LockFilter,
         after: Option<&Key>,
         size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
         let node = self.clone();
         let owner = tenant.clone();
-        let prefix = prefix.to_owned();
         let after = after.cloned();
         let list = move || {
             let (view, progress) = node.inner.state.replica.table.view();
-            let page = view.locks(&owner, &prefix, after.as_ref(), size);
+            let page = view.locks(&owner, filter, after.as_ref(), size);
             (page, EventPosition::after_entry(applied_index(&progress)))
         };
         self.run_listing(payer, list).await
+    }
+
+    /// Returns the cost of the waits that this node has served.
+    pub fn retry_costs(&self) -> &RetryCosts {
+        &self.inner.state.retry_costs
+    }
+
+    /// Returns each member's cost of the waits for the keys of `tenant` that start with `prefix`,
+    /// in the order of the node ids. A report is `None` if its member does not answer in time.
+    /// `payer` is `None` for an operator.
+    pub async fn retry_costs_of_members(
+        &self,
+        payer: Option<LicenceId>,
+        tenant: &TenantId,
+        prefix: &str,
+    ) -> Vec<Option<CostReport>> {
+        let (members, version) = self.read_local(|table| {
+            let members: Vec<_> = table.members().map(|member| member.node).collect();
+            (members, table.cluster_version())
+        });
+        let reports = members.into_iter().map(|node| async move {
+            // A longer prefix matches nothing, and would only delay the heartbeats.
+            if node == self.id() || prefix.len() > KEY_BYTES_MAX {
+                let now = std::time::Instant::now();
+                return Some(self.retry_costs().of(tenant, prefix, now));
+            }
+            // A peer of an older release would close the connection.
+            if version < CLUSTER_VERSION_6 {
+                return None;
+            }
+            let peers = &self.inner.peers;
+            peers.retry_costs(node, payer, tenant, prefix).await
+        });
+        join_all(reports).await
     }
 
     /// Returns the Lua scripts of Redis clients that this node has. Behind a load balancer, a

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_advice::history::Coverage;
+use evermind_advice::retry_costs::CostReport;
 use evermind_lock::command::{Command, LicenceId, NodeId};
+use evermind_lock::names::TenantId;
 use evermind_storage::data_dir::LocalMember;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::log::VoteWrite;
@@ -351,6 +353,11 @@ impl PeerHandler for Handler {
 
     fn find_script(&self, licence: LicenceId, sha1: [u8; 20]) -> Option<Script> {
         self.state.scripts.export(licence, sha1)
+    }
+
+    fn retry_costs(&self, tenant: &TenantId, prefix: &str) -> CostReport {
+        let now = std::time::Instant::now();
+        self.state.retry_costs.of(tenant, prefix, now)
     }
 
     fn enrol(&self, from: &Contact, request: EnrolRequest) -> BoxFuture<'_, EnrolReply> {

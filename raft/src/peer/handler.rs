@@ -4,7 +4,9 @@ use std::io;
 
 use bytes::Bytes;
 use evermind_advice::history::Coverage;
+use evermind_advice::retry_costs::CostReport;
 use evermind_lock::command::{Command, LicenceId, NodeId};
+use evermind_lock::names::TenantId;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 use openraft::base::{BoxFuture, BoxStream};
@@ -139,6 +141,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Returns the licence's script with this SHA-1, if this node has it.
     fn find_script(&self, _licence: LicenceId, _sha1: [u8; 20]) -> Option<Script> {
         None
+    }
+
+    /// Returns the cost of the waits that this node has served for a tenant's keys with a prefix.
+    fn retry_costs(&self, _tenant: &TenantId, _prefix: &str) -> CostReport {
+        CostReport::default()
     }
 
     /// Handles a bootstrap or join request.

@@ -7,6 +7,7 @@ mod events;
 mod freezes;
 mod held;
 mod lifecycle;
+mod listing;
 mod lock_admin;
 mod majority;
 mod members;
@@ -47,7 +48,8 @@ pub use events::{
     HistoryQuery, Leader, LeaderChange, LeaderObserver, LockEvents, ReceivedEvent, Watch,
 };
 pub use freezes::new_freeze_id;
-pub use held::{HeldLock, Lease, LockGuard, Session, StageOptions};
+pub use held::{HeldLock, Lease, LockGuard, MAX_HOLD_PASSED, Session, StageOptions};
+pub use listing::LocksQuery;
 pub use lock_admin::LockOf;
 pub use sessions::{CloseOutcome, SessionsOf};
 
@@ -335,22 +337,15 @@ impl Client {
         limit: Option<u32>,
         stale: bool,
     ) -> Result<Response<LocksPage>, Error> {
-        let path = match identity.map(encode) {
-            Some(identity) => format!("/admin/locks/{identity}"),
-            None => "/v1/locks".to_owned(),
+        let query = LocksQuery {
+            identity,
+            prefix,
+            cursor,
+            limit,
+            stale,
+            ..LocksQuery::default()
         };
-        let mut query = Vec::new();
-        let prefix = self.prefix.join(prefix);
-        if !prefix.is_empty() {
-            query.push(format!("prefix={}", encode(&prefix)));
-        }
-        query.extend(cursor.map(|cursor| format!("cursor={}", encode(cursor))));
-        query.extend(limit.map(|limit| format!("limit={limit}")));
-        if stale {
-            query.push("consistency=stale".to_owned());
-        }
-        let mark = if query.is_empty() { "" } else { "?" };
-        self.read(format!("{path}{mark}{}", query.join("&"))).await
+        self.search_locks(&query).await
     }
 
     /// Returns a clone for requests that give a lock up, which [`Client::close`] does not cancel.

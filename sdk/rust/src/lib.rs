@@ -132,8 +132,8 @@ mod transport;
 
 pub use client::{
     Backup, Client, CloseOutcome, HeldLock, HistoryQuery, Leader, LeaderChange, LeaderObserver,
-    Lease, LockEvents, LockGuard, LockOf, ReceivedEvent, Session, SessionsOf, StageOptions, Watch,
-    new_freeze_id,
+    Lease, LockEvents, LockGuard, LockOf, LocksQuery, MAX_HOLD_PASSED, ReceivedEvent, Session,
+    SessionsOf, StageOptions, Watch, new_freeze_id,
 };
 pub use clock::{DRIFT_DIVISOR, Moment, TRUST_MAX, deadline};
 pub use endpoint::Endpoint;

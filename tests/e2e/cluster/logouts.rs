@@ -44,3 +44,29 @@ fn every_node_of_a_new_cluster_refuses_a_cookie_after_its_logout_and_a_restart()
     cluster.await_ready();
     assert_eq!(statuses(), [401; 3]);
 }
+
+#[test]
+fn a_logout_without_a_majority_reaches_the_nodes_that_return() {
+    let cluster = TestCluster::start();
+    let send = |id, request: Request| {
+        let request = request.with("x-evermind-console", "1");
+        cluster.client(id).send(&request)
+    };
+    let login = Request::json(PATH, &json!({ "secret": cluster.admin_token }));
+    let login = send(1, login);
+    let (cookie, _) = login.header("set-cookie").unwrap().split_once(';').unwrap();
+    let browse = |id, method| send(id, Request::new(method, PATH).with("cookie", cookie));
+    cluster.kill(2);
+    cluster.kill(3);
+    let logout = browse(1, "DELETE");
+    assert_eq!(logout.status, 202);
+    assert!(logout.header("set-cookie").unwrap().contains("Max-Age=0"));
+    cluster.restart(2);
+    cluster.restart(3);
+    cluster.await_ready();
+    until(
+        "every node refuses the cookie",
+        Duration::from_secs(20),
+        || (NODES.map(|id| browse(id, "GET").status) == [401; 3]).then_some(()),
+    );
+}

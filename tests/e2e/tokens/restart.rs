@@ -84,6 +84,8 @@ fn saved_keys_bridge_a_restart_unless_they_are_old_damaged_or_from_another_ca() 
     let status = cluster.client(1).get("/v1/cluster").json();
     assert_eq!(status["failingTrustRules"], 1);
     assert_eq!(status["failingIssuers"], Value::Null);
+    let licence = cluster.succeeds(&format!("licences show {} --json", team.licence.id));
+    assert!(licence.stdout.contains(r#""failing":true"#), "{licence:?}");
 
     let (_, ca) = Issuer::start_tls("127.0.0.1", "127.0.0.1");
     team.try_trust(&json!({ "ca": ca }), &json!({ "replaces": id }));

@@ -1,16 +1,20 @@
 //! The query, the cursor and the response of a history read.
 
-use evermind_advice::history::{End, Entry, Filter, FreezePeriod, Moment, Page, Position, Query};
+use evermind_advice::history::{
+    End, Entry, EventKind, Filter, FreezePeriod, Moment, Page, Position, Query,
+};
 use evermind_lock::names::{Key, TenantId};
+use evermind_lock::search::Search;
 use evermind_protocol::{Code, EndReason, HistoryFreeze, HistoryPage, HistoryRecord, JobOutcome};
 use evermind_raft::node::EventPosition;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::contract::dates;
-use crate::contract::events::{EventCursor, wait_end};
+use crate::contract::events::{EventCursor, forced, wait_end};
+use crate::contract::ids::key_id;
 use crate::contract::lock_replies::mode_fields;
 use crate::contract::problem::Problem;
-use crate::contract::query::{default_limit, limit};
+use crate::contract::query::{default_limit, limit, parameter, search};
 
 /// The query of `GET /v1/history`.
 #[derive(Debug, Deserialize)]
@@ -23,6 +27,10 @@ pub(crate) struct HistoryQuery {
     from: Option<String>,
     to: Option<String>,
     contains: Option<String>,
+    #[serde(default, deserialize_with = "search")]
+    search: Search,
+    #[serde(default, deserialize_with = "event_kinds")]
+    events: Vec<EventKind>,
     outcome: Option<String>,
     #[serde(default)]
     finished: bool,
@@ -62,6 +70,8 @@ impl HistoryQuery {
         let last_ms = self.last.map(|ms| wall_ms.saturating_sub(ms));
         let filter = Filter {
             contains: self.contains.map(|text| text.to_ascii_lowercase()),
+            search: self.search,
+            events: self.events,
             since_ms: self.since.unwrap_or(0),
             from_wall_ms: from_ms.max(last_ms).unwrap_or(0),
             to_wall_ms,
@@ -85,6 +95,18 @@ impl HistoryQuery {
             after: after.transpose()?,
         })
     }
+}
+
+fn event_kinds<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<EventKind>, D::Error> {
+    let names = EventKind::ALL.map(|(name, _)| name);
+    let expected = format!("a comma-separated list of {}", names.join(", "));
+    parameter(input, &expected, |text| {
+        // Each kind once, because every record is tested for each.
+        let listed = (EventKind::ALL.into_iter())
+            .filter(|(name, _)| text.split(',').any(|given| given == *name));
+        let are_known = text.split(',').all(|given| names.contains(&given));
+        are_known.then(|| listed.map(|(_, kind)| kind).collect())
+    })
 }
 
 fn parse_date(name: &str, text: Option<&str>) -> Result<Option<u64>, Problem> {
@@ -184,6 +206,10 @@ fn record(entry: &Entry) -> HistoryRecord {
             End::ForceReleased => EndReason::ForceReleased,
             End::NotGranted(why) => wait_end(why),
         }),
+        forced: entry.forced.as_ref().map(forced),
+        api_key: entry.api_key.map(key_id),
+        stage_failed_ms: entry.stage_failed.map(|at| at.cluster_ms),
+        stage_failed_at: entry.stage_failed.map(|at| date(at.wall_ms)),
         delay_ended_ms: entry.delay_ended_ms,
         outcome: entry.is_success.map(|is_success| {
             if is_success {

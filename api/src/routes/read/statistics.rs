@@ -1,11 +1,13 @@
 //! `GET /v1/optimize`, `/v1/stats/keys` and `/v1/stats/arrivals`, and their admin routes.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::body::Body;
 use axum::extract::State;
 use evermind_advice::LockSummary;
 use evermind_advice::advice::Goal;
+use evermind_advice::retry_costs::CostReport;
 use evermind_lock::command::LicenceId;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::{Resource, TenantId};
@@ -83,13 +85,13 @@ async fn top_keys<B: Backend>(
 
 /// Get advice on lock settings
 ///
-/// The response has two parts. `settings` covers the waiting acquires that this node has served. It
-/// suggests retry settings that wait equally long but use less quota. `evermind optimize` combines
-/// this part from all nodes. `locks` covers the whole cluster, and lists the locks whose lease,
-/// maximum wait or key should change.
+/// The response has two parts. `settings` covers the waiting acquires that this node has served, or
+/// with `allNodes=true` those of all nodes. It suggests retry settings that wait equally long but use
+/// less quota. `locks` covers the whole cluster, and lists the locks whose lease, maximum wait or key
+/// should change.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/optimize", operation_id = "getRetryCosts", tag = "reads",
-    params(param::Prefix, param::AdviceGoal),
+    params(param::Prefix, param::AdviceGoal, param::AllNodes),
     responses((status = 200, description = "The costs and the advice",
         body = ref("#/components/schemas/RetryCosts"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
@@ -109,7 +111,7 @@ pub(crate) async fn optimize<B: Backend>(
 /// Returns the same response as `/v1/optimize`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/optimize/{identity}", operation_id = "getRetryCostsAsOperator",
-    params(param::Tenant, param::Prefix, param::AdviceGoal),
+    params(param::Tenant, param::Prefix, param::AdviceGoal, param::AllNodes),
     responses((status = 200, description = "The costs and the advice",
         body = ref("#/components/schemas/RetryCosts"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
@@ -127,19 +129,31 @@ async fn advice<B: Backend>(
     state: &AppState<B>,
     tenant: &TenantId,
     payer: Option<LicenceId>,
-    OptimizeQuery { prefix, goal }: OptimizeQuery,
+    query: OptimizeQuery,
 ) -> Result<Response<Body>, Problem> {
+    let (prefix, goal) = (query.prefix.as_str(), query.goal);
     let permit = state.list_responses.take(payer)?;
-    let (since_ms, locks) = summaries(state, tenant, payer, &prefix).await;
+    let (since_ms, locks) = summaries(state, tenant, payer, prefix).await;
+    let backend = &state.backend;
+    let reports = if query.has_all_nodes {
+        backend.retry_costs_of_members(payer, tenant, prefix).await
+    } else {
+        let own = backend.retry_costs().of(tenant, prefix, Instant::now());
+        vec![Some(own)]
+    };
     let encode = || {
-        let locks = advised_statistics(since_ms, &locks, goal);
-        let (since, mut costs) = state
-            .retry_costs
-            .of(tenant, &prefix, std::time::Instant::now());
-        if goal.is_some_and(|goal| goal != Goal::Cost) {
-            costs.clear();
+        let mut sum = CostReport::default();
+        for report in reports.iter().flatten() {
+            sum.merge(report);
         }
-        json_bytes(&retry_costs_reply(since, &costs, locks))
+        if goal.is_some_and(|goal| goal != Goal::Cost) {
+            sum.costs.clear();
+        }
+        let complete = query
+            .has_all_nodes
+            .then(|| reports.iter().all(Option::is_some));
+        let locks = advised_statistics(since_ms, &locks, goal);
+        json_bytes(&retry_costs_reply(&sum, complete, locks))
     };
     let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))

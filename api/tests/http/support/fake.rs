@@ -4,11 +4,12 @@
 //! current [`Answer`], so that a test can produce every refusal and failure.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::SharedHistory;
+use evermind_advice::retry_costs::{CostReport, RetryCosts};
 use evermind_api::{Backend, Clock, Condition, Events, NodeStatus, PendingAcquire};
 use evermind_lock::command::{
     Acquire, Action, Command, KeyId, LicenceId, NodeId, OpId, Operation, Release, SessionStep,
@@ -18,7 +19,7 @@ use evermind_lock::details::DetailedDecision;
 use evermind_lock::names::{Key, Owner, Resource, TenantId};
 use evermind_lock::outcome::{Decision, Granted, Outcome};
 use evermind_lock::table::{EntryContext, LockTable};
-use evermind_lock::view::{LocksPage, PageSize};
+use evermind_lock::view::{LockFilter, LocksPage, PageSize};
 use evermind_raft::api::{
     AcceptedAt, ClusterStatus, Consistency, MemberState, MemberStatus, NodeError, Role, WantedRole,
 };
@@ -68,6 +69,8 @@ pub(crate) struct State {
     pub(crate) answer: Answer,
     pub(crate) table: LockTable,
     pub(crate) are_members_unresponsive: bool,
+    /// The answers of the other members to [`Backend::retry_costs_of_members`].
+    pub(crate) peer_costs: Vec<Option<CostReport>>,
     pub(crate) cluster_ms: u64,
     /// The time that the node reads. Its log entries keep [`WALL_MS`].
     pub(crate) wall_ms: u64,
@@ -76,7 +79,7 @@ pub(crate) struct State {
     pub(crate) listings: Vec<Listing>,
     pub(crate) linearizable_reads: usize,
     pub(crate) ends: Ends,
-    applied: u64,
+    pub(crate) applied: u64,
 }
 
 #[derive(Clone)]
@@ -85,6 +88,7 @@ pub(crate) struct Fake {
     pub(crate) events: Events,
     pub(crate) history: Arc<SharedHistory>,
     scripts: Arc<ScriptCache>,
+    retry_costs: Arc<RetryCosts>,
 }
 
 impl Fake {
@@ -94,6 +98,7 @@ impl Fake {
             answer,
             table: LockTable::new(),
             are_members_unresponsive: false,
+            peer_costs: Vec::new(),
             cluster_ms: 0,
             wall_ms: WALL_MS,
             proposed: Vec::new(),
@@ -112,6 +117,7 @@ impl Fake {
             events,
             history: Arc::default(),
             scripts: Arc::default(),
+            retry_costs: Arc::new(RetryCosts::new(Instant::now())),
         }
     }
 
@@ -275,6 +281,9 @@ impl Backend for Fake {
     }
 
     async fn decide(&self, action: Action) -> Result<Decision, NodeError> {
+        if let Action::LogOut(..) = action {
+            self.check_available()?;
+        }
         if let Action::BeginAudit(_) | Action::EndAudit { .. } | Action::LogOut(..) = action {
             return Ok(decided(self.apply(action)));
         }
@@ -324,18 +333,18 @@ impl Backend for Fake {
         consistency: Consistency,
         _: Option<LicenceId>,
         tenant: &TenantId,
-        prefix: &str,
+        filter: LockFilter,
         after: Option<&Key>,
         size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
         let listing = Listing {
-            prefix: prefix.into(),
+            prefix: filter.prefix.clone(),
             after: after.cloned(),
             limit: size.locks,
         };
         self.state.send_modify(|state| state.listings.push(listing));
         let table = self.read(consistency, LockTable::view).await?;
-        let page = table.locks(tenant, prefix, after, size);
+        let page = table.locks(tenant, filter, after, size);
         Ok((page, EventPosition::after_entry(9)))
     }
 
@@ -345,6 +354,21 @@ impl Backend for Fake {
 
     fn events(&self) -> Events {
         self.events.clone()
+    }
+
+    fn retry_costs(&self) -> &RetryCosts {
+        &self.retry_costs
+    }
+
+    async fn retry_costs_of_members(
+        &self,
+        _: Option<LicenceId>,
+        tenant: &TenantId,
+        prefix: &str,
+    ) -> Vec<Option<CostReport>> {
+        let mut reports = vec![Some(self.retry_costs.of(tenant, prefix, Instant::now()))];
+        reports.extend_from_slice(&self.state.borrow().peer_costs);
+        reports
     }
 
     fn status(&self) -> NodeStatus {

@@ -72,7 +72,7 @@ async fn a_preflight_returns_the_methods_of_the_path() {
             (
                 "access-control-allow-headers",
                 "authorization, content-type, evermind-client, evermind-cluster, evermind-operation, \
-                evermind-prefer-region, fly-prefer-region, idempotency-key, prefer, traceparent, x-request-id",
+                evermind-prefer-region, evermind-tenant, fly-prefer-region, idempotency-key, prefer, traceparent, x-request-id",
             ),
             ("access-control-max-age", "7200"),
             ("vary", "origin"),

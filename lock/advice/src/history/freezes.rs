@@ -25,7 +25,7 @@ impl FreezePeriod {
             Some(key) => self.target.covers(key.as_str()),
             None => self.target.overlaps(&query.prefix),
         };
-        covers && query.filter.overlaps(self.started.wall_ms, self.ended)
+        covers && query.filter.accepts_freeze(self)
     }
 }
 

@@ -16,6 +16,8 @@ use super::time::Moment;
 
 /// A step ends once it has visited this many slots and records. It finishes its last lock.
 pub(super) const STEP_WORK: usize = 2_048;
+/// The work of a record whose texts are searched. Its metadata can have 1 KiB.
+const SEARCH_WORK: usize = 8;
 /// The bit of a rank that sorts open records before ended ones.
 const IS_OPEN: u64 = 1 << 63;
 
@@ -86,6 +88,8 @@ impl Reading {
             }
             return Some(self.finish(store, gap));
         }
+        let is_search = !self.query.filter.search.is_empty();
+        let record_work = if is_search { SEARCH_WORK } else { 1 };
         let mut work = 0;
         while work < STEP_WORK {
             let Some(lock) = store.locks.get(self.next_slot as usize) else {
@@ -97,7 +101,7 @@ impl Reading {
                 && lock.key.as_str().starts_with(&self.query.prefix)
             {
                 self.visit(store, self.next_slot, lock);
-                work += lock.open + lock.ended.len();
+                work += record_work * (lock.open + lock.ended.len());
             }
             self.next_slot += 1;
             work += 1;
@@ -113,8 +117,8 @@ impl Reading {
         let records = open.chain(lock.ended.iter().rev());
         if self.query.filter.is_failing_only {
             let at = self.position.stamp;
-            let finished = records.filter(|record| record.is_finished(at));
-            let last = finished.max_by_key(|record| record.released.or(record.ended));
+            let finished = records.filter(|record| record.decided(at).is_some());
+            let last = finished.max_by_key(|record| record.decided(at));
             if let Some(record) = last.filter(|record| record.has_failed()) {
                 self.offer(lock, record);
             }

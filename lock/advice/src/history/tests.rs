@@ -2,6 +2,7 @@ mod freezes;
 mod jobs;
 mod limits;
 mod runs;
+mod search;
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::Description;
@@ -34,6 +35,7 @@ fn event(tenant: &str, key: &str, change: LockChange) -> LockEvent {
         details: None,
         asked: AcquireParams::default(),
         outcome: None,
+        api_key: None,
     }
 }
 

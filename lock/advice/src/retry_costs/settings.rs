@@ -2,9 +2,15 @@
 
 use evermind_lock::metering::fewest_retries;
 use evermind_lock::names::Key;
+use serde::{Deserialize, Serialize};
+
+/// Retry settings are recommended only after this many acquires have had to wait for a lock.
+pub const WAITS_MIN: u64 = 200;
+/// Minimum quota saving, in percent, for which other retry settings are recommended.
+const SAVING_MIN: u64 = 10;
 
 /// The retry settings of an acquire request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RetrySettings {
     /// Maximum number of retries.
     pub attempts: u32,
@@ -35,7 +41,7 @@ pub(crate) fn advised_attempts(window_ms: u64) -> u32 {
 }
 
 /// Totals of the waits that used the same retry settings.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cost {
     /// Number of requests that waited.
     pub waits: u64,
@@ -50,6 +56,16 @@ pub struct Cost {
 }
 
 impl Cost {
+    /// Returns the number of attempts that the advised settings would have saved.
+    pub fn saving(&self) -> u64 {
+        self.attempts.saturating_sub(self.advised_attempts)
+    }
+
+    /// Returns `true` if enough waits were observed, and the advised settings save enough quota.
+    pub fn is_advised(&self) -> bool {
+        self.waits >= WAITS_MIN && self.saving() * 100 >= self.attempts * SAVING_MIN
+    }
+
     pub(crate) fn add(&mut self, other: &Self) {
         self.waits += other.waits;
         self.refused += other.refused;
@@ -62,6 +78,23 @@ impl Cost {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn little_evidence_and_little_saving_are_no_advice() {
+        let is_advised = |waits, attempts, advised_attempts| {
+            let cost = Cost {
+                waits,
+                refused: 0,
+                attempts,
+                advised_attempts,
+                key: Key::new("k").unwrap(),
+            };
+            cost.is_advised()
+        };
+        assert!(is_advised(200, 1_000, 900));
+        assert!(!is_advised(199, 1_000, 900));
+        assert!(!is_advised(200, 1_000, 901));
+    }
 
     #[test]
     fn the_advised_settings_wait_as_long() {

@@ -7,7 +7,9 @@
 
 use bytes::{Buf, Bytes};
 use evermind_advice::history::Coverage;
+use evermind_advice::retry_costs::CostReport;
 use evermind_lock::command::{Command, LicenceId, NodeId};
+use evermind_lock::names::TenantId;
 use evermind_storage::codec::{self, CodecError};
 use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
 use evermind_storage::types::{SnapshotMeta, TypeConfig, Vote};
@@ -123,6 +125,8 @@ pub(crate) enum Call {
     KeepScript(LicenceId, Script),
     /// Requests the licence's script with this SHA-1.
     FindScript(LicenceId, [u8; 20]),
+    /// Requests the cost of the waits for a tenant's keys with a prefix. Needs cluster version 6.
+    RetryCosts(TenantId, String),
 }
 
 /// A request for the receiver's history of locks, which must have reached `log_index`.
@@ -197,6 +201,7 @@ pub(crate) enum Reply {
     },
     Health(HealthReport),
     Script(Option<Script>),
+    RetryCosts(CostReport),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -186,6 +186,7 @@ fn read_call(from: NodeId, body: &[u8]) -> Result<CallFrame, MessageError> {
         | Call::Health(_)
         | Call::KeepScript(..)
         | Call::FindScript(..)
+        | Call::RetryCosts(..)
         | Call::LeaderPreference(_) => None,
     };
     if let Some(vote) = vote {
@@ -338,6 +339,9 @@ async fn handle_call(
             Ok(Reply::Noted)
         }
         Call::FindScript(licence, sha1) => Ok(Reply::Script(handler.find_script(licence, sha1))),
+        Call::RetryCosts(tenant, prefix) => {
+            Ok(Reply::RetryCosts(handler.retry_costs(&tenant, &prefix)))
+        }
         Call::Synced(entry) => {
             handler.synced(from, entry);
             Ok(Reply::Noted)

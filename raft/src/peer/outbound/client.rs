@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_advice::history::Coverage;
+use evermind_advice::retry_costs::CostReport;
 use evermind_lock::command::{Command, LicenceId, NodeId};
+use evermind_lock::names::TenantId;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::history_file::IMAGE_BYTES_MAX;
 use evermind_storage::types::LogId;
@@ -316,7 +318,7 @@ impl PeerClient {
         let connections = self.control_connections();
         let mut calls = Vec::new();
         for connection in &connections {
-            calls.push(connection.call_in_turn(licence, call));
+            calls.push(connection.call_in_turn(Some(licence), call));
         }
         let _ = timeout(self.script_wait_max(), join_all(calls)).await;
     }
@@ -334,7 +336,7 @@ impl PeerClient {
         let connections = self.control_connections();
         let mut calls = FuturesUnordered::new();
         for connection in &connections {
-            calls.push(connection.call_in_turn(licence, call));
+            calls.push(connection.call_in_turn(Some(licence), call));
         }
         let first = async {
             while let Some(reply) = calls.next().await {
@@ -348,6 +350,25 @@ impl PeerClient {
         };
         let found = timeout(self.script_wait_max(), first).await;
         found.ok().flatten()
+    }
+
+    /// Returns the cost of the waits that `node` has served; `None` unless it answers within
+    /// [`PeerConfig::round_trip`](super::super::PeerConfig::round_trip). `payer` is `None` for the
+    /// operator.
+    pub(crate) async fn retry_costs(
+        &self,
+        node: NodeId,
+        payer: Option<LicenceId>,
+        tenant: &TenantId,
+        prefix: &str,
+    ) -> Option<CostReport> {
+        let connection = self.known_peer(node)?.control.current()?;
+        let call = || Some(Call::RetryCosts(tenant.clone(), prefix.to_owned()));
+        let replied = connection.call_in_turn(payer, call);
+        match timeout(self.endpoint().config.round_trip, replied).await {
+            Ok(Some(Reply::RetryCosts(report))) => Some(report),
+            _ => None,
+        }
     }
 
     /// Returns a time for several round trips. A frozen peer costs this much only until its

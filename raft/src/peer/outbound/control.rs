@@ -47,13 +47,14 @@ impl Control {
     }
 
     /// Waits for the turn of `licence`, and then makes the RPC that `call` returns, if any. A licence
-    /// has one RPC in flight, so clients cannot crowd out consensus or each other.
+    /// has one RPC in flight, so clients cannot crowd out consensus or each other. `None` is the
+    /// operator.
     pub(super) async fn call_in_turn(
         &self,
-        licence: LicenceId,
+        licence: Option<LicenceId>,
         call: impl FnOnce() -> Option<Call>,
     ) -> Option<Reply> {
-        let turn = self.licence_turns.acquire(Some(licence)).await;
+        let turn = self.licence_turns.acquire(licence).await;
         let request = self.send(call()?).ok()?;
         // The turn must last until the reply or the close, even if the caller gives up.
         let replied = tokio::spawn(async move {

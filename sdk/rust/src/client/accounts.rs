@@ -1,12 +1,13 @@
 //! Operations on API keys and licences.
 
 use evermind_protocol::{
-    ApiKeyRequest, CreateLicenceRequest, DeleteApiKeyRequest, DeletedApiKey, IssueApiKeyRequest,
-    LicenceInfo, LicencesPage, NewApiKey, NewLicenceKey, NewTrustRule, TrustRuleRequest,
-    UpdateLicenceRequest, UsageInfo,
+    ApiKeyRequest, CreateLicenceRequest, DeleteApiKeyRequest, DeletedApiKey, FindApiKeyRequest,
+    FoundApiKey, IssueApiKeyRequest, LicenceInfo, LicencesPage, NewApiKey, NewLicenceKey,
+    NewTrustRule, TrustRuleRequest, UpdateLicenceRequest, UsageInfo,
 };
 use http::Method;
 
+use super::listing::query_string;
 use super::{CallSpec, Client, encode, parse};
 use crate::error::Error;
 use crate::response::Response;
@@ -104,6 +105,18 @@ impl Client {
         self.delete_key(spec).await
     }
 
+    /// Returns the ids of the secret `api_key` and of its licence, which
+    /// [`Client::delete_licence_key`] takes. Needs an [admin client](Client::admin).
+    ///
+    /// # Errors
+    ///
+    /// [`Code::ApiKeyNotFound`](crate::Code::ApiKeyNotFound) if the key is unknown or deleted.
+    pub async fn find_api_key(&self, api_key: &str) -> Result<Response<FoundApiKey>, Error> {
+        let api_key = api_key.to_owned();
+        let spec = CallSpec::new(Method::POST, "/admin/keys/find");
+        parse(self.send(spec.json(&FindApiKeyRequest { api_key })).await?)
+    }
+
     async fn delete_key(&self, spec: CallSpec) -> Result<DeletedApiKey, Error> {
         let reply = self.send(spec).await?;
         if reply.status == 204 {
@@ -134,10 +147,22 @@ impl Client {
     /// Returns a page of up to 1000 licences, ordered by id. `cursor` comes from the previous page.
     /// Fails if the admin token is rejected, or no node answers in time.
     pub async fn licences(&self, cursor: Option<&str>) -> Result<Response<LicencesPage>, Error> {
-        let cursor = cursor.map(|cursor| format!("&cursor={}", encode(cursor)));
-        let cursor = cursor.unwrap_or_default();
-        self.read(format!("/admin/licences?limit=1000{cursor}"))
-            .await
+        self.search_licences(None, cursor).await
+    }
+
+    /// Like [`Client::licences`], for the licences that have each word of `search`, ignoring case,
+    /// in their id, name, tenant or status. "quota used up" counts as a status.
+    pub async fn search_licences(
+        &self,
+        search: Option<&str>,
+        cursor: Option<&str>,
+    ) -> Result<Response<LicencesPage>, Error> {
+        let query = query_string([
+            ("limit", Some("1000")),
+            ("search", search),
+            ("cursor", cursor),
+        ]);
+        self.read(format!("/admin/licences{query}")).await
     }
 
     /// Returns the licence `id` (such as `lic_2`) with its API keys. Fails if it does not exist.

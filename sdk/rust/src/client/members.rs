@@ -7,12 +7,19 @@ use evermind_protocol::{
 };
 use http::Method;
 
+use super::listing::query_string;
 use super::{CallSpec, Client, encode, parse};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::response::Response;
 
 impl Client {
+    /// Returns the cluster's id, ancestors and members, and the tenant of the API key, from the
+    /// first node that answers. Fails if the API key is rejected, or no node answers in time.
+    pub async fn cluster_info(&self) -> Result<Response<ClusterInfo>, Error> {
+        self.read("/v1/cluster".to_owned()).await
+    }
+
     /// Returns the cluster's members and leader as one node sees them. Fails without retrying if
     /// the node is unreachable or rejects the admin token.
     pub async fn cluster_as_operator(
@@ -114,10 +121,29 @@ impl Client {
         after: Option<u64>,
         limit: u16,
     ) -> Result<Response<AuditPage>, Error> {
-        let after = after.map(|after| format!("&after={after}"));
-        let after = after.unwrap_or_default();
-        self.read(format!("/admin/audit?limit={limit}{after}"))
-            .await
+        self.search_audit(None, after, None, limit).await
+    }
+
+    /// Like [`Client::audit_events`], for the events that have each word of `search` in some field,
+    /// ignoring case. The [`cursor`](AuditPage::cursor) of a page selects the older events.
+    ///
+    /// # Errors
+    ///
+    /// Also [`Error::Refused`] if both `after` and `cursor` are set.
+    pub async fn search_audit(
+        &self,
+        search: Option<&str>,
+        after: Option<u64>,
+        cursor: Option<&str>,
+        limit: u16,
+    ) -> Result<Response<AuditPage>, Error> {
+        let query = query_string([
+            ("limit", Some(&limit.to_string())),
+            ("after", after.map(|id| id.to_string()).as_deref()),
+            ("search", search),
+            ("cursor", cursor),
+        ]);
+        self.read(format!("/admin/audit{query}")).await
     }
 
     /// Requests a new role for a cluster member. Returns before the membership change is complete.

@@ -34,6 +34,15 @@ impl Client {
         parse(self.get_once(endpoint, &path).await?)
     }
 
+    /// Like [`Client::retry_costs`], for the acquires that any node has served, and with the usual
+    /// retries. [`RetryCosts::complete`] is false if a node is missing from the report.
+    pub async fn cluster_retry_costs(&self, prefix: &str) -> Result<Response<RetryCosts>, Error> {
+        let prefix = self.prefix.join(prefix);
+        let path = "/v1/optimize?goal=cost&allNodes=true";
+        self.read(format!("{path}&prefix={}", encode(&prefix)))
+            .await
+    }
+
     /// Returns one node's usage statistics for the 1,000 busiest locks whose keys start with
     /// `prefix`. Fails without retrying if the node is unreachable or rejects the API key.
     pub async fn lock_statistics(

@@ -22,10 +22,11 @@ const TOPICS: [(&str, &str); 9] = [
 ];
 
 /// Errors that most routes can return. The page lists them once.
-const COMMON_ERRORS: [Code; 17] = [
+const COMMON_ERRORS: [Code; 18] = [
     Code::InvalidRequest,
     Code::Unauthorized,
     Code::Forbidden,
+    Code::WrongTenant,
     Code::LicenceInactive,
     Code::NotFound,
     Code::MethodNotAllowed,
@@ -113,7 +114,7 @@ fn topic(path: &str, route: &Value) -> usize {
         .strip_prefix("/admin/")
         .map(|rest| rest.split('/').next())
     {
-        Some(Some("licences")) => "admin-licences",
+        Some(Some("licences" | "keys")) => "admin-licences",
         Some(Some("cluster" | "backup" | "audit")) => "admin-cluster",
         _ => route["tags"][0].as_str().unwrap(),
     };
@@ -179,7 +180,12 @@ impl<'a> Page<'a> {
         let parameters = items(&route["parameters"]).map(|item| self.document.resolve(item));
         let (headers, others): (Vec<_>, Vec<_>) = parameters.partition(|it| it["in"] == "header");
         let mut headers: Vec<_> = headers.into_iter().map(parameter_name).collect();
-        headers.retain(|name| !matches!(name.as_str(), "`X-Request-Id`" | "`Evermind-Cluster`"));
+        headers.retain(|name| {
+            !matches!(
+                name.as_str(),
+                "`X-Request-Id`" | "`Evermind-Cluster`" | "`Evermind-Tenant`"
+            )
+        });
         if !headers.is_empty() {
             let title = link("Optional headers", "", "Request headers");
             (self.blocks).push(format!("**{title}:** {}.", headers.join(", ")));

@@ -5,6 +5,7 @@ use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::lock_event::LockChange::{Admitted, Frozen, Unfrozen};
 use evermind_lock::lock_event::{EventDetails, FreezeEnd};
 use evermind_lock::names::{FreezeId, Reason};
+use evermind_lock::search::Search;
 
 use super::super::freezes::{PERIODS_MAX, PERIODS_PER_TENANT_MAX};
 use super::*;
@@ -48,6 +49,22 @@ fn periods(node: &Node, query: &Query, active: &[FreezeView]) -> Vec<String> {
         .iter()
         .map(line)
         .collect()
+}
+
+#[test]
+fn freezes_are_filtered_by_text_and_by_event() {
+    let mut node = Node::new();
+    freeze(&mut node, "a", REMOVED, view("old", 0));
+    let found = |search, events: &[EventKind]| {
+        let mut query = query("a", "*");
+        query.filter.search = Search::new(search).unwrap();
+        query.filter.events = events.to_vec();
+        periods(&node, &query, &[view("new", 0)])
+    };
+    assert_eq!(found("SALE deploy", &[EventKind::Frozen]).len(), 2);
+    assert_eq!(found("new", &[]), ["new 1.."]);
+    assert_eq!(found("", &[EventKind::Unfrozen]), ["old 1..1"]);
+    assert!(found("", &[EventKind::Failure]).is_empty());
 }
 
 #[test]

@@ -24,6 +24,12 @@ pub struct HistoryQuery<'a> {
     pub outcome: Option<&'a JobOutcome>,
     /// Only the run of each lock that finished last, and only if it failed.
     pub failing: bool,
+    /// Only the records and freezes that have each of these words, ignoring case, in their key,
+    /// owner, metadata values, outcome message or reason. At most 16 words and 512 bytes.
+    pub search: Option<&'a str>,
+    /// Only the records and freezes with one of these events, such as `failure`, `expired`,
+    /// `force_released`, `wait_ended` or `frozen`. If it is empty, all of them.
+    pub events: &'a [&'a str],
     /// The maximum number of records: 1 to 1000 (default 100).
     pub limit: Option<u32>,
     /// The [cursor](HistoryPage::cursor) of the previous page.
@@ -55,6 +61,9 @@ impl Client {
                 .map(|outcome| format!("&outcome={}", encode(outcome.as_str()))),
         );
         path.extend(query.failing.then_some("&failing=true"));
+        path.extend(query.search.map(|text| format!("&search={}", encode(text))));
+        let events = query.events.join(",");
+        path.extend((!events.is_empty()).then(|| format!("&events={}", encode(&events))));
         path.extend(query.limit.map(|limit| format!("&limit={limit}")));
         path.extend(
             query
