@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 import sys
 import time
 import traceback
@@ -90,7 +91,7 @@ def healthy(team: Team, seconds: int) -> None:
     assert 0 < runs < 2 * ticks and terms
     team.await_waiters("cron/frozen", waited_s=LONG_WAIT_S)
     team.await_waiters("primary")
-    assert about_locks(team) == []
+    assert not about_locks(team), team.chat.messages()
     # Silence means nothing unless both ways still deliver.
     assert notifier.poll() is None
     team.run("lock run cron/last -- false", code=1)
@@ -164,6 +165,11 @@ def notifier(team: Team, _seconds: int) -> None:
     frozen = team.start("lock run a shop/web --wait forever -- true")
     team.await_waiters("primary")
     team.await_waiters("a")
+    leader = team.start("elect stopped -- sh -c 'echo leads; exec sleep infinity'")
+    assert read_line("the leader", leader) == "leads"
+    leader.terminate()
+    team.run("elect crashing --value ann -- false", code=1)
+    expected.append("Failed: crashing (ann): exit code 1")
     fail("plain")
     fail("cron", "--min-hold 1h")
     team.run("lock run cron --wait 0 -E 0 -- false")
@@ -244,6 +250,10 @@ def main() -> None:
     arguments = parser.parse_args()
     if arguments.seconds < 240:
         parser.error("--seconds must be at least 240, so that the waits are long")
+
+    # An exception would not reach the threads. Their processes end with this one.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.SIG_DFL)
 
     def passes(name: str) -> bool:
         started = time.monotonic()
