@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evermind_lock::command::{Action, Command, OpId};
-use evermind_lock::lock_event::{LockChange, LockEvent};
 use evermind_lock::names::TenantId;
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 use evermind_lock::table::EntryContext;

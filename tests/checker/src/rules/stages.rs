@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::claim::LockMode;
-use evermind_lock::command::{StageName, StageStep};
+use evermind_lock::command::StageName;
 
 use super::describe;
 use crate::check::Check;

@@ -28,9 +28,9 @@ pub fn coverage_names() -> Vec<&'static str> {
     [
         names!("action", Action:
             Abandon Acquire AddApiKey AddFreeze AdmitName AdmitWaiter BeginAudit ChangeFreeze ChangeMember
-            CloseSession Conditional CreateApiKey CreateLicence CreateTrustRule
+            CloseSession CloseSessionBy Conditional CreateApiKey CreateLicence CreateTrustRule
             DeleteApiKey DeleteApiKeyById
-            DetachNode EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize
+            DetachNode EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease ForceReleaseBy Initialize
             IssueApiKey JoinMember
             KeepSessions LogOut NameMember RaiseClusterVersion Reattach RecordMember Release
             RemoveFreeze RemoveMember Resume RevokeLicence RewindDate Session SetLimit UpdateLicence),
