@@ -5,6 +5,8 @@ import { Failure, get, pause } from './api.js';
 
 /** The shortest interval between two reads, however often `reload` is called. */
 const GAP_MS = 400;
+/** The longest pause after a failure that may pass. */
+const RETRY_MS = 2000;
 /** A request counts as failed after this time, although its attempts continue. */
 const SLOW_MS = 4000;
 /** The pause before a read that replaces another, because a search changes with each keystroke. */
@@ -91,7 +93,7 @@ export class Reading {
     while (!this.signal.aborted) {
       const woken = new Promise((resolve) => (this.reload = () => resolve(undefined)));
       await read(this).then((data) => this.set(data), (error) => this.fail(error));
-      const ms = this.error?.isTransient ? GAP_MS : Math.min(everyMs, 2 ** 30);
+      const ms = Math.min(everyMs, this.error?.isTransient ? RETRY_MS : 2 ** 30);
       await Promise.all([pause(GAP_MS), Promise.race([woken, pause(ms)])]);
       while (document.hidden && !this.signal.aborted) await pause(GAP_MS);
     }

@@ -70,7 +70,8 @@ function Outage() {
   const { cluster, table } = useLive();
   const [stale] = [...readings].filter(({ state }) => state === 'stale').sort((a, b) => a.at - b.at);
   const { id, leader, members = [] } = cluster.data ?? {};
-  const isLeaderless = cluster.state === 'current' && leader === null;
+  // Behind a load balancer, other nodes may still serve the page.
+  const isLeaderless = cluster.state === 'current' && leader === null && table.state !== 'current';
   const error = stale?.error ?? (table.state === 'none' ? table.error : undefined);
   if (!error && !isLeaderless) return null;
   const down = cluster.state === 'current' ? members.filter(({ state }) => state === 'unreachable') : [];

@@ -24,7 +24,6 @@ export const KEPT_MAX = 5000;
 export const LIVE_ONLY = ['limit_changed', 'session_ended'];
 /** The largest page of the history. */
 const RECORDS_MAX = 1000;
-const PAST_POLL_MS = 30_000;
 const TYPES = 'granted,finished,released,expired,force_released,queued,wait_ended,delay_ended,downgraded,limit_changed,frozen,unfrozen,session_ended';
 
 let lastNumber = 0;
@@ -73,9 +72,9 @@ function mentions({ key, owner, metadata = {}, outcomeMessage, forced, freeze },
 /** @param {Reading<Feed>} reading @param {Filter} filter @returns {Promise<Feed>} */
 async function read(reading, { search, kinds, span, to }) {
   const { identity, visitor: { prefix } } = live;
-  const from = span && (to ?? Date.now()) - span;
+  const from = () => span && (to ?? Date.now()) - span;
   const isLiveOnly = kinds.some((kind) => LIVE_ONLY.includes(kind));
-  const params = isLiveOnly ? { limit: 1 } : { search, events: kinds.join(), from: timestamp(from), to: timestamp(to), limit: RECORDS_MAX };
+  const params = isLiveOnly ? { limit: 1 } : { search, events: kinds.join(), from: timestamp(from()), to: timestamp(to), limit: RECORDS_MAX };
   /** @type {(more?: object) => Promise<Schemas['History']>} */
   const history = (more) => reading.get(live.path('history') + query({ prefix, ...params, ...more }));
   const first = await history();
@@ -88,9 +87,10 @@ async function read(reading, { search, kinds, span, to }) {
   let feed = { entries: [], completeSince: isLiveOnly ? Date.now() : Math.max(Date.parse(first.completeSince), ...cuts), isPartial: !isLiveOnly && cuts.length > 0 };
   /** A matching record has other events too. @param {DatedEvent[]} events Oldest first. */
   const add = (events) => {
-    const chosen = events.filter(({ type, outcome = '', at }) =>
-      at >= (from ?? 0) && at <= (to ?? Infinity) && (kinds.length === 0 || kinds.includes(type) || kinds.includes(outcome)));
-    const entries = chosen.map((event) => ({ ...event, number: ++lastNumber })).reverse().concat(feed.entries);
+    const chosen = events.filter(({ type, outcome = '' }) => kinds.length === 0 || kinds.includes(type) || kinds.includes(outcome));
+    const [oldest = 0, newest = Infinity] = [from(), to];
+    const all = chosen.map((event) => ({ ...event, number: ++lastNumber })).reverse().concat(feed.entries);
+    const entries = all.filter(({ at }) => at >= oldest && at <= newest);
     const [dropped] = entries.splice(KEPT_MAX);
     feed = { entries, completeSince: Math.max(feed.completeSince, dropped?.at ?? 0), isPartial: feed.isPartial || Boolean(dropped) };
     reading.set(feed);
@@ -104,4 +104,4 @@ async function read(reading, { search, kinds, span, to }) {
 }
 
 /** Follows the matching events of the tenant while the component is mounted. @param {Filter} filter @returns {Reading<Feed>} */
-export const useFeed = (filter) => useReading(JSON.stringify(filter), (reading) => read(reading, filter), PAST_POLL_MS);
+export const useFeed = (filter) => useReading(JSON.stringify(filter), (reading) => read(reading, filter), Infinity);

@@ -7,8 +7,8 @@ import { List } from './list.js';
 import { Team } from './team.js';
 
 /** @param {ViewProps} props */
-export function Licences({ visitor, params }) {
+export function Licences({ visitor, identity, params }) {
   const id = params.get('id');
   if (!visitor.operator) return html`<${Team} />`;
-  return id ? html`<${Licence} key=${id} id=${id} />` : html`<${List} params=${params} />`;
+  return id ? html`<${Licence} key=${id} id=${id} identity=${identity} />` : html`<${List} params=${params} />`;
 }

@@ -2,9 +2,9 @@
 
 /** @import { Schemas } from '../../data/types.js' */
 import { useRead } from '../../data/read.js';
-import { href } from '../../shell/routes.js';
+import { href, setParams } from '../../shell/routes.js';
 import { count } from '../../ui/format.js';
-import { html, useState } from '../../ui/html.js';
+import { html, useEffect, useState } from '../../ui/html.js';
 import { Alert, Card, Facts, Page, Stat } from '../../ui/parts.js';
 import { Missing } from '../../ui/reading.js';
 import { DeleteKey, RevokeLicence } from './delete-key.js';
@@ -42,8 +42,8 @@ function Periods({ usage }) {
   `;
 }
 
-/** @param {{ id: string }} props */
-export function Licence({ id }) {
+/** @param {{ id: string, identity: string }} props */
+export function Licence({ id, identity }) {
   const path = `/admin/licences/${encodeURIComponent(id)}`;
   const read = useRead(path);
   const metered = useRead(`${path}/usage`);
@@ -51,7 +51,10 @@ export function Licence({ id }) {
   /** @type {Schemas['Licence'] | undefined} */
   const licence = read.data;
   const back = html`<a class="back" href=${href('licences')}>All licences</a>`;
-  if (!licence) {
+  // The navigation must not name another tenant than the page.
+  const owner = licence?.identity ?? identity;
+  useEffect(() => void (owner !== identity && setParams({ identity: owner })), [owner]);
+  if (!licence || owner !== identity) {
     return html`<${Page} title="Licence" above=${back}><${Missing} of=${read} /><//>`;
   }
 

@@ -115,7 +115,7 @@ export function Locks({ visitor, params }) {
     <${FreezeButton} suggested=${{ prefix }} />
   `;
   const badge = freezes.coversPrefix(prefix) && html`<${Badge} tone="frozen">Frozen<//>`;
-  return html`<${Page} title="Locks" badge=${badge} subtitle="Live. Rows keep their place." actions=${actions}>
+  return html`<${Page} title="Locks" badge=${badge} subtitle="Rows keep their place." actions=${actions}>
     ${isCut && html`<${Alert} tone="warn" title="The list is incomplete">
       The console tracks up to ${count(LOCKS_MAX)} locks. A search covers all locks, and finds up to that number.
     <//>`}
