@@ -195,7 +195,10 @@ async fn a_tab_cannot_act_on_the_tenant_of_a_later_login() {
 
 #[tokio::test]
 async fn a_logout_without_a_leader_deletes_the_cookie_and_is_replicated_later() {
-    let server = Server::start(Answer::Error(NodeError::NoLeader)).await;
+    let server = Server::start(Answer::Error(NodeError::NoLeader {
+        retry_after: Duration::ZERO,
+    }))
+    .await;
     let with = log_in(&server, FROM, ADMIN_TOKEN).await;
     let (status, reply) = send(&server, "DELETE /console/session", &with, "").await;
     assert!(status == 202 && reply.contains("Max-Age=0"), "{reply}");

@@ -221,7 +221,9 @@ async fn all_licences_are_searched_and_a_stale_read_needs_no_leader() {
         assert_eq!(each(&page["licences"], "id"), ids, "{query}");
         assert_eq!(page["cursor"].as_str(), cursor, "{query}");
     }
-    server.fake.answer(Answer::Error(NodeError::NoLeader));
+    server.fake.answer(Answer::Error(NodeError::NoLeader {
+        retry_after: Duration::ZERO,
+    }));
     assert_eq!(
         server.admin("GET", "/admin/licences", None).await.status,
         503
