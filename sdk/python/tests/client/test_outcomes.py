@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import pytest
 
-from evermind import Client, Event, Leader
+from evermind import Client, Event, Leader, create_api_key
 from evermind._core.watcher import Leaders
 from evermind.integrations.tasks import skip_if_locked
 from evermind.testing import DevCluster
@@ -55,3 +55,17 @@ def test_an_observer_ignores_an_outcome_that_frees_no_lock() -> None:
     leaders = Leaders()
     events = [Event(kind, "k", 7, "ann", None, {}) for kind in ("granted", "finished", "released")]
     assert [list(leaders.changes(event)) for event in events] == [[Leader(7, "ann")], [], [None]]
+
+
+def test_only_the_event_of_a_forced_release_has_its_details(evermind_cluster: DevCluster) -> None:
+    licence, endpoints = evermind_cluster.info["licenceKey"], evermind_cluster.endpoints
+    key = create_api_key(licence, endpoints, permissions=["acquire", "read", "force"], timeout=60)
+    with Client(endpoints, api_key=key, prefix="forced/", timeout=60) as client:
+        token = client.acquire("k", lease=600).fencing_token
+        events = client.events("k", snapshot=True)
+        assert [next(events).type, next(events).type] == ["held", "progress"]
+        client.force_release("k", token, reason="stuck")
+        assert next(events).data["forced"]["reason"] == "stuck"
+        held = next(client.events("k", snapshot=True)).data
+        assert held["released"]
+        assert "forced" not in held

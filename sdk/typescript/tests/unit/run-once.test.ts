@@ -51,9 +51,17 @@ test.for([
   expect([outcome, outcomeMessage]).toEqual(['failure', message]);
 });
 
+function* rows() {
+  yield 1;
+}
+
+async function* asyncRows() {
+  yield await Promise.resolve(1);
+}
+
 test.for([
-  ['a generator', (function* () {})()],
-  ['an async generator', (async function* () {})()],
+  ['a generator', rows()],
+  ['an async generator', asyncRows()],
   ['an Observable', { subscribe: vi.fn(), pipe: vi.fn() }],
 ] as const)('a routine that returns %s fails', async ([, result]) => {
   const { evermind, sent } = faked(granting);

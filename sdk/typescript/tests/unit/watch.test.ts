@@ -100,3 +100,11 @@ test('a candidate is marked as a standby, also beside metadata of its caller', a
   );
   expect(sent('/lock/acquire')).toMatchObject([{ metadata: { election: true, zone: 'a' } }]);
 });
+
+test('a snapshot does not pass the flag of a read as the details of a forced release', async () => {
+  const { evermind } = faked(
+    script([{ key: 'k', fencingToken: 1, released: true, forced: true }], ['a'], {}),
+  );
+  const [held] = await collect(1_000, evermind.events({ key: 'k', snapshot: true }));
+  expect(held).toEqual({ ...event('held', 1), released: true });
+});

@@ -85,6 +85,8 @@ class Watcher:
             for holder in holders(lock):
                 self._listed.setdefault(lock["key"], []).append(holder["fencingToken"])
                 events.append({"type": "held", **common, **holder})
+                # A read has only a flag, where an event has the caller and the reason.
+                events[-1].pop("forced", None)
         return events
 
     async def _read(

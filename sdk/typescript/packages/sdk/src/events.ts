@@ -98,13 +98,12 @@ async function holders(
       key,
       all.map(({ fencingToken }) => fencingToken),
     );
-    return all.map((holder) => ({
-      type: 'held',
-      key,
-      ...(mode && { mode }),
-      ...(limit && { limit }),
-      ...holder,
-    }));
+    return all.map((holder) => {
+      const event = { type: 'held' as const, key, ...(mode && { mode }), ...(limit && { limit }), ...holder };
+      // A read has only a flag, where an event has the caller and the reason. `released` is set too.
+      delete event.forced;
+      return event as Omit<typeof event, 'forced'>;
+    });
   });
 }
 

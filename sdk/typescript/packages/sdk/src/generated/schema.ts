@@ -135,7 +135,7 @@ export interface paths {
         /**
          * List the held locks, or read one lock
          * @description Without `key`, returns a page of locks, ordered by key. With `key`, returns the same response as
-         *     `/v1/locks/{key}`, and `prefix`, `cursor` and `limit` are not allowed. The `key` parameter also
+         *     `/v1/locks/{key}`, and the parameters of a page are not allowed. The `key` parameter also
          *     works for the keys `.` and `..`, and for keys with slashes if a proxy decodes `%2F`. The
          *     response never contains the holder's uuid, because the uuid authorises a release.
          */
@@ -514,6 +514,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/warnings": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Find long waits and expiring credentials
+         * @description Returns the longest wait for the locks that the API key may read, and the expiries of that key
+         *     and of its licence.
+         */
+        get: operations["getWarnings"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/sessions": {
         parameters: {
             query?: never;
@@ -524,7 +545,8 @@ export interface paths {
         /**
          * List the open sessions
          * @description Returns the sessions of this tenant, oldest first, without their secret ids. Requires an API
-         *     key with the `read` permission and without a prefix.
+         *     key with the `read` permission and without a prefix. `search` applies to the `limit` sessions of
+         *     each page, so a page can be short or empty before the last.
          */
         get: operations["listSessions"];
         put?: never;
@@ -683,10 +705,10 @@ export interface paths {
         };
         /**
          * Get advice on lock settings
-         * @description The response has two parts. `settings` covers the waiting acquires that this node has served. It
-         *     suggests retry settings that wait equally long but use less quota. `evermind optimize` combines
-         *     this part from all nodes. `locks` covers the whole cluster, and lists the locks whose lease,
-         *     maximum wait or key should change.
+         * @description The response has two parts. `settings` covers the waiting acquires that this node has served, or
+         *     with `allNodes=true` those of all nodes. It suggests retry settings that wait equally long but use
+         *     less quota. `locks` covers the whole cluster, and lists the locks whose lease, maximum wait or key
+         *     should change.
          */
         get: operations["getRetryCosts"];
         put?: never;
@@ -765,6 +787,27 @@ export interface paths {
          *     tenant can release them.
          */
         delete: operations["deleteApiKey"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/keys/find": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Identify an API key
+         * @description Returns the ids that the deletion of a leaked key needs. The secret is in the body, because a
+         *     proxy would log a URL. An expired key is found too. The request changes nothing.
+         */
+        post: operations["findApiKey"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -951,6 +994,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/warnings": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Find the long waits and expiring credentials of all tenants
+         * @description Works like `/v1/warnings`, but requires the admin token.
+         */
+        get: operations["getWarningsAsOperator"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/sessions": {
         parameters: {
             query?: never;
@@ -1083,8 +1146,8 @@ export interface paths {
         };
         /**
          * Read the audit log
-         * @description The log has one event for each administrative change, and
-         *     keeps the newest 65,536 events. To follow the log, repeat the request with the last event id as
+         * @description The log has one event for each administrative change, and keeps the newest 65,536 events. A
+         *     search covers all of them. To follow the log, repeat the request with the last event id as
          *     `after`.
          */
         get: operations["listAuditEvents"];
@@ -1616,10 +1679,7 @@ export interface components {
             /** @description The waiter's owner label, if it sent one. */
             owner?: string;
         };
-        /**
-         * @description The retry settings that use the least quota without changing the maximum wait.
-         *     `evermind optimize` recommends them only if at least 200 acquires have waited.
-         */
+        /** @description The retry settings that use the least quota without changing the maximum wait. */
         AdvisedSettings: {
             /**
              * Format: int32
@@ -1734,6 +1794,8 @@ export interface components {
             requestId: string;
             /** @description The type of change, for example `update-licence`. */
             action: string;
+            /** @description The tenant that the change concerns. Absent for a change of the cluster. */
+            identity?: string;
             /** @description The object that the administrative action changed, and its new values. */
             details: string;
             /**
@@ -1746,6 +1808,11 @@ export interface components {
         AuditPage: {
             /** @description The events, oldest first. */
             events: components["schemas"]["AuditEvent"][];
+            /**
+             * @description The `cursor` parameter for the page of older events. Absent if there are none, and with
+             *     `after`.
+             */
+            cursor?: string;
         };
         /** @description The state of a node's scheduled backups. */
         BackupStatus: {
@@ -1914,6 +1981,8 @@ export interface components {
             clusterId: string;
             /** @description The ids of up to 16 clusters that this cluster has succeeded. Absent if there are none. */
             ancestors?: string[];
+            /** @description The tenant (lock namespace) of the request's API key. Absent for the admin token. */
+            identity?: string;
             /**
              * @description The node's current Raft role.
              *
@@ -2127,6 +2196,20 @@ export interface components {
             /** @description False if there may be more such locks: list the tenant's locks to find them. */
             complete: boolean;
         };
+        /** @description The expiry of an API key or a licence. */
+        Expiry: {
+            /** @description The id of the licence. */
+            licence: string;
+            /** @description The id of the API key or trust rule that expires. Absent if the licence expires. */
+            apiKey?: string;
+            /** @description The name of the API key or licence that expires, if it has one. */
+            name?: string;
+            /**
+             * Format: int64
+             * @description The time until the expiry, in ms; 0 if it has passed.
+             */
+            expiresIn: number;
+        };
         /**
          * @description A request to change a lease. It requires `uuid`, either `key` or `keys`, and one of `extendBy`,
          *     `atLeast`, `lease` and `noExpiry`. The requested lease must not exceed 24 h, or 366 days for an
@@ -2210,6 +2293,16 @@ export interface components {
          */
         File: string;
         /**
+         * @description A request to identify an API key by its secret.
+         * @example {
+         *       "apiKey": "evk_api-key"
+         *     }
+         */
+        FindApiKeyRequest: {
+            /** @description The secret API key (`evk_…`). */
+            apiKey: string;
+        };
+        /**
          * @description A request to add the first API key of a cluster.
          * @example {
          *       "apiKey": "evk_a-long-random-api-key"
@@ -2262,6 +2355,20 @@ export interface components {
             fencingToken: number;
             /** @description The reason that was given for the forced release. */
             reason: string;
+        };
+        /** @description The caller and the reason of a forced release. */
+        Forced: {
+            /** @description The subject of the caller's token, or else the name of its API key or admin token. */
+            by: string;
+            /** @description The reason that was given. Absent if the lock's session was closed by force. */
+            reason?: string;
+        };
+        /** @description The public ids of an API key and its licence. */
+        FoundApiKey: {
+            /** @description The id of the API key, for example `key_7`. */
+            id: string;
+            /** @description The id of its licence, for example `lic_2`. */
+            licence: string;
         };
         /**
          * @description A freeze. While it covers a key, that key gets no new grant, except for an admitted waiter.
@@ -2512,6 +2619,17 @@ export interface components {
              * @enum {string}
              */
             end?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "other_member" | "expired" | "closed" | "force_closed" | "removed" | "force_released";
+            /** @description Set if `end` is `force_released`, from cluster version 6. */
+            forced?: components["schemas"]["Forced"];
+            /** @description The id of the API key or trust rule of the request, such as `key_7`. From cluster version 6. */
+            apiKey?: string;
+            /**
+             * Format: int64
+             * @description The time at which a stage failed, if `outcome` is that stage's. The grant may still last.
+             */
+            stageFailedMs?: number;
+            /** @description The wall-clock time of `stageFailedMs`, in RFC 3339 format. */
+            stageFailedAt?: string;
             /**
              * Format: int64
              * @description The time at which the `lockDelay` after an expired lease ended.
@@ -2770,6 +2888,8 @@ export interface components {
             permissions: string[];
             /** @description The tokens that act as this key. Absent if the key has a secret. */
             trustRule?: components["schemas"]["TrustRule"];
+            /** @description True for a trust rule whose issuer's keys the responding node has failed to fetch. */
+            failing?: boolean;
         };
         /** @description One page of licences. */
         LicencesPage: {
@@ -2859,6 +2979,7 @@ export interface components {
              *     - `held`: The lock was already held when the stream started. Sent only with `snapshot=true`.
              *     - `granted`: The lock was granted.
              *     - `released`: The holder released the lock.
+             *     - `finished`: Work under the lock has ended with `outcome`, and the lock is not free: the release had `after`, or a stage has ended and kept its grant.
              *     - `expired`: The holder's lease expired.
              *     - `force_released`: The lock was force-released.
              *     - `queued`: A request joined the queue.
@@ -2875,7 +2996,7 @@ export interface components {
              *     - `error`: The API key is no longer valid. The stream closes.
              * @enum {string}
              */
-            type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "delay_ended" | "downgraded" | "limit_changed" | "frozen" | "unfrozen" | "extended" | "session_ended" | "progress" | "lagged" | "error";
+            type: "held" | "granted" | "released" | "finished" | "expired" | "force_released" | "queued" | "wait_ended" | "delay_ended" | "downgraded" | "limit_changed" | "frozen" | "unfrozen" | "extended" | "session_ended" | "progress" | "lagged" | "error";
             /**
              * @description The position of this event. Pass it as `after` to resume the stream on any node. Absent from
              *     `held`, `lagged` and `error` events.
@@ -2934,9 +3055,17 @@ export interface components {
             outcome?: "success" | "failure";
             /** @description The holder's note on `outcome`, if it sent one. */
             outcomeMessage?: string;
+            /** @description Set on a `force_released` event, from cluster version 6. */
+            forced?: components["schemas"]["Forced"];
             /**
              * Format: int64
-             * @description The time for which the lock was held, in ms. Set on the event that ends a grant.
+             * @description The time in the queue, in ms. Set on `wait_ended`, and on `granted` if the request waited.
+             */
+            waitedMs?: number;
+            /**
+             * Format: int64
+             * @description The time for which the lock was held, in ms. Set on `finished`, and on the event that ends a
+             *     grant.
              */
             heldMs?: number;
             /** @description The client's owner label, if it sent one. */
@@ -2963,6 +3092,12 @@ export interface components {
             events: components["schemas"]["LockEvent"][];
             /** @description The `after` parameter for the next request. */
             cursor: string;
+            /**
+             * Format: int64
+             * @description The current cluster time in ms, with which a client can date the events. Cluster time skips
+             *     an outage, so this estimate can be too high until the first event after one.
+             */
+            clusterMs?: number;
         };
         /**
          * @description The current holder of a lock, in an error response. The holder's uuid is secret and is never
@@ -2997,6 +3132,18 @@ export interface components {
             metadata?: {
                 [key: string]: unknown;
             };
+        };
+        /** @description The queue of one lock, in a page of locks. */
+        LockQueue: {
+            /** @description The lock key. */
+            key: string;
+            /**
+             * Format: int64
+             * @description The number of waiters whose client is connected.
+             */
+            waiting: number;
+            /** @description The first 100 waiters, in queue order. */
+            waiters: components["schemas"]["Waiter"][];
         };
         /** @description Recent cluster-wide usage statistics of the busiest locks. */
         LockStatistics: {
@@ -3108,11 +3255,35 @@ export interface components {
         LocksPage: {
             /** @description The locks, sorted by key. */
             locks: components["schemas"]["LockView"][];
-            /** @description The `cursor` parameter for the next page. Null on the last page. */
+            /**
+             * @description With `waiters=true`, the queues of this page's keys, sorted by key. A key with waiters but no
+             *     holder, such as a frozen key, is listed only here. Absent if there are none.
+             */
+            queues?: components["schemas"]["LockQueue"][];
+            /**
+             * @description The `cursor` parameter for the next page. Null on the last page. With `search` or `closed`,
+             *     a page can be short or empty before the last page.
+             */
             cursor: string | null;
         };
         /** @description A page of locks, or one lock if the query has `key`. */
         LocksPageOrLock: components["schemas"]["LocksPage"] | components["schemas"]["LockView"];
+        /** @description The wait of one request. */
+        LongWait: {
+            /** @description The tenant (lock namespace) of the lock. Set only for an operator. */
+            identity?: string;
+            /** @description The lock key. Of several, the first. */
+            key: string;
+            /** @description The waiter's owner label, if it sent one. */
+            owner?: string;
+            /**
+             * Format: int64
+             * @description The time in the queue since the end of the last freeze, in ms.
+             */
+            waitedMs: number;
+            /** @description True if the request no longer waits. */
+            ended: boolean;
+        };
         /** @description A member of the cluster. */
         Member: {
             /**
@@ -3413,6 +3584,7 @@ export interface components {
          *     | `licence_inactive` | 401 |  | The licence key is invalid |
          *     | `licence_inactive` | 403 | soft | The licence is expired or revoked |
          *     | `forbidden` | 403 | soft | The API key lacks the required permission |
+         *     | `wrong_tenant` | 403 |  | The request names another tenant than its key; nothing was done |
          *     | `quota_exceeded` | 402 | soft | The quota of the licence is used up |
          *     | `licence_not_found` | 404 | soft | The licence does not exist |
          *     | `api_key_not_found` | 404 | soft | The licence has no such API key |
@@ -3434,7 +3606,7 @@ export interface components {
          *     | `method_not_allowed` | 405 |  | The path does not support this method |
          * @enum {string}
          */
-        ProblemCode: "lock_held" | "not_owner" | "lock_not_found" | "force_released" | "token_mismatch" | "evicted" | "waiter_not_found" | "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock" | "session_not_found" | "session_lock" | "max_hold" | "grant_ended" | "stage_ended" | "freeze_conflict" | "freeze_id_in_use" | "freeze_ended" | "freeze_not_found" | "not_admissible" | "invalid_request" | "idempotency_mismatch" | "client_expired" | "operation_stale" | "unsupported_media_type" | "body_too_large" | "request_timeout" | "unauthorized" | "licence_inactive" | "forbidden" | "quota_exceeded" | "licence_not_found" | "api_key_not_found" | "member_not_found" | "cluster_conflict" | "wrong_cluster" | "cursor_gone" | "audit_dropped" | "rate_limited" | "limit_reached" | "no_leader" | "no_cluster" | "not_ready" | "restoring" | "stopping" | "internal" | "outcome_unknown" | "not_found" | "method_not_allowed";
+        ProblemCode: "lock_held" | "not_owner" | "lock_not_found" | "force_released" | "token_mismatch" | "evicted" | "waiter_not_found" | "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock" | "session_not_found" | "session_lock" | "max_hold" | "grant_ended" | "stage_ended" | "freeze_conflict" | "freeze_id_in_use" | "freeze_ended" | "freeze_not_found" | "not_admissible" | "invalid_request" | "idempotency_mismatch" | "client_expired" | "operation_stale" | "unsupported_media_type" | "body_too_large" | "request_timeout" | "unauthorized" | "licence_inactive" | "forbidden" | "wrong_tenant" | "quota_exceeded" | "licence_not_found" | "api_key_not_found" | "member_not_found" | "cluster_conflict" | "wrong_cluster" | "cursor_gone" | "audit_dropped" | "rate_limited" | "limit_reached" | "no_leader" | "no_cluster" | "not_ready" | "restoring" | "stopping" | "internal" | "outcome_unknown" | "not_found" | "method_not_allowed";
         /** @description The response to a successful readiness check. */
         Readiness: {
             /** @description Always true. */
@@ -3520,15 +3692,23 @@ export interface components {
             /** @description The other freezes that still cover a key of the target. */
             remaining: components["schemas"]["Freeze"][];
         };
-        /** @description The quota used by waiting acquires on one node, and the locks that have tuning advice. */
+        /** @description The quota used by waiting acquires, and the locks that have tuning advice. */
         RetryCosts: {
             /**
              * Format: int64
-             * @description The period covered, in ms: the node's uptime, at most 2 h.
+             * @description The period covered, in ms: the longest uptime of a node that was asked, at most 2 h.
              */
             sinceMs: number;
-            /** @description The quota usage, grouped by retry settings. Empty if the query has a `goal` other than `cost`. */
+            /**
+             * @description The quota usage, grouped by retry settings: first those with `isAdvised`, and then by their
+             *     saving. Empty if the query has a `goal` other than `cost`.
+             */
             settings: components["schemas"]["SettingsCost"][];
+            /**
+             * @description Set with `allNodes=true`: false if a member's waits are missing from `settings`, because it
+             *     did not answer, or because the cluster version is below 6.
+             */
+            complete?: boolean;
             /** @description The locks that have tuning advice. */
             locks: components["schemas"]["LockStatistics"];
         };
@@ -3546,6 +3726,16 @@ export interface components {
              *     such a close closes the session. Requires cluster version 6.
              */
             supervised?: boolean;
+            /**
+             * @description The result of the work that a lock protected, as its holder reports it in the release.
+             *
+             *     - `success`: The work succeeded.
+             *     - `failure`: The work failed.
+             * @enum {string|null}
+             */
+            outcome?: "success" | "failure" | null;
+            /** @description A note on `outcome`, which it requires: 1 to 256 bytes of UTF-8 without control characters. */
+            outcomeMessage?: string | null;
             /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 421, 429 and 504. */
             softFail?: boolean | null;
         };
@@ -3696,6 +3886,11 @@ export interface components {
             lastKey: string;
             /** @description The retry settings that would wait equally long and use the least quota. */
             advised: components["schemas"]["AdvisedSettings"];
+            /**
+             * @description True if `advised` is recommended: at least 200 acquires have waited, and it would have saved
+             *     at least 10 % of their attempts.
+             */
+            isAdvised: boolean;
         };
         /** @description One holder of a shared lock or a semaphore. */
         SharedHolder: {
@@ -3811,6 +4006,16 @@ export interface components {
             owner?: string | null;
             /** @description If true, the stage starts although the lock is frozen. The lock's history records that. */
             ignoreFreezes?: boolean | null;
+            /**
+             * @description The result of the work that a lock protected, as its holder reports it in the release.
+             *
+             *     - `success`: The work succeeded.
+             *     - `failure`: The work failed.
+             * @enum {string|null}
+             */
+            outcome?: "success" | "failure" | null;
+            /** @description A note on `outcome`, which it requires: 1 to 256 bytes of UTF-8 without control characters. */
+            outcomeMessage?: string | null;
         };
         /**
          * @description A summary of a latency histogram. Percentiles are in ms, rounded up by at most 12.5 %, and null
@@ -4092,8 +4297,35 @@ export interface components {
             /** @description The `cursor` parameter for the next page. Null on the last page. */
             cursor: string | null;
         };
+        /** @description The longest wait, and the credentials that expire next. */
+        Warnings: {
+            /**
+             * @description The longest wait that is in progress or has ended in the last 5 minutes. Absent if none has
+             *     lasted 10 s. The wait of an election's standby does not count, nor does the time in a freeze.
+             */
+            longestWait?: components["schemas"]["LongWait"];
+            /**
+             * @description The first 10 expiries among the API keys that were used in the last 8 days, and their licences.
+             *     An expiry is listed until a day after it has passed.
+             */
+            expiries: components["schemas"]["Expiry"][];
+        };
     };
     responses: {
+        /** @description `api_key_not_found`: The licence has no such API key (200 with `softFail`); `not_found`: The path does not exist */
+        ApiKeyNotFoundOrNotFoundSoft: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
         /** @description `api_key_not_found`: The licence has no such API key (200 with `softFail`) */
         ApiKeyNotFoundSoftLogged: {
             headers: {
@@ -4432,8 +4664,8 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `licence_inactive`: The licence is expired or revoked */
-        LicenceInactive: {
+        /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key lacks the required permission; `wrong_tenant`: The request names another tenant than its key; nothing was done */
+        LicenceInactiveOrForbiddenOrWrongTenant: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
@@ -4446,22 +4678,8 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key lacks the required permission */
-        LicenceInactiveOrForbidden: {
-            headers: {
-                "Evermind-Ancestors": components["headers"]["Ancestors"];
-                "Evermind-Cluster": components["headers"]["Cluster"];
-                "Evermind-Prefer": components["headers"]["Prefer"];
-                "Evermind-Region": components["headers"]["Region"];
-                "X-Request-Id": components["headers"]["RequestId"];
-                [name: string]: unknown;
-            };
-            content: {
-                "application/problem+json": components["schemas"]["Problem"];
-            };
-        };
-        /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key lacks the required permission */
-        LicenceInactiveOrForbiddenLogged: {
+        /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key lacks the required permission; `wrong_tenant`: The request names another tenant than its key; nothing was done */
+        LicenceInactiveOrForbiddenOrWrongTenantLogged: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
@@ -4475,8 +4693,37 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key lacks the required permission (200 with `softFail`) */
-        LicenceInactiveOrForbiddenSoftLogged: {
+        /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key lacks the required permission (200 with `softFail`); `wrong_tenant`: The request names another tenant than its key; nothing was done */
+        LicenceInactiveOrForbiddenOrWrongTenantSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_inactive`: The licence is expired or revoked; `wrong_tenant`: The request names another tenant than its key; nothing was done */
+        LicenceInactiveOrWrongTenant: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `wrong_tenant`: The request names another tenant than its key; nothing was done */
+        LicenceInactiveOrWrongTenantSoftLogged: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
@@ -5359,6 +5606,8 @@ export interface components {
         Prefer: string;
         /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
         RequestId: string;
+        /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+        Tenant: string;
     };
     requestBodies: never;
     headers: {
@@ -5440,6 +5689,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -5486,7 +5737,7 @@ export interface operations {
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
             402: components["responses"]["QuotaExceededSoftLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantSoftLogged"];
             404: components["responses"]["SessionNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedOrOperationStaleOrClusterConflictSoftLogged"];
@@ -5514,6 +5765,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -5542,7 +5795,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantSoftLogged"];
             404: components["responses"]["LockNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["NotOwnerOrForceReleasedOrSessionLockOrMaxHoldOrGrantEndedOrStageEndedOrClusterConflictSoftLogged"];
@@ -5572,6 +5825,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -5616,7 +5871,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantSoftLogged"];
             404: components["responses"]["LockNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["NotOwnerOrForceReleasedOrGrantEndedOrStageEndedOrClusterConflictSoftLogged"];
@@ -5639,6 +5894,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -5681,7 +5938,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             408: components["responses"]["RequestTimeout"];
             413: components["responses"]["BodyTooLarge"];
             415: components["responses"]["UnsupportedMediaType"];
@@ -5697,6 +5954,12 @@ export interface operations {
                 key?: string;
                 /** @description Only include locks whose key starts with this prefix. */
                 prefix?: string;
+                /** @description Only include the locks that match these words, ignoring case: at most 16, separated by white space. Each word must occur in the key, or in the owner or a metadata value of any holder or waiter. */
+                search?: string;
+                /** @description Only include the locks that are in their lock delay, or that a released or force-released grant still blocks. */
+                closed?: boolean;
+                /** @description Also return `queues`. `limit` then counts the keys of both lists. */
+                waiters?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
                 /** @description The maximum number of entries to return, 100 by default. */
@@ -5709,6 +5972,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -5731,7 +5996,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             404: components["responses"]["LockNotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
@@ -5755,6 +6020,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -5778,7 +6045,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantLogged"];
             404: components["responses"]["LockNotFoundLogged"];
             409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
@@ -5798,6 +6065,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -5826,7 +6095,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
@@ -5844,6 +6113,12 @@ export interface operations {
                 key?: string;
                 /** @description Only include locks whose key starts with this prefix. */
                 prefix?: string;
+                /** @description Only include the locks that match these words, ignoring case: at most 16, separated by white space. Each word must occur in the key, or in the owner or a metadata value of any holder or waiter. */
+                search?: string;
+                /** @description Only include the locks that are in their lock delay, or that a released or force-released grant still blocks. */
+                closed?: boolean;
+                /** @description Also return `queues`. `limit` then counts the keys of both lists. */
+                waiters?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
                 /** @description The maximum number of entries to return, 100 by default. */
@@ -6002,6 +6277,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
@@ -6027,7 +6304,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             404: components["responses"]["LockNotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
@@ -6049,6 +6326,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -6071,7 +6350,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
@@ -6085,6 +6364,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -6113,7 +6394,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["FreezeConflictOrFreezeIdInUseOrFreezeEndedSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
@@ -6228,6 +6509,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path: {
                 /** @description The id of the freeze. */
@@ -6254,7 +6537,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantLogged"];
             404: components["responses"]["FreezeNotFoundLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
@@ -6270,6 +6553,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path: {
                 /** @description The id of the freeze. */
@@ -6301,7 +6586,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantSoftLogged"];
             404: components["responses"]["FreezeNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["FreezeEndedSoftLogged"];
@@ -6425,6 +6710,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -6447,7 +6734,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
@@ -6512,6 +6799,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path: {
                 /** @description The waiter's ticket (queue sequence number). */
@@ -6536,7 +6825,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantLogged"];
             404: components["responses"]["WaiterNotFoundLogged"];
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
@@ -6601,6 +6890,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path: {
                 /** @description The waiter's ticket (queue sequence number). */
@@ -6632,7 +6923,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantSoftLogged"];
             404: components["responses"]["WaiterNotFoundOrFreezeNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["NotAdmissibleSoftLogged"];
@@ -6712,6 +7003,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -6734,7 +7027,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
@@ -6751,6 +7044,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -6773,15 +7068,54 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
+    getWarnings: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The warnings */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Warnings"];
+                };
+            };
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStopping"];
+        };
+    };
     listSessions: {
         parameters: {
             query?: {
+                /** @description Only include the sessions that match these words, ignoring case: at most 16, separated by white space. Each word must occur in the name, API key id, owner or a metadata value. */
+                search?: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
                 /** @description The maximum number of entries to return, 100 by default. */
@@ -6794,6 +7128,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -6816,7 +7152,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
@@ -6836,6 +7172,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -6864,7 +7202,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantSoftLogged"];
             404: components["responses"]["SessionNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["ClusterConflictSoftLogged"];
@@ -6885,6 +7223,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -6913,7 +7253,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantSoftLogged"];
             404: components["responses"]["SessionNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["ClusterConflictSoftLogged"];
@@ -6933,6 +7273,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -6974,7 +7316,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantSoftLogged"];
             404: components["responses"]["SessionNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["ClusterConflictSoftLogged"];
@@ -6997,6 +7339,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path: {
                 /** @description The session's public name, for example `ses_7`. */
@@ -7023,7 +7367,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestLogged"];
             401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenantLogged"];
             404: components["responses"]["SessionNotFoundLogged"];
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
@@ -7039,7 +7383,7 @@ export interface operations {
                 key?: string;
                 /** @description Only include locks whose key starts with this prefix. */
                 prefix?: string;
-                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, delay_ended, downgraded, limit_changed, frozen, unfrozen, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
+                /** @description A comma-separated list of the event types to send: held, granted, released, finished, expired, force_released, queued, wait_ended, delay_ended, downgraded, limit_changed, frozen, unfrozen, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
                 types?: string;
                 /** @description Resume after this `cursor`, which may come from any node. By default, only new events are sent. */
                 after?: string;
@@ -7053,6 +7397,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -7077,7 +7423,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             410: components["responses"]["CursorGone"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
@@ -7101,6 +7447,10 @@ export interface operations {
                 to?: string;
                 /** @description Only include records whose key or owner contains this text, ignoring ASCII case. */
                 contains?: string;
+                /** @description Only include the records and freezes that match these words, ignoring case: at most 16, separated by white space. Each word must occur in a record's `key`, `owner`, `outcomeMessage`, `forced` or a metadata value, or be its `apiKey`. For a freeze, it must occur in the target, id, owner or reason. */
+                search?: string;
+                /** @description Only include the records and freezes with one of these events, separated by commas: queued, granted, released, success, failure, expired, force_released, wait_ended, downgraded, delay_ended, frozen, unfrozen. */
+                events?: string;
                 /** @description Only include the grants whose release reported this outcome. */
                 outcome?: "success" | "failure";
                 /** @description Only include the grants that have `endedMs` or `releasedMs`. */
@@ -7119,6 +7469,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -7141,7 +7493,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             410: components["responses"]["CursorGone"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
@@ -7161,6 +7513,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -7183,7 +7537,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
@@ -7196,12 +7550,16 @@ export interface operations {
                 prefix?: string;
                 /** @description Only return advice with this goal. */
                 goal?: "cost" | "latency" | "safety";
+                /** @description Add up `settings` over all nodes, so that every node returns the same advice. */
+                allNodes?: boolean;
             };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -7224,7 +7582,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
@@ -7245,6 +7603,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -7267,7 +7627,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
@@ -7284,6 +7644,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -7306,7 +7668,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
+            403: components["responses"]["LicenceInactiveOrForbiddenOrWrongTenant"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
@@ -7320,6 +7682,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -7341,7 +7705,7 @@ export interface operations {
                 };
             };
             401: components["responses"]["UnauthorizedOrLicenceUnknown"];
-            403: components["responses"]["LicenceInactive"];
+            403: components["responses"]["LicenceInactiveOrWrongTenant"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
@@ -7355,6 +7719,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -7383,7 +7749,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["LicenceUnknownLogged"];
-            403: components["responses"]["LicenceInactiveSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrWrongTenantSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
@@ -7402,6 +7768,8 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
+                /** @description The tenant that the request is meant for. If the API key or the licence key belongs to another tenant, the request returns 403 `wrong_tenant`. */
+                "Evermind-Tenant"?: components["parameters"]["Tenant"];
             };
             path?: never;
             cookie?: never;
@@ -7443,7 +7811,7 @@ export interface operations {
             };
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["LicenceUnknownLogged"];
-            403: components["responses"]["LicenceInactiveSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrWrongTenantSoftLogged"];
             404: components["responses"]["ApiKeyNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
@@ -7454,13 +7822,61 @@ export interface operations {
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
+    findApiKey: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["FindApiKeyRequest"];
+            };
+        };
+        responses: {
+            /** @description The ids of the API key and its licence; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FoundApiKey"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoft"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["ApiKeyNotFoundOrNotFoundSoft"];
+            408: components["responses"]["RequestTimeout"];
+            413: components["responses"]["BodyTooLarge"];
+            415: components["responses"]["UnsupportedMediaType"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoft"];
+        };
+    };
     listLicences: {
         parameters: {
             query?: {
+                /** @description Only include the licences that match these words, ignoring case: at most 16, separated by white space. Each word must occur in the id, name, tenant or status, which includes "quota used up". */
+                search?: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
                 /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
             };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
@@ -7965,11 +8381,48 @@ export interface operations {
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
+    getWarningsAsOperator: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The warnings */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Warnings"];
+                };
+            };
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStopping"];
+        };
+    };
     listSessionsAsOperator: {
         parameters: {
             query?: {
                 /** @description Only include the sessions of this tenant. */
                 identity?: string;
+                /** @description Only include the sessions that match these words, ignoring case: at most 16, separated by white space. Each word must occur in the name, API key id, owner or a metadata value. */
+                search?: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
                 /** @description The maximum number of entries to return, 100 by default. */
@@ -8064,7 +8517,7 @@ export interface operations {
                 key?: string;
                 /** @description Only include locks whose key starts with this prefix. */
                 prefix?: string;
-                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, delay_ended, downgraded, limit_changed, frozen, unfrozen, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
+                /** @description A comma-separated list of the event types to send: held, granted, released, finished, expired, force_released, queued, wait_ended, delay_ended, downgraded, limit_changed, frozen, unfrozen, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
                 types?: string;
                 /** @description Resume after this `cursor`, which may come from any node. By default, only new events are sent. */
                 after?: string;
@@ -8126,6 +8579,10 @@ export interface operations {
                 to?: string;
                 /** @description Only include records whose key or owner contains this text, ignoring ASCII case. */
                 contains?: string;
+                /** @description Only include the records and freezes that match these words, ignoring case: at most 16, separated by white space. Each word must occur in a record's `key`, `owner`, `outcomeMessage`, `forced` or a metadata value, or be its `apiKey`. For a freeze, it must occur in the target, id, owner or reason. */
+                search?: string;
+                /** @description Only include the records and freezes with one of these events, separated by commas: queued, granted, released, success, failure, expired, force_released, wait_ended, downgraded, delay_ended, frozen, unfrozen. */
+                events?: string;
                 /** @description Only include the grants whose release reported this outcome. */
                 outcome?: "success" | "failure";
                 /** @description Only include the grants that have `endedMs` or `releasedMs`. */
@@ -8229,6 +8686,8 @@ export interface operations {
                 prefix?: string;
                 /** @description Only return advice with this goal. */
                 goal?: "cost" | "latency" | "safety";
+                /** @description Add up `settings` over all nodes, so that every node returns the same advice. */
+                allNodes?: boolean;
             };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
@@ -8269,8 +8728,12 @@ export interface operations {
     listAuditEvents: {
         parameters: {
             query?: {
-                /** @description Only return events with a higher id. By default, the newest events are returned. */
+                /** @description Only return events with a higher id. By default, the newest events are returned. Not allowed with `cursor`. */
                 after?: number;
+                /** @description Only include the events that match these words, ignoring case: at most 16, separated by white space. Each word must occur in any field. The outcome also counts as `failed` or `unknown`, where that applies. */
+                search?: string;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
                 /** @description The maximum number of entries to return, 100 by default. */
                 limit?: number;
             };

@@ -88,8 +88,9 @@ export function runCoordinator(
             if (releases.has(key) && !execution.hasEnded && InvalidRequestError.is(error)) {
               warn(`the task ${JSON.stringify(name)} has failed: ${error.message}`);
             }
-            reject(error as Error);
+            throw error;
           })
+          .catch(reject)
           .finally(() => {
             resolve(false);
             releases.delete(key);
