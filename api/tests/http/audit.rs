@@ -332,7 +332,7 @@ async fn every_change_is_an_event_of_the_cluster_and_lines_of_a_file() {
     let page = server.admin("GET", "/admin/audit?after=0", None).await;
     let expected = json!({
         "id": 1, "time": "2033-05-18T03:33:20Z", "by": "admin", "address": "127.0.0.1",
-        "requestId": done.header("x-request-id"), "action": "update-licence",
+        "requestId": done.header("x-request-id"), "action": "update-licence", "identity": "acme",
         "details": "licence=lic_3 quota=5 before=quota=1000,expires=none,name=\"acme team\"", "outcome": "done",
     });
     assert_eq!(page.json()["events"][0], expected);

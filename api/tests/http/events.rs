@@ -155,8 +155,12 @@ async fn a_snapshot_comes_before_the_changes() {
 #[tokio::test]
 async fn a_request_can_wait_for_events() {
     let server = Server::start(Answer::Grant).await;
+    server.fake.advance(70);
     let none = server.get("/v1/events?wait=0").await;
-    assert_eq!(none.json(), json!({ "events": [], "cursor": "c1c1c1c1-9" }));
+    assert_eq!(
+        none.json(),
+        json!({ "events": [], "cursor": "c1c1c1c1-9", "clusterMs": 70 })
+    );
     let waiting = server.get("/v1/events?wait=60000&key=k&after=c1c1c1c1-9");
     let event = async {
         happens(&server.fake, 10, "k2", LockChange::Granted(4, None));
@@ -255,7 +259,7 @@ async fn the_client_of_a_quiet_lock_gets_a_newer_cursor_while_others_fill_the_lo
     let (reply, ()) = tokio::join!(waiting, others);
     assert_eq!(
         reply.json(),
-        json!({ "events": [], "cursor": "c1c1c1c1-39999" })
+        json!({ "events": [], "cursor": "c1c1c1c1-39999", "clusterMs": 0 })
     );
     read_until(&mut stream, "c1c1c1c1-39999").await;
 }

@@ -145,6 +145,7 @@ async fn successful_responses_have_every_documented_property() {
         assert_eq!(server.post("/lock/acquire", acquire).await.status, 200);
     }
     server.fake.queue(TESTS, "tests", &["several"]);
+    server.fake.queue(TESTS, "tests", &["other"]);
     server.fake.advance(2);
     add_failing_issuer(&server).await;
     server.gateway.count_refused_script();
@@ -204,7 +205,7 @@ async fn successful_responses_have_every_documented_property() {
             "ReleaseResponse",
         ),
         ("GET /v1/locks/staged", "", "LockView"),
-        ("GET /v1/locks", "", "LocksPage"),
+        ("GET /v1/locks?waiters=true", "", "LocksPage"),
         ("GET /v1/locks/k", "", "LockView"),
         ("GET /v1/locks/semaphore", "", "LockView"),
         ("GET /v1/locks/shared", "", "LockView"),
@@ -252,7 +253,7 @@ async fn successful_responses_have_every_documented_property() {
         ),
         ("GET /v1/cluster", "", "ClusterStatus"),
         ("GET /v1/cluster?commit=true", "", "ClusterStatus"),
-        ("GET /v1/optimize", "", "RetryCosts"),
+        ("GET /v1/optimize?allNodes=true", "", "RetryCosts"),
         ("GET /v1/stats/keys", "", "LockStatistics"),
         ("GET /v1/stats/arrivals?key=k", "", "Arrivals"),
         ("GET /livez", "", "Liveness"),

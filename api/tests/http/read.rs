@@ -118,7 +118,7 @@ async fn an_invalid_parameter_is_400_and_named() {
         ("/v1/locks?prefix=%ff", "prefix"),
         (
             "/v1/locks?page=2",
-            "key, prefix, cursor, limit, consistency",
+            "key, prefix, search, closed, waiters, cursor, limit, consistency",
         ),
         ("/v1/locks?key=", "key"),
         ("/v1/locks?key=%ff", "key"),

@@ -50,7 +50,7 @@ fn each(list: &Value, field: &str) -> Value {
 #[tokio::test]
 async fn locks_are_found_by_any_holder_or_waiter() {
     let server = Server::start(Answer::Apply).await;
-    server.fake.claim(ACME, "deploy/eu", "another tenant");
+    server.fake.claim(ACME, "deploy/eu", "another-tenant");
     claim(&server, "deploy/eu", "Holder", "aaa111");
     for number in 0..120 {
         claim(&server, "deploy/eu", &format!("w{number}"), "bbb222");
