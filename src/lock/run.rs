@@ -276,6 +276,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         command: &args.command,
         options: &args.options,
         unset: if args.pass_api_key { &[] } else { CREDENTIALS },
+        is_service: args.is_candidate,
     };
     match job.run(&client, Box::pin(begin)).await {
         // Under a freeze, no other client does the work.

@@ -189,6 +189,8 @@ impl<'a> Guard<'a> {
     /// Handles a signal before the canary has answered. By then the job may have died of it.
     fn on_arrival(&mut self, signal: Signal) {
         self.control.on_arrival(signal);
+        // A service may survive SIGHUP or SIGQUIT, and fail much later.
+        self.outcome.was_asked_to_end |= matches!(signal, Signal::SIGTERM | Signal::SIGINT);
         if signal != Signal::SIGCHLD {
             self.canary.ask(signal, !self.has_started);
         }

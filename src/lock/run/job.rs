@@ -25,6 +25,8 @@ pub(super) struct Job<'a> {
     pub(super) options: &'a JobOptions,
     /// The environment variables that the command does not inherit.
     pub(super) unset: &'a [&'a str],
+    /// True for the command of a leader, which normally runs until it is stopped.
+    pub(super) is_service: bool,
 }
 
 impl Job<'_> {
@@ -64,9 +66,7 @@ impl Job<'_> {
         {
             granted.held.abandon()
         } else {
-            let result = outcome
-                .as_ref()
-                .map(|it| it.for_history(noun, self.options.linger));
+            let result = outcome.as_ref().map(|it| self.for_history(it, noun));
             release(granted.held, client, result.ok(), &mut signals).await
         };
         match released {
@@ -129,6 +129,15 @@ impl Job<'_> {
         });
         outcome.lost = outcome.lost.or(ended);
         outcome.exit_status(noun, &history, self.options.linger, success_code)
+    }
+
+    /// Returns the outcome that the release reports. The stop of a service is no failure.
+    fn for_history(&self, outcome: &RunOutcome, noun: &str) -> ReleaseOptions {
+        let result = outcome.for_history(noun, self.options.linger);
+        if self.is_service && outcome.was_stopped() && result != ReleaseOptions::success() {
+            return ReleaseOptions::default();
+        }
+        result
     }
 
     /// Runs the command until it exits or the lease is lost.

@@ -18,6 +18,8 @@ pub(super) struct RunOutcome {
     pub(super) exit: Option<Exit>,
     /// True if the command died of a key such as Ctrl-C that did not reach the caller.
     pub(super) has_caller_missed_key: bool,
+    /// True if this process has received SIGTERM or SIGINT.
+    pub(super) was_asked_to_end: bool,
     /// The time until which the lock is certainly held. Set only if the command finished normally.
     pub(super) held_until: Option<Moment>,
     /// The reason why the lock was lost while the command ran, or `None` if it was not lost.
@@ -50,6 +52,13 @@ impl RunOutcome {
             },
             None => "the command could not be terminated".to_owned(),
         })
+    }
+
+    /// Returns `true` if a signal such as SIGTERM has ended a job that still had its lock. A signal
+    /// to the process group can end the command before this process has read it.
+    pub(super) fn was_stopped(&self) -> bool {
+        let signal = self.exit.and_then(Exit::signal);
+        self.lost.is_none() && (self.was_asked_to_end || signal.is_some_and(signals::interrupts))
     }
 
     fn is_at_max_hold(&self) -> bool {

@@ -59,6 +59,7 @@ pub(crate) async fn run(
         command,
         options,
         unset: CONNECTION_VARIABLES,
+        is_service: false,
     };
     job.run(&client, open).await
 }

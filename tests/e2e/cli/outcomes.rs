@@ -132,6 +132,24 @@ fn the_locks_of_a_session_get_the_outcome_of_its_script() {
 }
 
 #[test]
+fn a_stopped_job_has_failed_and_a_stopped_leader_has_not() {
+    let cluster = TestCluster::start_alone();
+    for (command, expected) in [
+        ("lock run", json!(["failure", "signal SIGTERM"])),
+        ("elect", json!([null, null])),
+    ] {
+        let line = format!("{command} k -- sh -c echo;exec${{IFS}}sleep${{IFS}}600");
+        let job = start(&cluster, &line);
+        job.line(SOON);
+        job.signal(Signal::SIGTERM);
+        job.end(SOON);
+        assert_eq!(outcome(&cluster, "k"), expected, "{command}");
+    }
+    cluster.operate("elect k -- false");
+    assert_eq!(outcome(&cluster, "k"), json!(["failure", "exit code 1"]));
+}
+
+#[test]
 fn slow_the_history_names_the_maximum_hold_time() {
     let cluster = TestCluster::start_alone();
     let job = cluster.operate("lock run k --max-hold 6s --grace 2s -- sleep 600");
