@@ -23,8 +23,6 @@ WEBHOOK = os.environ.get("WEBHOOK_URL") or sys.exit("error: WEBHOOK_URL is not s
 PREFIX = "--prefix=" + os.environ.get("LOCK_PREFIX", "")
 MAX_WAIT_MS = 1000 * int(os.environ.get("MAX_WAIT_SECONDS", "180"))
 TYPES = "queued,granted,wait_ended,released,finished,expired,force_released,frozen"
-# A leader runs until it is stopped, so these ends of its command are no failures.
-STOPPED = ("signal SIGTERM", "signal SIGINT", "exit code 143", "exit code 130")
 FILE = Path("notifier.json")
 
 # `waits` has the keys of each wait by its ticket, and no keys once it is reported.
@@ -92,8 +90,6 @@ def check_queues() -> None:
 def handle(event: Json) -> None:
     lock = f"{event.get('key')} ({event.get('owner', 'a client')})"
     match event:
-        case {"metadata": {"election": True}, "outcomeMessage": why} if why in STOPPED:
-            pass
         case {"outcome": "failure"}:
             post(f"Failed: {lock}: {event.get('outcomeMessage', 'no message')}")
         case {"type": "expired"}:

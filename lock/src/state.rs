@@ -146,7 +146,9 @@ impl State {
         let has_details = description.is_some() || subject.mode != LockMode::Exclusive;
         let asked = subject.waiter.map(|waiter| waiter.params(description));
         let is_arrival = matches!(change, LockChange::Queued(_) | LockChange::Granted(..));
-        let request = subject.waiter.filter(|_| is_arrival && self.has_version_6());
+        let request = subject
+            .waiter
+            .filter(|_| is_arrival && self.has_version_6());
         let api_key = request.and_then(|waiter| Some(waiter.attached.last()?.caller));
         for resource in lead.each(subject.keys) {
             if matches!(change, LockChange::WaitEnded(_, WaitEnd::OtherMember))

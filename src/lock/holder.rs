@@ -23,6 +23,9 @@ const NO_SUCCESS: &str = "the work may have run without its lock, or the lock ma
 
 const LONG_AFTER: &str = "the lock was not released: repeat the command with --after 24h or less; a longer time needs an exclusive lock without a session, and an API key with the permission `long_lease`";
 
+/// The variable in which the watchdog passes `--uuid`, because other users can read arguments.
+pub(super) const WATCHDOG_UUID: &str = "JOB_WATCHDOG_UUID";
+
 /// The grant that a command refers to.
 #[derive(Debug, clap::Args)]
 struct GrantArgs {
@@ -32,6 +35,7 @@ struct GrantArgs {
     key: Option<String>,
     /// Holder uuid, as printed by `lock acquire`
     #[arg(long, required_unless_present = "grant")]
+    #[arg(env = WATCHDOG_UUID, hide_env = true)]
     uuid: Option<String>,
     /// Fencing token of the grant, as printed by `lock acquire`. If the uuid holds another grant or
     /// waits, nothing changes, and the exit code is 3

@@ -15,9 +15,7 @@ use evermind_lock::limits::{
     LEASE_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY, SEVERAL_WINDOW_MS_MAX, WINDOW_MS_MAX,
 };
 use evermind_lock::names::{Holder, Key, NameError, Owner};
-use evermind_protocol::{
-    AcquireRequest, ExtendRequest, Mode, ReleaseRequest, Text, Wait,
-};
+use evermind_protocol::{AcquireRequest, ExtendRequest, Mode, ReleaseRequest, Text, Wait};
 use serde_json::value::RawValue;
 
 use super::accounts::optional_name;

@@ -28,10 +28,10 @@ use crate::metrics::process;
 use crate::metrics::table::{
     ACCEPTED_RELEASES, APPLIED_INDEX, BUILD_INFO, DISK_STALLED, DISK_SYNC, FAILING_RULES,
     FAILOVERS, FAILURE_TOLERANCE, FREEZE_AGE, FREEZES, GRANTS, HAS_LEADER, HEARTBEAT_INTERVAL,
-    HOLD_OFF, IS_LEADER, JOB_FIRST_SEEN, JOB_FROZEN, JOB_HELD, JOB_LAST_FAILURE, JOB_LAST_SUCCESS, JOB_WAITERS,
-    JOBS_EXPORTED, JOBS_OMITTED, KEY_EXPIRY, LAST_CONTACT, LEASES, LEASES_ENDED, LICENCE_EXPIRY, LIMIT_USAGE, LONGEST_WAIT, Metric,
-    REPLICATION_LAG, REPLICATION_LAG_TIME, ROUND_TRIP, SCHEDULING_DELAY, TERM, VOTERS, WAITERS,
-    WRITES_STALLED,
+    HOLD_OFF, IS_LEADER, JOB_FIRST_SEEN, JOB_FROZEN, JOB_HELD, JOB_LAST_FAILURE, JOB_LAST_SUCCESS,
+    JOB_WAITERS, JOBS_EXPORTED, JOBS_OMITTED, KEY_EXPIRY, LAST_CONTACT, LEASES, LEASES_ENDED,
+    LICENCE_EXPIRY, LIMIT_USAGE, LONGEST_WAIT, Metric, REPLICATION_LAG, REPLICATION_LAG_TIME,
+    ROUND_TRIP, SCHEDULING_DELAY, TERM, VOTERS, WAITERS, WRITES_STALLED,
 };
 use crate::request::auth::bearer;
 use crate::request::connection::ClientConnection;
@@ -220,12 +220,21 @@ async fn write_warnings<B: Backend>(state: &AppState<B>, page: &mut Page) {
     if !state.backend.is(Condition::Ready) {
         return;
     }
-    let waited_ms = longest_wait(state, None).await.map_or(0, |wait| wait.waited_ms);
-    page.number(LONGEST_WAIT, &[], Duration::from_millis(waited_ms).as_secs_f64());
+    let waited_ms = longest_wait(state, None)
+        .await
+        .map_or(0, |wait| wait.waited_ms);
+    page.number(
+        LONGEST_WAIT,
+        &[],
+        Duration::from_millis(waited_ms).as_secs_f64(),
+    );
     let wall_ms = state.wall_ms();
     let expiries = state.find_local(|table| Some(table.expiries(None, wall_ms)));
     for (metric, is_key) in [(KEY_EXPIRY, true), (LICENCE_EXPIRY, false)] {
-        let own = expiries.iter().flatten().filter(|expiry| expiry.key.is_some() == is_key);
+        let own = expiries
+            .iter()
+            .flatten()
+            .filter(|expiry| expiry.key.is_some() == is_key);
         if let Some(ms) = own.map(|expiry| expiry.expires_ms).min() {
             page.count(metric, &[], ms / 1_000);
         }

@@ -97,13 +97,17 @@ async fn a_stream_has_the_events_that_the_client_asked_for() {
     happens(&server.fake, 12, "a/1", LockChange::Granted(7, Some(3)));
     let end = WaitEnd::Refused(HeldReason::WindowPassed);
     happens(&server.fake, 13, "a/1", LockChange::WaitEnded(8, end));
-    let text = read_until(&mut stream, "\"window_passed\",\"clusterMs\":1500}\n").await;
+    let text = read_until(
+        &mut stream,
+        "\"window_passed\",\"waitedMs\":1500,\"clusterMs\":1500}\n",
+    )
+    .await;
     let events: Vec<&str> = text.lines().filter(|line| line.starts_with('{')).collect();
     assert_eq!(
         events,
         [
-            r#"{"type":"granted","cursor":"c1c1c1c1-12-1","key":"a/1","fencingToken":7,"ticket":3,"owner":"ann","metadata":{"job":7},"clusterMs":1500}"#,
-            r#"{"type":"wait_ended","cursor":"c1c1c1c1-13-1","key":"a/1","ticket":8,"reason":"window_passed","clusterMs":1500}"#,
+            r#"{"type":"granted","cursor":"c1c1c1c1-12-1","key":"a/1","fencingToken":7,"ticket":3,"waitedMs":1500,"owner":"ann","metadata":{"job":7},"clusterMs":1500}"#,
+            r#"{"type":"wait_ended","cursor":"c1c1c1c1-13-1","key":"a/1","ticket":8,"reason":"window_passed","waitedMs":1500,"clusterMs":1500}"#,
         ]
     );
 }

@@ -31,6 +31,7 @@ fn used(fake: &Fake, tenant: &str, key: &str, count: u64) {
                     ..AcquireParams::default()
                 },
                 outcome: None,
+                api_key: None,
             };
             fake.events.statistics.count(&[(1, event)]);
         };
@@ -158,6 +159,7 @@ pub(crate) fn happens(fake: &Fake, at_ms: u64, key: &str, change: LockChange) {
         details: None,
         asked: AcquireParams::default(),
         outcome: None,
+        api_key: None,
     };
     let at = Moment {
         cluster_ms: at_ms,

@@ -15,7 +15,10 @@ fn at(server: &Server, cluster_ms: u64) {
 }
 
 async fn own(server: &Server, bearer: &str) -> Value {
-    server.call("GET", "/v1/warnings", bearer, None).await.json()
+    server
+        .call("GET", "/v1/warnings", bearer, None)
+        .await
+        .json()
 }
 
 async fn metric(server: &Server, name: &str) -> Option<String> {
@@ -36,10 +39,17 @@ async fn a_key_sees_only_the_waits_for_its_own_locks() {
         server.fake.claim(caller, key, "waiter");
     }
     at(&server, 50_000);
-    let wait = |key, ms| json!({"key": key, "owner": "ann@desk:12", "waitedMs": ms, "ended": false});
-    assert_eq!(own(&server, API_KEY).await["longestWait"], wait("a", 50_000));
+    let wait =
+        |key, ms| json!({"key": key, "owner": "ann@desk:12", "waitedMs": ms, "ended": false});
+    assert_eq!(
+        own(&server, API_KEY).await["longestWait"],
+        wait("a", 50_000)
+    );
     assert_eq!(own(&server, &wide).await["longestWait"], wait("db", 49_000));
-    assert_eq!(own(&server, &confined).await["longestWait"], wait("web/a", 48_000));
+    assert_eq!(
+        own(&server, &confined).await["longestWait"],
+        wait("web/a", 48_000)
+    );
     let all = server.admin("GET", "/admin/warnings", None).await.json();
     assert_eq!(all["longestWait"]["identity"], "tests");
     let seconds = metric(&server, "evermind_longest_wait_seconds").await;
@@ -82,7 +92,8 @@ async fn the_expiry_of_a_key_is_reported_once_the_key_is_used() {
     let acquired = server.lock("acquire", &key, json!({"key": "k"})).await;
     assert_eq!(acquired.status, 200);
     assert_eq!(metric(&server, GAUGE).await.as_deref(), Some("2000003600"));
-    let expiry = json!({"licence": "lic_4", "apiKey": "key_3", "name": "ci", "expiresIn": 3_600_000});
+    let expiry =
+        json!({"licence": "lic_4", "apiKey": "key_3", "name": "ci", "expiresIn": 3_600_000});
     assert_eq!(own(&server, &key).await["expiries"], json!([expiry]));
     assert_eq!(own(&server, API_KEY).await["expiries"], json!([]));
 }

@@ -26,7 +26,12 @@ impl EndedWaits {
 
     /// Returns the longest wait that is recent at the cluster time `now_ms`, among those of the locks
     /// that start with `prefix`. Without `tenant`, it can be of any tenant.
-    pub fn longest(&self, tenant: Option<&TenantId>, prefix: &str, now_ms: u64) -> Option<LongWait> {
+    pub fn longest(
+        &self,
+        tenant: Option<&TenantId>,
+        prefix: &str,
+        now_ms: u64,
+    ) -> Option<LongWait> {
         let waits = self.0.lock();
         let own = waits.values().filter(|wait| {
             tenant.is_none_or(|tenant| wait.resource.tenant == *tenant)

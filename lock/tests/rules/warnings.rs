@@ -45,7 +45,10 @@ fn a_standby_never_counts() {
     let mut log = Log::new();
     let standby = r#"acquire k b window=600000 metadata={"zone":"a","election":true}"#;
     run(&mut log, 0, &["acquire k a lease=7200000", standby]);
-    assert_eq!((log.table.tickets(None).len(), waits(&log, 400)), (1, vec![]));
+    assert_eq!(
+        (log.table.tickets(None).len(), waits(&log, 400)),
+        (1, vec![])
+    );
     run(&mut log, 400, &["release k a"]);
     assert_eq!(ended(&mut log), []);
 }
@@ -61,9 +64,15 @@ fn a_wait_counts_only_from_the_end_of_a_freeze_over_any_of_its_keys() {
         "acquire a brief keys=a,deploy/d window=200000",
     ];
     run(&mut log, 0, &lines);
-    assert_eq!((log.table.tickets(None).len(), waits(&log, 190)), (3, vec![]));
+    assert_eq!(
+        (log.table.tickets(None).len(), waits(&log, 190)),
+        (3, vec![])
+    );
     run(&mut log, 201, &["expire"]);
-    assert_eq!((log.table.tickets(None).len(), ended(&mut log)), (2, vec![]));
+    assert_eq!(
+        (log.table.tickets(None).len(), ended(&mut log)),
+        (2, vec![])
+    );
     run(&mut log, 400, &["unfreeze deploy/*"]);
     assert_eq!(ended(&mut log), []);
     assert_eq!(waits(&log, 450), [("a".to_owned(), 50)]);

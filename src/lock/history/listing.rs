@@ -39,7 +39,10 @@ fn ago(page: &HistoryPage, date: Option<&str>) -> String {
 pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
     let has_modes = page.records.iter().any(|record| mode(record).is_some());
     let has_outcomes = page.records.iter().any(|record| outcome(record).is_some());
-    let mut api_keys = page.records.iter().filter_map(|record| record.api_key.as_ref());
+    let mut api_keys = page
+        .records
+        .iter()
+        .filter_map(|record| record.api_key.as_ref());
     let has_api_keys = (api_keys.next()).is_some_and(|first| api_keys.any(|key| key != first));
     let has_refusals = page.records.iter().any(|record| record.refused.is_some());
     let has_admissions = page
@@ -54,7 +57,10 @@ pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
         )
     };
     let row = |record: &HistoryRecord| {
-        let ended = ago(page, record.released_at.as_deref().or(record.ended_at.as_deref()));
+        let ended = ago(
+            page,
+            record.released_at.as_deref().or(record.ended_at.as_deref()),
+        );
         let mut row = vec![whole_seconds(&record.started_at), ended];
         row.extend(has_keys.then(|| record.key.clone()));
         row.extend([
@@ -133,5 +139,7 @@ fn outcome(record: &HistoryRecord) -> Option<String> {
     let message = message.map_or_default(|message| format!(": {message}"));
     let reported = (record.outcome.iter()).map(|outcome| format!("{outcome}{message}"));
     let forced = (record.forced.iter()).map(|forced| format!("force-released {forced}"));
-    reported.chain(forced).reduce(|all, next| format!("{all}; {next}"))
+    reported
+        .chain(forced)
+        .reduce(|all, next| format!("{all}; {next}"))
 }

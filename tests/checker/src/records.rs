@@ -13,7 +13,9 @@ mod trust_rules;
 use std::collections::BTreeMap;
 
 use evermind_lock::audit::AuditEvent;
-use evermind_lock::command::{Description, JobOutcome, KeyHash, KeyId, LicenceId, NodeId, SessionId};
+use evermind_lock::command::{
+    Description, JobOutcome, KeyHash, KeyId, LicenceId, NodeId, SessionId,
+};
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::licence::Period;
 use evermind_lock::member::{Member, Role};

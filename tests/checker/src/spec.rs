@@ -45,7 +45,8 @@ use evermind_lock::table::EntryContext;
 use self::holders::Holding;
 use crate::records::{
     ApiKeyRecord, ClientRecord, ForcedReleaseRecord, FreezeRecord, IdempotencyRecord,
-    LicenceRecord, RosterRecord, SessionAdditionsRecord, SessionRecord, SweepRecord, TrustRuleRecord, WaiterRecord,
+    LicenceRecord, RosterRecord, SessionAdditionsRecord, SessionRecord, SweepRecord,
+    TrustRuleRecord, WaiterRecord,
 };
 use expiry::{Budget, Scheduled};
 use idempotency::nodes::NodeState;

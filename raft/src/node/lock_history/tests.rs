@@ -267,7 +267,8 @@ fn the_fields_of_cluster_version_6_survive_the_image_and_the_journal() {
     };
     let event = |index: u64| {
         let token = index.div_ceil(3);
-        let cause = EventDetails::Forced(Description::default(), LockMode::Exclusive, forced.clone());
+        let cause =
+            EventDetails::Forced(Description::default(), LockMode::Exclusive, forced.clone());
         let (change, details) = match index % 3 {
             1 => (LockChange::Granted(token, None), None),
             2 => (LockChange::Finished(token), None),

@@ -73,7 +73,9 @@ pub(super) fn bytes(event: &LockEvent) -> usize {
     let description = event.description();
     let texts = description.map_or(0, Description::text_bytes);
     let freeze = event.freeze().map_or(0, freeze_bytes);
-    let forced = event.forced().map_or(0, |forced| forced.texts().map(str::len).sum());
+    let forced = event
+        .forced()
+        .map_or(0, |forced| forced.texts().map(str::len).sum());
     EVENT_BYTES + event.resource.key.as_str().len() + texts + freeze + forced
 }
 

@@ -91,6 +91,13 @@ impl Client {
             .await
     }
 
+    /// Returns the longest wait and the next expiries of credentials: those that concern the API key,
+    /// or with `is_operator` and an [admin client](Client::admin) those of all tenants.
+    pub async fn warnings(&self, is_operator: bool) -> Result<Response<crate::Warnings>, Error> {
+        let root = if is_operator { "admin" } else { "v1" };
+        self.read(format!("/{root}/warnings")).await
+    }
+
     /// Force-releases the lock if it is still held with this fencing token.
     ///
     /// The former holder's next extend or release fails with an error that includes `reason`. Until

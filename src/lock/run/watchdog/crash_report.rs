@@ -10,6 +10,7 @@ use std::time::Duration;
 use evermind_client::{HeldLock, Moment};
 use serde::{Deserialize, Serialize};
 
+use crate::lock::holder::WATCHDOG_UUID;
 use crate::lock::run::platform::Platform;
 use crate::lock::run::session::CONNECTION_VARIABLES;
 
@@ -59,9 +60,9 @@ impl CrashReport {
         }
         release
             .envs(self.connection.iter().cloned())
+            .env(WATCHDOG_UUID, &self.uuid)
             .args(["--outcome", "failure", "--message", MESSAGE])
             .arg(format!("--after={}ms", left.as_millis() + 1))
-            .arg(format!("--uuid={}", self.uuid))
             .args(["--", &self.key])
             .stdout(Stdio::null());
         release.status().map(drop)

@@ -102,7 +102,10 @@ fn stage_fields(StageRequest { name, step }: &StageRequest, op: &Op) -> Value {
         StageStep::End(_) if *op == Op::Release => {}
         StageStep::End(outcome) => {
             fields["step"] = json!("end");
-            add_outcome(&mut fields, outcome.as_ref().map(|outcome| outcome.is_success));
+            add_outcome(
+                &mut fields,
+                outcome.as_ref().map(|outcome| outcome.is_success),
+            );
         }
     }
     if let Some(terms) = step.terms() {
@@ -119,7 +122,8 @@ fn add_outcome(fields: &mut Value, is_success: Option<bool>) {
         None => {}
         Some(true) => fields["outcome"] = json!("success"),
         Some(false) => {
-            (fields["outcome"], fields["outcomeMessage"]) = (json!("failure"), json!("exit code 1"));
+            (fields["outcome"], fields["outcomeMessage"]) =
+                (json!("failure"), json!("exit code 1"));
         }
     }
 }

@@ -143,7 +143,11 @@ fn any_step(step: &mut Step<'_>, weights: [u64; 3]) -> StageStep {
         terms: terms.clone(),
         ignores_freezes: step.choices.percent(30),
     };
-    let steps = [start, StageStep::Renew(terms), StageStep::End(locks::outcome(step))];
+    let steps = [
+        start,
+        StageStep::Renew(terms),
+        StageStep::End(locks::outcome(step)),
+    ];
     let weighted: Vec<_> = weights.into_iter().zip(steps).collect();
     step.choices.weighted(&weighted)
 }

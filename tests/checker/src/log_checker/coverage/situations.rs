@@ -93,7 +93,10 @@ fn of_outcome(action: &Action, step: &Step, model: &Model) -> Vec<String> {
             }
         }
         (_, Outcome::ForceClosed { closed_ms: 1.. }) => "forced close of a session that runs out",
-        (Action::ForceRelease(force) | Action::ForceReleaseBy(force, _), Outcome::ForceReleased { closed_ms, .. }) => {
+        (
+            Action::ForceRelease(force) | Action::ForceReleaseBy(force, _),
+            Outcome::ForceReleased { closed_ms, .. },
+        ) => {
             let token = force.fencing_token;
             match (has(LockChange::ForceReleased(token)), closed_ms) {
                 (true, 1..) => {

@@ -52,7 +52,12 @@ impl Model {
         let HeldRecord { grant, terms } = held;
         let held_ms = Some(self.now_ms - grant.origin.granted_ms);
         let change = LockChange::Finished(grant.token);
-        for event in self.tell(&locks_of(resource, terms), &grant.holder, terms.mode, change) {
+        for event in self.tell(
+            &locks_of(resource, terms),
+            &grant.holder,
+            terms.mode,
+            change,
+        ) {
             (event.held_ms, event.outcome) = (held_ms, Some(outcome.clone()));
         }
     }

@@ -217,7 +217,11 @@ impl<'a> Request<'a> {
                 LockChange::Finished(_) if !record["releasedMs"].is_null() => continue,
                 LockChange::Finished(_) => {
                     forget_stage(&mut record);
-                    if event.outcome.as_ref().is_some_and(|outcome| !outcome.is_success) {
+                    if event
+                        .outcome
+                        .as_ref()
+                        .is_some_and(|outcome| !outcome.is_success)
+                    {
                         record["stageFailedMs"] = at_ms;
                         add_result(&mut record, event);
                     }
