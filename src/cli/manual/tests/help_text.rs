@@ -34,11 +34,12 @@ impl Flag {
             .chain(aliases.map(|alias| format!("--{alias}")));
         let has_default = arg.get_action().takes_values() && !arg.is_hide_default_value_set();
         let value = arg.get_default_values().first().filter(|_| has_default);
+        let env = arg.get_env().filter(|_| !arg.is_hide_env_set());
         Self {
             usage: names.map(|name| code(&name)).collect::<Vec<_>>().join(", "),
             meaning: meaning.join(" "),
             default: default.or(value.map(|value| code(&value.to_string_lossy()))),
-            variable: variable.or(arg.get_env().map(|name| code(&name.to_string_lossy()))),
+            variable: variable.or(env.map(|name| code(&name.to_string_lossy()))),
         }
     }
 }
