@@ -133,7 +133,8 @@ export class Tenant {
   /** Opens a session that holds a lock, and returns its id. */
   async holdInSession(key: string, owner: string): Promise<string> {
     const { id } = await this.client.session({ owner, ttl: 120_000 });
-    await this.client.acquire({ key, owner, session: id });
+    // The client would wait 30 s for the release of its own lock when it closes.
+    await this.post('/lock/acquire', { key, owner, session: id });
     return id;
   }
 
