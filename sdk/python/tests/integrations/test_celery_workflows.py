@@ -220,3 +220,27 @@ def test_a_generator_is_no_success(locked: Define, evermind_client: evermind.Cli
 
     assert isinstance(locked(rows).apply().result, TypeError)
     eventually(lambda: outcomes(evermind_client, "k") == ["failure: TypeError"])
+
+
+def test_a_retry_is_no_failure_and_a_reservation_ends_with_a_success(
+    app: celery.Celery, locked: Define, evermind_client: evermind.Client
+) -> None:
+    def flaky(self: Any) -> str:
+        if not self.request.retries:
+            raise self.retry(countdown=0)
+        return "done"
+
+    assert results(app, locked(flaky, bind=True).delay()) == ["done"]
+    assert outcomes(evermind_client, "k") == ["success"]
+    assert set(outcomes(evermind_client, "k:queued")) == {"success"}
+
+
+def test_an_exit_of_the_worker_is_a_failure(
+    locked: Define, evermind_client: evermind.Client
+) -> None:
+    def leave() -> None:
+        raise SystemExit(0)
+
+    with pytest.raises(SystemExit):
+        locked(leave).apply()
+    assert outcomes(evermind_client, "k") == ["failure: SystemExit"]

@@ -88,7 +88,16 @@ class Run(contextlib.ExitStack):
     def _enter(self, lock: evermind.Lock) -> evermind.HeldLock:
         held = self.enter_context(lock)
         self.push(lambda _kind, error, _traceback: _before_release(held, error))
+        if self._metadata:
+            self.push(lambda _kind, error, _traceback: _fail_on_exit(held, error))
         return held
+
+
+def _fail_on_exit(held: evermind.HeldLock, error: BaseException | None) -> None:
+    """Record `sys.exit(0)` as Celery does: the task has lost its worker."""
+    if isinstance(error, SystemExit):
+        with contextlib.suppress(evermind.EvermindError):
+            held.release(outcome="failure", message="SystemExit")
 
 
 def _before_release(held: evermind.HeldLock, error: BaseException | None) -> None:
@@ -98,11 +107,12 @@ def _before_release(held: evermind.HeldLock, error: BaseException | None) -> Non
     if isinstance(error, celery.Retry) or (isinstance(error, celery.Reject) and error.requeue):
         # `min_hold` would keep the next delivery out.
         held._grant.closed_until = now()
-    elif isinstance(error, celery.Ignore):
-        # The task has neither failed nor succeeded, for example after `replace`.
-        # The client logs a loss and a refusal.
-        with contextlib.suppress(evermind.EvermindError):
-            held.release()
+    elif not isinstance(error, celery.Ignore):
+        return
+    # The task has neither failed nor succeeded: it goes on, for example after `replace`.
+    # The client logs a loss and a refusal.
+    with contextlib.suppress(evermind.EvermindError):
+        held.release()
 
 
 async def _succeeds(core: Core, key: str, token: int) -> bool:

@@ -16,6 +16,7 @@ from kombu.utils import json
 import evermind
 from evermind._errors import GRANT_ENDED
 from evermind._misuse import finished
+from evermind._outcome import Outcome
 from evermind._telemetry import log
 from evermind._time import DAY, Duration, seconds
 from evermind.integrations._run import Run
@@ -131,7 +132,8 @@ class LockedTask(celery.Task):  # type: ignore[misc]
             finally:
                 # From now on, a worker that dies blocks duplicates only for the short lease.
                 if request.id:
-                    self._unreserve(key, request.id)
+                    # A monitored prefix covers the reservation too, and expects its success.
+                    self._unreserve(key, request.id, "success")
             run.callback(_running.reset, _running.set((*_running.get(), (self, held))))
             try:
                 # Another base class may add a transaction or an application context.
@@ -178,9 +180,9 @@ class LockedTask(celery.Task):  # type: ignore[misc]
         if self._client().get(key):
             raise Duplicate(f"a task with the key {key!r} is running")
 
-    def _unreserve(self, key: str, task_id: str) -> None:
+    def _unreserve(self, key: str, task_id: str, outcome: Outcome | None = None) -> None:
         try:
-            self._client().release(f"{key}:queued", _digest(task_id))
+            self._client().release(f"{key}:queued", _digest(task_id), outcome=outcome)
         except GRANT_ENDED:
             pass
         except evermind.EvermindError as error:
