@@ -33,6 +33,7 @@ macro_rules! cases {
             is_its_action: |action| matches!(action, $action),
         },)+)*];
 
+        #[allow(clippy::unnested_or_patterns, reason = "each line has its own alternatives")]
         const _: fn(&Action) = |action| match action {
             $($action)|* => {}
         };

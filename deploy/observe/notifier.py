@@ -26,7 +26,9 @@ TYPES = "queued,granted,wait_ended,released,finished,expired,force_released,froz
 FILE = Path("notifier.json")
 
 # `waits` has the keys of each wait by its ticket, and no keys once it is reported.
-state: Json = {"started": time.time(), "cursor": None, "clusterMs": 0, "waits": {}}
+# `failed` has the fencing tokens of the grants that have lately reported a failure.
+state: Json = {"started": time.time(), "cursor": None, "clusterMs": 0}
+state |= {"waits": {}, "failed": []}
 
 
 def save(**changes: object) -> None:
@@ -90,8 +92,12 @@ def check_queues() -> None:
 def handle(event: Json) -> None:
     lock = f"{event.get('key')} ({event.get('owner', 'a client')})"
     match event:
+        case {"type": "released", "fencingToken": token} if token in state["failed"]:
+            pass  # A cleanup repeats the failure of its stage.
         case {"outcome": "failure"}:
             post(f"Failed: {lock}: {event.get('outcomeMessage', 'no message')}")
+            if event["type"] == "finished":
+                state["failed"] = [*state["failed"][-1000:], event["fencingToken"]]
         case {"type": "expired"}:
             post(f"Failed: {lock}: the lease has expired")
         case {"type": "force_released"}:

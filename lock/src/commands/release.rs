@@ -84,9 +84,10 @@ fn release_with_stage(
         };
         return Ok((deferred, Answer::ReleaseDeferred { until_ms: end_ms }));
     }
+    let lapse = stage.lapse(now_ms).filter(|_| release.stage.is_none());
     let (until_ms, outcome) = stage
         .end(now_ms)
-        .map_or((0, None), |due| (due.until_ms, due.outcome));
+        .map_or((0, lapse), |due| (due.until_ms, due.outcome));
     t.state.locks.set_stage(resource, holder, &stage);
     let after_ms = after_ms.max(until_ms.saturating_sub(now_ms));
     let outcome = release.outcome.as_ref().or(outcome.as_ref());

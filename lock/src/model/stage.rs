@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::job_outcome::JobOutcome;
-use crate::names::{Holder, Owner};
+use crate::names::{Holder, OutcomeMessage, Owner};
 
 /// Identifies a stage of a grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +72,8 @@ pub struct Stage {
     pub(crate) started_ms: u64,
     /// The cluster time from which the stage has ended or lapsed, in ms.
     pub(crate) over_ms: u64,
-    /// The time that its last renewal left, in ms. A restore gives it this time again.
+    /// The time that its last renewal left, in ms, or 0 once it has ended. A restore gives a live
+    /// stage this time again.
     pub(crate) length_ms: u64,
     /// The time for which it still keeps other processes out after a lapse, in ms: the grant's lock
     /// delay, or 0 once the stage has ended.
@@ -138,10 +139,18 @@ impl Stage {
         self.over_ms = now_ms.saturating_add(self.length_ms).saturating_add(1);
     }
 
+    /// Returns the failure of a stage that has lapsed: its process never reported an end.
+    pub(crate) fn lapse(&self, now_ms: u64) -> Option<JobOutcome> {
+        (self.length_ms > 0 && !self.is_live(now_ms)).then(|| JobOutcome {
+            is_success: false,
+            message: OutcomeMessage::new(&format!("stage {} has lapsed", self.name.number)).ok(),
+        })
+    }
+
     /// Ends the stage, and returns the release that has waited for that.
     pub(crate) fn end(&mut self, now_ms: u64) -> Option<PendingRelease> {
         self.over_ms = self.over_ms.min(now_ms);
-        self.delay_ms = 0;
+        (self.length_ms, self.delay_ms) = (0, 0);
         self.pending.take()
     }
 

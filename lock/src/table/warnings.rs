@@ -78,7 +78,7 @@ impl LockTable {
     /// Returns the part of a wait for `locks` that nobody has intended, if it is long.
     fn counted_wait<'a>(
         &self,
-        locks: impl Iterator<Item = &'a Resource> + Clone,
+        mut locks: impl Iterator<Item = &'a Resource> + Clone,
         description: Option<&Description>,
         mut since_ms: u64,
         now_ms: u64,
@@ -89,8 +89,7 @@ impl LockTable {
         {
             return None;
         }
-        let resource = locks.clone().next()?.clone();
-        for record in freezes.ended(&resource.tenant) {
+        for record in freezes.ended(&locks.clone().next()?.tenant) {
             if let FreezeState::Ended { at_ms } = record.state
                 && at_ms > since_ms
                 && (locks.clone()).any(|lock| record.target.covers(lock.key.as_str()))
@@ -99,8 +98,9 @@ impl LockTable {
             }
         }
         let waited_ms = now_ms.saturating_sub(since_ms);
-        (waited_ms >= WAIT_MS_MIN).then(|| LongWait {
-            resource,
+        let first = locks.next().filter(|_| waited_ms >= WAIT_MS_MIN)?;
+        Some(LongWait {
+            resource: first.clone(),
             owner: description.and_then(|description| description.owner.clone()),
             waited_ms,
             ended_ms: None,

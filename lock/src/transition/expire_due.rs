@@ -190,7 +190,12 @@ impl Transition<'_> {
         let stage = lock
             .zip(grant)
             .and_then(|(lock, grant)| lock.grants.stage_of(&grant.holder));
-        let pending = stage.and_then(|stage| stage.pending.clone());
+        let pending = stage.and_then(|stage| stage.pending.as_ref());
+        // The stage has lapsed under the release, so a success was claimed too early.
+        let outcome = pending.and_then(|pending| {
+            let failure = pending.outcome.clone().filter(|sent| !sent.is_success);
+            failure.or_else(|| stage?.lapse(self.now_ms()))
+        });
         let change = match session.map(Session::end) {
             _ if is_released || pending.is_some() => LockChange::Released,
             Some(SessionEnd::Closed) => LockChange::Released,
@@ -208,7 +213,6 @@ impl Transition<'_> {
         }
         let (change, first_event) = (change(fencing_token), self.state.lock_events.len());
         self.remove_grant(resource, fencing_token, change, has_run_out);
-        let outcome = pending.and_then(|pending| pending.outcome);
         if let Some(outcome) = outcome.or(additions.outcome) {
             self.state.note_outcome(first_event, change, Some(&outcome));
         }

@@ -121,7 +121,6 @@ fn initialize(line: &Line<'_>) -> Result<Initialize, String> {
     })
 }
 
-#[allow(clippy::too_many_lines, reason = "one arm for each action")]
 /// Reads `failed=MESSAGE` or `succeeded=MESSAGE`.
 pub(crate) fn outcome(line: &Line<'_>) -> Option<JobOutcome> {
     let failed = line.options.get("failed");
@@ -141,6 +140,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
     })
 }
 
+#[allow(clippy::too_many_lines, reason = "one arm for each action")]
 fn unnamed_action(line: &Line<'_>) -> Result<Action, String> {
     Ok(match line.word(0)? {
         "acquire" => Action::Acquire(acquire(line)?),

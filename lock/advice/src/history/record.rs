@@ -140,7 +140,8 @@ impl Record {
 
     /// Adds the outcome of a release. It replaces that of a stage, but not that of an earlier release.
     pub(super) fn add_outcome(&mut self, event: &Event) {
-        if event.is_success.is_some() {
+        // A cleanup that only confirms the failure would erase its cause.
+        if event.is_success == Some(true) || event.message.is_some() {
             self.forget_stage();
         }
         if self.is_success.is_none() {

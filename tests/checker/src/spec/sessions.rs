@@ -300,7 +300,12 @@ impl Model {
         if let Some(held) = held.as_deref()
             && let Some(pending) = held.pending()
         {
-            let (outcome, count) = (pending.outcome.clone(), held.terms.key_count() as usize);
+            let stage = held.terms.stage.as_ref();
+            let outcome = match &pending.outcome {
+                Some(sent) if !sent.is_success => Some(sent.clone()),
+                _ => stage.and_then(|stage| stage.lapse(self.now_ms)),
+            };
+            let count = held.terms.key_count() as usize;
             let first_event = self.lock_events.len();
             self.note("pending release after a lapse");
             self.remove_grant(resource, token, LockChange::Released(token), true);

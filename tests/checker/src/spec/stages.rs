@@ -1,8 +1,8 @@
 //! Stages: while one lives, no other stage starts, and only a forced release ends the grant.
 
 use evermind_lock::command::{Extend, LeaseChange, Release, StageName, StageRequest, StageStep};
-use evermind_lock::lock_event::{EventDetails, LockChange};
-use evermind_lock::names::{Holder, Owner, Resource};
+use evermind_lock::lock_event::{EventDetails, JobOutcome, LockChange};
+use evermind_lock::names::{Holder, OutcomeMessage, Owner, Resource};
 use evermind_lock::outcome::{Outcome, Refusal};
 
 use super::limits::{LEASE_MS_MAX, OWNER_BYTES_MAX};
@@ -24,7 +24,18 @@ impl StageRecord {
 
     fn end(&mut self, now_ms: u64) -> Option<PendingRecord> {
         (self.over_ms, self.delay_ms) = (self.over_ms.min(now_ms), 0);
+        self.length_ms = 0;
         self.pending.take()
+    }
+
+    /// The failure of a stage that has lapsed; `None` if it lives, or has ended.
+    pub(super) fn lapse(&self, now_ms: u64) -> Option<JobOutcome> {
+        let message = OutcomeMessage::new(&format!("stage {} has lapsed", self.number)).ok();
+        let has_lapsed = self.length_ms > 0 && self.over_ms <= now_ms;
+        has_lapsed.then_some(JobOutcome {
+            is_success: false,
+            message,
+        })
     }
 
     /// The remaining lease in ms; `None` if the stage has ended or lapsed.
@@ -301,10 +312,12 @@ impl Model {
             let until_ms = now_ms + left_ms;
             return Ok(KeptAnswer::ReleaseDeferred { until_ms });
         }
+        let lapse = stage.lapse(now_ms).filter(|_| release.stage.is_none());
         let pending = stage.end(now_ms);
         let pending_ms = pending.as_ref().map(|pending| pending.until_ms);
         let until_ms = until_ms.max(pending_ms.filter(|ms| *ms > now_ms));
         let outcome = release.outcome.clone().or_else(|| pending?.outcome);
+        let outcome = outcome.or(lapse);
         let held = self.store_stage(resource, held, stage);
         Ok(self.release_grant(resource, &held, until_ms, outcome.as_ref()))
     }

@@ -108,7 +108,7 @@ fn a_failed_stage_is_the_outcome_until_a_later_one_replaces_it() {
     report(&mut node, LockChange::Finished(1), true);
     assert_eq!(state(&node), (None, None, 0));
     report(&mut node, LockChange::Finished(1), false);
-    node.change("k", &[Released(1)]);
+    report(&mut node, Released(1), false);
     assert_eq!(state(&node), (Some(false), Some(5), 1));
 
     node.change("k", &[Granted(2, None)]);

@@ -238,7 +238,7 @@ impl<'a> Request<'a> {
             {
                 record["metadata"] = serde_json::from_str(metadata.as_str()).unwrap_or_default();
             }
-            if event.outcome.is_some() {
+            if (event.outcome.as_ref()).is_some_and(|new| new.is_success || new.message.is_some()) {
                 forget_stage(&mut record);
             }
             add_result(&mut record, event);
