@@ -306,7 +306,7 @@ fn failure(error: Error) -> Failure {
             "ask the cluster's operator for an active licence; `evermind licences list` shows the status of each licence"
         }
         Some(Code::ApiKeyNotFound) => {
-            "give the API key or its id, not its name; `evermind keys list` shows the ids of this licence"
+            "give the API key or its id, not its name; `evermind keys list` shows the ids of this licence. To search all licences, unset the licence key, and give the admin token"
         }
         // Only a deletion fails this way: a creation with an unknown outcome is not retried.
         Some(Code::OutcomeUnknown) => "run the command again: deleting a key twice is harmless",

@@ -47,9 +47,9 @@ fn long_wait(wait: &LongWait) -> Option<Finding> {
         tenant.map_or_default(|tenant| format!(" of {tenant}")),
     );
     let hint = format!(
-        "`evermind lock {command} {}{}` names the holder",
-        shell::quote(&wait.key),
+        "`evermind lock {command}{} -- {}` names the holder",
         tenant.map_or_default(|tenant| format!(" --tenant {}", shell::quote(tenant))),
+        shell::quote(&wait.key),
     );
     Some(Finding::warning("queues", message, hint))
 }
@@ -66,12 +66,14 @@ fn expiry(expiry: &Expiry) -> Option<Finding> {
         Some(key) => (
             format!("the API key {key}{name} of {licence}"),
             format!(
-                "give its clients a new key, and then run `evermind keys delete {key} --licence {licence}`"
+                "give its clients a new key, and then run `evermind keys delete {key}` with the licence key, or with the admin token and `--licence {licence}`"
             ),
         ),
         None => (
             format!("the licence {licence}{name}"),
-            format!("renew it with `evermind licences update {licence} --expires DATE`"),
+            format!(
+                "an operator renews it with `evermind licences update {licence} --expires DATE`"
+            ),
         ),
     };
     let message = format!("{what} was used recently, and {when}");
@@ -97,7 +99,7 @@ mod tests {
         assert!(finding.message.starts_with("ci #7 has been waiting 3"));
         assert_eq!(
             finding.hint.unwrap(),
-            "`evermind lock show 'deploy/a b' --tenant web` names the holder"
+            "`evermind lock show --tenant web -- 'deploy/a b'` names the holder"
         );
     }
 

@@ -98,6 +98,8 @@ async fn list(client: &Client, args: &Args) -> Result<Found, Error> {
     }
     let nothing = if args.failed {
         "no failed runs"
+    } else if args.problems || args.search.is_some() {
+        "no matching records"
     } else {
         "no records"
     };
