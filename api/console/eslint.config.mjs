@@ -1,6 +1,6 @@
 // Run by `npm run check:console` in sdk/typescript, which provides ESLint.
 
-const browser = 'AbortController AbortSignal CustomEvent EventTarget FormData ResizeObserver URLSearchParams addEventListener clearTimeout crypto document fetch getComputedStyle history location matchMedia navigator requestAnimationFrame scrollTo setTimeout window';
+const browser = 'AbortController AbortSignal BroadcastChannel CustomEvent EventTarget FormData ResizeObserver URLSearchParams addEventListener clearTimeout crypto document fetch getComputedStyle history location matchMedia navigator requestAnimationFrame scrollTo setTimeout window';
 
 const rules = [
   'no-cond-assign',

@@ -12,26 +12,37 @@ import { takeTicket } from './routes.js';
 /** @import { Visitor } from '../data/types.js' */
 
 const RETRY_MS = 2000;
+/** Announces a new cookie to the other tabs. They may have seen the end of the old log-in before it arrived. */
+const tabs = new BroadcastChannel('log-in');
+/** Counts the log-ins and the checks of the cookie, so that a late response cannot replace a newer one. */
+let turn = 0;
 
 /** `error` is the failure of a log-in, or of the check of the cookie. @typedef {{ visitor?: Visitor | null, reason?: string, error?: Failure }} State */
 
 export function App() {
   const [{ visitor, reason, error }, setState] = useState(/** @type {State} */ ({}));
-  const onVisitor = (/** @type {Visitor | null} */ visitor) => setState({ visitor });
+  const onVisitor = (/** @type {Visitor | null} */ visitor) => {
+    turn++;
+    setState({ visitor });
+    tabs.postMessage(null);
+  };
   useEffect(() => {
     // The log-in has ended, or another tab has replaced it.
-    let isChecking = false;
-    logIn.addEventListener('refused', async () => {
-      if (isChecking) return;
-      isChecking = true;
+    let checks = 0;
+    const check = async () => {
+      const own = ++turn;
+      checks++;
       /** @type {State | undefined} */
       const next = await get(SESSION).then(
         (visitor) => ({ visitor }),
         (/** @type {Failure} */ error) => (error.isTransient ? undefined : { visitor: null, reason: error.message }),
       );
-      isChecking = false;
-      setState((old) => (next && old.visitor && JSON.stringify(old.visitor) !== JSON.stringify(next.visitor) ? next : old));
-    });
+      checks--;
+      if (!next || own !== turn) return;
+      setState((old) => (old.visitor === undefined || JSON.stringify(old.visitor) === JSON.stringify(next.visitor) ? old : next));
+    };
+    logIn.addEventListener('refused', () => checks === 0 && check());
+    tabs.addEventListener('message', check);
     const resume = (/** @type {Failure | undefined} */ refusal) =>
       get(SESSION).then((visitor) => setState({ visitor, error: refusal }), (/** @type {Failure} */ error) => {
         setState(error.isTransient ? { error } : { visitor: null, error: refusal ?? (error.code === 'unauthorized' ? undefined : error) });

@@ -1,13 +1,23 @@
 import { describe, expect, test } from 'vitest';
 
 import { shared } from '../harness/shared.ts';
-import { button, rows, show, startRelease, submit, useChromium } from './support/browser.ts';
+import {
+  button,
+  connection,
+  logIn,
+  rows,
+  secretField,
+  show,
+  startRelease,
+  submit,
+  useChromium,
+} from './support/browser.ts';
 import { Tenant, admin, failingIssuer } from './support/tenant.ts';
 
 const DAYS_3 = 3 * 86_400_000;
 
 describe('the console says what matters', () => {
-  const { url, open } = useChromium();
+  const { url, blank, open } = useChromium();
   const openLicence = ({ licenceId }: Tenant) => open(shared().adminToken, `licences?id=${licenceId}`);
 
   test('about the key or the trust rule that is to be deleted', async () => {
@@ -95,6 +105,15 @@ describe('the console says what matters', () => {
       .getByRole('alert')
       .filter({ hasText: `still logged in with an API key of the tenant ${alpha.identity}` })
       .waitFor();
+  });
+
+  test('about a log-in in a second tab, to a tab that was logged out', async () => {
+    const page = await blank();
+    const second = await page.context().newPage();
+    await Promise.all([page.goto(`${url()}/console/`), second.goto(`${url()}/console/`)]);
+    await secretField(page).waitFor();
+    await logIn(second, (await Tenant.create()).apiKey);
+    await connection(page, 'Live').waitFor();
   });
 
   test('about a failure: its whole message, and the newest first', async () => {

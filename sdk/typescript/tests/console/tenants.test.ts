@@ -16,9 +16,11 @@ describe("the console's tenant", () => {
     await dialog.getByLabel('Reason').fill('an incident');
     await dialog.getByLabel('Owner').fill('ann');
     // Without its reads, the first tab cannot notice the new cookie before the click.
-    await page.route('**/v1/**', (route) =>
-      route.request().method() === 'GET' ? route.abort() : route.fallback(),
-    );
+    let isBlind = true;
+    await page.route(/\/v1\/|\/console\/session/, (route) => {
+      if (route.request().method() !== 'GET') isBlind = false;
+      return isBlind ? route.abort() : route.fallback();
+    });
     const second = await page.context().newPage();
     await second.goto(`${url()}/console/${await beta.ticket()}`);
     await connection(second, 'Live').waitFor();
