@@ -18,6 +18,21 @@ use super::known_cluster;
 use super::running_dev::RunningDev;
 use super::target::{CONTEXT_VARIABLE, DEFAULT_URLS, Selection, Target, URL_VARIABLE};
 
+/// The environment variables that a child process must not inherit with a connection, because they
+/// may select another cluster or other credentials.
+pub(crate) const CONNECTION_VARIABLES: &[&str] = &[
+    "EVERMIND_CA_FILE",
+    "EVERMIND_CERT_FILE",
+    "EVERMIND_KEY_FILE",
+    "EVERMIND_CONTEXT",
+    "EVERMIND_API_KEY",
+    "EVERMIND_API_KEY_FILE",
+    "EVERMIND_API_KEY_COMMAND",
+    "EVERMIND_LICENCE_KEY",
+    "EVERMIND_ADMIN_TOKEN",
+    "EVERMIND_ADMIN_TOKEN_FILE",
+];
+
 /// Response timeout for commands that query every node.
 pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(3);
 /// The time by which an unconfirmed release delays the exit of a command, except for a stage.

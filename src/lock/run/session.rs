@@ -9,25 +9,9 @@ use evermind_process::exit::Failure;
 use super::held::{Acquired, Held};
 use super::job::{Job, not_started};
 use super::options::JobOptions;
-use crate::cli::connection::Connection;
+use crate::cli::connection::{CONNECTION_VARIABLES, Connection};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::lock::session_id;
-
-/// The environment variables that the command does not inherit. They may select another cluster or
-/// other credentials than the session uses, so the variables of the session's connection replace
-/// them.
-pub(super) const CONNECTION_VARIABLES: &[&str] = &[
-    "EVERMIND_CA_FILE",
-    "EVERMIND_CERT_FILE",
-    "EVERMIND_KEY_FILE",
-    "EVERMIND_CONTEXT",
-    "EVERMIND_API_KEY",
-    "EVERMIND_API_KEY_FILE",
-    "EVERMIND_API_KEY_COMMAND",
-    "EVERMIND_LICENCE_KEY",
-    "EVERMIND_ADMIN_TOKEN",
-    "EVERMIND_ADMIN_TOKEN_FILE",
-];
 
 /// Opens a session, runs `command` under the watchdog of `lock run`, and closes the session.
 pub(crate) async fn run(

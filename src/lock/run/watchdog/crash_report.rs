@@ -10,9 +10,9 @@ use std::time::Duration;
 use evermind_client::{HeldLock, Moment};
 use serde::{Deserialize, Serialize};
 
+use crate::cli::connection::CONNECTION_VARIABLES;
 use crate::lock::holder::WATCHDOG_UUID;
 use crate::lock::run::platform::Platform;
-use crate::lock::run::session::CONNECTION_VARIABLES;
 
 const MESSAGE: &str = "the process that held the lock has died";
 
