@@ -26,9 +26,15 @@ fn all() -> Vec<Value> {
             event("released", "6-1", 209),
             &[(token, 1), ("heldMs", 108)],
         ),
-        with(event("granted", "6-2", 209), &[(token, 2), (ticket, 1)]),
+        with(
+            event("granted", "6-2", 209),
+            &[(token, 2), (ticket, 1), ("waitedMs", 104)],
+        ),
         with(event("expired", "7-1", 610), &[(token, 2), ("heldMs", 401)]),
-        with(event("granted", "7-2", 610), &[(token, 3), (ticket, 2)]),
+        with(
+            event("granted", "7-2", 610),
+            &[(token, 3), (ticket, 2), ("waitedMs", 503)],
+        ),
         with(event("released", "8-1", 611), &[(token, 3), ("heldMs", 1)]),
         json!({ "type": "progress", "cursor": "c-9" }),
     ]
