@@ -5,7 +5,7 @@ import { Failure, get, pause } from './api.js';
 
 /** The shortest interval between two reads, however often `reload` is called. */
 const GAP_MS = 400;
-/** The longest pause after a failure that may pass. */
+/** The longest pause after a failure. A refusal can pass too, for example with a new log-in. */
 const RETRY_MS = 2000;
 /** A request counts as failed after this time, although its attempts continue. */
 const SLOW_MS = 4000;
@@ -93,7 +93,7 @@ export class Reading {
     while (!this.signal.aborted) {
       const woken = new Promise((resolve) => (this.reload = () => resolve(undefined)));
       await read(this).then((data) => this.set(data), (error) => this.fail(error));
-      const ms = Math.min(everyMs, this.error?.isTransient ? RETRY_MS : 2 ** 30);
+      const ms = Math.min(everyMs, this.error ? RETRY_MS : 2 ** 30);
       await Promise.all([pause(GAP_MS), Promise.race([woken, pause(ms)])]);
       while (document.hidden && !this.signal.aborted) await pause(GAP_MS);
     }

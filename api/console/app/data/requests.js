@@ -26,16 +26,21 @@ export const idOf = ({ fencingToken, ticket }) => (fencingToken === undefined ? 
 /** @param {number} [ms] */
 export const timestamp = (ms) => (ms === undefined ? undefined : new Date(ms).toISOString());
 
+/** Returns the server's time of a page, which the browser's clock can differ from. @param {Schemas['History']} page */
+export const nowOf = ({ now }) => (now ? Date.parse(now) : Date.now());
+
 /** Dates a record. Cluster time would misplace it, because it skips outages. @param {Schemas['HistoryRecord']} record @returns {Request} */
 export function toRequest(record) {
-  const { queuedMs, grantedMs, startedAt, releasedAt, endedAt } = record;
+  const { queuedMs, grantedMs, startedAt, stageFailedAt, releasedAt, endedAt } = record;
   const start = Date.parse(startedAt);
   const ended = endedAt ? Date.parse(endedAt) : undefined;
+  const finished = releasedAt ? Date.parse(releasedAt) : ended;
   return {
     ...record,
     queued: queuedMs === undefined ? undefined : start,
     granted: grantedMs === undefined ? undefined : start + grantedMs - (queuedMs ?? grantedMs),
-    finished: releasedAt ? Date.parse(releasedAt) : ended,
+    finished,
+    decided: stageFailedAt ? Date.parse(stageFailedAt) : finished,
     ended,
   };
 }
@@ -69,7 +74,7 @@ export function useRequests(key, to, onChange) {
   const read = async ({ get, data: old }) => {
     /** @type {Schemas['History']} */
     const page = await get(live.path('history') + query({ key, from: timestamp(old?.from), to: timestamp(to), limit: ENDED_MAX }));
-    const now = page.now ? Date.parse(page.now) : Date.now();
+    const now = nowOf(page);
     const fresh = page.records.map(toRequest);
     const ended = union(fresh.filter(({ end }) => end), old?.requests.filter(({ end }) => end) ?? []).sort((a, b) => (b.ended ?? 0) - (a.ended ?? 0));
     const [dropped] = ended.splice(ENDED_MAX);
@@ -84,7 +89,7 @@ export function useRequests(key, to, onChange) {
   const history = useReading(`${to} ${key}`, read, to === undefined ? POLL_MS : PAST_POLL_MS);
   useEffect(() => live.onEvents((events) => {
     if (!events.some((event) => (event.freeze ? overlap(event.freeze, { key }) : event.key === key))) return;
-    if (to === undefined) history.reload();
+    if (to === undefined || to > history.at - (history.data?.skew ?? 0)) history.reload();
     onChange();
   }), [history]);
   return history;

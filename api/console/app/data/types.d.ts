@@ -98,5 +98,7 @@ export type Request = Partial<Schemas['HistoryRecord']> & {
   granted?: number;
   /** The end of the work. After a release with a delay, it is earlier than `ended`. */
   finished?: number;
+  /** The time of the result: `finished`, or the failure of a stage, which the grant can outlast. */
+  decided?: number;
   ended?: number;
 };

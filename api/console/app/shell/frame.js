@@ -29,7 +29,10 @@ const lazy = (load) => (props) => {
 
 /** These views work for a user who may not read locks. */
 const WITHOUT_LOCKS = ['licences', 'audit', 'help'];
+/** These views show the live store. The others read their own data. */
+const FROM_STORE = ['', 'locks'];
 const TENANTS_MS = 30_000;
+const TENANT_NAME = /^[\w-]{1,64}$/;
 
 /** @type {Map<string, { View: View, label?: string }>} */
 const VIEWS = new Map([
@@ -65,10 +68,12 @@ function Connection() {
   return html`<span role="status" aria-label="Connection"><${Badge} tone=${tone}>${text}<//></span>`;
 }
 
-/** Tells the age of the oldest stale data on the page, and the cause. */
-function Outage() {
-  const { cluster, table } = useLive();
-  const [stale] = [...readings].filter(({ state }) => state === 'stale').sort((a, b) => a.at - b.at);
+/** Tells the age of the oldest stale data on the page, and the cause. @param {{ view: string, tenants: ReturnType<typeof useTenants> }} props */
+function Outage({ view, tenants }) {
+  const { cluster, deadlocks, table } = useLive();
+  /** @type {Set<unknown>} */
+  const unseen = new Set([tenants, ...(FROM_STORE.includes(view) ? [] : [cluster, deadlocks, table])]);
+  const [stale] = [...readings].filter((reading) => reading.state === 'stale' && !unseen.has(reading)).sort((a, b) => a.at - b.at);
   const { id, leader, members = [] } = cluster.data ?? {};
   // Behind a load balancer, other nodes may still serve the page.
   const isLeaderless = cluster.state === 'current' && leader === null && table.state !== 'current';
@@ -92,6 +97,9 @@ const OtherTenant = ({ named, own, onLogOut }) => html`<${Page} title="Another t
   <//>
 <//>`;
 
+/** @param {{ name: string, children?: Child }} props */
+const NoTenant = ({ name, children }) => html`<${Alert} tone="warn" title=${html`No licence has the tenant <bdi>${visible(name)}</bdi>`}>${children}<//>`;
+
 /** Replaces a view that could only repeat the refusal. @param {{ children: Child }} props */
 function IfReadable({ children }) {
   const { table } = useLive();
@@ -106,9 +114,9 @@ export function Frame({ visitor, linkError, onLogOut }) {
   const { view, params } = route;
   const tenants = useTenants(visitor);
   const identities = tenants.data;
+  const first = identities && (identities[0] ?? 'default');
   const named = params.get('identity');
-  const isGuess = !visitor.identity && !named && !route.identity;
-  route.identity = visitor.identity ?? (named || route.identity || (identities && (identities[0] ?? 'default')) || '');
+  route.identity = visitor.identity ?? (named || route.identity || first || '');
   const { identity } = route;
   // The store starts before the view renders, so that the view reads the right tenant.
   useMemo(() => identity && live.start(visitor, identity), [visitor, identity]);
@@ -128,12 +136,17 @@ export function Frame({ visitor, linkError, onLogOut }) {
   }, [page]);
 
   const guessed = useRef('');
-  if (isGuess && view === 'lock' && identities && identities.length > 1) guessed.current = page;
+  const isGuess = visitor.operator && !named && view === 'lock' && params.get('key');
+  guessed.current = isGuess || guessed.current === page ? page : '';
+  // The server shows an operator every lock of an unknown tenant as free.
+  const isUnknown = visitor.operator ? identities?.includes(identity) === false : Boolean(named && !TENANT_NAME.test(named));
+  const needsTenant = !visitor.operator || (!WITHOUT_LOCKS.includes(view) && identity !== first);
 
   const isAllowed = (/** @type {string} */ name) => name !== 'audit' || visitor.operator;
   const View = (isAllowed(view) && VIEWS.get(view)?.View) || NotFound;
   const section = view === 'lock' ? 'locks' : view;
-  const content = html`<${View} key=${page} visitor=${visitor} identity=${identity} params=${params} />`;
+  // Another tab can replace the log-in with one that reads other locks of the same tenant.
+  const content = html`<${View} key=${JSON.stringify([visitor, page])} visitor=${visitor} identity=${identity} params=${params} />`;
   const choose = (/** @type {{ target: HTMLSelectElement }} */ event) => location.assign(href(section, { identity: event.target.value }));
   return html`<div class="frame">
     <header class=${isMenuOpen ? 'open' : undefined}>
@@ -166,14 +179,17 @@ export function Frame({ visitor, linkError, onLogOut }) {
       ${linkError && html`<${Alert} tone="danger" title="The login link did not work">
         You are still logged in ${visitor.operator ? `as the operator ${visitor.operator}` : `with an API key of the tenant ${identity}`}. <span class="sentence">${linkError.message}</span>
       <//>`}
-      ${guessed.current === page && html`<${Alert} tone="warn" title="This link names no tenant">
+      ${guessed.current === page && identities && identities.length > 1 && html`<${Alert} tone="warn" title="This link names no tenant">
         The page shows the lock of the tenant <strong>${identity}</strong>. Another tenant may have a lock with the same key.
       <//>`}
-      ${identities?.includes(identity) === false && html`<${Alert} tone="warn" title=${html`No licence has the tenant <bdi>${identity}</bdi>`} />`}
-      ${!identity ? html`<${Missing} of=${tenants} />`
+      ${isUnknown && !needsTenant && html`<${NoTenant} name=${identity} />`}
+      ${!identity || (visitor.operator && needsTenant && !identities) ? html`<${Missing} of=${tenants} />`
+        : isUnknown && needsTenant ? html`<${Page} title=${VIEWS.get(section)?.label ?? 'Page not found'}><${NoTenant} name=${named ?? identity}>
+            Check the link for a typing error or a space${visitor.operator && ', or choose a tenant in the menu'}.
+          <//><//>`
         : named && named !== identity ? html`<${OtherTenant} named=${named} own=${identity} onLogOut=${onLogOut} />`
         : WITHOUT_LOCKS.includes(view) ? content : html`<${IfReadable}>${content}<//>`}
-      <${Outage} />
+      <${Outage} view=${view} tenants=${tenants} />
       <div id="toasts" role="status" />
     </main>
   </div>`;

@@ -5,10 +5,16 @@ import { href } from '../shell/routes.js';
 import { count, visible } from './format.js';
 import { html } from './html.js';
 import { Icon } from './icon.js';
+import { Alert } from './parts.js';
 
 /** A level of a key ends with a slash or a colon. */
 const LEVEL = /[^/:]*[/:]+/gy;
 const FOLDERS_MAX = 30;
+
+/** Tells an API key with a prefix that a result omits all other locks. */
+export const OwnPrefix = () => live.visitor.prefix ? html`<${Alert} title=${html`This API key reads only the prefix <bdi class="mono">${visible(live.visitor.prefix)}</bdi>`}>
+  To see other locks, log in with another key.
+<//>` : null;
 
 /** Returns a link to each level of `path` that the user may read. @param {{ path: string }} props */
 export function Crumbs({ path }) {

@@ -8,6 +8,7 @@ import { count, date, duration, plural, shortDate, time, words } from '../ui/for
 import { FreezeOwner, TargetLink } from '../ui/freeze.js';
 import { html, useEffect, useState } from '../ui/html.js';
 import { Badge, Card, Empty, LockLink, Owner, Page, Search, Token } from '../ui/parts.js';
+import { OwnPrefix } from '../ui/prefix.js';
 import { TimeRange, rangeOf } from '../ui/range.js';
 import { NoMatch } from '../ui/reading.js';
 import { Pager, Table } from '../ui/table.js';
@@ -130,6 +131,7 @@ export function Events({ params }) {
           <button class=${paused ? 'primary' : undefined} disabled=${!rows} onClick=${toggle}>${paused ? 'Resume' : 'Pause'}</button>
         </span>
       </div>
+      ${search && html`<${OwnPrefix} />`}
       <div class="events">
         <${Card} flush>
           <${Table} steady label="Events" columns=${COLUMNS} of=${feed} rows=${rows?.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE)} rowKey=${(/** @type {Entry} */ entry) => entry.number} empty=${empty} />

@@ -150,6 +150,16 @@ describe('the views of the console', () => {
     }
   });
 
+  test('claim no age for an audit log that could not be read', async () => {
+    const { url, stop } = await minority();
+    const page = await open(cluster.announcement.adminToken, '', url);
+    await stop();
+    await outage(page, /No leader.*shows the state of/s).waitFor();
+    await show(page, 'audit', 'Audit log');
+    await page.getByText('The console keeps trying').waitFor();
+    expect(await outage(page).textContent()).not.toContain('shows the state of');
+  });
+
   test('stay logged out after a logout without a majority', async () => {
     const { url, stop } = await minority();
     const page = await blank();

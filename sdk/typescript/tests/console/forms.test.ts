@@ -138,4 +138,17 @@ describe('the console says what matters', () => {
     await button(dialog, 'Release lock').click();
     expect(await dialog.getByRole('alert').textContent()).toContain('tick "I have stopped the holder"');
   });
+
+  test('about a long lock whose key wraps, with its time beside it', async () => {
+    const tenant = await Tenant.create();
+    await tenant.client.acquire({ key: 'migration/'.repeat(12), lease: DAYS_3 });
+    const page = await openLicence(tenant);
+    await button(page, 'Revoke').click();
+    await page.getByLabel('to confirm').fill(tenant.licenceId);
+    await button(page, 'Revoke licence').click();
+    const item = page.getByRole('dialog', { name: 'The licence was revoked' }).getByRole('listitem');
+    const key = await item.getByRole('link').boundingBox();
+    const time = await item.getByText('left').boundingBox();
+    expect(time?.x).toBeGreaterThan((key?.x ?? NaN) + (key?.width ?? NaN));
+  });
 });

@@ -84,4 +84,48 @@ describe("the console's search", () => {
         .waitFor();
     }
   });
+
+  test('names the prefix of an API key that cannot read all locks', async () => {
+    const tenant = await Tenant.create();
+    await tenant.hold('db/main', 'ann');
+    const page = await open(await tenant.createKey({ prefix: 'deploy/' }), 'locks?prefix=db/');
+    const notice = page.getByText('This API key reads only the prefix deploy/');
+    await notice.waitFor();
+    expect(await page.getByRole('main').textContent()).not.toMatch(/Active|No held/);
+    await show(page, 'events?q=db/main', 'Events');
+    await notice.waitFor();
+    await show(page, 'locks?q=db/main', 'Locks');
+    await notice.waitFor();
+  });
+
+  test('finds the later events of an API key', async () => {
+    const tenant = await Tenant.create();
+    await tenant.run('early', 'ann', { outcome: 'failure' });
+    const page = await open(tenant.apiKey, 'lock?key=early');
+    const id = await rows(page, 'History').locator('[data-label="API key"]').textContent();
+    await show(page, `events?type=problems&q=${id ?? ''}`, 'Events');
+    await rows(page, 'Events', 'early').waitFor();
+    await tenant.run('later', 'ann', { outcome: 'failure' });
+    await rows(page, 'Events', 'later').waitFor();
+    expect(await rows(page, 'Events').count()).toBe(2);
+  });
+
+  test('follows a time range that ends in the future', async () => {
+    const tenant = await Tenant.create();
+    const to = new Date(Date.now() + 3_600_000).toISOString();
+    const page = await open(tenant.apiKey, `events?type=problems&to=${to}`);
+    await page.getByText('No event matches').waitFor();
+    await tenant.run('job', 'ann', { outcome: 'failure' });
+    await rows(page, 'Events', 'job').waitFor();
+  });
+
+  test('covers the locks of a new log-in in a second tab', async () => {
+    const tenant = await Tenant.create();
+    await tenant.run('db/backup', 'ann', { outcome: 'failure' });
+    const page = await open(await tenant.createKey({ prefix: 'web/' }), 'events?type=problems');
+    await page.getByText('No event matches').waitFor();
+    const second = await page.context().newPage();
+    await second.goto(new URL(await tenant.ticket(), page.url()).href);
+    await rows(page, 'Events', 'db/backup').waitFor();
+  });
 });

@@ -157,4 +157,69 @@ describe('the console shows the true state', () => {
     const run = rows(page, 'History', /Forced by key_\d+: it hangs/);
     expect(await run.locator('[data-label="API key"]').textContent()).toMatch(/^key_\d+$/);
   });
+
+  test('of a failed stage, whose grant still holds the lock', async () => {
+    const tenant = await Tenant.create();
+    await tenant.run('job', 'ann', { outcome: 'success' });
+    const { config } = await tenant.hold('job', 'ben');
+    for (const step of [
+      { step: 'start', lease: LONG },
+      { step: 'end', outcome: 'failure' },
+    ]) {
+      const stage = { number: 1, id: 'a', ...step };
+      await tenant.post('/lock/extend', { key: 'job', uuid: config.uuid, atLeast: LONG, stage });
+    }
+    const page = await open(tenant.apiKey);
+    await stat(page, 'Failed locks').getByText('1', { exact: true }).waitFor();
+    await show(page, 'locks', 'Locks');
+    await rows(page, 'Finished', /Failed.*ben/s).waitFor();
+    await button(page, 'Failed 1').click();
+    await rows(page, 'Failed', 'ben').getByRole('link', { name: 'job' }).click();
+    await page.getByRole('radio', { name: 'Failed', checked: true }).waitFor();
+    await status(page, 'Held').waitFor();
+    await rows(page, 'Holders', 'ben').waitFor();
+  });
+
+  test('of a link without a key', async () => {
+    const tenant = await Tenant.create();
+    const page = await open(shared().adminToken, `lock?identity=${tenant.identity}`);
+    await page.getByText('This link names no lock').waitFor();
+    expect(await button(page, 'Force release').count()).toBe(0);
+  });
+
+  test('of a link with an unknown tenant', async () => {
+    const { identity, apiKey } = await Tenant.create();
+    const operator = await open(shared().adminToken, 'lock?identity=mistyped&key=k');
+    await operator.getByText('Check the link for a typing error').waitFor();
+    expect(await status(operator, '').count()).toBe(0);
+    for (const page of [operator, await open(apiKey)]) {
+      await show(page, `lock?identity=${identity}%20&key=k`, 'Locks');
+      await page.getByText(`No licence has the tenant ${identity}␣`).waitFor();
+      expect(await page.getByRole('main').textContent()).not.toContain('log-in');
+    }
+  });
+
+  test('of a link without a tenant that is pasted into an open page', async () => {
+    const { identity } = await Tenant.create();
+    const page = await open(shared().adminToken, `locks?identity=${identity}`);
+    const warning = page.getByText('This link names no tenant');
+    await show(page, 'lock?key=job', 'job');
+    await warning.waitFor();
+    await show(page, `locks?identity=${identity}`, 'Locks');
+    await show(page, `lock?identity=${identity}&key=job`, 'job');
+    expect(await warning.count()).toBe(0);
+  });
+
+  test('of a clock that is ahead', async () => {
+    const tenant = await Tenant.create();
+    await tenant.run('job', 'ann', { outcome: 'failure' });
+    const page = await open(tenant.apiKey);
+    await page.clock.setSystemTime(Date.now() + 3_600_000);
+    await show(page, 'events?type=problems&span=1200000', 'Events');
+    await rows(page, 'Events', 'job').waitFor();
+    await show(page, 'locks?status=failed', 'Locks');
+    expect(await rows(page, 'Failed', 'job').locator('time').textContent()).toMatch(
+      /^(just now|[\d.]+\ss ago)$/,
+    );
+  });
 });

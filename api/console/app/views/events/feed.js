@@ -1,13 +1,13 @@
 // The data of the events view: the past from a search of the history, and then the live events.
 
 /** @import { Reading } from '../../data/read.js' */
-/** @import { DatedEvent, Schemas } from '../../data/types.js' */
-import { query } from '../../data/api.js';
+/** @import { DatedEvent, Params, Schemas } from '../../data/types.js' */
+import { pause, query } from '../../data/api.js';
 import { follow } from '../../data/follow.js';
 import { textOf } from '../../data/freezes.js';
 import { live } from '../../data/live.js';
 import { useReading } from '../../data/read.js';
-import { idOf, timestamp } from '../../data/requests.js';
+import { idOf, nowOf, timestamp } from '../../data/requests.js';
 
 /** An event with its sequence number in the view. @typedef {DatedEvent & { number: number }} Entry */
 
@@ -17,16 +17,21 @@ import { idOf, timestamp } from '../../data/requests.js';
  * @typedef {{ entries: Entry[], completeSince: number, isPartial: boolean }} Feed
  */
 
-/** `kinds` are event types and outcomes; none means all. With `to`, the feed has only the past. @typedef {{ search: string, kinds: string[], span?: number, to?: number }} Filter */
+/** `kinds` are event types and outcomes; none means all. The feed has no event after `to`. @typedef {{ search: string, kinds: string[], span?: number, to?: number }} Filter */
 
 export const KEPT_MAX = 5000;
 /** The history has no record of these events. */
 export const LIVE_ONLY = ['limit_changed', 'session_ended'];
 /** The largest page of the history. */
 const RECORDS_MAX = 1000;
+/** The pause after a search for live events, because each search reads the whole history. */
+const SEARCH_GAP_MS = 1000;
 const TYPES = 'granted,finished,released,expired,force_released,queued,wait_ended,delay_ended,downgraded,limit_changed,frozen,unfrozen,session_ended';
 
 let lastNumber = 0;
+
+/** Identifies the request of a record or an event. @param {{ key?: string, ticket?: number, fencingToken?: number }} item */
+const requestOf = ({ key, ticket, fencingToken }) => `${idOf({ ticket, fencingToken })} ${key}`;
 
 /** Returns the events of a history record. @param {Schemas['HistoryRecord']} record */
 function stepsOf(record) {
@@ -72,34 +77,50 @@ function mentions({ key, owner, metadata = {}, outcomeMessage, forced, freeze },
 /** @param {Reading<Feed>} reading @param {Filter} filter @returns {Promise<Feed>} */
 async function read(reading, { search, kinds, span, to }) {
   const { identity, visitor: { prefix } } = live;
-  const from = () => span && (to ?? Date.now()) - span;
   const isLiveOnly = kinds.some((kind) => LIVE_ONLY.includes(kind));
-  const params = isLiveOnly ? { limit: 1 } : { search, events: kinds.join(), from: timestamp(from()), to: timestamp(to), limit: RECORDS_MAX };
-  /** @type {(more?: object) => Promise<Schemas['History']>} */
-  const history = (more) => reading.get(live.path('history') + query({ prefix, ...params, ...more }));
-  const first = await history();
-  // Open records come first, so the held locks of a large tenant would hide all that has ended.
-  const pages = first.cursor && !isLiveOnly && !first.records.at(-1)?.endedAt ? [first, await history({ finished: true })] : [first];
-  const records = new Map(pages.flatMap(({ records }) => records).map((record) => [`${idOf(record)} ${record.key}`, record]));
+  /** @param {Params} times @returns {Promise<Schemas['History'][]>} */
+  const history = async (times) => {
+    const params = isLiveOnly ? { limit: 1 } : { search, events: kinds.join(), ...times, limit: RECORDS_MAX };
+    /** @type {(more?: Params) => Promise<Schemas['History']>} */
+    const get = (more) => reading.get(live.path('history') + query({ prefix, ...params, ...more }));
+    const first = await get();
+    // Open records come first, so the held locks of a large tenant would hide all that has ended.
+    return first.cursor && !isLiveOnly && !first.records.at(-1)?.endedAt ? [first, await get({ finished: true })] : [first];
+  };
+  const pages = await history(to === undefined ? { last: span } : { from: timestamp(span && to - span), to: timestamp(to) });
+  const [first] = pages;
+  // All times of the feed are by the server's clock.
+  const skew = Date.now() - nowOf(pages.at(-1) ?? first);
+  const records = new Map(pages.flatMap(({ records }) => records).map((record) => [requestOf(record), record]));
   const cuts = pages.flatMap(({ cursor, records }) => (cursor ? records.slice(-1) : [])).map(({ endedAt, startedAt }) => Date.parse(endedAt ?? startedAt));
 
   /** @type {Feed} */
-  let feed = { entries: [], completeSince: isLiveOnly ? Date.now() : Math.max(Date.parse(first.completeSince), ...cuts), isPartial: !isLiveOnly && cuts.length > 0 };
-  /** A matching record has other events too. @param {DatedEvent[]} events Oldest first. */
+  let feed = { entries: [], completeSince: isLiveOnly ? nowOf(first) : Math.max(Date.parse(first.completeSince), ...cuts), isPartial: !isLiveOnly && cuts.length > 0 };
+  /** A matching record has other events too. @param {DatedEvent} event */
+  const isChosen = ({ type, outcome }) => kinds.length === 0 || kinds.includes(type) || kinds.includes(outcome ?? '');
+  /** @param {DatedEvent[]} events Oldest first. */
   const add = (events) => {
-    const chosen = events.filter(({ type, outcome = '' }) => kinds.length === 0 || kinds.includes(type) || kinds.includes(outcome));
-    const [oldest = 0, newest = Infinity] = [from(), to];
-    const all = chosen.map((event) => ({ ...event, number: ++lastNumber })).reverse().concat(feed.entries);
+    const [oldest, newest] = [span ? (to ?? Date.now() - skew) - span : 0, to ?? Infinity];
+    const all = events.map((event) => ({ ...event, number: ++lastNumber })).reverse().concat(feed.entries);
     const entries = all.filter(({ at }) => at >= oldest && at <= newest);
     const [dropped] = entries.splice(KEPT_MAX);
     feed = { entries, completeSince: Math.max(feed.completeSince, dropped?.at ?? 0), isPartial: feed.isPartial || Boolean(dropped) };
     reading.set(feed);
   };
-  add(replay([...records.values()], first.freezes));
-  if (to !== undefined) return feed;
-  await follow(reading, `${live.root}/events`, { types: TYPES, prefix, after: first.eventCursor }, (events) =>
+  add(replay([...records.values()], first.freezes).filter(isChosen));
+  if (to !== undefined && to < nowOf(first)) return feed;
+  await follow(reading, `${live.root}/events`, { types: TYPES, prefix, after: first.eventCursor }, async (all) => {
     // An operator's stream has all tenants. The grant of a pool's member implies the end of its other waits.
-    add(events.filter((event) => (event.identity ?? identity) === identity && event.reason !== 'other_member' && mentions(event, search))));
+    const events = all
+      .filter((event) => (event.identity ?? identity) === identity && event.reason !== 'other_member' && isChosen(event))
+      .map((event) => ({ ...event, at: event.at - skew }));
+    // A record has texts that its events lack, such as the API key, so the server searches for the rest.
+    const open = isLiveOnly ? undefined : events.find((event) => !mentions(event, search));
+    const found = open ? (await history({ since: open.clusterMs })).flatMap(({ records }) => records) : [];
+    const requests = new Set(found.flatMap(({ key, ticket, fencingToken }) => [requestOf({ key, ticket, fencingToken }), ticket !== undefined && requestOf({ key, ticket })]));
+    add(events.filter((event) => mentions(event, search) || requests.has(requestOf(event))));
+    if (open) await pause(SEARCH_GAP_MS);
+  });
   return feed;
 }
 

@@ -9,7 +9,7 @@ import { idOf, startOf, union, useRequests } from '../../data/requests.js';
 import { count, duration, plural } from '../../ui/format.js';
 import { html, useState } from '../../ui/html.js';
 import { Deadlock, Status, kindOf } from '../../ui/lock.js';
-import { Owner, Page, Stat } from '../../ui/parts.js';
+import { Empty, Owner, Page, Stat } from '../../ui/parts.js';
 import { Crumbs } from '../../ui/prefix.js';
 import { TimeRange, rangeOf } from '../../ui/range.js';
 import { Missing } from '../../ui/reading.js';
@@ -64,7 +64,13 @@ function merge(requests, current, since) {
 
 /** @param {ViewProps} props */
 export function Lock({ params }) {
-  const name = params.get('key') ?? '';
+  const name = params.get('key');
+  if (name) return html`<${NamedLock} name=${name} params=${params} />`;
+  return html`<${Page} title="Lock" above=${html`<${Crumbs} path="" />`}><${Empty} title="This link names no lock">Check that it is complete.<//><//>`;
+}
+
+/** @param {{ name: string, params: URLSearchParams }} props */
+function NamedLock({ name, params }) {
   const { view, lock, holders, queue, blockers, blockersAge, reload } = useLock(name);
   const range = rangeOf(params);
   const past = useRequests(name, range.to, reload);
@@ -76,7 +82,7 @@ export function Lock({ params }) {
     reload();
   };
   const above = html`<${Crumbs} path=${name} />`;
-  if (view.state === 'refused') return html`<${Page} title=${name || 'Lock'} above=${above}><${Missing} of=${view} /><//>`;
+  if (view.state === 'refused') return html`<${Page} title=${name} above=${above}><${Missing} of=${view} /><//>`;
 
   const { now, at: readAt } = view;
   const waiters = queue.data?.waiters;
@@ -165,7 +171,7 @@ export function Lock({ params }) {
     ${isFrozen && stats}
     <${Pool} requests=${current} />
     <${Timeline} of=${past} requests=${requests} now=${now - skew} range=${range} />
-    <${Runs} requests=${requests} />
+    <${Runs} requests=${requests} skew=${skew} />
     <${Advice} of=${statistics} locks=${statistics.data?.keys.filter(({ key }) => key === name)} />
     <${History} of=${past} requests=${requests} />
     ${dialog.release && html`<${ForceRelease} name=${name} ...${dialog.release} onClose=${close}

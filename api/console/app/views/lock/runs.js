@@ -12,19 +12,19 @@ import { Card, Facts, Metadata, Owner } from '../../ui/parts.js';
 const RUNS_MAX = 30;
 const ICONS = { ok: 'tick', danger: 'cross', neutral: 'dash', info: 'info', warn: 'warn' };
 
-/** @param {Request[]} runs */
-function summary(runs) {
+/** @param {Request[]} runs @param {number} skew */
+function summary(runs, skew) {
   const success = runs.findLast(({ outcome }) => outcome === 'success');
-  if (success?.finished) return `last success ${ago(success.finished)}`;
+  if (success?.decided) return `last success ${ago(success.decided + skew)}`;
   return runs.some(({ outcome }) => outcome) ? 'none succeeded' : 'the clients reported no outcomes';
 }
 
-/** @param {{ requests?: Request[] }} props */
-export function Runs({ requests = [] }) {
+/** `skew` is the browser's time minus the server's. @param {{ requests?: Request[], skew: number }} props */
+export function Runs({ requests = [], skew }) {
   const [token, setToken] = useState(/** @type {number | undefined} */ (undefined));
-  const all = requests.filter(({ fencingToken, finished }) => fencingToken && finished);
+  const all = requests.filter(({ fencingToken, decided }) => fencingToken && decided);
   if (all.length === 0) return null;
-  const runs = all.sort((a, b) => (a.finished ?? 0) - (b.finished ?? 0)).slice(-RUNS_MAX);
+  const runs = all.sort((a, b) => (a.decided ?? 0) - (b.decided ?? 0)).slice(-RUNS_MAX);
   const chosen = runs.find(({ fencingToken }) => fencingToken === token) ?? runs[runs.length - 1];
   const mark = (/** @type {Request} */ run) => {
     const [state, tone] = outcomeOf(run);
@@ -35,14 +35,14 @@ export function Runs({ requests = [] }) {
       <${Icon} name=${ICONS[tone]} />
     </label>`;
   };
-  const { owner, granted, finished = 0, refused = 0, metadata } = chosen;
-  return html`<div class="runs"><${Card} title="Runs" help="runs" note=${summary(all)}>
+  const { owner, granted, decided = 0, refused = 0, metadata } = chosen;
+  return html`<div class="runs"><${Card} title="Runs" help="runs" note=${summary(all, skew)}>
     <div role="radiogroup" aria-label="Runs, oldest first">${runs.map(mark)}</div>
     <${Facts} items=${[
       [chosen === runs.at(-1) ? 'Last run' : 'Selected run', html`<${Outcome} request=${chosen} />`],
       ['Owner', html`<${Owner} name=${owner} />`],
       ['Started', date(granted)],
-      ['Duration', duration(granted && finished - granted)],
+      ['Duration', duration(granted && decided - granted)],
       ['Refused tries', count(refused)],
     ]} />
     <${Metadata} metadata=${metadata} />

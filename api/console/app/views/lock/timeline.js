@@ -50,7 +50,7 @@ function ticksOf(scale) {
 
 /** @param {{ request: Request, scale: Scale }} props */
 function Bars({ request, scale }) {
-  const { owner = '', queued, granted, finished, ended, fencingToken, admittedBy } = request;
+  const { owner = '', queued, granted, finished, decided, ended, fencingToken, admittedBy } = request;
   const [state, tone] = outcomeOf(request);
   const bar = (/** @type {string} */ kind, /** @type {number} */ from, /** @type {number | undefined} */ end, /** @type {string} */ verb) => {
     const to = end ?? scale.now;
@@ -61,14 +61,14 @@ function Bars({ request, scale }) {
       ${width > 4 && kind !== 'cool' && html`<span class=${length.length > 6 ? 'long' : undefined}>${length}</span>`}
     </i>`;
   };
-  const isMarked = tone === 'danger' && finished && finished >= scale.from && finished <= scale.to;
+  const isMarked = tone === 'danger' && decided && decided >= scale.from && decided <= scale.to;
   return [
     queued !== undefined && bar('wait', queued, granted ?? ended, 'Waited'),
     finished && finished !== ended && bar('cool', finished, ended, 'Cooled down'),
     granted !== undefined && bar('hold', granted, finished, 'Held'),
     admittedBy && granted !== undefined && granted >= scale.from && granted <= scale.to &&
       html`<i class="admission" title="Admitted by ${admittedBy}" style=${{ left: `${x(granted, scale)}%` }} />`,
-    isMarked && html`<i class="cross" title=${state} style=${{ left: `${x(finished, scale)}%` }} />`,
+    isMarked && html`<i class="cross" title=${state} style=${{ left: `${x(decided, scale)}%` }} />`,
   ];
 }
 

@@ -9,7 +9,7 @@ import { count, duration } from '../../ui/format.js';
 import { html, useMemo, useState } from '../../ui/html.js';
 import { QueueLength, Status, kindOf } from '../../ui/lock.js';
 import { Alert, Badge, Card, Empty, LockLink, Owner, Page, Search } from '../../ui/parts.js';
-import { Folders } from '../../ui/prefix.js';
+import { Crumbs, Folders, OwnPrefix } from '../../ui/prefix.js';
 import { NoMatch } from '../../ui/reading.js';
 import { Pager, Table } from '../../ui/table.js';
 import { FreezeButton, FreezeTable } from '../freezes/index.js';
@@ -60,7 +60,14 @@ function usePools(prefix) {
 }
 
 /** @param {ViewProps} props */
-export function Locks({ visitor, params }) {
+export function Locks(props) {
+  const prefix = props.params.get('prefix');
+  const isReadable = !prefix || prefix.startsWith(props.visitor.prefix ?? '');
+  return isReadable ? html`<${List} ...${props} />` : html`<${Page} title="Locks" above=${html`<${Crumbs} path="" />`}><${OwnPrefix} /><//>`;
+}
+
+/** @param {ViewProps} props */
+function List({ visitor, params }) {
   const { locks, freezes, table, isLoaded, isPartial } = useLive();
   const [round, setRound] = useState(0);
   const prefix = params.get('prefix') || visitor.prefix || '';
@@ -127,13 +134,14 @@ export function Locks({ visitor, params }) {
         </button>`)}
       </div>
     </div>
+    ${search && html`<${OwnPrefix} />`}
     <${Folders} prefix=${prefix} keys=${found.map(({ key }) => key)} finished=${finished} />
     <${FreezeTable} freezes=${status === 'frozen' || !(status || text) ? applying : []} />
-    ${status === 'failed' ? html`<${Finished} key="failed" isFailed of=${failed} />` : html`<div class="lock-list"><${Card} flush>
+    ${status === 'failed' ? html`<${Finished} key="failed" isFailed latest=${latest} failed=${failed} />` : html`<div class="lock-list"><${Card} flush>
       <${Table} steady label="Locks" columns=${columns} of=${source} rows=${isKnown ? rows.update(matches, locks) : undefined}
         rowKey=${(/** @type {LiveLock} */ lock) => lock.key} empty=${empty} sort=${sort} onSort=${(/** @type {string} */ sort) => change({ sort })} />
       <${Pager} page=${rows.page} size=${PAGE_SIZE} total=${matches.length} onPage=${(/** @type {number} */ page) => setParams({ page: page || '' })} />
     <//></div>`}
-    ${!status && html`<${Finished} of=${latest} />`}
+    ${!status && html`<${Finished} latest=${latest} failed=${failed} />`}
   <//>`;
 }
