@@ -66,9 +66,10 @@ fn commands_use_the_view_of_the_leader_or_fail() {
     for words in ["cluster", "cluster wait --timeout 0s"] {
         through(http(up), words).failed(UNAVAILABLE, "cannot determine");
     }
+    // The node that answers adds up all nodes, so one address is enough.
     let advice = through(balanced, "optimize");
     assert!(
-        advice.stderr.contains("only some of the 3 nodes"),
+        advice.status.success() && advice.stderr.is_empty(),
         "{advice:?}"
     );
 
