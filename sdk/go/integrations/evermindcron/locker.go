@@ -36,6 +36,7 @@ type Locker struct {
 	minHold time.Duration
 	options []evermind.Option
 	running sync.Map // job name → *run
+	locking sync.Map // job name → a channel that is closed when the job's Lock returns
 	// The fencing token of each job's latest run, while that run may keep the lock closed.
 	latest          sync.Map
 	expectsOutcomes atomic.Bool
@@ -70,6 +71,7 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	// A request that is retried for longer could succeed after another scheduler's run of this tick.
 	ctx, cancel := context.WithTimeoutCause(ctx, l.minHold/2, errNoResponse)
 	defer cancel()
+	defer l.takeTurn(job)()
 	lock, err := l.client.TryLock(ctx, job, l.options...)
 	if err != nil {
 		l.logSkip(job, err)
@@ -79,6 +81,22 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	l.running.Store(job, r)
 	l.latest.Store(job, lock.Token())
 	return r, nil
+}
+
+// takeTurn waits for the other calls of Lock for this job, and returns the function that ends the turn.
+// Otherwise a refusal could overtake the grant that caused it, and look like another scheduler's run.
+func (l *Locker) takeTurn(job string) func() {
+	done := make(chan struct{})
+	for {
+		other, isTaken := l.locking.LoadOrStore(job, done)
+		if !isTaken {
+			return func() {
+				l.locking.Delete(job)
+				close(done)
+			}
+		}
+		<-other.(chan struct{})
+	}
 }
 
 // logSkip logs a refusal after which possibly no scheduler runs the tick.
