@@ -131,11 +131,11 @@ fn every_documented_metric_is_there_and_plausible() {
     // An expiry is exported once its credential is in use.
     let expires = "2099-01-01T00:00:00Z";
     let licence = cluster.licence("team", &json!({ "expires": expires }));
-    let terms = json!({ "licenceKey": licence.key, "expires": expires });
-    let key = cluster.client(1).post("/api-key", &terms).text("apiKey");
-    let team = cluster.client_with(cluster.leader(), &key);
-    team.take("used", "u", 60_000);
-    assert_eq!(team.release("used", "u").status, 200);
+    let request = json!({ "licenceKey": licence.key, "expires": expires });
+    let key = cluster.client(1).post("/api-key", &request).text("apiKey");
+    let client = cluster.client_with(cluster.leader(), &key);
+    client.take("used", "u", 60_000);
+    assert_eq!(client.release("used", "u").status, 200);
 
     assert_eq!(sum(&cluster, "evermind_is_leader"), 1);
     assert_eq!(sum(&cluster, "evermind_has_leader"), 3);
