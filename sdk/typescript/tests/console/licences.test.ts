@@ -126,6 +126,11 @@ describe("the console's licences", () => {
     await page.reload();
     await page.getByRole('heading', { name: 'Cost of waits' }).waitFor();
     await page.getByRole('heading', { name: 'Advice' }).waitFor();
-    await rows(page, 'Busiest locks', 'new').waitFor();
+    // Other tests can fill the node's statistics, in which only a busier lock replaces another.
+    const useAndCount = async (): Promise<number> => {
+      await created.acquire({ key: 'new', retryAttempts: 0, softFail: true });
+      return rows(page, 'Busiest locks', 'new').count();
+    };
+    await expect.poll(useAndCount, { timeout: 60_000 }).toBe(1);
   });
 });
