@@ -155,7 +155,7 @@ test:
     PROPTEST_CASES=32 timeout --foreground 30m cargo test --locked --quiet --no-fail-fast -- --include-ignored
 
 # Lock tables that are filled to their limits, and three more simulated seeds
-[group("server")]
+[group("full")]
 test-slow:
     timeout --foreground 30m cargo test --locked --quiet --no-fail-fast --test limits --test seeds -- --include-ignored
 
