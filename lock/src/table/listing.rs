@@ -27,7 +27,7 @@ use crate::view::{
 /// finishes its last lock.
 const EXAMINED_BYTES_MAX: usize = 4 * PAGE_BYTES;
 
-/// Returns `true` unless the wait is over, and only its removal is outstanding.
+/// Returns `true` unless the wait has ended, and only its removal is outstanding.
 pub(super) fn is_waiting(
     waiter: &Waiter,
     sessions: &CowMap<SessionId, Session>,

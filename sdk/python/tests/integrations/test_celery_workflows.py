@@ -74,8 +74,8 @@ def test_a_refused_step_does_not_fail_its_predecessor(
     is_key_valid: bool,
 ) -> None:
     charge = app.task(name="charge", shared=False)(work)
-    with evermind.Client(evermind_cluster.endpoints, api_key="evk_deleted") as stranger:
-        client = evermind_client if is_key_valid else stranger
+    with evermind.Client(evermind_cluster.endpoints, api_key="evk_deleted") as refused:
+        client = evermind_client if is_key_valid else refused
         step = locked(work, name="step", lock_client=client)
         evermind_client.acquire("k", lease=600)
         chain = (charge.si() | step.si()).delay()
@@ -111,8 +111,8 @@ def test_a_run_queues_its_successor(
         pages.append(page)
         if page == 2:
             return
-        with ThreadPoolExecutor() as stranger:
-            assert isinstance(stranger.submit(self.delay, 9).exception(), Duplicate)
+        with ThreadPoolExecutor() as other:
+            assert isinstance(other.submit(self.delay, 9).exception(), Duplicate)
         try:
             self.replace(self.si(2)) if way == "replace" else self.delay(2)
         finally:
