@@ -22,6 +22,7 @@ const SOURCES: &[&str] = &[
     "server/process/src",
     "server/src",
     "api/protocol/src",
+    "api/text/src",
     "sdk/rust/src",
     "src",
     "benches/compare/src",

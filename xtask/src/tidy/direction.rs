@@ -32,6 +32,9 @@ const CLIENT: &str = "evermind-client";
 /// The JSON types that the server and the client share. They depend on no other package.
 const PROTOCOL: &str = "evermind-protocol";
 
+/// The reader of text files, which depends on no other package.
+const TEXT: &str = "evermind-text";
+
 /// The packages under `tests/` and `benches/`. Only they and the tests of `evermind` may use them.
 const PROOFS: [&str; 8] = [
     "evermind-checker",
@@ -80,7 +83,13 @@ fn is_allowed(from: &str, to: &str, kind: Kind) -> bool {
     if is_proof(to) {
         return is_proof(from) || (from == "evermind" && kind == Kind::TestsOnly);
     }
-    if from == PROTOCOL || to == PROTOCOL {
+    if (from, to) == ("evermind-process", TEXT) {
+        return true;
+    }
+    if [from, to]
+        .iter()
+        .any(|name| [PROTOCOL, TEXT].contains(name))
+    {
         return from == CLIENT || is_proof(from) || rank(from) >= rank("evermind-api");
     }
     let library = |name: &str| LIBRARIES.iter().find(|library| library.0 == name);
