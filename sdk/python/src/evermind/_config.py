@@ -11,8 +11,7 @@ from urllib.parse import SplitResult, urlsplit
 
 from evermind import _jwt
 from evermind._proxy import proxy_for
-from evermind._secrets import redact
-from evermind._setting import FilePath, FileSetting, variable
+from evermind._setting import FilePath, FileSetting, read_text, unusable, variable
 from evermind._telemetry import Telemetry
 from evermind._time import DAY, Duration, seconds
 from evermind._tls import TlsOptions
@@ -26,8 +25,6 @@ API_KEY = re.compile("[!-~]+")
 
 _DEV = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603"
 _OWNER_MAX = 128
-# Twice the longest JWT that the server takes, which leaves room for white space.
-_API_KEY_MAX = 32_768
 # The form of the API keys that the cluster generates.
 _GENERATED_PREFIX = "evk_"
 _GENERATED_LENGTH = 62
@@ -87,12 +84,7 @@ class ClientConfig(Config):
         if callable(api_key):
             self.provider, self._api_key = api_key, ""
         elif api_key is None and api_key_file:
-            try:
-                self._api_key = FileSetting(_load_api_key, api_key_file)
-            except (OSError, ValueError) as error:
-                # The key itself may have been given as the path.
-                message = redact(f"cannot load the API key file {api_key_file}: {error}", "")
-                raise ValueError(message) from None
+            self._api_key = FileSetting(_load_api_key, api_key_file)
         else:
             self._api_key = _check_api_key(api_key)
         if not isinstance(prefix, str):
@@ -128,8 +120,9 @@ def label(name: str, value: str, bytes_max: int = _OWNER_MAX, prefix: str = "") 
 
 
 def _load_api_key(path: str, previous: str = "") -> str:
-    with open(path, encoding="latin-1") as file:
-        api_key = _check_api_key(file.read(_API_KEY_MAX).strip())
+    api_key = read_text("api_key_file", path)
+    if not API_KEY.fullmatch(api_key):
+        raise unusable("api_key_file", "it must contain one API key and nothing else")
     is_short = len(api_key) < _GENERATED_LENGTH == len(previous)
     is_partial = is_short and _GENERATED_PREFIX.startswith(api_key[: len(_GENERATED_PREFIX)])
     if is_partial or _jwt.is_truncated(api_key, previous):
@@ -152,7 +145,7 @@ def _parse(text: str) -> SplitResult:
         raise TypeError(f"an endpoint must be a str, not {type(text).__name__}")
     # The message omits the URL, which may have a password.
     error = ValueError("an endpoint must be http[s]://host[:port][/path], without a password")
-    if not re.fullmatch("https?://[!-~]+", text) or re.search("[@?#]", text):
+    if not re.fullmatch("(?ai)https?://[!-~]+", text) or re.search("[@?#]", text):
         raise error
     url = urlsplit(text.rstrip("/"))
     if not url.hostname or url.port == 0:

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -11,6 +12,7 @@ type FilePath = str | os.PathLike[str] | None
 
 # The least time between two checks of the source, so that most requests read no file.
 _CHECK_INTERVAL = 1.0
+_BYTES_MAX = 4 << 20
 
 
 class FileSetting[T]:
@@ -46,6 +48,30 @@ class FileSetting[T]:
             # `load` knows the purpose of each file, and so has the better message.
             return []
         return [(each.st_ino, each.st_size, each.st_mtime_ns, each.st_ctime_ns) for each in stats]
+
+
+def read_text(option: str, path: str) -> str:
+    """Return the text of the file that `option` names, without byte order marks and indentation."""
+    try:
+        with open(path, "rb") as file:
+            content = file.read(_BYTES_MAX + 1)
+        if len(content) > _BYTES_MAX:
+            raise unusable(option, "it is larger than 4 MiB")
+        # A bundle that was joined from several files has a mark for each.
+        if text := re.sub(r"(?m)^[\ufeff \t]+", "", content.decode()).strip():
+            return text
+        reason = "it is empty"
+    except OSError as error:
+        reason = error.strerror or type(error).__name__
+    except UnicodeDecodeError:
+        reason = "it is not UTF-8 text; hint: save it as UTF-8, not as UTF-16"
+    # Raised without a context, which would hold the path or the content.
+    raise unusable(option, reason)
+
+
+def unusable(option: str, reason: object) -> ValueError:
+    """Return the error for a file. It omits the path, which may be a secret in the wrong place."""
+    return ValueError(f"cannot use {option} or EVERMIND_{option.upper()}: {reason}")
 
 
 def variable(name: str) -> str | None:

@@ -1,9 +1,10 @@
 """The CA and the client certificate."""
 
 import ssl
+from pathlib import Path
 from typing import NamedTuple
 
-from evermind._setting import FilePath, FileSetting, variable
+from evermind._setting import FilePath, FileSetting, read_text, unusable, variable
 
 
 class TlsOptions(NamedTuple):
@@ -42,17 +43,24 @@ def _load(
     ca_file: str | None, cert_file: str | None, key_file: str | None, _previous: object = None
 ) -> ssl.SSLContext:
     """Create a new context, which cannot resume the TLS sessions of the old certificate."""
+    # `ssl` takes only ASCII, but the comments of a bundle may have any letter.
+    authorities = ca_file and read_text("ca_file", ca_file).encode("ascii", "replace").decode()
     try:
-        context = ssl.create_default_context(cafile=ca_file)
-    except OSError as error:
-        raise ValueError(f"cannot load the CA file {ca_file}: {error}") from error
-    if cert_file:
+        context = ssl.create_default_context(cadata=authorities)
+    except ssl.SSLError as error:
+        raise unusable("ca_file", "it must contain complete PEM certificates") from error
+    if cert_file and key_file:
+        # `ssl` opens these files itself, reads without a bound, and does not say which is wrong.
+        for option, path in (("cert_file", cert_file), ("key_file", key_file)):
+            if not Path(path).is_fifo():  # A pipe can be read only once.
+                read_text(option, path)
         try:
             # Without a password, OpenSSL would ask the terminal for that of an encrypted key.
             context.load_cert_chain(cert_file, key_file, password="")
         except OSError as error:
             raise ValueError(
-                f"cannot load the client certificate {cert_file} with the key {key_file}: {error}; "
-                "hint: both must be PEM, and the key must match and have no password"
+                "cannot use cert_file or EVERMIND_CERT_FILE with key_file or EVERMIND_KEY_FILE: "
+                f"{error}; hint: both must be PEM without indentation, "
+                "and the key must match and have no password"
             ) from error
     return context

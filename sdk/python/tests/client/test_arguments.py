@@ -49,10 +49,10 @@ def test_a_wrong_lock(key: Any, options: Any, error: type[Exception], hint: str)
         ({"endpoints": []}, "empty"),
         ({"endpoints": "host:7601"}, "http"),
         ({"endpoints": "http://ann:secret@host"}, "password"),
-        ({"endpoints": "https://host", "ca_file": "/missing"}, "CA file"),
+        ({"endpoints": "https://host", "ca_file": "/missing"}, "ca_file"),
         ({"cert_file": "a.crt"}, "both cert_file and key_file"),
         ({"key_file": "a.key"}, "both cert_file and key_file"),
-        ({"endpoints": "https://host", "cert_file": "/a", "key_file": "/b"}, "client certificate"),
+        ({"endpoints": "https://host", "cert_file": "/a", "key_file": "/b"}, "use cert_file"),
     ],
 )
 def test_a_wrong_client(options: Any, hint: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -53,7 +53,8 @@ class EvermindDriver(coordination.CoordinationDriver):
         self._tls_files = {name: options[name] for name in _TLS_OPTIONS if name in options}
         if scheme == "http" and hosts and self._tls_files:
             raise ValueError(f"{min(self._tls_files)} needs TLS: use evermind+https://")
-        self._endpoints = [f"{scheme}://{host}" for host in hosts.split(",")] if hosts else None
+        names = hosts.replace(",", " ").split()
+        self._endpoints = [f"{scheme}://{host}" for host in names] if hosts else None
         self._api_key = parsed_url.password or parsed_url.username or None
         self._prefix = options.get("prefix", "")
         self._lease = _seconds(options, "lock_timeout")
