@@ -6,26 +6,23 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"os"
-	"strings"
 
 	"evermind.sh/evermind/internal/reload"
-	"evermind.sh/evermind/internal/transport"
 )
 
 // rootCAs returns nil if no CA file applies.
 func (c Config) rootCAs() (*reload.Value[*x509.CertPool], error) {
-	path := cmp.Or(c.CAFile, os.Getenv("EVERMIND_CA_FILE"))
+	path := cmp.Or(c.CAFile, variable("EVERMIND_CA_FILE"))
 	if path == "" || c.TLS != nil && c.TLS.RootCAs != nil {
 		return nil, nil
 	}
-	return load("CA", path, parseCAs)
+	return load(parseCAs, reload.File{Setting: "CAFile or EVERMIND_CA_FILE", Path: path})
 }
 
 // certificate returns nil if no files of a client certificate apply.
 func (c Config) certificate() (*reload.Value[*tls.Certificate], error) {
-	certPath := cmp.Or(c.CertFile, os.Getenv("EVERMIND_CERT_FILE"))
-	keyPath := cmp.Or(c.KeyFile, os.Getenv("EVERMIND_KEY_FILE"))
+	certPath := cmp.Or(c.CertFile, variable("EVERMIND_CERT_FILE"))
+	keyPath := cmp.Or(c.KeyFile, variable("EVERMIND_KEY_FILE"))
 	hasOwn := c.TLS != nil && (len(c.TLS.Certificates) > 0 || c.TLS.GetClientCertificate != nil)
 	if hasOwn || certPath == "" && keyPath == "" {
 		return nil, nil
@@ -33,20 +30,14 @@ func (c Config) certificate() (*reload.Value[*tls.Certificate], error) {
 	if certPath == "" || keyPath == "" {
 		return nil, invalid("a client certificate needs two files; set both CertFile and KeyFile, or EVERMIND_CERT_FILE and EVERMIND_KEY_FILE")
 	}
-	value, err := reload.Files([]string{certPath, keyPath}, parseKeyPair)
-	if err == nil {
-		return value, nil
-	}
-	paths := certPath + " and " + keyPath
-	if transport.HasSecret(paths) || strings.Contains(paths, "PRIVATE KEY") {
-		return nil, invalid("the path of the client certificate or its key looks like a secret; set the path of a file")
-	}
-	return nil, &Error{Code: "invalid_request", Message: "cannot use the client certificate in " + paths, cause: err}
+	return load(parseKeyPair,
+		reload.File{Setting: "CertFile or EVERMIND_CERT_FILE", Path: certPath},
+		reload.File{Setting: "KeyFile or EVERMIND_KEY_FILE", Path: keyPath})
 }
 
-func parseCAs(content []byte) (*x509.CertPool, error) {
+func parseCAs(contents [][]byte) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
-	if !isCompletePEM(content) || !pool.AppendCertsFromPEM(content) {
+	if !isCompletePEM(contents[0]) || !pool.AppendCertsFromPEM(contents[0]) {
 		return nil, errors.New("it must contain complete PEM certificates")
 	}
 	return pool, nil

@@ -86,7 +86,7 @@ type Config struct {
 
 // Format prints the configuration without its secrets, for every verb.
 func (c Config) Format(state fmt.State, _ rune) {
-	fmt.Fprintf(state, "{Endpoints:%v CAFile:%s Prefix:%s Owner:%s}", c.Endpoints, c.CAFile, c.Prefix, c.Owner)
+	fmt.Fprintf(state, "{Endpoints:%v Prefix:%s Owner:%s}", c.Endpoints, c.Prefix, c.Owner)
 }
 
 // LogValue implements [slog.LogValuer], and omits the secrets.
@@ -113,10 +113,10 @@ func (c Config) apiKey() (*reload.Value[string], error) {
 	}
 	key, path := c.APIKey, c.APIKeyFile
 	if key == "" && path == "" {
-		key, path = strings.TrimSpace(os.Getenv("EVERMIND_API_KEY")), os.Getenv("EVERMIND_API_KEY_FILE")
+		key, path = variable("EVERMIND_API_KEY"), variable("EVERMIND_API_KEY_FILE")
 	}
 	if key == "" && path != "" {
-		return load("API key", path, apiKeyParser())
+		return load(apiKeyParser(), reload.File{Setting: "APIKeyFile or EVERMIND_API_KEY_FILE", Path: path})
 	}
 	if key == "" && os.Getenv("EVERMIND_LOCK_KEY") != "" {
 		return nil, invalid("the API key is missing or empty; hint: `evermind lock run` and `elect` pass it to a command only with --pass-api-key")
@@ -144,22 +144,22 @@ func (c Config) tokenProvider() func(context.Context) (string, error) {
 	}
 }
 
-func load[T any](name, path string, parse func([]byte) (T, error)) (*reload.Value[T], error) {
-	value, err := reload.File(path, parse)
-	if err != nil && transport.HasSecret(path) {
-		return nil, invalid("the path of the %s file looks like a secret; put a key into EVERMIND_API_KEY", name)
-	}
+// variable returns an environment variable without the white space around it.
+func variable(name string) string { return strings.TrimSpace(os.Getenv(name)) }
+
+func load[T any](parse func([][]byte) (T, error), files ...reload.File) (*reload.Value[T], error) {
+	value, err := reload.Load(parse, files...)
 	if err != nil {
-		return nil, &Error{Code: "invalid_request", Message: "cannot use the " + name + " file " + path, cause: err}
+		return nil, &Error{Code: "invalid_request", Message: "cannot use a file", cause: err}
 	}
 	return value, nil
 }
 
 // apiKeyParser returns a parser for the successive contents of one file.
-func apiKeyParser() func([]byte) (string, error) {
+func apiKeyParser() func([][]byte) (string, error) {
 	var current string
-	return func(content []byte) (string, error) {
-		key := string(bytes.TrimSpace(content))
+	return func(contents [][]byte) (string, error) {
+		key := string(bytes.TrimSpace(contents[0]))
 		if key == "" {
 			return "", errors.New("it is empty")
 		}

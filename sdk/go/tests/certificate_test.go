@@ -77,8 +77,7 @@ func TestWrongCertificateVariablesAreExplained(t *testing.T) {
 	for _, row := range []struct{ cert, key, want string }{
 		{"tls.crt", "", "needs two files"},
 		{"", "tls.key", "needs two files"},
-		{"tls.crt", "tls.key", "open tls.crt"},
-		{"tls.crt", "-----END PRIVATE KEY-----", "looks like a secret"},
+		{"tls.crt", "tls.key", "EVERMIND_CERT_FILE: no such file"},
 	} {
 		t.Setenv("EVERMIND_CERT_FILE", row.cert)
 		t.Setenv("EVERMIND_KEY_FILE", row.key)

@@ -4,12 +4,17 @@ package reload
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode/utf8"
 
 	"evermind.sh/evermind/internal/clock"
 )
@@ -17,9 +22,15 @@ import (
 // The time between two checks of a file, and the largest file in bytes.
 const interval, sizeMax = time.Second, 4 << 20
 
+// A bundle that was joined from several files has a byte order mark for each.
+var marksAndIndentation = regexp.MustCompile(`(?m)^[\x{FEFF} \t]+`)
+
+// File is a text file in UTF-8. Errors name its setting, because the path may be a misplaced secret.
+type File struct{ Setting, Path string }
+
 // Value is a constant, or the last valid content of its files. It is safe for concurrent use.
 type Value[T any] struct {
-	paths   []string // Empty for a constant.
+	files   []File // Empty for a constant.
 	parse   func([][]byte) (T, error)
 	current atomic.Pointer[T]
 
@@ -35,20 +46,16 @@ func Constant[T any](value T) *Value[T] {
 	return v
 }
 
-// File returns the value of a file. It fails if the file cannot be read or parsed now.
-func File[T any](path string, parse func([]byte) (T, error)) (*Value[T], error) {
-	return Files([]string{path}, func(contents [][]byte) (T, error) { return parse(contents[0]) })
-}
-
-// Files is like [File] for a value that consists of several files.
-func Files[T any](paths []string, parse func([][]byte) (T, error)) (*Value[T], error) {
-	v := &Value[T]{paths: paths, parse: parse}
+// Load returns the value of files. It fails if they cannot be read or parsed now. The parser gets the
+// text of each file, without byte order marks and indentation.
+func Load[T any](parse func([][]byte) (T, error), files ...File) (*Value[T], error) {
+	v := &Value[T]{files: files, parse: parse}
 	if err := v.read(); err != nil {
 		return nil, err
 	}
-	for _, path := range paths {
-		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-			v.paths = nil // A second read of a pipe could block.
+	for _, file := range files {
+		if info, err := os.Stat(file.Path); err == nil && !info.Mode().IsRegular() {
+			v.files = nil // A second read of a pipe could block.
 		}
 	}
 	return v, nil
@@ -56,7 +63,7 @@ func Files[T any](paths []string, parse func([][]byte) (T, error)) (*Value[T], e
 
 // Get returns the value, and reads the file at most once a second. A slow disk delays one caller.
 func (v *Value[T]) Get() T {
-	if v.paths != nil && v.mu.TryLock() {
+	if v.files != nil && v.mu.TryLock() {
 		defer v.mu.Unlock()
 		if clock.Mono()-v.readAt >= interval {
 			_ = v.read() // The file is being replaced, and the previous value stays.
@@ -67,7 +74,7 @@ func (v *Value[T]) Get() T {
 
 // Reload is like Get, but always reads the file.
 func (v *Value[T]) Reload() T {
-	if v.paths != nil {
+	if v.files != nil {
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		_ = v.read()
@@ -78,25 +85,31 @@ func (v *Value[T]) Reload() T {
 func (v *Value[T]) read() error {
 	v.readAt = clock.Mono()
 	var contents [][]byte
-	for _, path := range v.paths {
-		content, err := readFile(path)
+	var settings []string
+	for _, file := range v.files {
+		content, err := readText(file.Path)
+		if pathError, ok := errors.AsType[*fs.PathError](err); ok {
+			err = pathError.Err
+		}
 		if err != nil {
-			return err
+			return fmt.Errorf("%s: %w", file.Setting, err)
 		}
 		contents = append(contents, content)
+		settings = append(settings, file.Setting)
 	}
 	if slices.EqualFunc(contents, v.contents, bytes.Equal) {
 		return nil
 	}
 	value, err := v.parse(contents)
-	if err == nil {
-		v.contents = contents
-		v.current.Store(&value)
+	if err != nil {
+		return fmt.Errorf("%s: %w", strings.Join(settings, " with "), err)
 	}
-	return err
+	v.contents = contents
+	v.current.Store(&value)
+	return nil
 }
 
-func readFile(path string) ([]byte, error) {
+func readText(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -106,5 +119,8 @@ func readFile(path string) ([]byte, error) {
 	if len(content) > sizeMax {
 		return nil, errors.New("it is larger than 4 MiB")
 	}
-	return content, err
+	if !utf8.Valid(content) {
+		return nil, errors.New("it is not UTF-8 text; hint: save it as UTF-8, not as UTF-16")
+	}
+	return marksAndIndentation.ReplaceAll(content, nil), err
 }

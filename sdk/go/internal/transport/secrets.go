@@ -22,9 +22,6 @@ var (
 // IsJWT returns true if text has the three parts of a signed JWT.
 func IsJWT(text string) bool { return jwtForm.MatchString(text) }
 
-// HasSecret returns true if a part of text has the form of a secret.
-func HasSecret(text string) bool { return secretForm.MatchString(text) }
-
 // redact removes secrets from a failure. A proxy or another server may repeat the request in its
 // response, and net/http quotes a malformed response.
 func (r *Reply) redact(apiKey string) {
