@@ -19,6 +19,7 @@ pub(crate) mod pipe;
 pub(crate) mod plural;
 pub(crate) mod progress;
 pub(crate) mod running_dev;
+mod secret_arguments;
 pub(crate) mod shell;
 pub(crate) mod signals;
 pub(crate) mod status_connection;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use evermind_client::{Client, ConnectError, Resolver};
 use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_process::file;
 use evermind_process::runtime::single_threaded;
 use evermind_server::LocalNode;
 use evermind_server::tls::local_config;
@@ -88,11 +89,15 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 
 /// Returns the CA certificates for the node, as PEM.
 fn authorities(args: &Args, node: &LocalNode) -> Result<Option<Vec<u8>>, Failure> {
-    let Some(file) = args.ca_file.as_ref().or(node.tls_ca.as_ref()) else {
+    let Some(path) = args.ca_file.as_ref().or(node.tls_ca.as_ref()) else {
         return Ok((node.issuer.as_ref()).map(|issuer| issuer.authorities.clone().into_bytes()));
     };
-    let read = std::fs::read(file).map(Some);
-    read.map_err(|error| unusable(&format!("{}: {error}", file.display())))
+    let option = if args.ca_file.is_some() {
+        "--ca-file"
+    } else {
+        "--tls-ca"
+    };
+    Ok(Some(file::read(option, path)?.into_bytes()))
 }
 
 fn unusable(why: &str) -> Failure {

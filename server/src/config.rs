@@ -360,15 +360,6 @@ mod tests;
 /// precedence over a CA key, so that they can be added to the file of `evermind init`.
 fn tls_source(settings: &Settings) -> Result<Option<Source>, Failure> {
     let paths = [&settings.tls_cert, &settings.tls_key, &settings.tls_ca];
-    let is_pem = |path: &PathBuf| path.to_string_lossy().contains("-----BEGIN");
-    if paths.into_iter().flatten().any(is_pem) {
-        // If the text of a key were taken for a path, the error about the missing file would print
-        // the key.
-        return Err(Failure::usage(
-            "--tls-cert, --tls-key and --tls-ca expect paths, not PEM text",
-        )
-        .hint("write the PEM text to files, and set their paths"));
-    }
     match paths.map(Clone::clone) {
         [None, None, None] => self_issued(settings),
         [Some(certificate), Some(key), Some(authorities)] => Ok(Some(Source::Files(Files {

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use clap::{ArgMatches, FromArgMatches as _};
 use evermind_api::{JobPrefix, Origin};
 use evermind_process::exit::{Failure, OTHER};
+use evermind_process::file::refuse_secret;
 use evermind_process::secret;
 use evermind_storage::data_dir::DataDir;
 use evermind_storage::disk::RealDisk;
@@ -300,9 +301,26 @@ impl Settings {
         self.check_secrets(name)
     }
 
-    /// Fails if one source (file, environment or flags) sets a secret both as text and as a file.
+    /// Fails if one source (file, environment or flags) sets a secret both as text and as a file,
+    /// or in place of a path.
     pub(crate) fn check_secrets(&mut self, layer: &str) -> Result<(), Failure> {
+        let check = |name: &str, path: Option<&PathBuf>| {
+            path.map_or(Ok(()), |path| {
+                refuse_secret(&format!("{name} in the {layer}"), path)
+            })
+        };
+        for (name, path) in [
+            ("data-dir", &self.data_dir),
+            ("tls-cert", &self.tls_cert),
+            ("tls-key", &self.tls_key),
+            ("tls-ca", &self.tls_ca),
+            ("audit-log", &self.audit_log),
+            ("backup-dir", &self.backup_dir),
+        ] {
+            check(name, path.as_ref())?;
+        }
         for (secret, text, file) in self.secrets() {
+            check(&format!("{secret}-file"), file.as_ref())?;
             if text.is_some() && file.is_some() {
                 return Err(Failure::usage(format!(
                     "both {secret} and {secret}-file are set in the {layer}"
@@ -328,8 +346,9 @@ impl Settings {
     /// Reads the cluster secret, bootstrap API key, admin token and metrics token.
     pub(crate) fn read_secrets(&mut self) -> Result<[Option<String>; 4], Failure> {
         let read = |(name, text, file): (&str, &mut Option<String>, &mut Option<PathBuf>)| {
+            let form = if file.is_some() { "-file" } else { "" };
             // The file may appear later, so a supervisor should try again.
-            secret::read(&format!("--{name}"), text.take(), file.as_deref())
+            secret::read(&format!("--{name}{form}"), text.take(), file.as_deref())
                 .map_err(|failure| failure.code(OTHER))
         };
         let mut texts = [const { None }; 4];

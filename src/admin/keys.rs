@@ -5,7 +5,7 @@ mod apply;
 mod operator;
 mod trust_rule;
 
-use std::io::{IsTerminal as _, Read as _};
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -25,7 +25,6 @@ use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
-const STDIN_BYTES_MAX: u64 = 4096;
 const PERMISSIONS: [&str; 5] = ["acquire", "read", "force", "long_lease", "freeze"];
 const DEFAULT_PERMISSIONS: [&str; 2] = ["acquire", "read"];
 
@@ -291,9 +290,8 @@ fn argument_or_stdin(argument: &str, stdin: std::io::Stdin) -> Result<String, Fa
 }
 
 fn read_key(from: impl std::io::Read) -> Result<String, Failure> {
-    let mut text = String::new();
-    let fault = match from.take(STDIN_BYTES_MAX).read_to_string(&mut text) {
-        Ok(_) if !text.trim().is_empty() => return Ok(text.trim().to_owned()),
+    let fault = match evermind_text::read_from(from) {
+        Ok(text) if !text.trim().is_empty() => return Ok(text.trim().to_owned()),
         Ok(_) => "no API key on stdin".to_owned(),
         Err(error) => format!("cannot read the API key from stdin: {error}"),
     };

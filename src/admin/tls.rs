@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use evermind_process::exit::Failure;
+use evermind_process::exit::{Failure, OTHER};
+use evermind_process::file;
 use evermind_server::tls::{Certificate, Files, certificates};
 
 use crate::cli::{output, table};
@@ -90,8 +91,8 @@ fn show(files: &[PathBuf]) -> Result<(), Failure> {
             Failure::new(format!("{}: {why}", path.display()))
                 .hint("expected a PEM file with certificates, for example ca.crt")
         };
-        let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
-        for der in certificates(&pem).map_err(unusable)? {
+        let pem = file::read("<FILE>", path).map_err(|failure| failure.code(OTHER))?;
+        for der in certificates(pem.as_bytes()).map_err(unusable)? {
             let found = Certificate::read(&der).map_err(unusable)?;
             rows.push(vec![
                 found.subject.clone(),

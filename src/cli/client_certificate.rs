@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use evermind_client::ClientCertificate;
 use evermind_process::exit::Failure;
+use evermind_text::path::shown;
 
 use super::help;
 
@@ -52,7 +53,7 @@ impl CertificateArgs {
         }
         let mut paths = files.iter().filter_map(|(_, file)| file.as_ref());
         if let Some(path) = paths.find(|path| !path.is_file()) {
-            let path = path.display();
+            let path = shown(path);
             let why = format!("{path} is not a regular file, so the command cannot read it again");
             let hint = "save the client certificate and its key in files, and pass those as --cert-file and --key-file";
             return Err(Failure::usage(why).hint(hint));
@@ -68,9 +69,9 @@ impl CertificateArgs {
             [None, None] => return Ok(None),
             [None, Some(_)] => Err("a private key is given without a certificate".to_owned()),
             [Some(file), key] => {
-                let mut names = format!("--cert-file {}", file.display());
+                let mut names = format!("--cert-file {}", shown(&file));
                 if let Some(key) = &key {
-                    names = format!("{names} with --key-file {}", key.display());
+                    names = format!("{names} with --key-file {}", shown(key));
                 }
                 ClientCertificate::from_files(&file, key.as_ref().unwrap_or(&file))
                     .map_err(|error| format!("cannot use {names}: {error}"))

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use evermind_client::{Client, Endpoint, Error, Trust, is_jwt, tls_config};
 use evermind_process::exit::Failure;
-use evermind_process::secret;
+use evermind_process::{file, secret};
 
 use super::client_certificate::CertificateArgs;
 use super::client_error::to_failure;
@@ -205,12 +205,9 @@ impl Nodes {
 }
 
 /// Reads the file of `--ca-file`.
-pub(crate) fn read_ca(file: &Path) -> Result<Vec<u8>, Failure> {
-    std::fs::read(file).map_err(|error| {
-        let what = format!("cannot read {} (--ca-file): {error}", file.display());
-        Failure::usage(what)
-            .hint("use the cluster's CA certificate, which `evermind context ca` prints")
-    })
+pub(crate) fn read_ca(path: &Path) -> Result<Vec<u8>, Failure> {
+    let pem = file::read("--ca-file", path)?;
+    Ok(evermind_text::pem::unindent(pem.as_bytes()))
 }
 
 /// The connection flags and `--json`, shared by the commands that send a single API request.

@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use evermind_process::exit::Failure;
-use evermind_process::{say, secret};
+use evermind_process::{file, say, secret, toml_text};
+use evermind_text::path::shown;
 use serde::{Deserialize, Serialize};
 
 use crate::cli::shell;
@@ -77,7 +78,7 @@ impl Contexts {
     /// none of `urls` any more, because it may then describe another cluster.
     pub(super) fn current_ca(name: &str, urls: &[String]) -> Option<Vec<u8>> {
         let path = path().ok().filter(|path| path.is_file())?;
-        let mut contexts: Self = toml::from_str(&fs::read_to_string(path).ok()?).ok()?;
+        let mut contexts: Self = toml_text::parse(&evermind_text::read(path).ok()?).ok()?;
         let context = contexts.by_name.remove(name)?;
         let is_same = context.urls.iter().any(|url| urls.contains(url));
         context.ca.filter(|_| is_same).map(String::into_bytes)
@@ -139,7 +140,7 @@ impl Contexts {
         if !path.exists() {
             return Ok(Self::default());
         }
-        let text = fs::read_to_string(path).map_err(|error| failed("read", path, &error))?;
+        let text = evermind_text::read(path).map_err(|error| failed("read", path, &error))?;
         if secret::is_readable_by_others(path) {
             let path = path.display();
             say!("warning: other users can read the credentials in {path}");
@@ -152,6 +153,7 @@ impl Contexts {
         path: &Path,
         change: impl FnOnce(&mut Self) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
+        file::refuse_secret(FILE_VARIABLE, path)?;
         let failed = |error| failed("write", path, &error);
         // A symbolic link stays one.
         let target = path.canonicalize().or_else(|_| std::path::absolute(path));
@@ -186,12 +188,8 @@ pub(crate) fn from_toml<T: serde::de::DeserializeOwned>(
     text: &str,
     source: &str,
 ) -> Result<T, Failure> {
-    toml::from_str(text).map_err(|error| {
-        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-        let line = before.filter(|&byte| byte == b'\n').count() + 1;
-        // serde puts an unexpected string in double quotes.
-        let what = error.message().split('"').next().unwrap_or_default();
-        Failure::usage(format!("{source}, line {line}: {}", what.trim_end()))
+    toml_text::parse(text).map_err(|why| {
+        Failure::usage(format!("{source}, {why}"))
             .hint("correct that line; if a newer version of evermind wrote it, use that version")
     })
 }
@@ -228,7 +226,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
 }
 
 fn failed(verb: &str, path: &Path, error: &io::Error) -> Failure {
-    Failure::new(format!("cannot {verb} {}: {error}", path.display())).hint(format!(
+    Failure::new(format!("cannot {verb} {}: {error}", shown(path))).hint(format!(
         "check the permissions, or set {FILE_VARIABLE} to another file"
     ))
 }

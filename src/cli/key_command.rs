@@ -93,11 +93,11 @@ fn run_within(command: &str, timeout: Duration) -> Result<String, String> {
         _ => format!("failed: {error}"),
     })?;
     // The errors omit the command and its output, which may contain secrets.
-    let output = String::from_utf8_lossy(&output);
-    match output
-        .rsplit_once('\n')
-        .map(|(key, code)| (key.trim(), code.parse::<u8>()))
-    {
+    let mut parts = output.rsplitn(2, |byte| *byte == b'\n');
+    let code = String::from_utf8_lossy(parts.next().unwrap_or_default()).parse::<u8>();
+    let key = parts.next().map(evermind_text::read_from).transpose();
+    let key = key.map_err(|error| format!("printed no key: {error}"))?;
+    match key.as_deref().map(|key| (key.trim(), code)) {
         Some(("", Ok(0))) => Err("printed nothing".to_owned()),
         Some((key, Ok(0))) if key.contains('\n') => Err("printed several lines".to_owned()),
         Some((key, Ok(0))) => Ok(key.to_owned()),
@@ -160,6 +160,7 @@ mod tests {
         for (command, expected) in [
             ("cat; echo ' key '; echo", Ok("key")),
             ("printf key # a comment", Ok("key")),
+            (r"printf '\357\273\277key\r\n'", Ok("key")),
             ("sleep 600 & echo key", Ok("key")),
             ("echo key; exit 3", Err("exited with code 3")),
             ("true", Err("printed nothing")),

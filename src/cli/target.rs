@@ -8,6 +8,7 @@ use std::fmt;
 
 use evermind_client::Endpoint;
 use evermind_process::exit::Failure;
+use evermind_process::list;
 
 use super::contexts::{Context, Contexts};
 use super::running_dev::RunningDev;
@@ -161,9 +162,8 @@ fn urls_of_dev(devs: &[RunningDev]) -> Result<Vec<String>, Failure> {
     }
 }
 
-fn split(list: &str) -> Vec<String> {
-    let urls = list.split(',').map(str::trim).filter(|url| !url.is_empty());
-    urls.map(str::to_owned).collect()
+fn split(urls: &str) -> Vec<String> {
+    list::items(urls).into_iter().map(str::to_owned).collect()
 }
 
 /// Returns `true` if each of `urls` has the scheme, host, port and path of a URL of the context.

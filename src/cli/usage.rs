@@ -4,8 +4,9 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Command, Error};
+use evermind_process::list;
 
-use super::help;
+use super::{help, secret_arguments};
 
 /// Unknown flags, a flag that the command must have for the tip to apply, and the tip.
 const TIPS: &[(&[&str], &str, &str)] = &[
@@ -107,15 +108,13 @@ pub(crate) fn with_aliases(command: Command) -> Command {
 
 /// Parses `words`, which start with the name of the program.
 pub(crate) fn parse(cli: &mut Command, words: &[OsString]) -> Result<ArgMatches, Error> {
-    let mut error = match cli.try_get_matches_from_mut(words) {
-        Ok(matches) => return Ok(matches),
+    *cli = with_variables(std::mem::take(cli), words.get(1..).unwrap_or_default());
+    let tidied = with_tidy_lists(subcommand(cli, words), words);
+    let mut error = match cli.try_get_matches_from_mut(tidied) {
+        Ok(matches) => return secret_arguments::check(cli, &matches).map(|()| matches),
         Err(error) => error,
     };
-    let mut command = &*cli;
-    let mut rest = words.iter().skip(1);
-    while let Some(subcommand) = rest.next().and_then(|word| command.find_subcommand(word)) {
-        command = subcommand;
-    }
+    let command = subcommand(cli, words);
     let tip = tip(command, &error, words).map(str::to_owned);
     if let Some(tip) = tip.or_else(|| choices(command, &error)) {
         error.remove(ContextKind::SuggestedArg);
@@ -131,7 +130,71 @@ pub(crate) fn parse(cli: &mut Command, words: &[OsString]) -> Result<ArgMatches,
         // The word is meant as a flag, so omit the tip to pass it as a value.
         error.remove(ContextKind::Suggested);
     }
+    secret_arguments::redact(command, &mut error);
     Err(error)
+}
+
+/// Returns the innermost command that `words` name.
+fn subcommand<'a>(mut command: &'a Command, words: &[OsString]) -> &'a Command {
+    let mut rest = words.iter().skip(1);
+    while let Some(subcommand) = rest.next().and_then(|word| command.find_subcommand(word)) {
+        command = subcommand;
+    }
+    command
+}
+
+/// Makes the command that `words` name ignore its empty variables, as a template or a pipeline sets
+/// them. Also keeps the values of its variables out of the help, because they may be secrets.
+fn with_variables(command: Command, words: &[OsString]) -> Command {
+    if let [word, rest @ ..] = words {
+        if word == "help" && command.has_subcommands() {
+            return with_variables(command, rest);
+        }
+        if let Some(name) = command
+            .find_subcommand(word)
+            .map(|it| it.get_name().to_owned())
+        {
+            return command.mut_subcommands(|it| {
+                if it.get_name() == name {
+                    with_variables(it, rest)
+                } else {
+                    it
+                }
+            });
+        }
+    }
+    command.mut_args(|argument| match argument.get_env().map(std::env::var_os) {
+        Some(Some(value)) if value.is_empty() => argument.env(None),
+        Some(_) => argument.hide_env_values(true),
+        None => argument,
+    })
+}
+
+/// Removes the spaces and the empty items from the lists in `words`, which clap would keep.
+fn with_tidy_lists(command: &Command, words: &[OsString]) -> Vec<OsString> {
+    let is_list = |word: &str| {
+        let mut lists = command
+            .get_arguments()
+            .filter(|it| it.get_value_delimiter().is_some());
+        word.strip_prefix("--")
+            .is_some_and(|flag| lists.any(|it| it.get_long() == Some(flag)))
+    };
+    let tidy = |text| list::items(text).join(",");
+    let mut tidied = words.to_vec();
+    let texts = words.iter().map(|word| word.to_str().unwrap_or_default());
+    let mut previous = "";
+    for (word, text) in tidied
+        .iter_mut()
+        .zip(texts.take_while(|text| *text != "--"))
+    {
+        if is_list(previous) {
+            *word = tidy(text).into();
+        } else if let Some((flag, items)) = text.split_once('=').filter(|it| is_list(it.0)) {
+            *word = format!("{flag}={}", tidy(items)).into();
+        }
+        previous = text;
+    }
+    tidied
 }
 
 /// Lists the visible commands or flags that could replace an unknown word.

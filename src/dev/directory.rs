@@ -145,7 +145,7 @@ impl Directory {
         }
         let mut settings = toml::Table::new();
         for (name, file) in [("ca-cert", &ca_file), ("ca-key", &key_file)] {
-            let pem = fs::read_to_string(file).map_err(failed)?;
+            let pem = evermind_text::read(file).map_err(failed)?;
             settings.insert(name.to_owned(), pem.into());
         }
         write_secret(&self.tls_config_file(), &settings.to_string())?;
@@ -160,7 +160,7 @@ impl Directory {
     /// Returns the CA certificate as PEM, if the nodes use TLS.
     pub(super) fn ca(&self) -> Result<Option<String>, Failure> {
         let read = |file: &Path| {
-            fs::read_to_string(file).map_err(|error| {
+            evermind_text::read(file).map_err(|error| {
                 Failure::new(format!("cannot read {}: {error}", file.display()))
                     .hint("do not change the directory while the cluster runs")
             })
@@ -199,7 +199,7 @@ impl Directory {
 
     /// Returns the licence key saved by an earlier run. The cluster stores only its hash.
     pub(super) fn licence_key(&self) -> Option<String> {
-        let text = fs::read_to_string(self.licence_key_file()).ok()?;
+        let text = evermind_text::read(self.licence_key_file()).ok()?;
         Some(text.trim().to_owned()).filter(|key| !key.is_empty())
     }
 

@@ -202,11 +202,10 @@ fn limit_of_node(dir: &Path) -> Option<u64> {
 }
 
 pub(super) fn certificate(file: &Path, authorities: Option<&Path>) -> Finding {
-    let read =
-        |file: &Path| std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()));
-    let chain = read(file).and_then(|chain| {
-        let authorities = authorities.map(read).transpose()?;
-        Chain::read(&chain, authorities.as_deref())
+    let read = |option, path| evermind_process::file::read(option, path).map_err(|it| it.message);
+    let chain = read("--tls-cert", file).and_then(|chain| {
+        let authorities = authorities.map(|path| read("--tls-ca", path)).transpose()?;
+        Chain::read(chain.as_bytes(), authorities.as_deref().map(str::as_bytes))
     });
     match chain {
         Ok(chain) => {
@@ -220,7 +219,7 @@ pub(super) fn certificate(file: &Path, authorities: Option<&Path>) -> Finding {
         }
         Err(error) => Finding::error(
             "certificate",
-            format!("cannot use {}: {error}", file.display()),
+            format!("cannot use {}: {error}", evermind_text::path::shown(file)),
             "get a new certificate from your CA; `evermind tls check` verifies it",
         ),
     }

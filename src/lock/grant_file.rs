@@ -3,13 +3,14 @@
 mod end;
 mod origin;
 
-use std::fs::File;
-use std::io::{ErrorKind, Read as _};
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
 use evermind_client::{Code, Error, Grant, GrantConfig};
 use evermind_process::exit::{Failure, NOT_HELD};
+use evermind_process::file;
+use evermind_text::path::may_be_secret;
 use serde_json::Value;
 
 pub(super) use self::end::End;
@@ -18,8 +19,6 @@ pub(super) use self::origin::with_origin;
 
 /// The time limit of a read that only describes a grant.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// More than any response to an acquire: 64 keys of 512 bytes, even if each byte is escaped.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The content of a file.
 pub(super) enum Saved {
@@ -43,26 +42,27 @@ pub(super) fn read(path: &Path) -> Result<Saved, Failure> {
         return Err(failure.hint("to read standard input, pass /dev/stdin"));
     }
     let name = path.display();
-    let mut bytes = Vec::new();
-    match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)) {
-        Ok(_) => {}
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            return Ok(Saved::NoGrant(format!("{name} does not exist")));
+    let text = match evermind_text::read(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            return Err(file::unreadable("--grant", path, &error));
         }
-        Err(error) => {
-            let failure = Failure::usage(format!("cannot read {name}: {error}"));
-            return Err(failure.hint("--grant needs a file that this user can read"));
+        Err(_) if may_be_secret(path) => {
+            return Ok(Saved::NoGrant(
+                "the file of --grant does not exist".to_owned(),
+            ));
         }
-    }
-    if bytes.trim_ascii().is_empty() {
+        Err(_) => return Ok(Saved::NoGrant(format!("{name} does not exist"))),
+    };
+    if text.trim().is_empty() {
         return Ok(Saved::NoGrant(format!("{name} is empty")));
     }
-    if let Ok(grant @ Grant { acquired: true, .. }) = serde_json::from_slice(&bytes)
-        && let Ok(origin) = serde_json::from_slice(&bytes)
+    if let Ok(grant @ Grant { acquired: true, .. }) = serde_json::from_str(&text)
+        && let Ok(origin) = serde_json::from_str(&text)
     {
         return Ok(Saved::Grant(Box::new(SavedGrant { grant, origin })));
     }
-    let response: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    let response: Value = serde_json::from_str(&text).unwrap_or_default();
     if matches!(
         response.get("acquired"),
         Some(Value::Bool(false) | Value::Null)
@@ -76,7 +76,7 @@ pub(super) fn read(path: &Path) -> Result<Saved, Failure> {
         "{name} is not the output of `evermind lock acquire --json`"
     ));
     Err(failure.hint(
-        "save that output unchanged, as UTF-8 and without stderr: `evermind lock acquire KEY --json > FILE`",
+        "save that output unchanged and without stderr: `evermind lock acquire KEY --json > FILE`",
     ))
 }
 

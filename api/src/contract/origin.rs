@@ -44,6 +44,7 @@ impl FromStr for Origin {
     type Err = BadOrigin;
 
     fn from_str(text: &str) -> Result<Self, BadOrigin> {
+        let text = text.trim();
         let bad = || BadOrigin(text.to_owned());
         let normalized = if text == "*" {
             text.to_owned()

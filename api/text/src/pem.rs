@@ -6,7 +6,7 @@ pub fn unindent(pem: &[u8]) -> Vec<u8> {
     let is_blank = |c: char| c.is_whitespace() || c == '\u{feff}';
     let text = String::from_utf8_lossy(pem);
     let lines = text.lines().map(|line| line.trim_matches(is_blank));
-    Vec::from_iter(lines).join("\n").into_bytes()
+    lines.flat_map(|line| line.bytes().chain([b'\n'])).collect()
 }
 
 #[cfg(test)]
@@ -17,7 +17,7 @@ mod tests {
     fn each_line_loses_its_indentation_and_its_mark() {
         assert_eq!(
             unindent("  a b\r\n\tc \n\u{feff}d\n".as_bytes()),
-            b"a b\nc\nd"
+            b"a b\nc\nd\n"
         );
     }
 }

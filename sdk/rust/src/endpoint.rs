@@ -62,9 +62,9 @@ impl FromStr for Endpoint {
             why: why.to_owned(),
         };
         let text = text.trim();
-        let (scheme, rest) = match (text.strip_prefix("http://"), text.strip_prefix("https://")) {
-            (Some(rest), _) => (Scheme::HTTP, rest),
-            (_, Some(rest)) => (Scheme::HTTPS, rest),
+        let (scheme, rest) = match text.split_once("://") {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (Scheme::HTTP, rest),
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (Scheme::HTTPS, rest),
             _ => return Err(refuse("expected http://host:port or https://host:port")),
         };
         if rest.contains(['?', '#']) {
@@ -109,6 +109,7 @@ mod tests {
             ("http://locks", Some("locks:80")),
             ("https://locks", Some("locks:443")),
             ("https://[::1]:7601/", Some("[::1]:7601")),
+            ("HTTPS://locks", Some("locks:443")),
             ("ftp://locks", None),
             ("127.0.0.1:7601", None),
             ("http://", None),

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use evermind_text::path::shown;
 use parking_lot::Mutex;
 
 use crate::error::Error;
@@ -50,14 +51,11 @@ impl<T: Clone + 'static> Reloaded<T> {
         path: &Path,
         parse: impl Fn(&[u8]) -> Result<T, Error> + Send + Sync + 'static,
     ) -> Result<Self, Error> {
-        let unreadable = |error: io::Error| {
-            Error::Environment(format!("cannot read {}: {error}", path.display()))
-        };
-        let first = std::fs::read(path).map_err(unreadable)?;
+        let first = read(path)?;
         // The process may change its directory.
-        let path = std::path::absolute(path).map_err(unreadable)?;
+        let path = std::path::absolute(path).map_err(|error| unreadable(path, &error))?;
         // A second read of a pipe would block.
-        let read = move || path.is_file().then(|| std::fs::read(&path).ok())?;
+        let read = move || path.is_file().then(|| read(&path).ok())?;
         Self::new(first, read, parse)
     }
 
@@ -81,4 +79,14 @@ impl<T: Clone + 'static> Reloaded<T> {
         }
         value.clone()
     }
+}
+
+/// Returns the text of a file in UTF-8.
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
+    let text = evermind_text::read(path).map_err(|error| unreadable(path, &error))?;
+    Ok(text.into_bytes())
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Error {
+    Error::Environment(format!("cannot read {}: {error}", shown(path)))
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use evermind_text::pem::unindent;
 use hyper_rustls::ConfigBuilderExt as _;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::CertificateDer;
@@ -40,9 +41,10 @@ pub fn tls_config(trust: Trust<'_>) -> Result<ClientConfig, Error> {
             }
         }
         Trust::Pem(pem) => {
-            for certificate in CertificateDer::pem_slice_iter(pem) {
-                let certificate =
-                    certificate.map_err(|error| Error::Authority(error.to_string()))?;
+            for certificate in CertificateDer::pem_slice_iter(&unindent(pem)) {
+                // The parser's error can quote a line of a private key.
+                let malformed = |_| Error::Authority("the PEM data is malformed".to_owned());
+                let certificate = certificate.map_err(malformed)?;
                 let added = roots.add(certificate);
                 added.map_err(|error| Error::Authority(error.to_string()))?;
             }

@@ -1,7 +1,7 @@
 //! Process-level facilities that the server and the commands share: exit codes, stderr, secrets,
-//! durations, file ownership and resource limits.
+//! the files and lists of options, durations, file ownership and resource limits.
 //!
-//! Absent by design: the other Evermind crates.
+//! Absent by design: the other Evermind crates, except for `evermind_text`.
 
 #![cfg_attr(
     not(test),
@@ -13,7 +13,10 @@
 pub mod duration;
 pub mod escape;
 pub mod exit;
+pub mod file;
 pub mod file_owner;
+pub mod list;
 pub mod runtime;
 pub mod secret;
 pub mod stderr;
+pub mod toml_text;

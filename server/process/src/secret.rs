@@ -6,26 +6,29 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::exit::Failure;
+use crate::file;
 
-/// Returns `text` if it is given, or else the contents of `file`, with surrounding white space
-/// removed. Returns `None` if neither is given. Fails if the file cannot be read as UTF-8. The
-/// error names the command-line flag: the value of `flag`, followed by `-file`.
+/// Returns `text` if it is given, or else the contents of `path`, with surrounding white space
+/// removed. Returns `None` if neither is given. Fails if the file cannot be read as text, or the
+/// secret has a byte order mark that does not start its file. An error names `option`.
 pub fn read(
-    flag: &str,
+    option: &str,
     text: Option<String>,
-    file: Option<&Path>,
+    path: Option<&Path>,
 ) -> Result<Option<String>, Failure> {
-    let text = match (text, file) {
+    let text = match (text, path) {
         (Some(text), _) => text,
-        (None, Some(path)) => std::fs::read_to_string(path).map_err(|error| {
-            Failure::usage(format!(
-                "cannot read {} ({flag}-file): {error}",
-                path.display()
-            ))
-            .hint("the file must exist, contain text and be readable by this user")
-        })?,
+        (None, Some(path)) => file::read(option, path)?,
         (None, None) => return Ok(None),
     };
+    // `$(cat FILE)` and `cat A B` keep the mark, which would silently make it another secret.
+    if text.contains('\u{feff}') {
+        return Err(
+            Failure::usage(format!("the secret of {option} contains a byte order mark")).hint(
+                "this invisible character comes from a file: save that file as UTF-8 without a BOM",
+            ),
+        );
+    }
     Ok(Some(text.trim().to_owned()))
 }
 
@@ -53,7 +56,7 @@ pub fn read_or_variable(
     variables: impl Fn(&str) -> Option<OsString>,
 ) -> Result<Option<String>, Failure> {
     // With clap's `env`, a flag in one form would conflict with the variable of the other form.
-    let mut forms = flags;
+    let (mut forms, mut names) = (flags, [flag.to_owned(), format!("{flag}-file")]);
     if forms == (None, None) {
         let read = |name: &str| variables(name).filter(|value| !value.is_empty());
         let file = format!("{variable}_FILE");
@@ -68,8 +71,10 @@ pub fn read_or_variable(
                     .hint("set only one; a file keeps the secret out of the environment"),
             );
         }
+        names = [variable.to_owned(), file];
     }
-    read(flag, forms.0, forms.1.as_deref())
+    let option = &names[usize::from(forms.1.is_some())];
+    read(option, forms.0, forms.1.as_deref())
 }
 
 #[cfg(test)]
@@ -82,6 +87,20 @@ mod tests {
         std::fs::write(file.path(), "  sixteen bytes ok\r\n").unwrap();
         let secret = read("--cluster-secret", None, Some(file.path())).unwrap();
         assert_eq!(secret.as_deref(), Some("sixteen bytes ok"));
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_never_part_of_a_secret() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let from_file = |text: &str| {
+            std::fs::write(file.path(), text).unwrap();
+            read("--x", None, Some(file.path()))
+        };
+        assert_eq!(from_file("\u{feff}a\r\nb").unwrap().unwrap(), "a\nb");
+        let from_text = read("--x", Some("\u{feff}a".into()), None);
+        for refused in [from_file("a\n\u{feff}b"), from_text] {
+            assert!(refused.unwrap_err().message.contains("byte order mark"));
+        }
     }
 
     #[test]
@@ -106,7 +125,7 @@ mod tests {
 
     #[test]
     fn an_unreadable_file_is_reported_with_its_flag() {
-        let error = read("--cluster-secret", None, Some(Path::new("/nowhere/x"))).unwrap_err();
+        let error = read("--cluster-secret-file", None, Some(Path::new("/nowhere/x"))).unwrap_err();
         assert!(
             error.message.contains("--cluster-secret-file"),
             "{}",

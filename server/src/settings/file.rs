@@ -2,21 +2,14 @@
 
 use std::path::Path;
 
-use evermind_process::exit::Failure;
+use evermind_process::exit::{Failure, OTHER};
+use evermind_process::{file, toml_text};
 
 use super::Settings;
 
-/// No setting has a longer name.
-const KEY_LEN_MAX: usize = 24;
-
 pub(super) fn read(path: &Path) -> Result<Settings, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
-        Failure::new(format!(
-            "cannot read {} (--config): {error}",
-            path.display()
-        ))
-        .hint("--config expects the file that `evermind init` wrote, readable by this user")
-    })?;
+    // The file may appear later, so a supervisor should try again.
+    let text = file::read("--config", path).map_err(|failure| failure.code(OTHER))?;
     parse(&text).map_err(|mut failure| {
         failure.message = format!("{}: {}", path.display(), failure.message);
         failure
@@ -24,44 +17,14 @@ pub(super) fn read(path: &Path) -> Result<Settings, Failure> {
 }
 
 pub(super) fn parse(text: &str) -> Result<Settings, Failure> {
-    let mut settings: Settings = toml::from_str(text).map_err(|error| {
-        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-        let line = before.filter(|byte| *byte == b'\n').count() + 1;
-        Failure::usage(format!("line {line}: {}", without_values(error.message()))).hint(
+    let mut settings: Settings = toml_text::parse(text).map_err(|why| {
+        Failure::usage(why.replace("unknown field", "unknown setting")).hint(
             "the keys are the flags of `evermind serve` without the leading dashes, for example \
              data-dir = \"/var/lib/evermind\"",
         )
     })?;
     settings.check_secrets("file")?;
     Ok(settings)
-}
-
-/// Removes the input that an error message quotes. The messages for syntax errors quote none.
-fn without_values(message: &str) -> String {
-    let (found, expected) = message.rsplit_once(", expected ").unwrap_or((message, ""));
-    if let Some(key) = found.strip_prefix("unknown field `") {
-        // A line of a PEM key that is outside its quotes looks like a key too.
-        let key = key.trim_end_matches('`');
-        let is_word = key
-            .bytes()
-            .all(|b| b.is_ascii_lowercase() || b"-_".contains(&b));
-        return if is_word && key.len() <= KEY_LEN_MAX {
-            format!("unknown setting `{key}`")
-        } else {
-            "unknown setting".to_owned()
-        };
-    }
-    let quoting = ["invalid type", "invalid value", "unknown variant"];
-    if quoting.iter().any(|start| found.starts_with(start)) {
-        return format!("invalid value, expected {expected}");
-    }
-    // Our own parsers put the value in double quotes.
-    match (message.split_once('"'), message.rsplit_once('"')) {
-        (Some((before, _)), Some((_, after))) if !before.ends_with('`') => {
-            format!("{before}\"…\"{after}")
-        }
-        _ => message.to_owned(),
-    }
 }
 
 #[cfg(test)]
@@ -76,6 +39,26 @@ mod tests {
     fn an_unknown_setting_is_reported_with_its_line() {
         let error = parse("backup-keep = 1\nnode_name = 'x'").unwrap_err();
         assert_eq!(error.message, "line 2: unknown setting `node_name`");
+    }
+
+    #[test]
+    fn every_path_setting_refuses_a_secret() {
+        let command = Settings::augment_args(clap::Command::new("evermind"));
+        let path = clap::builder::ValueParser::path_buf().type_id();
+        let paths = command
+            .get_arguments()
+            .filter(|it| it.get_value_parser().type_id() == path);
+        let keys: Vec<_> = paths.filter_map(clap::Arg::get_long).collect();
+        assert!(keys.contains(&"audit-log"));
+        for key in keys {
+            let message = parse(&format!("{key} = 'evk_{SECRET}'"))
+                .unwrap_err()
+                .message;
+            assert!(
+                message.contains(key) && !message.contains(SECRET),
+                "{message}"
+            );
+        }
     }
 
     #[test]
@@ -100,7 +83,7 @@ mod tests {
         // A secret under any key, with any type.
         let command = Settings::augment_args(clap::Command::new("evermind"));
         for key in command.get_arguments().filter_map(clap::Arg::get_long) {
-            assert!(key.len() <= KEY_LEN_MAX, "{key}");
+            assert!(key.len() <= toml_text::KEY_LEN_MAX, "{key}");
             let values = ["S", "'aS!'", "'Sx'", "['aS!']", "[S]", "{ S = 'S' }"];
             texts.extend(values.map(|value| format!("{key} = {value}")));
         }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use clap::{ArgMatches, Args as _};
 use evermind_process::exit::Failure;
+use evermind_process::list;
 
 use super::{Settings, variable};
 use super::{file, unknown_variables};
@@ -32,14 +33,22 @@ fn variables(read: impl Fn(&str) -> Option<OsString>) -> Result<ArgMatches, Fail
     let command = Settings::augment_args(clap::Command::new("evermind").no_binary_name(true));
     let mut words: Vec<OsString> = Vec::new();
     let mut given = Vec::new();
-    for flag in command.get_arguments().filter_map(clap::Arg::get_long) {
+    let read = |name: &str| read(name).filter(|value| !value.is_empty());
+    for setting in command.get_arguments() {
+        let Some(flag) = setting.get_long() else {
+            continue;
+        };
         let name = variable(flag);
         let alias = (flag == "log-level")
             .then(|| read("EVERMIND_LOG"))
             .flatten();
-        let Some(value) = read(&name).or(alias).filter(|value| !value.is_empty()) else {
+        let mut value = read(&name).or(alias).unwrap_or_default();
+        if let (Some(_), Some(text)) = (setting.get_value_delimiter(), value.to_str()) {
+            value = list::items(text).join(",").into();
+        }
+        if value.is_empty() {
             continue;
-        };
+        }
         let mut word = OsString::from(format!("--{flag}="));
         word.push(value);
         words.push(word);
@@ -173,6 +182,27 @@ mod tests {
     }
 
     #[test]
+    fn every_list_may_have_spaces_and_a_trailing_comma() {
+        let lists = [
+            ("EVERMIND_SEEDS", "a,b"),
+            ("EVERMIND_TLS_NAMES", "a,b"),
+            ("EVERMIND_ADMIN_TOKEN_HASH", "ann sha256:1,sha256:2"),
+            ("EVERMIND_MONITOR_JOBS", "default:c/,t:d/"),
+            ("EVERMIND_CORS_ORIGIN", "https://a,https://b"),
+        ];
+        for (name, list) in lists {
+            let typed = format!("{},\n", list.replace(',', " , "));
+            assert_eq!(
+                from(&[(name, &typed)]).unwrap(),
+                from(&[(name, list)]).unwrap()
+            );
+        }
+        let typed = parse("monitor-jobs = ['default : c/']\ncors-origin = [' https://a']");
+        let clean = parse("monitor-jobs = ['default:c/']\ncors-origin = ['https://a']");
+        assert_eq!(typed.unwrap(), clean.unwrap());
+    }
+
+    #[test]
     fn an_invalid_variable_is_reported_by_name() {
         let error = from(&[("EVERMIND_BACKUP_KEEP", "one")]).unwrap_err();
         assert!(error.message.contains("--backup-keep"), "{}", error.message);
@@ -185,6 +215,8 @@ mod tests {
             from(&[("EVERMIND_BACKUP_KEEP", "")]).unwrap(),
             Settings::default()
         );
+        let levels = from(&[("EVERMIND_LOG_LEVEL", ""), ("EVERMIND_LOG", "debug")]);
+        assert_eq!(levels.unwrap().log_level.as_deref(), Some("debug"));
     }
 
     #[test]

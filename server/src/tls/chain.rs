@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use evermind_text::pem::unindent;
 use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject as _;
@@ -89,10 +90,11 @@ fn has_issued(
 
 /// Parses the certificates in PEM text. Fails if the text is malformed or has no certificate.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&unindent(pem)).collect();
     match found {
         Ok(found) if found.is_empty() => Err("the file contains no certificate".to_owned()),
         Ok(found) => Ok(found),
-        Err(error) => Err(error.to_string()),
+        // The parser's error can quote a line of a private key.
+        Err(_) => Err("the PEM data is malformed".to_owned()),
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use evermind_process::exit::Failure;
+use evermind_text::pem::unindent;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData as _, SignatureAlgorithm,
@@ -63,7 +64,7 @@ impl Issuer {
     /// certificate in `authorities`. Fails if either is invalid, or if no certificate has that key.
     /// The error never quotes the input.
     pub fn read(authorities: &str, key: &str) -> Result<Self, String> {
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).ok();
+        let key = PrivateKeyDer::from_pem_slice(&unindent(key.as_bytes())).ok();
         let key = key.and_then(|key| KeyPair::try_from(&key).ok());
         let key = key.ok_or("the CA key is not an unencrypted private key in PEM")?;
         let all = certificates(authorities.as_bytes());

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use evermind_text::pem::unindent;
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
@@ -41,7 +42,7 @@ pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loade
     let text = |error: rustls::Error| error.to_string();
     let provider = Arc::new(aws_lc_rs::default_provider());
     let chain = certificates(chain_pem)?;
-    let key = PrivateKeyDer::from_pem_slice(key)
+    let key = PrivateKeyDer::from_pem_slice(&unindent(key))
         // The parser's error can quote a line of the key.
         .map_err(|_| "the key file has no unencrypted private key in PEM")?;
     let mut roots = RootCertStore::empty();

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use evermind_process::file;
+
 use super::certificate::Certificate;
 use super::issuer::{CLOCK_SLACK, Issuer};
 use super::loaded::{Loaded, load};
@@ -88,13 +90,14 @@ pub struct Files {
 
 impl Files {
     fn read(&self) -> Result<[Vec<u8>; 3], String> {
-        let read = |path: &PathBuf| {
-            std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
+        let read = |option, path| match file::read(option, path) {
+            Ok(pem) => Ok(pem.into_bytes()),
+            Err(failure) => Err(failure.message),
         };
         Ok([
-            read(&self.certificate)?,
-            read(&self.key)?,
-            read(&self.authorities)?,
+            read("--tls-cert", &self.certificate)?,
+            read("--tls-key", &self.key)?,
+            read("--tls-ca", &self.authorities)?,
         ])
     }
 

@@ -1,11 +1,10 @@
 //! The subcommands of `evermind context` that change the file.
 
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use evermind_client::{Client, Trust, tls_config};
 use evermind_process::exit::Failure;
-use evermind_process::{say, secret};
+use evermind_process::{file, say, secret};
 
 use crate::cli::admin_connection::single_token;
 use crate::cli::client_error::to_failure;
@@ -13,9 +12,6 @@ use crate::cli::connection::read_ca;
 use crate::cli::contexts::{self, Context, Contexts};
 use crate::cli::known_cluster;
 use crate::cli::target::{CONTEXT_VARIABLE, URL_VARIABLE};
-
-/// Enough for a bundle of all public CAs.
-const EXPORT_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
@@ -65,11 +61,11 @@ impl Fields {
     /// Reads the files. Call this before the contexts file is locked: a file may be a pipe.
     fn read(&self) -> Result<Context, Failure> {
         let ca = self.ca_file.as_deref().map(read_ca).transpose()?;
-        let token = secret::read("--admin-token", None, self.admin_token_file.as_deref())?;
+        let token = secret::read("--admin-token-file", None, self.admin_token_file.as_deref())?;
         Ok(Context {
-            urls: self.url.iter().map(|url| url.trim().to_owned()).collect(),
-            ca: ca.map(|pem| String::from_utf8_lossy(&pem).replace("\r\n", "\n")),
-            api_key: secret::read("--api-key", None, self.api_key_file.as_deref())?,
+            urls: self.url.clone(),
+            ca: ca.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
+            api_key: secret::read("--api-key-file", None, self.api_key_file.as_deref())?,
             admin_token: token.as_deref().map(single_token).transpose()?,
             ..Context::default()
         })
@@ -110,20 +106,10 @@ pub(super) fn add(args: &Add) -> Result<(), Failure> {
     Ok(())
 }
 
-fn read_export(file: &Path) -> Result<Context, Failure> {
-    let read = || {
-        let source: Box<dyn std::io::Read> = if file == Path::new("-") {
-            Box::new(std::io::stdin())
-        } else {
-            Box::new(std::fs::File::open(file)?)
-        };
-        std::io::read_to_string(source.take(EXPORT_BYTES_MAX))
-    };
-    let hint = "--from expects the output of `evermind context export`";
-    let file = file.display().to_string();
-    let text = read()
-        .map_err(|error| Failure::usage(format!("cannot read {file}: {error}")).hint(hint))?;
-    contexts::from_toml(&text, &file).map_err(|failure| failure.hint(hint))
+fn read_export(path: &Path) -> Result<Context, Failure> {
+    let text = file::read_or_stdin("--from", path)?;
+    contexts::from_toml(&text, &path.to_string_lossy())
+        .map_err(|failure| failure.hint("--from expects the output of `evermind context export`"))
 }
 
 pub(super) fn set(name: &str, change: &Change) -> Result<(), Failure> {
@@ -184,7 +170,9 @@ fn report_current(name: Option<&str>) {
         None => say!("there is no current context: commands use a running `evermind dev`"),
     }
     for variable in [URL_VARIABLE, CONTEXT_VARIABLE] {
-        if std::env::var_os(variable).is_some() {
+        if std::env::var_os(variable)
+            .is_some_and(|value| variable == URL_VARIABLE || !value.is_empty())
+        {
             say!("warning: {variable} is set, and overrides the current context");
         }
     }

@@ -16,6 +16,7 @@ use evermind_client::{
     Client, CreateLicenceRequest, Error, LicenceInfo, TrustRuleRequest, UpdateLicenceRequest,
 };
 use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_process::file::read_or_stdin;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 use serde_json::json;
@@ -77,13 +78,9 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) fn run(&self) -> Result<ExitCode, Failure> {
-        let file = if self.file.as_os_str() == "-" {
-            let text = std::io::read_to_string(std::io::stdin());
-            let text = text.map_err(|error| Failure::caused_by("cannot read stdin", &error))?;
-            file::parse(&text, "stdin")?
-        } else {
-            file::parse(&trust_rule::read(&self.file)?, &self.file.to_string_lossy())?
-        };
+        let text = read_or_stdin("<FILE>", &self.file)?;
+        let source = self.file.to_string_lossy();
+        let file = file::parse(&text, if source == "-" { "stdin" } else { &source })?;
         let client = self.connection.client()?.fail_fast();
         single_threaded()?.block_on(self.apply(&client, &file))?;
         Ok(ExitCode::SUCCESS)

@@ -1,11 +1,11 @@
 //! The flags of `evermind keys create` that describe a trust rule, and the messages about a rule.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use evermind_client::{Code, Error, LicenceInfo, NewTrustRule, TrustRule, TrustRuleRequest};
 use evermind_process::exit::Failure;
-use evermind_process::say;
+use evermind_process::{file, say};
 
 use super::{DEFAULT_PERMISSIONS, Terms};
 use crate::admin::licences;
@@ -72,14 +72,15 @@ impl Args {
             };
             claims.insert(name.to_owned(), pattern.to_owned());
         }
+        let read = |flag, path: Option<&PathBuf>| path.map(|it| file::read(flag, it)).transpose();
         Ok(Some(TrustRuleRequest {
             trust_rule: TrustRule {
                 issuer: issuer.clone(),
                 audience: audience.clone(),
                 subject: subject.clone(),
                 claims,
-                ca: self.issuer_ca.as_deref().map(read).transpose()?,
-                jwks: self.jwks.as_deref().map(read).transpose()?,
+                ca: read("--issuer-ca", self.issuer_ca.as_ref())?,
+                jwks: read("--jwks", self.jwks.as_ref())?,
             },
             name: terms.name.clone(),
             expires: terms.expires.clone(),
@@ -131,13 +132,6 @@ pub(super) fn check_not_wider(
     Err(Failure::usage(fault).hint(
         "nothing was changed; repeat the restrictions that `evermind keys list` shows, or pass --force to remove them",
     ))
-}
-
-pub(super) fn read(file: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(file).map_err(|error| {
-        Failure::usage(format!("cannot read {}: {error}", file.display()))
-            .hint("the file must exist, contain text and be readable by this user")
-    })
 }
 
 pub(super) fn warn(created: &NewTrustRule) {

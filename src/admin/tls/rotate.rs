@@ -6,7 +6,8 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::Path;
 
-use evermind_process::exit::Failure;
+use evermind_process::exit::{Failure, OTHER};
+use evermind_process::file::read;
 use evermind_server::tls::{Certificate, certificates};
 
 use crate::admin::node_file::{self, Rotated};
@@ -14,6 +15,7 @@ use crate::cli::contexts::{Context, Contexts};
 use crate::cli::output;
 
 pub(super) fn run(file: &Path) -> Result<(), Failure> {
+    let text = read("--config", file).map_err(|failure| failure.code(OTHER))?;
     let shown = file.display();
     let failed = |error: io::Error| {
         Failure::new(format!("cannot change {shown}: {error}"))
@@ -21,7 +23,6 @@ pub(super) fn run(file: &Path) -> Result<(), Failure> {
     };
     // A symbolic link stays one.
     let path = file.canonicalize().map_err(failed)?;
-    let text = fs::read_to_string(&path).map_err(failed)?;
     let rotated = node_file::rotate(&text, &shown.to_string())?;
     let staged = node_file::stage(&path, &rotated.text).map_err(failed)?;
     // A node on this machine must still be able to read the file.

@@ -31,7 +31,8 @@ impl FromStr for JobPrefix {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const FORM: &str = "expected TENANT:PREFIX, for example default:cron/; `evermind licences list` shows each tenant in the column TENANT";
-        let (tenant, prefix) = text.trim().split_once(':').ok_or(FORM)?;
+        let (tenant, prefix) = text.split_once(':').ok_or(FORM)?;
+        let (tenant, prefix) = (tenant.trim(), prefix.trim());
         if prefix.contains('*') {
             return Err("a prefix has no wildcard: default:cron/ covers every key below cron/");
         }

@@ -13,7 +13,6 @@ use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::node_pool::NodePool;
 use crate::prefix::Prefix;
-use crate::transport::secrets::Secrets;
 use crate::transport::{Authorization, ClientCertificate};
 
 /// The nodes that `evermind dev` starts.
@@ -46,13 +45,7 @@ impl Client {
         endpoints: impl IntoIterator<Item = S>,
         path: impl AsRef<Path>,
     ) -> Result<Self, Error> {
-        let authorization = Authorization::file(path.as_ref());
-        // The key itself may have been given as the path.
-        let authorization = authorization.map_err(|error| match error {
-            Error::Environment(why) => Error::Environment(Secrets::default().redact(&why)),
-            error => error,
-        })?;
-        Self::with(endpoints, Some(authorization))
+        Self::with(endpoints, Some(Authorization::file(path.as_ref())?))
     }
 
     /// Creates a client that gets its API key or JWT from `provider`. The client calls it before
@@ -153,6 +146,12 @@ impl Client {
 
     pub(super) fn from_variables(read: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
         let variable = |name: &str| read(name).filter(|value| !value.is_empty());
+        let naming = |variables: &'static str| {
+            move |error| match error {
+                Error::Environment(why) => Error::Environment(format!("{why} ({variables})")),
+                error => error,
+            }
+        };
         let urls = variable("EVERMIND_BASE_URL").unwrap_or_else(|| DEV_URLS.to_owned());
         let urls = urls.split(',').map(str::trim).filter(|url| !url.is_empty());
         let client = match (
@@ -160,7 +159,9 @@ impl Client {
             variable("EVERMIND_API_KEY_FILE"),
         ) {
             (Some(api_key), _) => Self::new(urls, api_key.trim())?,
-            (None, Some(path)) => Self::from_key_file(urls, path)?,
+            (None, Some(path)) => {
+                Self::from_key_file(urls, path).map_err(naming("EVERMIND_API_KEY_FILE"))?
+            }
             (None, None) => {
                 return Err(Error::Environment("EVERMIND_API_KEY is not set".to_owned()));
             }
@@ -168,7 +169,9 @@ impl Client {
         let client = match ["EVERMIND_CERT_FILE", "EVERMIND_KEY_FILE"].map(variable) {
             [None, None] => client,
             [Some(certificate), Some(key)] => {
-                client.with_client_certificate(ClientCertificate::from_files(certificate, key)?)
+                let certificate = ClientCertificate::from_files(certificate, key);
+                let named = naming("EVERMIND_CERT_FILE and EVERMIND_KEY_FILE");
+                client.with_client_certificate(certificate.map_err(named)?)
             }
             _ => {
                 let why = "EVERMIND_CERT_FILE and EVERMIND_KEY_FILE must be set together";
@@ -176,7 +179,9 @@ impl Client {
             }
         };
         match variable("EVERMIND_CA_FILE") {
-            Some(path) => client.with_ca_file(path),
+            Some(path) => client
+                .with_ca_file(path)
+                .map_err(naming("EVERMIND_CA_FILE")),
             None => Ok(client),
         }
     }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use evermind_text::pem::unindent;
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::aws_lc_rs;
@@ -12,7 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::error::Error;
-use crate::reloaded::Reloaded;
+use crate::reloaded::{self, Reloaded};
 
 /// A TLS client certificate with its private key, for
 /// [`Client::with_client_certificate`](crate::Client::with_client_certificate).
@@ -27,11 +28,12 @@ impl ClientCertificate {
     ///
     /// [`Error::Environment`] if a file cannot be read, or they have no matching certificate and key.
     pub fn from_files(certificate: impl AsRef<Path>, key: impl AsRef<Path>) -> Result<Self, Error> {
-        // The process may change its directory.
-        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-        let mut paths = vec![absolute(certificate.as_ref()), absolute(key.as_ref())];
+        let mut paths = vec![certificate.as_ref().to_owned(), key.as_ref().to_owned()];
         paths.dedup();
         let first = read(&paths)?;
+        // The process may change its directory.
+        let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
+        let paths: Vec<_> = paths.into_iter().map(absolute).collect();
         // A second read of a pipe would block.
         let reread = move || {
             let are_files = paths.iter().all(|path| path.is_file());
@@ -70,13 +72,7 @@ impl fmt::Debug for ClientCertificate {
 fn read(paths: &[PathBuf]) -> Result<Vec<u8>, Error> {
     let mut pem = Vec::new();
     for path in paths {
-        let unreadable = |error| format!("cannot read {}: {error}", path.display());
-        pem.extend(
-            std::fs::read(path)
-                .map_err(unreadable)
-                .map_err(Error::Environment)?,
-        );
-        pem.push(b'\n');
+        pem.extend(unindent(&reloaded::read(path)?));
     }
     Ok(pem)
 }

@@ -123,7 +123,8 @@ impl Proxies {
             value.filter(|value| !value.is_empty())
         };
         // A SOCKS proxy there is meant for other programs.
-        let all = get("ALL_PROXY").filter(|url| url.starts_with("http") || !url.contains("://"));
+        let all = get("ALL_PROXY")
+            .filter(|url| url.to_ascii_lowercase().starts_with("http") || !url.contains("://"));
         Self {
             http: get("HTTP_PROXY").or(all.clone()).unwrap_or_default(),
             https: get("HTTPS_PROXY").or(all).unwrap_or_default(),

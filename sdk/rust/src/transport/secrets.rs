@@ -1,6 +1,7 @@
 //! Keeps secrets out of errors. A proxy or another server may repeat the request in its response.
 
 use bytes::Bytes;
+use evermind_text::path::{REDACTED, SECRET_BYTES_MIN};
 use http::HeaderValue;
 use serde_json::Value;
 
@@ -8,9 +9,6 @@ use crate::jwt::JWT_PREFIX;
 
 /// The prefixes of API keys, licence keys and session ids.
 const PREFIXES: [&str; 3] = ["evk_", "evl_", "evs_"];
-/// No valid secret is shorter. Replacing a shorter text would garble error codes.
-const SECRET_BYTES_MIN: usize = 16;
-const REDACTED: &str = "[redacted]";
 
 /// The parts of a request that may have a secret without a prefix, which an operator has chosen.
 #[derive(Clone, Default)]

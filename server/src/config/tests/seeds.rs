@@ -68,10 +68,6 @@ fn wrong_settings_are_named_and_no_secret_is_printed() {
         ("--seeds a --name a:1", "--name must be"),
         ("--seeds a --advertise-peer https://a", "--advertise-peer"),
         ("--seeds a --admin-token-hash SECRET", "--admin-token-hash"),
-        (
-            "--seeds a --tls-cert a --tls-key=-----BEGINSECRET --tls-ca c",
-            "expect paths",
-        ),
     ] {
         let failure = config(flags).err().unwrap();
         assert!(failure.message.contains(expected), "{failure:?}");
