@@ -1,5 +1,7 @@
 //! `evermind console`: opens the web console, logged in.
 
+use std::io::{self, Write as _};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use evermind_client::{Code, Error};
@@ -10,8 +12,8 @@ use evermind_process::say;
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::cli::{output, running_dev};
 
 /// Open the web console in a browser, logged in
 ///
@@ -20,10 +22,8 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 /// once, within 1 minute.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Only print the address. Use this on a shared machine, whose other users could read the
-    /// ticket in the browser's command line
+    /// Only print the address
     #[arg(long)]
-    #[arg(help = "Only print the address", long_help)]
     print: bool,
     #[command(flatten)]
     connection: Connection,
@@ -55,10 +55,28 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     output::line(&url)?;
     if !args.print {
         // A launcher can also fail after it has started, so the hint covers both cases.
-        let _ = open::that_detached(&url);
+        let _ = write_redirect(&url).and_then(open::that_detached);
         say!("hint: if no browser opens, visit this address within 1 minute");
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Saves a page that redirects to `url`, and that only this user can read. Every user could read
+/// the ticket in a browser's command line. The page stays, because the browser may open it after
+/// this command has ended, and the next login replaces it.
+fn write_redirect(url: &str) -> io::Result<PathBuf> {
+    let directory = running_dev::directory();
+    running_dev::create_private(&directory)?;
+    let url = url.replace('&', "&amp;").replace('"', "&quot;");
+    let mut page = tempfile::NamedTempFile::new_in(&directory)?;
+    writeln!(
+        page,
+        r#"<!doctype html><meta charset="utf-8"><title>Evermind</title>
+<meta http-equiv="refresh" content="0;url={url}"><a href="{url}">Open the console</a>"#
+    )?;
+    let path = directory.join("console.html");
+    page.persist(&path)?;
+    Ok(path)
 }
 
 fn failure(error: Error) -> Failure {

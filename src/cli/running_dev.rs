@@ -55,8 +55,7 @@ impl RunningDev {
     }
 
     fn register_in(&self, directory: &Path) -> io::Result<Registration> {
-        let mut builder = fs::DirBuilder::new();
-        builder.recursive(true).mode(0o700).create(directory)?;
+        create_private(directory)?;
         for path in records(directory)? {
             if open_if_live(&path).is_none() {
                 let _ = fs::remove_file(path);
@@ -85,8 +84,14 @@ pub(crate) fn directory() -> PathBuf {
     runtime.unwrap_or_else(std::env::temp_dir).join(name)
 }
 
-/// Lists the records. Fails if another user could have written one.
-fn records(directory: &Path) -> io::Result<Vec<PathBuf>> {
+/// Creates `directory` if it is missing. Fails if another user has access to it.
+pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
+    let mut builder = fs::DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(directory)?;
+    check_private(directory)
+}
+
+fn check_private(directory: &Path) -> io::Result<()> {
     let found = fs::symlink_metadata(directory)?;
     let is_own = found.uid() == rustix::process::geteuid().as_raw();
     if !found.is_dir() || !is_own || found.mode() & 0o077 != 0 {
@@ -94,6 +99,12 @@ fn records(directory: &Path) -> io::Result<Vec<PathBuf>> {
             "it must be a directory of this user with mode 0700",
         ));
     }
+    Ok(())
+}
+
+/// Lists the records. Fails if another user could have written one.
+fn records(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    check_private(directory)?;
     let paths = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
     let is_record = |path: &PathBuf| path.extension().is_some_and(|end| end == "json");
     Ok(paths.filter(is_record).collect())
