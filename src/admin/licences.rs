@@ -8,6 +8,7 @@ mod view;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use evermind_api::BOOTSTRAP_TENANT;
 use evermind_client::{Client, Code, CreateLicenceRequest, Error};
 use evermind_process::exit::{self, Failure};
 use evermind_process::runtime::single_threaded;
@@ -22,7 +23,7 @@ use crate::cli::admin_connection::AdminConnection;
 use crate::cli::client_error::to_failure;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::tenant::matching_licences;
+use crate::cli::tenant::{matching_licences, refuse_other_case};
 use crate::cli::{duration, help};
 
 const ID: &str = "Id of the licence, such as lic_2, or its name";
@@ -176,6 +177,21 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
     let client = common.connection.client()?.fail_fast();
     let runtime = single_threaded()?;
+    if let Command::Create { licence, .. } = &args.command {
+        let similar = matching_licences(&client, Some(&licence.tenant));
+        let similar = match runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, similar))
+        {
+            Ok((_, similar)) => similar,
+            // The creation reports an invalid tenant.
+            Err(error) if error.code() == Some(&Code::InvalidRequest) => Vec::new(),
+            Err(error) => return output::print(common.json, Err(error), failure),
+        };
+        let tenants = similar.iter().map(|it| it.identity.as_str());
+        refuse_other_case(
+            &licence.tenant,
+            &Vec::from_iter(tenants.chain([BOOTSTRAP_TENANT])),
+        )?;
+    }
     let id = match &args.command {
         Command::Create { .. } | Command::List { .. } => String::new(),
         // A repeated command must not revoke the replacement, which may have the same name.

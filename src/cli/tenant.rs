@@ -148,7 +148,11 @@ async fn check(operator: &Client, tenant: &str) -> Result<(), Failure> {
     if licences.iter().any(|licence| licence.identity == tenant) {
         return Ok(());
     }
-    let is_meant = |licence: &&LicenceInfo| licence.id == tenant || licence.name == tenant;
+    let is_meant = |licence: &&LicenceInfo| {
+        licence.id == tenant
+            || licence.name == tenant
+            || licence.identity.eq_ignore_ascii_case(tenant)
+    };
     let advice = |licence: &LicenceInfo| {
         let id = &licence.id;
         let name = &licence.name;
@@ -165,6 +169,18 @@ async fn check(operator: &Client, tenant: &str) -> Result<(), Failure> {
         _ => "`evermind licences list` shows the tenants, in the column TENANT".to_owned(),
     };
     Err(Failure::usage(format!("no licence has the tenant {tenant:?}")).hint(hint))
+}
+
+/// Fails if `tenant` would be a new tenant that differs only in case from one of `known`. The two
+/// would not share their locks, which nobody would notice until two jobs ran at once.
+pub(crate) fn refuse_other_case(tenant: &str, known: &[&str]) -> Result<(), Failure> {
+    match known.iter().find(|it| it.eq_ignore_ascii_case(tenant)) {
+        Some(meant) if !known.contains(&tenant) => Err(Failure::usage(format!(
+            "the tenant {tenant:?} differs only in case from {meant:?}, and would not share its locks"
+        ))
+        .hint(format!("use {meant:?}, or another name for separate locks"))),
+        _ => Ok(()),
+    }
 }
 
 /// The tenant whose locks a command reads or changes, and the credentials to use.

@@ -2,10 +2,12 @@
 
 use std::cmp::Reverse;
 
+use evermind_api::BOOTSTRAP_TENANT;
 use evermind_client::{LicenceInfo, LicenceStatus, Period};
 use evermind_process::exit::Failure;
 
 use super::file::{Date, Licence, Rule};
+use crate::cli::tenant::refuse_other_case;
 
 /// The name of the built-in licence in the file, even if it was renamed in the cluster.
 const BUILT_IN: &str = "built-in";
@@ -70,14 +72,18 @@ pub(super) fn plan<'a>(
     now: Date,
 ) -> Result<Vec<Change<'a>>, Failure> {
     let mut changes = Vec::new();
+    let tenants = cluster.iter().map(|licence| licence.identity.as_str());
+    let mut tenants = Vec::from_iter(tenants.chain([BOOTSTRAP_TENANT]));
     for desired in file {
         let Some(current) = find(desired, cluster)? else {
-            if desired.tenant.is_none() {
+            let Some(tenant) = &desired.tenant else {
                 let fault = format!("licence {:?}: a new licence needs a tenant", desired.name);
                 return Err(Failure::usage(fault).hint(
                     "write tenant = \"default\" to share the locks and freezes of the first API key, or a new name for locks of its own",
                 ));
-            }
+            };
+            refuse_other_case(tenant, &tenants)?;
+            tenants.push(tenant);
             check_dates(desired, None, now)?;
             changes.push(Change::CreateLicence(desired));
             for rule in &desired.rules {

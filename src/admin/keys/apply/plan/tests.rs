@@ -312,6 +312,8 @@ fn a_faulty_file_has_no_plan() {
         ),
         (a.repeat(2), "same name"),
         (format!("{a}{b}"), "\"b\": a new licence needs a tenant"),
+        (licence("b", "tenant = 'T'"), "only in case from \"t\""),
+        (licence("b", "tenant = 'Default'"), "only in case"),
         (licence("b", "period = 'week'"), "month or none"),
         (licence("a", "period = 'none'"), "cannot change"),
         (licence("a", "tenant = 'u'"), "cannot change"),
