@@ -2,7 +2,8 @@
 //!
 //! A context lists the URLs of the nodes, and the initial members for a bootstrap. Both lists would
 //! be outdated after a change of membership. A node's name serves as its host name, so the new
-//! entries are derived from the names. If the command uses no context, nothing is updated.
+//! entries are derived from the names, until the nodes have advertised their addresses. If the
+//! command uses no context, nothing is updated.
 
 use std::collections::BTreeSet;
 
@@ -85,6 +86,70 @@ pub(super) fn add_voters(name: Option<&str>, voters: &[String]) -> Result<(), Fa
     })
 }
 
+/// Replaces the addresses of the members that `left` with those of the members that `came`, in each
+/// list of the context `name` that has advertised addresses. `cluster` has all these members.
+pub(super) fn follow(
+    name: Option<&str>,
+    cluster: &ClusterInfo,
+    came: &[u64],
+    left: &[u64],
+) -> Result<(), Failure> {
+    let Some(name) = name else { return Ok(()) };
+    Contexts::update(|all| {
+        let context = all.get_mut(name)?;
+        follow_list(&mut context.urls, cluster, |m| &m.http, came, left);
+        let votes = |id: &u64| {
+            let mut members = cluster.members.iter();
+            !left.is_empty() || members.any(|m| m.id == *id && m.wanted == WantedRole::Voter)
+        };
+        let voters: Vec<_> = came.iter().copied().filter(votes).collect();
+        follow_list(&mut context.nodes, cluster, |m| &m.peer, &voters, left);
+        Ok(())
+    })
+}
+
+/// Leaves a list alone that has other addresses than the advertised ones, such as a load balancer's.
+fn follow_list(
+    list: &mut Vec<String>,
+    cluster: &ClusterInfo,
+    address_of: fn(&MemberInfo) -> &String,
+    came: &[u64],
+    left: &[u64],
+) {
+    let parse = |text: &str| match text.parse::<Endpoint>() {
+        Ok(url) => url.host_and_port().parse::<PeerAddress>().ok(),
+        Err(_) => text.parse().ok(),
+    };
+    let is_of = |entry: &str, member: &MemberInfo| {
+        parse(entry).is_some_and(|entry| Some(entry) == parse(address_of(member)))
+    };
+    let members = || cluster.members.iter();
+    let mut earlier = members().filter(|member| !came.contains(&member.id));
+    if !earlier.any(|member| list.iter().any(|entry| is_of(entry, member))) {
+        return;
+    }
+    let new = members().filter(|m| came.contains(&m.id) && parse(address_of(m)).is_some());
+    let new: Vec<_> = new.collect();
+    let is_outdated = |entry: &String| {
+        let mut owners = members().filter(|member| is_of(entry, member)).peekable();
+        let host = parse(entry).map(|entry| entry.host.to_string());
+        match owners.peek() {
+            Some(_) => owners.all(|member| left.contains(&member.id)),
+            // An entry that was derived from a name.
+            None => new.iter().any(|member| Some(&member.name) == host.as_ref()),
+        }
+    };
+    let mut updated: Vec<_> = list.iter().filter(|it| !is_outdated(it)).cloned().collect();
+    for member in &new {
+        if !updated.iter().any(|entry| is_of(entry, member)) {
+            updated.push(address_of(member).clone());
+        }
+    }
+    if !updated.is_empty() {
+        *list = updated;
+    }
+}
+
 fn with_host(url: &Endpoint, host: &str) -> String {
     let scheme = if url.is_https() { "https" } else { "http" };
     let address = url.host_and_port();
@@ -99,6 +164,32 @@ fn with_host(url: &Endpoint, host: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_of_advertised_addresses_follows_a_replacement() {
+        let member = |id| MemberInfo {
+            id,
+            name: format!("n{id}"),
+            http: format!("https://h:{id}"),
+            ..MemberInfo::default()
+        };
+        let cluster = ClusterInfo {
+            members: [1, 2, 3].map(member).into(),
+            ..ClusterInfo::default()
+        };
+        for (before, after) in [
+            (
+                "https://h:1 https://H:2/ https://n3:1",
+                "https://h:1 https://h:3",
+            ),
+            ("https://h:2", "https://h:3"),
+            ("https://balancer", "https://balancer"),
+        ] {
+            let mut urls = before.split(' ').map(str::to_owned).collect();
+            follow_list(&mut urls, &cluster, |m| &m.http, &[3], &[2]);
+            assert_eq!(urls.join(" "), after);
+        }
+    }
 
     #[test]
     fn the_host_of_a_remaining_member_is_not_vacated() {

@@ -131,6 +131,7 @@ impl Operator<'_> {
                     context::add_voters(self.context, &came)?;
                     context::update(self.context, &[], &context::unused_hosts(&cluster, &left))?;
                 }
+                context::follow(self.context, &cluster, &[new], &[old])?;
                 format!("{} replaced {}", self.label(new), self.label(old))
             }
             Command::TransferLeader { node, .. } => self.transfer(node.as_deref()).await?,
@@ -187,7 +188,8 @@ impl Operator<'_> {
         let Some(timeout) = timeout else {
             return Ok(format!("admitted {}", names.join(", ")));
         };
-        wait(&self.observer, timeout, Goal::Added(names)).await?;
+        let cluster = wait(&self.observer, timeout, Goal::Added(names)).await?;
+        context::follow(self.context, &cluster, &ids(&cluster, names), &[])?;
         Ok(format!("added {}", names.join(", ")))
     }
 
@@ -198,8 +200,13 @@ impl Operator<'_> {
         // A node would check each removal alone, and count the other leaving voters as down.
         names::change(&self.client, &removed, WantedRole::Leaving, true).await?;
         context::add_voters(self.context, &added)?;
-        let unused_hosts = context::unused_hosts(&self.status().await?, &removed);
-        context::update(self.context, &added, &unused_hosts)?;
+        let cluster = self.status().await?;
+        context::update(
+            self.context,
+            &added,
+            &context::unused_hosts(&cluster, &removed),
+        )?;
+        context::follow(self.context, &cluster, &[], &ids(&cluster, &removed))?;
         wait(&self.observer, timeout, Goal::Removed(&removed)).await?;
         let changes = [("admitted", added), ("removed", removed)].into_iter();
         let changes = changes.filter(|(_, names)| !names.is_empty());
@@ -224,11 +231,13 @@ impl Operator<'_> {
                         .all(|m| m.id == id || m.name != *name)
                 });
                 context::update(self.context, &[], &context::unused_hosts(&cluster, &left))?;
+                context::follow(self.context, &cluster, &[], &[id])?;
                 return Ok(format!("{} has left the cluster", self.label(id)));
             }
         };
         names::change(&self.client, &name, WantedRole::Leaving, force).await?;
         context::update(self.context, &[], &context::unused_hosts(&cluster, &name))?;
+        context::follow(self.context, &cluster, &[], &ids(&cluster, &name))?;
         wait(&self.observer, timeout, Goal::Removed(&name)).await?;
         let [name] = name;
         if cluster.members.iter().all(|member| member.name != name) {
@@ -285,6 +294,12 @@ impl Operator<'_> {
         wait(&self.observer, timeout, goal).await?;
         Ok(())
     }
+}
+
+/// Returns the ids of the members that have one of `names`.
+fn ids(cluster: &ClusterInfo, names: &[String]) -> Vec<u64> {
+    let named = cluster.members.iter().filter(|m| names.contains(&m.name));
+    named.map(|member| member.id).collect()
 }
 
 /// Fails if removing `node` from the voters would leave no quorum of live voters. The server
