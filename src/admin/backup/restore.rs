@@ -7,7 +7,6 @@ use evermind_lock::lineage::Lineage;
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::{FileOwner, foreign_link};
 use evermind_process::runtime::single_threaded;
-use evermind_process::say;
 use evermind_storage::data_dir::{DirLock, IN_PLACE_DIR, NO_DATA};
 use evermind_storage::log::LogOpenError;
 use evermind_storage::restore::{self, OldState, RestoreError};
@@ -161,13 +160,7 @@ fn read(dir: &Path, log: Log, terms: &Terms, temp: &Path) -> Result<OldState, Fa
     };
     let old = old.map_err(|error| failed(&error))?;
     if restore::cluster_of(dir, None).is_err() {
-        say!(
-            "warning: {} has lost the id of its cluster, so --supersede cannot be checked",
-            dir.display()
-        );
-        say!(
-            "hint: with a wrong id, old nodes that return do not stop, and grant the same locks again: make sure that they never start"
-        );
+        terms.confirm_named_cluster(dir)?;
     }
     Ok(old)
 }

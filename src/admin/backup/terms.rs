@@ -1,6 +1,6 @@
 //! The parameters of a restore: its ancestors, its first fencing token and its hold-off.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,13 +11,16 @@ use evermind_lock::table::{Restoration, TableView};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::no_randomness;
 use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 use evermind_server::check_succession;
 use evermind_storage::data_dir::ClusterId;
 use evermind_storage::restore::{DEFAULT_HOLD_OFF_MS, NewCluster, OldState, default_token_floor};
 
 use super::hold_off;
 use super::summary::date;
+use crate::cli::contexts::Contexts;
 use crate::cli::duration::as_ms;
+use crate::cli::known_cluster;
 use crate::serve::TcpWithDns;
 
 /// The highest `--floor`. It is above every default, and leaves 2^51 tokens: a million a second for
@@ -66,6 +69,43 @@ impl Terms {
     pub(super) fn named_cluster(&self) -> Option<ClusterId> {
         let id = self.supersede.first()?.id;
         Some((u128::from(id) << 96).to_be_bytes())
+    }
+
+    /// Checks --supersede for a directory that has lost the id of its cluster. Fails if this user's
+    /// contexts record only other clusters, and warns if they do not confirm the first id.
+    pub(super) fn confirm_named_cluster(&self, dir: &Path) -> Result<(), Failure> {
+        let mut recorded = Vec::new();
+        for (name, context) in Contexts::load().unwrap_or_default().by_name {
+            recorded.extend(
+                known_cluster::recorded(&context)
+                    .ok()
+                    .flatten()
+                    .map(|it| (name, it.id)),
+            );
+        }
+        let is_recorded = |named: &ClusterIdentity| recorded.iter().any(|it| it.1 == named.id);
+        if self.supersede.first().is_some_and(is_recorded) {
+            return Ok(());
+        }
+        // After a first attempt, the context may record the second id.
+        if !recorded.is_empty() && !self.supersede.iter().any(is_recorded) {
+            let known = recorded
+                .iter()
+                .map(|(name, id)| format!("`{name}` records {id:08x}"));
+            return Err(Failure::usage(format!(
+                "--supersede names no cluster of your contexts: {}",
+                Vec::from_iter(known).join(", ")
+            ))
+            .hint("correct the id; if no context is of this cluster, repeat the command with EVERMIND_CONTEXTS_FILE=/nonexistent"));
+        }
+        say!(
+            "warning: {} has lost the id of its cluster, so --supersede cannot be checked",
+            dir.display()
+        );
+        say!(
+            "hint: with a wrong id, old nodes that return do not stop, and grant the same locks again: make sure that they never start"
+        );
+        Ok(())
     }
 
     /// Makes `old` the state of a successor. Fails if a seed shows that another cluster may be running.
