@@ -25,6 +25,8 @@ beforeAll(async () => {
   project = await mkdtemp(join(tmpdir(), 'evermind-packed-'));
   const pack = [
     'pack',
+    // A build would replace the files that other tests are using.
+    '--ignore-scripts',
     '--pack-destination',
     project,
     '--workspace',

@@ -61,7 +61,9 @@ pub(super) fn build(release: &Release, binaries: &[Binary]) -> Result<()> {
 }
 
 fn pack(release: &Release, package: &Path) -> Result<()> {
-    let mut npm = release.program("npm", &["pack", "--silent", "--pack-destination"]);
+    // The packages are built already, and the copy of `evermind` has no tools for its `prepack`.
+    let args = ["pack", "--silent", "--ignore-scripts", "--pack-destination"];
+    let mut npm = release.program("npm", &args);
     npm.arg(&release.out).current_dir(package);
     process::run(npm)
 }
