@@ -243,7 +243,7 @@ describe('failures', () => {
       expect(() => client({ endpoint })).toThrow(TypeError);
     }
     for (const endpoint of ['http://user:secret@h', 'user:secret@h:7601', ' http://user:se@cret/@ h']) {
-      expect(() => client({ endpoint })).toThrow(/^(?!.*(user|se@?cret)).*…@/);
+      expect(() => client({ endpoint })).toThrow(/^(?!.*(user|se@?cret))invalid endpoint 1/);
     }
     for (const apiKey of ['', 'a b', 'a\n', undefined as unknown as string]) {
       expect(() => client({ apiKey })).toThrow(TypeError);

@@ -13,7 +13,7 @@ describe.concurrent('without a binary', () => {
   test('an error has a hint on stderr, and its own exit code', async ({ expect }) => {
     const create = ['keys', 'create', '-l', 'evl_x'];
     const cases: [string[], RegExp, NodeJS.ProcessEnv?][] = [
-      [create, /error: no endpoint given\nhint: set --url/, { EVERMIND_BASE_URL: '' }],
+      [create, /error: no endpoint given\nhint: set --url/, { EVERMIND_BASE_URL: ',' }],
       [[...create, 'more'], /unexpected argument "more"/],
       [[...create, '--nonsense'], /error: Unknown option '--nonsense'\n/],
       [['keys', 'create'], /no licence key given\nhint: set --licenceKey/],

@@ -125,7 +125,7 @@ describe.concurrent('API keys', () => {
     ]) {
       const said = await evermind([...words, '-l', licenceKey, '--url', 'nonsense']);
       expect(said).toMatchObject({ code: 2, stdout: '' });
-      expect(said.stderr).toMatch(/^error: invalid endpoint "nonsense".*\nhint: example: --url/);
+      expect(said.stderr).toMatch(/^error: invalid endpoint 1: .*\nhint: example: --url/);
     }
   });
 

@@ -58,11 +58,14 @@ test.for([
 
 test('an incomplete pair is rejected by the constructor, which never shows the key', async () => {
   const { cert: certFile, key: keyFile } = await listenWithTls('DNS:client.test');
-  for (const options of [{ certFile }, { keyFile }, { certFile, keyFile: readFileSync(keyFile, 'utf8') }]) {
+  for (const options of [{ certFile }, { keyFile }]) {
     expect(() => new Evermind({ apiKey, ...options })).toThrow(
       /^a client certificate needs the paths of two/,
     );
   }
+  expect(() => new Evermind({ apiKey, certFile, keyFile: readFileSync(keyFile, 'utf8') })).toThrow(
+    /^cannot use keyFile or EVERMIND_KEY_FILE: E[A-Z]+$/,
+  );
   expect(() => new Evermind({ apiKey, certFile, keyFile: certFile })).toThrow(/private key is invalid/);
   writeFileSync(keyFile, issue('sec1').key);
   expect(() => new Evermind({ apiKey, certFile, keyFile })).toThrow(/does not match/);

@@ -97,7 +97,7 @@ test('the CA file is read again, unless it is half written', async () => {
   await until('the certificate is trusted', () => evermind.cluster().then(Boolean, () => false));
 
   await writeFile(old.cert, pem.slice(0, 200));
-  expect(() => new Evermind({ apiKey })).toThrow(/cert.pem: the CA certificates are invalid/);
+  expect(() => new Evermind({ apiKey })).toThrow(/EVERMIND_CA_FILE: the CA certificates are invalid/);
   const real = performance.now.bind(performance);
   vi.spyOn(performance, 'now').mockImplementation(() => real() + 2_000);
   for (const socket of current.sockets) socket.destroy();

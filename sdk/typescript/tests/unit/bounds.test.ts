@@ -92,7 +92,7 @@ test('an invalid setting is rejected by the constructor', () => {
   const apiKey = 'evk_test';
   for (const timeout of [0, NaN, Infinity])
     expect(() => new Evermind({ apiKey, timeout })).toThrow(/^timeout must/);
-  expect(() => new Evermind({ apiKeyFile: '/missing' })).toThrow(/^cannot use \/missing/);
+  expect(() => new Evermind({ apiKeyFile: '/missing' })).toThrow(/^cannot use apiKeyFile .*ENOENT/);
   expect(() => new Evermind({ apiKey, ca: 'ca.crt' })).toThrow(/PEM/);
   expect(() => new Evermind({ apiKey, caFile: 'ca.crt', fetch })).toThrow(/no effect on fetch/);
 });

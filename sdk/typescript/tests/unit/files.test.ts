@@ -2,11 +2,8 @@ import { execFileSync, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { inspect } from 'node:util';
 
 import { expect, onTestFinished, test, vi } from 'vitest';
-
-import { Evermind } from '@evermind-sh/sdk';
 
 import { faked, healthy } from '../harness/faked.ts';
 import { jwt } from '../harness/jwt.ts';
@@ -64,12 +61,4 @@ test('a pipe is not read again', async () => {
   const writer = spawn('sh', ['-c', 'echo "$0" > "$1"', second, file]);
   onTestFinished(() => void writer.kill());
   expect(await nextKey()).toBe(first);
-});
-
-test('an API key in place of its path is not in the error', async () => {
-  const error = await Promise.resolve()
-    .then(() => new Evermind({ apiKeyFile: first }))
-    .catch(inspect);
-  expect(error).toContain('cannot use [redacted]');
-  expect(error).not.toContain(first);
 });

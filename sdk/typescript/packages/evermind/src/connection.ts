@@ -3,7 +3,8 @@ import { EXIT, Failure } from './exit.js';
 
 /** Returns the node URLs from `--url` or `EVERMIND_BASE_URL`, or undefined if neither is set. */
 export function endpoints(args: Arguments): string[] | undefined {
-  const text = args.text('url') ?? process.env['EVERMIND_BASE_URL'];
+  const variable = process.env['EVERMIND_BASE_URL'];
+  const text = args.text('url') ?? (variable?.trim() ? variable : undefined);
   const urls = text?.split(',').filter((url) => url.trim() !== '');
   if (urls?.length === 0) throw Failure.usage('no endpoint given', 'set --url or EVERMIND_BASE_URL');
   return urls;

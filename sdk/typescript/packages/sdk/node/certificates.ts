@@ -40,24 +40,26 @@ export function certificatesOf(options: ConnectionOptions): Setting<Certificates
 function authoritiesOf(pem: string | undefined, file: string | undefined): Setting<string[] | undefined> {
   const parse = (text: string) => parseCertificates(text, 'CA');
   if (pem !== undefined) return fixedSetting(parse(pem));
-  return file ? fileSetting(file, fs, parse) : fixedSetting(undefined);
+  return file ? fileSetting('caFile or EVERMIND_CA_FILE', file, fs, parse) : fixedSetting(undefined);
 }
 
 function identityOf(options: ConnectionOptions): Setting<Identity | undefined> {
   const certFile = options.certFile ?? variable('EVERMIND_CERT_FILE');
   const keyFile = options.keyFile ?? variable('EVERMIND_KEY_FILE');
   if (!certFile && !keyFile) return fixedSetting(undefined);
-  // The error of a missing file would show a key that is given in place of its path.
-  if (!certFile || !keyFile || (certFile + keyFile).includes('-----BEGIN')) {
+  if (!certFile || !keyFile) {
     throw new TypeError(
       'a client certificate needs the paths of two files; ' +
         'hint: set both certFile and keyFile, or EVERMIND_CERT_FILE and EVERMIND_KEY_FILE',
     );
   }
-  const chains = fileSetting(certFile, fs, (text) => parseCertificates(text, 'client').join(''));
-  return combined(chains, fileSetting(keyFile, fs, checkKey), (cert, key) => {
+  const chains = fileSetting('certFile or EVERMIND_CERT_FILE', certFile, fs, (text) =>
+    parseCertificates(text, 'client').join(''),
+  );
+  const keys = fileSetting('keyFile or EVERMIND_KEY_FILE', keyFile, fs, checkKey);
+  return combined(chains, keys, (cert, key) => {
     if (new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))) return { cert, key };
-    throw new TypeError(`the key in ${keyFile} does not match the certificate in ${certFile}`);
+    throw new TypeError('the key in keyFile or EVERMIND_KEY_FILE does not match the client certificate');
   });
 }
 
@@ -89,7 +91,7 @@ function parseCertificates(pem: string, kind: 'CA' | 'client'): string[] {
     const blocks = pem.slice(pem.indexOf('-----BEGIN CERTIFICATE')).split(/(?=-----BEGIN CERTIFICATE)/);
     return blocks.map((block) => new X509Certificate(block).toString());
   } catch (cause) {
-    throw new TypeError(`the ${kind} certificates are invalid: expected text in PEM format`, { cause });
+    throw new TypeError(`the ${kind} certificates are invalid: expected PEM without indentation`, { cause });
   }
 }
 

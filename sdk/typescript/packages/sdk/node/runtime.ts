@@ -1,9 +1,9 @@
 // Replaces `src/runtime.ts` in the build for Node.
 import { randomFillSync } from 'node:crypto';
-import { openSync, readFileSync, readSync, statSync } from 'node:fs';
+import { closeSync, openSync, readFileSync, readSync, statSync } from 'node:fs';
 
 export { overHttp } from './http.js';
-export const files = () => ({ readFileSync, statSync });
+export const files = () => ({ openSync, readSync, closeSync, statSync });
 
 const bytes = Buffer.alloc(16);
 /** The descriptor of `/dev/urandom`, or null if it cannot be opened. */

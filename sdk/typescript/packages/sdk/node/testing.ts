@@ -3,6 +3,8 @@ import { devNull } from 'node:os';
 import { createInterface } from 'node:readline';
 import { clearTimeout, setTimeout } from 'node:timers';
 
+import { variable } from '../src/client/environment.js';
+
 /** The time in ms for a server to start. */
 const START_MAX = 60_000;
 /** The characters at the end of the server's log that an error quotes. */
@@ -28,7 +30,7 @@ export interface TestServer extends AsyncDisposable {
  * @throws Error if the binary is missing, or the server is not ready within 60 s.
  */
 export async function startServer(options: TestServerOptions = {}): Promise<TestServer> {
-  const binary = options.binary ?? process.env['EVERMIND_BIN'] ?? 'evermind';
+  const binary = options.binary ?? variable('EVERMIND_BIN') ?? 'evermind';
   // The server must not read the user's settings, and the user's commands must not find it.
   const inherited = Object.entries(process.env).filter(
     ([name]) => !name.startsWith('EVERMIND_') || name === 'EVERMIND_WORKER_THREADS',

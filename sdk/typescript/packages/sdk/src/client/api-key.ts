@@ -13,7 +13,9 @@ export function apiKeyOf({ apiKey, apiKeyFile }: EvermindOptions): Setting<strin
   if (typeof apiKey === 'function') return new ProvidedToken(async () => checkApiKey(await apiKey(), true));
   const key = apiKey ?? (apiKeyFile ? undefined : variable('EVERMIND_API_KEY'));
   const file = apiKeyFile ?? variable('EVERMIND_API_KEY_FILE');
-  return key === undefined && file ? fileSetting(file, files(), parseApiKey) : fixedSetting(checkApiKey(key));
+  return key === undefined && file
+    ? fileSetting('apiKeyFile or EVERMIND_API_KEY_FILE', file, files(), parseApiKey)
+    : fixedSetting(checkApiKey(key));
 }
 
 function parseApiKey(text: string, previous = ''): string {

@@ -70,7 +70,7 @@ export class Endpoints {
     resolverFor: ResolverFactory | undefined,
     onChange: () => void,
   ) {
-    this.all = shuffle((typeof urls === 'string' ? [urls] : urls).map((url) => new Endpoint(base(url))));
+    this.all = shuffle((typeof urls === 'string' ? [urls] : urls).map(base).map((url) => new Endpoint(url)));
     if (this.all.length === 0) throw new TypeError('no endpoint given');
     this.onChange = onChange;
     this.resolver = resolverFor?.(this);
@@ -129,12 +129,11 @@ export function shuffle(endpoints: readonly Endpoint[]): Endpoint[] {
   return ranked.sort((a, b) => a.rank - b.rank).map(({ endpoint }) => endpoint);
 }
 
-function base(text: string): string {
+function base(text: string, index: number): string {
   const url = parse(text.trim());
   if (!url || !/^https?:$/.test(url.protocol) || url.username || url.password || url.search || url.hash) {
-    // A password must not get into a log.
-    const shown = JSON.stringify(text.replace(/^(\s*\w+:\/\/)?.*@/s, '$1…@'));
-    throw new TypeError(`invalid endpoint ${shown}: expected http://host:port`);
+    // The text may have a password, or be a misplaced API key.
+    throw new TypeError(`invalid endpoint ${String(index + 1)}: expected http://host:port`);
   }
   return url.origin + url.pathname.replace(/\/+$/, '');
 }
