@@ -35,14 +35,14 @@ def clean_environment(directory):
 class Cluster:
     """The nodes of `evermind dev`, which end with `stack`. `variables` are added to their environment."""
 
-    def __init__(self, stack, nodes=3, variables=(), uses_tls=False, workers=WORKER_THREADS):
+    def __init__(self, stack, nodes=3, variables=(), uses_tls=False, workers=WORKER_THREADS, binary=BINARY):
         self.kills = 0
         self._stack = stack
         directory = log_directory(stack, "cluster")
         clean = clean_environment(directory)
         log = stack.enter_context(open(f"{directory}/stderr.log", "ab"))
         self._options = {"env": {**clean, **dict(variables)}, "stderr": log}
-        command = [BINARY, "dev", "--port", "0", "--nodes", str(nodes), "--json", "--data-dir", f"{directory}/data"]
+        command = [binary, "dev", "--port", "0", "--nodes", str(nodes), "--json", "--data-dir", f"{directory}/data"]
         command += ["--worker-threads", workers]
         command += ["--tls"] * uses_tls
         dev = json.loads(read_line("evermind dev", start(stack, command, signal.SIGTERM, **self._options)))

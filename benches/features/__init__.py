@@ -1,0 +1,1 @@
+"""The benchmark of features. docs/internals/benchmarks.md has the method."""
