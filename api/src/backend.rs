@@ -189,6 +189,8 @@ pub enum Condition {
     SheddingKeepAlives,
     /// The node is a leader that asks clients to send their requests to it.
     Preferred,
+    /// The node's writes spend as long on the network as between regions.
+    Distant,
 }
 
 /// The status of a node at one point in time.
@@ -297,6 +299,7 @@ impl Backend for Node {
         match condition {
             Condition::Ready => self.is_ready(),
             Condition::Preferred => self.is_preferred(),
+            Condition::Distant => self.is_distant(),
             Condition::InRole => self.has_role(),
             Condition::SheddingKeepAlives => self.sheds_keep_alives(),
         }

@@ -60,6 +60,11 @@ impl<B: Backend> Gateway<B> {
         check_ready(&self.state)
     }
 
+    /// Returns `true` if this node's writes spend as long on the network as between regions.
+    pub fn is_distant(&self) -> bool {
+        self.state.backend.is(Condition::Distant)
+    }
+
     /// Waits until this node follows, or is, a leader other than `known`, and returns its id.
     pub fn next_leader(&self, known: Option<NodeId>) -> impl Future<Output = NodeId> + Send {
         self.state.backend.next_leader(known)

@@ -5,6 +5,7 @@
 mod accounts;
 mod failover;
 mod limits;
+mod overload;
 mod receipts;
 mod restore;
 mod scripts;

@@ -1,16 +1,21 @@
 //! A command, a script or a transaction, and the conditional actions that decide it.
 //!
 //! [`Call::plan`] runs the call on a copy of the locks that may be stale. If the planned writes are
-//! applied, the copy was right. Otherwise [`Call::verify`] runs it on the true states.
+//! applied, the copy was right. Otherwise [`Call::verify`] runs it on the true states, unless it has
+//! written nothing and has already seen them.
 //!
 //! For example, `SET a 1 NX PX 900` finds `a` free in the copy, and plans to create `a` if it is
 //! still free. If another client was faster, the action changes nothing and returns the state of
 //! `a`. The second run then finds `a` held, and replies with null.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_admission::Priority;
 use evermind_api::Intent;
 use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::conditional::{Compared, Effect, Expected, Step, Steps, Target, TargetState};
@@ -22,7 +27,7 @@ use crate::multi::{Queue, Watched};
 use crate::names;
 use crate::renewal;
 use crate::resp::Reply;
-use crate::scripts::{Script, ScriptPool};
+use crate::scripts::{Script, ScriptPool, Wait};
 use crate::transaction::{BufferedKey, Transaction, View};
 
 type Words<'a> = &'a [&'a [u8]];
@@ -46,7 +51,7 @@ pub(crate) enum Body<'a> {
 pub(crate) struct Host<'a> {
     pub(crate) scripts: &'a ScriptPool,
     pub(crate) payer: (LicenceId, KeyId),
-    /// The longest wait for one run.
+    /// The longest wait for a plan to begin.
     pub(crate) timeout: Duration,
 }
 
@@ -67,6 +72,8 @@ pub(crate) struct GrantIfFree {
 pub(crate) struct Call<'a> {
     pub(crate) body: Body<'a>,
     database: u16,
+    /// The rank of the call's script among those of its API key.
+    priority: Priority,
     /// The keys of all runs so far. Each action has a step for each, so that the runs converge.
     targets: BTreeMap<Target, Option<GrantIfFree>>,
     /// The keys that a script names. A later run may use them, so they count for the order.
@@ -75,10 +82,12 @@ pub(crate) struct Call<'a> {
     is_probed: bool,
     /// The cluster time of the call's first entry, in ms.
     began_ms: Option<u64>,
+    /// The run of the last plan and its reply, if it has only read.
+    reading: Option<(Transaction, Reply)>,
 }
 
 impl<'a> Call<'a> {
-    pub(crate) fn new(body: Body<'a>, database: u16) -> Self {
+    pub(crate) fn new(body: Body<'a>, database: u16, priority: Priority) -> Self {
         let names = match body {
             Body::Script { keys, .. } => keys,
             _ => &[],
@@ -87,10 +96,12 @@ impl<'a> Call<'a> {
         Self {
             body,
             database,
+            priority,
             declared: declared.filter_map(Result::ok).collect(),
             targets: BTreeMap::new(),
             is_probed: false,
             began_ms: None,
+            reading: None,
         }
     }
 
@@ -102,6 +113,7 @@ impl<'a> Call<'a> {
     /// Frees the memory of the keys of a call that is refused.
     pub(crate) fn forget_targets(&mut self) {
         self.targets.clear();
+        self.reading = None;
     }
 
     /// Returns the keys on which the call keeps its order with other calls, some of them twice.
@@ -130,14 +142,19 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Runs the call on `view`. Fails if its script cannot run in time.
+    /// Runs the call on `view`. Fails if its script cannot begin in time.
     pub(crate) async fn plan(&mut self, host: Host<'_>, view: &View) -> Result<Plan, Error> {
-        let (tx, reply) = self.run(host, view.clone(), false).await?;
+        let wait = Wait::AtMost(host.timeout, self.priority);
+        let (tx, reply) = self.run(host, wait, view.clone(), false).await?;
         if !self.is_probed && !tx.only_releases() {
             self.find_grants_if_free(host, view, &tx).await?;
             self.is_probed = true;
         }
-        Ok(self.compare_and_set(&tx, reply))
+        let plan = self.compare_and_set(&tx, reply);
+        // A script that has failed near its limit of CPU time may succeed in another run.
+        let is_reading = !tx.has_writes() && !matches!(plan.reply, Reply::Error(_));
+        self.reading = is_reading.then(|| (tx, plan.reply.clone()));
+        Ok(plan)
     }
 
     fn compare_and_set(&mut self, tx: &Transaction, reply: Reply) -> Plan {
@@ -192,7 +209,7 @@ impl<'a> Call<'a> {
                 read: Arc::new(|_| TargetState::Free),
                 ..view.clone()
             };
-            probe = self.run(host, all_free, true).await?.0;
+            probe = self.run(host, Wait::ToFinish, all_free, true).await?.0;
             &probe
         };
         for (target, key) in tx.keys() {
@@ -209,7 +226,7 @@ impl<'a> Call<'a> {
 
     /// Runs the call on the states that its last action has found, with the rest of `view`. That action
     /// has made no change, or is the `prolongation`. Returns a plan without steps if the reply is final,
-    /// and `None` if the call must be planned again. Fails if its script cannot run in time.
+    /// and `None` if the call must be planned again.
     pub(crate) async fn verify(
         &mut self,
         host: Host<'_>,
@@ -222,6 +239,13 @@ impl<'a> Call<'a> {
             return Ok(None);
         }
         let began_ms = *self.began_ms.get_or_insert(compared.now_ms);
+        if let Some((tx, reply)) = self.reading.take()
+            && (self.targets.keys().zip(&compared.states)).all(|(target, state)| {
+                (tx.keys().get(target)).is_none_or(|key| key.is_repeatable_on(state))
+            })
+        {
+            return Ok(Some(Plan { steps: None, reply }));
+        }
         let targets = self.targets.keys().cloned();
         let states: BTreeMap<_, _> = targets.zip(compared.states.iter().cloned()).collect();
         let view = View {
@@ -229,7 +253,7 @@ impl<'a> Call<'a> {
             now_ms: compared.now_ms,
             ..view.clone()
         };
-        let (tx, reply) = self.run(host, view, false).await?;
+        let (tx, reply) = self.run(host, Wait::ToFinish, view, false).await?;
         if !tx.keys().keys().all(|key| self.targets.contains_key(key)) {
             return Ok(None);
         }
@@ -248,6 +272,7 @@ impl<'a> Call<'a> {
     async fn run(
         &self,
         host: Host<'_>,
+        wait: Wait,
         view: View,
         is_probe: bool,
     ) -> Result<(Transaction, Reply), Error> {
@@ -262,7 +287,7 @@ impl<'a> Call<'a> {
                 let args = owned(args);
                 let reply;
                 (tx, reply) = (host.scripts)
-                    .run(host.payer, host.timeout, move |lua| {
+                    .run(host.payer, wait, move |lua| {
                         lua.run(&script, &keys, &args, tx)
                     })
                     .await?;

@@ -4,9 +4,11 @@
 //! Nothing is read while commands run or replies are blocked, so a connection buffers at most one
 //! read and one incomplete command.
 
+mod lanes;
 mod listener;
 mod output;
 mod quantum;
+mod role;
 mod session;
 mod subscriptions;
 
@@ -14,13 +16,17 @@ use std::future::Future;
 use std::io;
 use std::sync::Arc;
 
+use evermind_admission::limits::REDIS_COMMANDS;
 use evermind_api::{Backend, GatewayClient, Problem, Socket};
+use futures_util::FutureExt as _;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::lanes::{Admission, Demand};
 pub(crate) use self::listener::Listener;
 use self::output::Close;
 use self::quantum::Quantum;
+use self::role::Role;
 use self::session::Session;
 use self::subscriptions::Notice;
 use crate::error::Error;
@@ -63,10 +69,19 @@ async fn serve_commands<B: Backend, S: Socket>(
     loop {
         receive(session, &mut input).await?;
         let quantum = Quantum::split(&input, session.client.tenant().is_some());
-        wait_until_ready(session, quantum.cost).await?;
-        session.script_timeout = SCRIPT_TIMEOUT;
+        let roles: Vec<_> = quantum
+            .frames
+            .iter()
+            .map(|frame| session.role(frame))
+            .collect();
+        let admission = wait_until_ready(session, quantum.cost, &roles).await?;
+        session.script_timeout = if roles.contains(&Some(Role::Holder)) {
+            SCRIPT_TIMEOUT
+        } else {
+            SCRIPT_TIMEOUT.saturating_sub(admission.waited)
+        };
         session.peers_deadline = Instant::now() + SCRIPT_TIMEOUT;
-        execute(session, &quantum.frames).await?;
+        execute(session, &quantum.frames, &roles, admission).await?;
         // `execute` checks the token before each command except a login. If the quantum had only
         // failed logins or empty lines, the token has not been checked yet.
         recheck_token(session).await?;
@@ -85,16 +100,31 @@ async fn serve_commands<B: Backend, S: Socket>(
     }
 }
 
-/// Waits in the fair queue, and then until the node has a leader. Fails if the connection's API key
-/// is no longer valid, or the node cannot serve.
+/// Waits until the node has a leader, then in the lanes of the commands with these `roles`, and then
+/// in the fair queue. Fails if the connection's API key is no longer valid, or the node cannot serve.
 async fn wait_until_ready<B: Backend, S: Socket>(
     session: &mut Session<B, S>,
     cost: usize,
-) -> Result<(), Close> {
-    let mut result = session.client.wait_to_start(cost).await;
-    if result.is_ok() {
-        result = session.listener.gateway.ready().await;
-    }
+    roles: &[Option<Role>],
+) -> Result<Admission, Close> {
+    let waiting = async {
+        let listener = &*session.listener;
+        loop {
+            listener.gateway.ready().await?;
+            let mut admission = match Demand::of(&session.client, &listener.gateway, roles) {
+                Some(demand) => listener.lanes.admit(demand).await,
+                None => Admission::default(),
+            };
+            session.client.wait_to_start(cost).await?;
+            drop(std::mem::take(&mut admission.turn));
+            // A quantum that kept its lane during an election would make the next quanta wait for
+            // the leader one after another.
+            if let Some(ready) = listener.gateway.ready().now_or_never() {
+                return ready.map(|()| admission);
+            }
+        }
+    };
+    let result = waiting.await;
     result.map_err(|problem| refuse(session, &problem))
 }
 
@@ -168,7 +198,7 @@ async fn publish<B: Backend, S: Socket>(
     let messages = match notice {
         Notice::Leader(messages) => messages,
         Notice::Locks(due_count) => {
-            wait_until_ready(session, due_count.max(1)).await?;
+            wait_until_ready(session, due_count.max(1), &[]).await?;
             recheck_token(session).await?;
             let wake_ups = session.subscriptions.take_wake_ups(&session.client);
             wake_ups.map_err(|error| session.output.close_with(&Reply::Error(error)))?
@@ -184,16 +214,34 @@ async fn publish<B: Backend, S: Socket>(
 async fn execute<B: Backend, S: Socket>(
     session: &mut Session<B, S>,
     frames: &[Frame<'_>],
+    roles: &[Option<Role>],
+    admission: Admission,
 ) -> Result<(), Close> {
+    let overload = admission
+        .refuses_tries
+        .then(|| Problem::from(REDIS_COMMANDS.refusal));
+    if let Some(problem) = &overload {
+        session.client.note_refusal(problem);
+    }
     let mut pipeline = Vec::new();
-    for (name, args) in frames.iter().filter_map(|frame| frame.words.split_first()) {
+    for (frame, &role) in frames.iter().zip(roles) {
+        let Some((name, args)) = frame.words.split_first() else {
+            continue;
+        };
         // A client must be able to replace a token that is no longer accepted.
         let is_login = name.eq_ignore_ascii_case(b"AUTH") || name.eq_ignore_ascii_case(b"HELLO");
         if !is_login && let Err(problem) = session.client.recheck_token().await {
             session.run(&mut pipeline).await?;
             return Err(refuse(session, &problem));
         }
-        if let Some(call) = session.translate(name, args).await {
+        if let Some(problem) = &overload
+            && role == Some(Role::Poller)
+            && !session.is_in_transaction()
+        {
+            session
+                .refuse_try(&mut pipeline, problem, admission.waited)
+                .await?;
+        } else if let Some(call) = session.translate(name, args, role).await {
             pipeline.push(call);
         } else {
             session.run(&mut pipeline).await?;

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use evermind_admission::Priority;
 use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::conditional::{Compared, Steps, Target, TargetState};
 use futures_util::FutureExt as _;
@@ -112,7 +113,7 @@ impl Runner {
             wall_ms: now_ms,
             prefix: Arc::default(),
         };
-        let mut call = Call::new(request.body(), 0);
+        let mut call = Call::new(request.body(), 0, Priority::Normal);
         let Plan { steps, reply } = at_once(call.plan(self.host(), &view));
         let answer = answer(&call, &reply);
         Planned {

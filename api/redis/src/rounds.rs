@@ -9,8 +9,8 @@
 //!
 //! 1. Plan: run each call on this node's copy of the locks, which may be stale.
 //! 2. Decide: propose each plan as a compare-and-set, and wait for all outcomes.
-//! 3. Verify: run each call that has written nothing again, on the states that its action has found.
-//!    If it still writes nothing, its reply is final. Otherwise it takes part in the next round.
+//! 3. Verify: if a call has written nothing, and its action has found other states, run it again on
+//!    those. If it still writes nothing, its reply is final. Otherwise it takes part in the next round.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -17,8 +17,8 @@ use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use evermind_api::Intent;
 
-pub(crate) use self::pool::SCRIPT_TIMEOUT;
 pub use self::pool::ScriptPool;
+pub(crate) use self::pool::{SCRIPT_TIMEOUT, Wait};
 
 /// The SHA-1 of a script's source.
 pub(crate) type Sha1 = [u8; 20];

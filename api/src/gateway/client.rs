@@ -75,6 +75,12 @@ impl<B: Backend> GatewayClient<B> {
         Ok(())
     }
 
+    /// Returns `false` if the connection was beyond its licence's share at its latest command, so
+    /// that its acquire would be refused.
+    pub fn has_share(&self) -> bool {
+        self.slot.check_room().is_ok()
+    }
+
     /// Resolves when the connection must close to make room for another. That never happens while
     /// its operations run.
     pub fn evicted(&self) -> impl Future<Output = ()> + Send + use<B> {
@@ -204,9 +210,25 @@ impl<B: Backend> GatewayClient<B> {
         pipeline::count(&self.state, intent, failure, duration);
     }
 
-    /// Returns `true` if the lock `key` has neither a holder nor a delay in this node's table, which
-    /// may be stale. Fails unless the connection's API key may acquire that lock.
+    /// Logs that the listener has refused commands of this connection with `problem`.
+    pub fn note_refusal(&self, problem: &Problem) {
+        if let Some(login) = &self.login {
+            self.state.refusal_log.note(login.licence, problem);
+        }
+    }
+
+    /// Returns `true` if the lock `key` has neither a holder nor a delay. Fails like [`Self::state_of`].
     pub fn is_vacant(&self, key: &Key) -> Result<bool, Problem> {
+        Ok(match self.state_of(key)? {
+            TargetState::Free => true,
+            TargetState::Foreign { expires_at_ms } => expires_at_ms.is_none(),
+            TargetState::Stored { .. } => false,
+        })
+    }
+
+    /// Returns the state of the lock `key` in this node's table, which may be stale. Fails unless the
+    /// connection's API key may acquire that lock.
+    pub fn state_of(&self, key: &Key) -> Result<TargetState, Problem> {
         let found = self.login.as_ref().and_then(|login| {
             self.state.find_local(|table| {
                 let caller = table.api_key_by_id(login.key_id)?;
@@ -218,11 +240,7 @@ impl<B: Backend> GatewayClient<B> {
         if let Some(terms) = terms {
             terms.check(Permission::Acquire, Some(key.as_str()))?;
         }
-        Ok(match state {
-            TargetState::Free => true,
-            TargetState::Foreign { expires_at_ms } => expires_at_ms.is_none(),
-            TargetState::Stored { .. } => false,
-        })
+        Ok(state)
     }
 
     async fn wait_as(&self, login: &Login, cost: usize) {

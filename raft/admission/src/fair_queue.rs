@@ -35,10 +35,19 @@ pub struct FairQueue<J> {
 
 struct Licence<J> {
     order: Flows<KeyId>,
-    jobs: BTreeMap<(KeyId, u64), J>,
+    jobs: BTreeMap<(KeyId, Priority, u64), J>,
     running: u32,
     /// The time until which the licence has used its share: a theoretical arrival time of GCRA.
     used_until: Instant,
+}
+
+/// The rank of a job among the jobs of its API key. It has no effect on other keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Priority {
+    /// The job runs before the key's normal jobs.
+    High,
+    /// The job runs once the key has no job of high priority.
+    Normal,
 }
 
 /// Identifies a job of a [`FairQueue`].
@@ -46,6 +55,7 @@ struct Licence<J> {
 pub struct JobId {
     licence: LicenceId,
     key: KeyId,
+    priority: Priority,
     number: u64,
 }
 
@@ -79,8 +89,14 @@ impl<J> FairQueue<J> {
         self.candidates().next().is_some()
     }
 
-    /// Adds a job behind the other jobs of its API key.
-    pub fn push(&mut self, (licence, key): (LicenceId, KeyId), job: J, now: Instant) -> JobId {
+    /// Adds a job behind the other jobs of its API key and its priority.
+    pub fn push(
+        &mut self,
+        (licence, key): (LicenceId, KeyId),
+        priority: Priority,
+        job: J,
+        now: Instant,
+    ) -> JobId {
         self.last_number += 1;
         let number = self.last_number;
         let own = self.licences.entry(licence).or_insert_with(|| Licence {
@@ -89,12 +105,13 @@ impl<J> FairQueue<J> {
             running: 0,
             used_until: now,
         });
-        own.jobs.insert((key, number), job);
+        own.jobs.insert((key, priority, number), job);
         own.order.arrive(key);
         self.order.arrive(licence);
         JobId {
             licence,
             key,
+            priority,
             number,
         }
     }
@@ -102,7 +119,7 @@ impl<J> FairQueue<J> {
     /// Takes a job out of the queue. Returns `None` if it has already left.
     pub fn remove(&mut self, id: JobId) -> Option<J> {
         let own = self.licences.get_mut(&id.licence)?;
-        let job = own.jobs.remove(&(id.key, id.number))?;
+        let job = own.jobs.remove(&(id.key, id.priority, id.number))?;
         if own.first_job(id.key).is_none() {
             own.order.leave(id.key);
         }
@@ -123,10 +140,12 @@ impl<J> FairQueue<J> {
         };
         let own = self.licences.get_mut(&licence).expect("it was just found");
         let key = own.order.waiting().next().expect("a candidate has a job");
+        let (priority, number) = own.first_job(key).expect("a waiting key has a job");
         let id = JobId {
             licence,
             key,
-            number: own.first_job(key).expect("a waiting key has a job"),
+            priority,
+            number,
         };
         own.running += 1;
         own.used_until = own.used_until.max(now);
@@ -152,9 +171,10 @@ impl<J> FairQueue<J> {
 }
 
 impl<J> Licence<J> {
-    fn first_job(&self, key: KeyId) -> Option<u64> {
-        let ((_, number), _) = self.jobs.range((key, 0)..=(key, u64::MAX)).next()?;
-        Some(*number)
+    fn first_job(&self, key: KeyId) -> Option<(Priority, u64)> {
+        let all = (key, Priority::High, 0)..=(key, Priority::Normal, u64::MAX);
+        let (&(_, priority, number), _) = self.jobs.range(all).next()?;
+        Some((priority, number))
     }
 }
 

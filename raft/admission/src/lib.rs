@@ -31,7 +31,7 @@ mod permit;
 mod round_robin;
 mod semaphores;
 
-pub use fair_queue::{FairQueue, JobId, Next};
+pub use fair_queue::{FairQueue, JobId, Next, Priority};
 pub use fair_share::FairShare;
 pub use keyed_semaphore::KeyedSemaphore;
 pub use ledger::{FairShareKey, Usage};

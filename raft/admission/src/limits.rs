@@ -177,6 +177,10 @@ pub const QUEUED_KEEP_ALIVES: FairShareLimit = FairShareLimit {
     refusal: ACQUIRES.refusal,
 };
 
+/// The factor by which the limits on work in flight rise if commits cross regions. The same throughput
+/// then needs more operations in flight. In one rack they would only queue ahead of other licences.
+pub const DISTANT_SCALE: usize = 8;
+
 /// Acquires on their way to the log. Without this limit, a licence could queue thousands of entries
 /// ahead of another licence's request. 256 requests are enough to fill the leader's batches.
 pub const ACQUIRES: SemaphoreLimit = SemaphoreLimit {
@@ -221,6 +225,18 @@ pub const BATCH_STARTS: SemaphoreLimit = SemaphoreLimit {
     wait_max: Duration::from_millis(500),
     refusal: Refusal::RateLimited(
         "this licence sends batches faster than this node can start them: send fewer at once, or use another node",
+    ),
+};
+
+/// Redis commands, from their first run to their reply. One API key gets twice [`ACQUIRES`], so that
+/// its next commands run while the log syncs.
+pub const REDIS_COMMANDS: SemaphoreLimit = SemaphoreLimit {
+    name: "[Redis tries](#redis-connections) in progress; one API key can use half",
+    capacity: 4 * ACQUIRES.capacity,
+    // Redisson gives up on a command after 3 s.
+    wait_max: Duration::from_secs(2),
+    refusal: Refusal::RateLimited(
+        "this licence sends more tries than this node can serve: poll less often",
     ),
 };
 

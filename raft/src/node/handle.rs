@@ -290,6 +290,12 @@ impl Node {
         self.leading_term().is_some() && !self.inner.keep_alives.is_busy()
     }
 
+    /// Returns `true` if this node's writes spend as long on the network as between regions.
+    pub fn is_distant(&self) -> bool {
+        let health = &self.inner.state.leadership.health;
+        health.is_distant.load(Ordering::Relaxed)
+    }
+
     /// Replicates a release within the limits of `licence`, and returns the state machine's result.
     ///
     /// If this node is the leader and expects the release to succeed, it calls `on_accepted` at the

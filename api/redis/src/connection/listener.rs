@@ -7,6 +7,7 @@ use evermind_lock::names::TenantId;
 use evermind_raft::log_throttle::LogThrottle;
 use tokio_util::sync::CancellationToken;
 
+use super::lanes::Lanes;
 use crate::error::Error;
 use crate::scripts::{Script, ScriptPool};
 use crate::sentinel::Topology;
@@ -15,6 +16,7 @@ pub(crate) struct Listener<B> {
     pub(super) gateway: Gateway<B>,
     pub(super) port: u16,
     pub(super) scripts: ScriptPool,
+    pub(super) lanes: Lanes,
     /// The last id for `CLIENT ID`.
     pub(super) last_id: AtomicI64,
     /// Limits each warning for each tenant.
@@ -28,6 +30,7 @@ impl<B: Backend> Listener<B> {
             gateway,
             port,
             scripts,
+            lanes: Lanes::new(),
             last_id: AtomicI64::new(0),
             warnings: LogThrottle::new(),
             stopping: CancellationToken::new(),

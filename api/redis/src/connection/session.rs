@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use evermind_admission::Priority;
 use evermind_api::{Backend, GatewayClient, Intent, Problem, Socket};
 use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::conditional::TargetState;
@@ -17,16 +18,17 @@ use tokio::time::{Instant, timeout_at};
 
 use super::listener::Listener;
 use super::output::{Close, Output};
+use super::role::Role;
 use super::subscriptions::{Kind, Subscriptions};
 use crate::call::{Body, Call};
 use crate::commands::Command;
 use crate::data::Data;
 use crate::error::{Error, quoted};
 use crate::multi::{Queue, Watched};
-use crate::names::database;
-use crate::resp::{Protocol, Reply, integer, is};
+use crate::names::{database, lock_key};
+use crate::resp::{Frame, Protocol, Reply, integer, is};
 use crate::rounds::{Progress, Rounds};
-use crate::scripts::{SCRIPT_TIMEOUT, Script, parse_sha1, sha1_of};
+use crate::scripts::{SCRIPT_TIMEOUT, Script, Wait, parse_sha1, sha1_of};
 
 /// A value of this many bytes is taken for a random token, which no second client has.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -69,6 +71,35 @@ impl<B: Backend, S: Socket> Session<B, S> {
             script_timeout: SCRIPT_TIMEOUT,
             peers_deadline: Instant::now(),
         }
+    }
+
+    /// Returns the role of a command that has yet to run; `None` if it uses no keys.
+    pub(super) fn role(&self, frame: &Frame<'_>) -> Option<Role> {
+        Role::of(&frame.words, |name| {
+            let key = lock_key(self.database, name).ok()?;
+            self.client.state_of(&key).ok()
+        })
+    }
+
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.queue.is_some()
+    }
+
+    /// Refuses a try that has `waited` without a run. Its reply follows those of the earlier `calls`.
+    pub(super) async fn refuse_try(
+        &mut self,
+        calls: &mut Vec<Call<'_>>,
+        problem: &Problem,
+        waited: Duration,
+    ) -> Result<(), Close> {
+        self.client
+            .count(Intent::Acquire, Some(problem.code()), waited);
+        if calls.is_empty() {
+            return self.output.send(Reply::Error(problem.into())).await;
+        }
+        let body = Body::Invalid(problem.into());
+        calls.push(Call::new(body, self.database, Priority::Normal));
+        Ok(())
     }
 
     /// Decides `calls`, which it empties, and sends their replies.
@@ -191,17 +222,22 @@ impl<B: Backend, S: Socket> Session<B, S> {
         &mut self,
         name: &[u8],
         args: &'a [&'a [u8]],
+        role: Option<Role>,
     ) -> Option<Call<'a>> {
         self.client.tenant()?;
+        let priority = match role {
+            Some(Role::Holder) => Priority::High,
+            Some(Role::Poller) | None => Priority::Normal,
+        };
         let body = if self.queue.is_some() {
             let queue = self
                 .queue
                 .take_if(|_| is(name, "EXEC") && args.is_empty())?;
             Ok(Body::Exec(queue, std::mem::take(&mut self.watched)))
         } else if is(name, "EVALSHA") {
-            self.script_call("evalsha", args).await
+            self.script_call("evalsha", args, priority).await
         } else if is(name, "EVAL") {
-            self.script_call("eval", args).await
+            self.script_call("eval", args, priority).await
         } else if is(name, "WATCH") {
             (!args.is_empty())
                 .then_some(Body::Watch(args))
@@ -212,7 +248,11 @@ impl<B: Backend, S: Socket> Session<B, S> {
                 command => command.map(|command| Body::Command(command, args)),
             }
         };
-        Some(Call::new(body.unwrap_or_else(Body::Invalid), self.database))
+        Some(Call::new(
+            body.unwrap_or_else(Body::Invalid),
+            self.database,
+            priority,
+        ))
     }
 
     /// Executes a command that [`Session::translate`] has not taken, and sends its replies.
@@ -388,6 +428,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
         &mut self,
         command: &'static str,
         words: &'a [&'a [u8]],
+        priority: Priority,
     ) -> Result<Body<'a>, Error> {
         let [script, count, rest @ ..] = words else {
             return Err(Error::Arity(command));
@@ -398,7 +439,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
             "Number of keys can't be greater than number of args",
         ))?;
         let script = if command == "eval" {
-            self.load(script).await?
+            self.load(script, priority).await?
         } else {
             self.find(script).await?.ok_or(Error::NoScript)?
         };
@@ -410,7 +451,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
         let (subcommand, args) = words.split_first().ok_or(Error::Arity("script"))?;
         match (subcommand.to_ascii_lowercase().as_slice(), args) {
             (b"load", [source]) => {
-                let script = self.load(source).await?;
+                let script = self.load(source, Priority::Normal).await?;
                 let reply = Reply::text(script.name());
                 let gateway = &self.listener.gateway;
                 let (licence, _) = self.payer()?;
@@ -452,7 +493,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
     }
 
     /// Keeps a script at this node, if it compiles.
-    async fn load(&mut self, source: &[u8]) -> Result<Script, Error> {
+    async fn load(&mut self, source: &[u8], priority: Priority) -> Result<Script, Error> {
         let payer @ (licence, _) = self.payer()?;
         let gateway = &self.listener.gateway;
         let sha1 = sha1_of(source);
@@ -467,9 +508,11 @@ impl<B: Backend, S: Socket> Session<B, S> {
         let scripts = &self.listener.scripts;
         let began = Instant::now();
         let compiled = scripts
-            .run(payer, self.script_timeout, move |lua| {
-                lua.compile(&copy).map(drop)
-            })
+            .run(
+                payer,
+                Wait::AtMost(self.script_timeout, priority),
+                move |lua| lua.compile(&copy).map(drop),
+            )
             .await;
         self.script_timeout = self.script_timeout.saturating_sub(began.elapsed());
         compiled?.inspect_err(|error| {

@@ -5,10 +5,11 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use evermind_admission::{FairQueue, JobId, Next};
+use evermind_admission::{FairQueue, JobId, Next, Priority};
 use evermind_lock::command::{KeyId, LicenceId};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use super::budget::thread_cpu;
 use super::interpreter::Interpreter;
@@ -16,11 +17,21 @@ use crate::error::Error;
 
 /// Maximum idle interpreters of a node. A new one takes about as long as ten scripts.
 const IDLE_INTERPRETERS_MAX: usize = 256;
-/// Maximum time for which one quantum of a connection waits for all its scripts. The client may be
-/// gone by then, which only the next write can show.
+/// Maximum time for which one quantum of a connection waits for its scripts to begin. The client may
+/// be gone by then, which only the next write can show.
 pub(crate) const SCRIPT_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Job = Box<dyn FnOnce(&Shared) + Send>;
+
+/// The terms on which a job waits for a thread.
+#[derive(Clone, Copy)]
+pub(crate) enum Wait {
+    /// The job begins a call. It is refused unless it starts within this time.
+    AtMost(Duration, Priority),
+    /// The job continues a call, whose earlier work would be lost. It has a high priority, and no
+    /// time limit.
+    ToFinish,
+}
 
 /// The threads that run the Lua scripts of a Redis listener. Dropping the pool ends them.
 ///
@@ -39,6 +50,8 @@ struct Shared {
     has_work: Condvar,
     /// The most recently used is last.
     idle: Mutex<VecDeque<(LicenceId, Interpreter)>>,
+    #[cfg(test)]
+    run_count: Mutex<usize>,
 }
 
 /// A call's job. Dropping it takes the job out of the queue, and frees its arguments.
@@ -75,25 +88,49 @@ impl ScriptPool {
         }
     }
 
+    #[cfg(test)]
+    pub(crate) fn run_count(&self) -> usize {
+        *self.shared.run_count.lock()
+    }
+
     /// Calls `work` with an interpreter of the payer's licence, and charges its CPU time to the payer.
-    /// Fails with `TRYAGAIN` after `timeout`. Unless `work` has begun, it is dropped with the future.
+    /// Fails with `TRYAGAIN` if `work` cannot begin in time. Until it begins, it is dropped with the
+    /// future.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         payer @ (licence, _): (LicenceId, KeyId),
-        timeout: Duration,
+        wait: Wait,
         work: impl FnOnce(&mut Interpreter) -> T + Send + 'static,
     ) -> Result<T, Error> {
         if !self.has_threads {
             return Ok(self.shared.with_interpreter(licence, work));
         }
-        let (sender, receiver) = oneshot::channel();
-        let job = move |shared: &Shared| drop(sender.send(shared.with_interpreter(licence, work)));
-        let _queued = self.shared.push(payer, Box::new(job));
-        let result = tokio::time::timeout(timeout, receiver).await.map_err(|_| {
+        let overloaded = || {
             let reason =
                 "the scripts of this API key or its licence need more than their share of the CPU";
-            Error::Refused("TRYAGAIN", reason.into())
-        })?;
+            Err(Error::Refused("TRYAGAIN", reason.into()))
+        };
+        let priority = match wait {
+            Wait::AtMost(Duration::ZERO, _) => return overloaded(),
+            Wait::AtMost(_, priority) => priority,
+            Wait::ToFinish => Priority::High,
+        };
+        let (sender, mut receiver) = oneshot::channel();
+        let job = move |shared: &Shared| drop(sender.send(shared.with_interpreter(licence, work)));
+        let queued = self.shared.push(payer, priority, Box::new(job));
+        let early = match wait {
+            Wait::AtMost(limit, _) => timeout(limit, &mut receiver).await.ok(),
+            Wait::ToFinish => None,
+        };
+        // In a full queue, every job starts just before its timeout. So the timeout only takes the job
+        // out of the queue, and a job that has started is awaited.
+        let result = match (early, wait) {
+            (Some(result), _) => result,
+            (None, Wait::AtMost(..)) if queued.as_ref().is_some_and(Queued::withdraw) => {
+                return overloaded();
+            }
+            (None, _) => receiver.await,
+        };
         Ok(result.expect("the threads run every job until the pool is dropped"))
     }
 }
@@ -105,23 +142,26 @@ impl Drop for ScriptPool {
     }
 }
 
+impl Queued<'_> {
+    /// Takes the job out of the queue. Returns `false` if it has already left.
+    fn withdraw(&self) -> bool {
+        let Self(shared, id) = self;
+        let job = (shared.queue.lock().as_mut()).and_then(|queue| queue.remove(*id));
+        job.is_some()
+    }
+}
+
 impl Drop for Queued<'_> {
     fn drop(&mut self) {
-        let job = self
-            .0
-            .queue
-            .lock()
-            .as_mut()
-            .map(|queue| queue.remove(self.1));
-        drop(job);
+        self.withdraw();
     }
 }
 
 impl Shared {
-    fn push(&self, payer: (LicenceId, KeyId), job: Job) -> Option<Queued<'_>> {
+    fn push(&self, payer: (LicenceId, KeyId), priority: Priority, job: Job) -> Option<Queued<'_>> {
         let mut guard = self.queue.lock();
         let queue = guard.as_mut()?;
-        let id = queue.push(payer, job, Instant::now());
+        let id = queue.push(payer, priority, job, Instant::now());
         if queue.has_work() {
             self.has_work.notify_one();
         }
@@ -159,6 +199,10 @@ impl Shared {
     ) -> T {
         let mut interpreter = self.take_idle(licence).unwrap_or_else(Interpreter::new);
         let result = work(&mut interpreter);
+        #[cfg(test)]
+        {
+            *self.run_count.lock() += 1;
+        }
         if interpreter.is_reusable() {
             let mut idle = self.idle.lock();
             idle.push_back((licence, interpreter));

@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use evermind_admission::Priority;
 use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::conditional::TargetState;
 use futures_util::FutureExt as _;
@@ -13,6 +14,12 @@ use super::*;
 use crate::error::Error;
 use crate::resp::Reply;
 use crate::transaction::{Transaction, View};
+
+const LONG: Duration = Duration::from_mins(1);
+
+fn within(limit: Duration) -> Wait {
+    Wait::AtMost(limit, Priority::Normal)
+}
 
 fn run(source: &str) -> Result<Reply, Error> {
     let script = Script {
@@ -91,11 +98,10 @@ fn the_numbers_of_a_list_are_converted_within_the_budget() {
 async fn a_stuck_script_blocks_only_its_own_licence() {
     let pool = ScriptPool::start(NonZeroU32::MIN);
     let [stuck, other] = [1, 2].map(|id| (LicenceId(id), KeyId(id)));
-    let long = Duration::from_mins(1);
     let (resume, resumed) = mpsc::sync_channel(1);
-    let (first, ()) = tokio::join!(biased; pool.run(stuck, long, move |_| resumed.recv_timeout(long)), async {
-        assert!(pool.run(stuck, Duration::from_millis(50), |_| ()).await.is_err());
-        assert!(pool.run(other, long, |_| ()).await.is_ok());
+    let (first, ()) = tokio::join!(biased; pool.run(stuck, within(LONG), move |_| resumed.recv_timeout(LONG)), async {
+        assert!(pool.run(stuck, within(Duration::from_millis(50)), |_| ()).await.is_err());
+        assert!(pool.run(other, within(LONG), |_| ()).await.is_ok());
         resume.send(()).unwrap();
     });
     assert_eq!(first, Ok(Ok(())));
@@ -105,20 +111,69 @@ async fn a_stuck_script_blocks_only_its_own_licence() {
 async fn a_call_that_ends_frees_its_queued_work() {
     let pool = ScriptPool::start(NonZeroU32::MIN);
     let payer = (LicenceId(1), KeyId(1));
-    let long = Duration::from_mins(1);
     let (resume, resumed) = mpsc::sync_channel(1);
-    let stuck = pool.run(payer, long, move |_| resumed.recv_timeout(long));
+    let stuck = pool.run(payer, within(LONG), move |_| resumed.recv_timeout(LONG));
     let (first, ()) = tokio::join!(biased; stuck, async {
         let arguments = Arc::new(());
         let call = |timeout| {
             let arguments = Arc::clone(&arguments);
-            pool.run(payer, timeout, move |_| drop(arguments))
+            pool.run(payer, within(timeout), move |_| drop(arguments))
         };
         assert!(call(Duration::from_millis(1)).await.is_err());
         assert_eq!(Arc::strong_count(&arguments), 1, "after a timeout");
-        assert!(call(long).now_or_never().is_none());
+        assert!(call(LONG).now_or_never().is_none());
         assert_eq!(Arc::strong_count(&arguments), 1, "after its caller has left");
         resume.send(()).unwrap();
     });
     assert_eq!(first, Ok(Ok(())));
+}
+
+#[tokio::test]
+async fn holders_and_begun_calls_overtake_new_calls() {
+    let pool = ScriptPool::start(NonZeroU32::MIN);
+    let payer = (LicenceId(1), KeyId(1));
+    let (resume, resumed) = mpsc::sync_channel(1);
+    let (note, order) = mpsc::sync_channel(3);
+    let call = |name, wait| {
+        let note = note.clone();
+        pool.run(payer, wait, move |_| note.send(name).unwrap())
+    };
+    let _ = tokio::join!(
+        biased;
+        pool.run(payer, Wait::ToFinish, move |_| resumed.recv_timeout(LONG)),
+        call("new", within(LONG)),
+        call("begun", Wait::ToFinish),
+        call("holder", Wait::AtMost(LONG, Priority::High)),
+        async { resume.send(()).unwrap() },
+    );
+    assert_eq!(Vec::from_iter(order.try_iter()), ["begun", "holder", "new"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timeout_discards_no_work_that_has_begun() {
+    let pool = ScriptPool::start(NonZeroU32::MIN);
+    let payer = (LicenceId(1), KeyId(1));
+    let (start, started) = mpsc::sync_channel(1);
+    let (resume, resumed) = mpsc::sync_channel(1);
+    let running = pool.run(payer, within(SCRIPT_TIMEOUT), move |_| {
+        start.send(()).unwrap();
+        resumed.recv_timeout(LONG)
+    });
+    let (running, later_run, new) = tokio::join!(
+        biased;
+        async {
+            let mut running = Box::pin(running);
+            assert!(running.as_mut().now_or_never().is_none());
+            started.recv_timeout(LONG).unwrap();
+            running.await
+        },
+        pool.run(payer, Wait::ToFinish, |_| ()),
+        async {
+            let new = pool.run(payer, within(2 * SCRIPT_TIMEOUT), |_| ()).await;
+            resume.send(()).unwrap();
+            new
+        },
+    );
+    assert_eq!((running, later_run), (Ok(Ok(())), Ok(())));
+    assert!(new.is_err());
 }

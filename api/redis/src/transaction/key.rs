@@ -54,6 +54,12 @@ impl BufferedKey {
         self.found == TargetState::Free
     }
 
+    /// Returns `true` if the commands would do the same on `state` at any time.
+    pub(crate) fn is_repeatable_on(&self, state: &TargetState) -> bool {
+        // Only a read of the expiry depends on the clock.
+        self.found == *state && self.detail != Detail::Everything
+    }
+
     /// Returns the condition for the commit. It demands only as much as the call has read of this
     /// key.
     pub(super) fn expected(&self) -> Expected {

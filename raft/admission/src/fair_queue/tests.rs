@@ -25,7 +25,8 @@ impl Thread {
 
     fn push(&mut self, payer: Payer, cost: Duration, count: usize) {
         for _ in 0..count {
-            self.queue.push(payer, (payer, cost), self.now);
+            self.queue
+                .push(payer, Priority::Normal, (payer, cost), self.now);
         }
     }
 
@@ -73,8 +74,8 @@ fn a_licence_leaves_half_of_the_threads_to_the_others() {
 fn a_licence_gets_a_quarter_of_each_core() {
     for (cores, recovery_ms) in [(1, 3_200), (4, 800), (32, 100)] {
         let Thread { mut queue, now } = Thread::new(cores);
-        let [first, second] =
-            [1, 2].map(|key| queue.push(payer(1, key), (payer(1, key), LONG), now));
+        let [first, second] = [1, 2]
+            .map(|key| queue.push(payer(1, key), Priority::Normal, (payer(1, key), LONG), now));
         queue.next(now);
         queue.finish(first, Duration::from_millis(800));
         let resumes = now + Duration::from_millis(recovery_ms).saturating_sub(BURST);
@@ -93,6 +94,24 @@ fn short_jobs_wait_for_as_much_time_of_long_ones_as_they_use() {
         thread.push(payer(1, 1), SHORT, 1_000);
         assert!(thread.others_before(payer(1, 1), 1_000) <= 2);
     }
+}
+
+#[test]
+fn a_high_priority_overtakes_only_the_jobs_of_its_own_key() {
+    let mut thread = Thread::new(64);
+    let [own, other] = [payer(1, 1), payer(1, 2)];
+    thread.push(own, SHORT, 100);
+    thread.push(other, SHORT, 1);
+    for _ in 0..2 {
+        thread
+            .queue
+            .push(own, Priority::High, (own, LONG), thread.now);
+    }
+    let order = [(); 4].map(|()| thread.run_one());
+    assert_eq!(
+        order,
+        [(own, LONG), (other, SHORT), (own, LONG), (own, SHORT)]
+    );
 }
 
 #[test]
@@ -142,7 +161,7 @@ fn a_licence_that_has_paused_saves_up_no_time() {
 fn removed_jobs_and_deleted_keys_leave_a_bounded_trace() {
     let Thread { mut queue, now } = Thread::new(1);
     for key in 0..10 * API_KEYS_PER_LICENCE_MAX as u64 {
-        let id = queue.push(payer(1, key), (payer(1, key), LONG), now);
+        let id = queue.push(payer(1, key), Priority::Normal, (payer(1, key), LONG), now);
         assert!(queue.remove(id).is_some() && queue.remove(id).is_none());
     }
     assert_eq!(queue.next(now), Next::Wait(None));

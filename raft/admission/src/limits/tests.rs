@@ -87,6 +87,7 @@ fn tables() -> String {
         KEEP_ALIVES,
         FORCED_CHANGES,
         BATCH_STARTS,
+        REDIS_COMMANDS,
     ];
     let queues = [LISTINGS, LARGE_READS];
     assert_eq!(

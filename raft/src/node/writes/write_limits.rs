@@ -11,13 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use evermind_admission::limits::{ACQUIRES, FORCED_CHANGES, KEEP_ALIVES, RELEASES};
+use evermind_admission::limits::{ACQUIRES, DISTANT_SCALE, FORCED_CHANGES, KEEP_ALIVES, RELEASES};
 use evermind_admission::{KeyedSemaphore, Permit, Refusal, SemaphoreLimit};
 use evermind_lock::command::{Action, Conditional, KeyId, LicenceId};
-
-/// The factor by which the limits rise if commits cross regions. The same throughput then needs more
-/// operations in flight. In one rack they would only queue ahead of other licences.
-const DISTANT_SCALE: usize = 8;
 
 /// A class of operations, and the index of its semaphore in [`WriteLimits`].
 #[derive(Clone, Copy)]
