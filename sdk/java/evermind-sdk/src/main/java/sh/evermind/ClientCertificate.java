@@ -3,7 +3,6 @@ package sh.evermind;
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
@@ -42,20 +41,17 @@ final class ClientCertificate {
 
   /** Returns key managers that are replaced whenever the files have a new pair that matches. */
   static Reloadable<KeyManager[]> read(Path certFile, Path keyFile) {
-    // The error for a missing file would quote the key.
-    Arguments.require(
-        !(certFile + " " + keyFile).contains("-----BEGIN"),
-        "the certificate file and the key file must be paths, not PEM text");
     Reloadable<List<Certificate>> chain =
-        Reloadable.read("certificate file", certFile, (pem, previous) -> parseChain(pem));
+        Reloadable.read(
+            "certFile or EVERMIND_CERT_FILE", certFile, (pem, previous) -> parseChain(pem));
     Reloadable<EncodedKey> key =
-        Reloadable.read("key file", keyFile, (pem, previous) -> parseKey(pem));
+        Reloadable.read("keyFile or EVERMIND_KEY_FILE", keyFile, (pem, previous) -> parseKey(pem));
     return Reloadable.combine(chain, key, ClientCertificate::keyManagers);
   }
 
-  private static List<Certificate> parseChain(byte[] pem) {
+  private static List<Certificate> parseChain(String pem) {
     List<Certificate> chain = new ArrayList<>();
-    Matcher block = CERTIFICATE.matcher(new String(pem, StandardCharsets.US_ASCII));
+    Matcher block = CERTIFICATE.matcher(pem);
     try {
       var factory = CertificateFactory.getInstance("X.509");
       while (block.find()) {
@@ -68,8 +64,8 @@ final class ClientCertificate {
     return chain;
   }
 
-  private static EncodedKey parseKey(byte[] pem) {
-    Matcher block = PRIVATE_KEY.matcher(new String(pem, StandardCharsets.US_ASCII));
+  private static EncodedKey parseKey(String pem) {
+    Matcher block = PRIVATE_KEY.matcher(pem);
     Arguments.require(block.find(), "it has no unencrypted PEM private key");
     return new EncodedKey(decode(block), block.group("type") == null);
   }

@@ -4,20 +4,22 @@ import java.io.IOException;
 import java.net.InetAddress;
 import java.net.URI;
 import java.net.URISyntaxException;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Locale;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.Callable;
+import java.util.stream.IntStream;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManager;
 import sh.evermind.events.Telemetry;
 import sh.evermind.internal.Arguments;
+import sh.evermind.internal.TextFiles;
 import sh.evermind.internal.http.Reloadable;
 import sh.evermind.internal.http.Secrets;
 import sh.evermind.internal.http.Sender;
@@ -48,23 +50,26 @@ final class Settings {
   String prefix = "";
   String owner;
 
-  /** Checks URLs, and returns them without trailing slashes. */
+  /** Checks URLs, and returns them with a lower-case scheme and without trailing slashes. */
   static List<String> parseEndpoints(List<String> urls) {
     Arguments.require(!urls.isEmpty(), "no endpoint given");
-    return urls.stream().map(url -> parseEndpoint(url.strip())).toList();
+    return IntStream.range(0, urls.size())
+        .mapToObj(i -> parseEndpoint(i + 1, urls.get(i)))
+        .toList();
   }
 
   /** Returns trust managers that accept only the certificates in a PEM file. */
   static Reloadable<TrustManager[]> caFile(Path file) {
-    return Reloadable.read("CA file", file, (pem, previous) -> TlsContexts.trusting(pem));
+    return Reloadable.read(
+        "caFile or EVERMIND_CA_FILE", file, (pem, previous) -> TlsContexts.trusting(pem));
   }
 
   static Reloadable<String> apiKeyFile(Path file) {
-    return Reloadable.read("API key file", file, Settings::parseApiKey);
+    return Reloadable.read("apiKeyFile or EVERMIND_API_KEY_FILE", file, Settings::parseApiKey);
   }
 
-  private static String parseApiKey(byte[] content, String previous) {
-    String key = checkApiKey(new String(content, StandardCharsets.UTF_8).strip());
+  private static String parseApiKey(String content, String previous) {
+    String key = checkApiKey(content.strip());
     return previous != null && isHalfWritten(key, previous) ? previous : key;
   }
 
@@ -92,7 +97,7 @@ final class Settings {
     String missing = "the API key is missing or empty; hint: " + hint;
     return Optional.ofNullable(apiKey)
         .or(() -> variable("EVERMIND_API_KEY").map(key -> Reloadable.of(checkApiKey(key))))
-        .or(() -> variable("EVERMIND_API_KEY_FILE").map(file -> apiKeyFile(Path.of(file))))
+        .or(() -> path("EVERMIND_API_KEY_FILE").map(Settings::apiKeyFile))
         .orElseThrow(() -> new IllegalArgumentException(missing));
   }
 
@@ -150,7 +155,7 @@ final class Settings {
 
   private Reloadable<TrustManager[]> resolveTrust() {
     return Optional.ofNullable(trust)
-        .or(() -> variable("EVERMIND_CA_FILE").map(file -> caFile(Path.of(file))))
+        .or(() -> path("EVERMIND_CA_FILE").map(Settings::caFile))
         .orElse(Reloadable.of(null));
   }
 
@@ -158,8 +163,8 @@ final class Settings {
     if (certificate != null) {
       return certificate;
     }
-    Optional<Path> certFile = variable("EVERMIND_CERT_FILE").map(Path::of);
-    Optional<Path> keyFile = variable("EVERMIND_KEY_FILE").map(Path::of);
+    Optional<Path> certFile = path("EVERMIND_CERT_FILE");
+    Optional<Path> keyFile = path("EVERMIND_KEY_FILE");
     Arguments.require(
         certFile.isPresent() == keyFile.isPresent(),
         "only one of EVERMIND_CERT_FILE and EVERMIND_KEY_FILE is set; hint: set both, or neither");
@@ -168,14 +173,14 @@ final class Settings {
         : Reloadable.of(null);
   }
 
-  private static String parseEndpoint(String url) {
-    if (!isEndpoint(url)) {
-      // A password must not get into a log.
-      String shown =
-          url.replaceFirst("(?s)^(\\w+://)?.*@", "$1...@").replaceFirst("(?s)\\?.*", "?...");
-      String hint = "use http://host:port or https://host:port";
-      throw new IllegalArgumentException("invalid endpoint \"" + shown + "\"; hint: " + hint);
-    }
+  private static String parseEndpoint(int number, String text) {
+    int colon = text.indexOf(':') + 1;
+    String url =
+        (text.substring(0, colon).toLowerCase(Locale.ROOT) + text.substring(colon)).strip();
+    // The message omits the text, which may have a password, or be a misplaced API key.
+    Arguments.require(
+        isEndpoint(url),
+        "invalid endpoint " + number + "; hint: use http://host:port or https://host:port");
     return url.replaceFirst("/+$", "");
   }
 
@@ -192,6 +197,10 @@ final class Settings {
     } catch (URISyntaxException e) {
       return false;
     }
+  }
+
+  private static Optional<Path> path(String name) {
+    return variable(name).map(value -> TextFiles.path(name, value));
   }
 
   private static Optional<String> variable(String name) {

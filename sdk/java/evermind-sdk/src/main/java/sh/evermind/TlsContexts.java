@@ -3,8 +3,8 @@ package sh.evermind;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStream;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
-import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
 import java.security.cert.Certificate;
@@ -15,6 +15,7 @@ import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 import sh.evermind.internal.Arguments;
+import sh.evermind.internal.TextFiles;
 
 /** Creates the TLS context for a CA file and a client certificate. */
 final class TlsContexts {
@@ -37,8 +38,8 @@ final class TlsContexts {
   }
 
   /** Returns trust managers that accept only these certificates. */
-  static TrustManager[] trusting(byte[] pem) {
-    try (InputStream in = new ByteArrayInputStream(pem)) {
+  static TrustManager[] trusting(String pem) {
+    try (InputStream in = new ByteArrayInputStream(pem.getBytes(StandardCharsets.UTF_8))) {
       KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
       store.load(null, null);
       for (Certificate ca : CertificateFactory.getInstance("X.509").generateCertificates(in)) {
@@ -64,7 +65,8 @@ final class TlsContexts {
     String secret = System.getProperty(KEY_STORE + "Password", "");
     char[] password = secret.isEmpty() ? null : secret.toCharArray();
     // A hardware token has no file, and its keys have no password of their own.
-    try (InputStream in = file.equals("NONE") ? null : Files.newInputStream(Path.of(file))) {
+    try (InputStream in =
+        file.equals("NONE") ? null : Files.newInputStream(TextFiles.path(KEY_STORE, file))) {
       KeyStore store =
           provider.isEmpty() ? KeyStore.getInstance(type) : KeyStore.getInstance(type, provider);
       store.load(in, password);
@@ -72,7 +74,7 @@ final class TlsContexts {
       keys.init(store, type.equals("PKCS11") ? null : password);
       return keys.getKeyManagers();
     } catch (IOException | GeneralSecurityException e) {
-      throw new IllegalArgumentException("failed to load " + KEY_STORE + ": " + e, e);
+      throw new IllegalArgumentException("cannot use " + KEY_STORE + ": " + TextFiles.describe(e));
     }
   }
 }

@@ -61,7 +61,8 @@ public final class DevCluster implements AutoCloseable {
     if (IS_SUPERVISED) {
       command.addAll(List.of("/bin/sh", "-c", SUPERVISOR, "sh"));
     }
-    command.add(Objects.requireNonNullElse(System.getenv("EVERMIND_BIN"), "evermind"));
+    String binary = System.getenv().getOrDefault("EVERMIND_BIN", "");
+    command.add(binary.isBlank() ? "evermind" : binary);
     command.addAll(List.of("dev", "--port", "0", "--json"));
     command.addAll(List.of(arguments));
     if (command.stream().noneMatch(word -> word.startsWith("--nodes"))) {

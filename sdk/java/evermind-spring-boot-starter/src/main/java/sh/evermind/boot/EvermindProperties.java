@@ -1,5 +1,6 @@
 package sh.evermind.boot;
 
+import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
@@ -68,14 +69,16 @@ public record EvermindProperties(
     if (StringUtils.hasLength(apiKey)) {
       builder.apiKey(apiKey);
     } else {
-      unlessEmpty(apiKeyFile).map(Path::of).ifPresent(builder::apiKeyFile);
+      unlessEmpty(apiKeyFile)
+          .map(file -> path("api-key-file", file))
+          .ifPresent(builder::apiKeyFile);
     }
-    unlessEmpty(caFile).map(Path::of).ifPresent(builder::caFile);
+    unlessEmpty(caFile).map(file -> path("ca-file", file)).ifPresent(builder::caFile);
     Assert.isTrue(
         StringUtils.hasLength(certFile) == StringUtils.hasLength(keyFile),
         "only one of evermind.cert-file and evermind.key-file is set; hint: set both, or neither");
     if (StringUtils.hasLength(certFile)) {
-      builder.clientCertificate(Path.of(certFile), Path.of(keyFile));
+      builder.clientCertificate(path("cert-file", certFile), path("key-file", keyFile));
     }
     unlessEmpty(prefix).ifPresent(builder::prefix);
     unlessEmpty(owner).ifPresent(builder::owner);
@@ -87,6 +90,15 @@ public record EvermindProperties(
   @Override
   public String toString() {
     return "EvermindProperties" + baseUrl;
+  }
+
+  private static Path path(String property, String value) {
+    try {
+      return Path.of(value);
+    } catch (InvalidPathException e) {
+      // Its message quotes the value, which may be a misplaced secret.
+      throw new IllegalArgumentException("cannot use evermind." + property + ": " + e.getReason());
+    }
   }
 
   private static Optional<String> unlessEmpty(String value) {

@@ -17,6 +17,7 @@ import java.nio.file.Path;
 import java.security.cert.CertificateFactory;
 import java.time.Duration;
 import java.util.List;
+import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -60,6 +61,35 @@ class ClientCertificateTest {
         install(name, ".crt");
         install(name, ".key");
         until(() -> presentedName(evermind).equals("CN=" + name));
+      }
+    } finally {
+      server.stop(0);
+    }
+  }
+
+  @Test
+  void filesMayHaveMarksCrlfAndIndentation(@TempDir Path saved) throws Exception {
+    SelfSigned gateway = SelfSigned.create(saved, "san=ip:127.0.0.1");
+    HttpsServer server = serveClientNames(gateway);
+    String cert = Files.readString(directory.resolve("sec1.crt"));
+    String key = Files.readString(directory.resolve("sec1.key"));
+    List<UnaryOperator<String>> styles =
+        List.of(text -> "\uFEFF" + text.replaceAll("\\R", "\r\n"), text -> text.indent(2));
+    try {
+      for (UnaryOperator<String> style : styles) {
+        String bundle = style.apply(cert) + style.apply(Files.readString(gateway.caFile()));
+        try (Evermind evermind =
+            Evermind.builder()
+                .endpoints("HTTPS://127.0.0.1:" + server.getAddress().getPort())
+                .timeout(Duration.ofSeconds(60))
+                .apiKeyFile(Files.writeString(saved.resolve("api-key"), style.apply("key\n")))
+                .caFile(Files.writeString(saved.resolve("bundle"), bundle))
+                .clientCertificate(
+                    Files.writeString(saved.resolve("cert"), style.apply(cert)),
+                    Files.writeString(saved.resolve("key"), style.apply(key)))
+                .build()) {
+          assertEquals("CN=sec1", presentedName(evermind));
+        }
       }
     } finally {
       server.stop(0);

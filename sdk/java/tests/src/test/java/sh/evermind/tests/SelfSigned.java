@@ -9,6 +9,7 @@ import java.net.InetSocketAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.KeyStore;
+import java.util.Base64;
 import java.util.List;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
@@ -28,7 +29,10 @@ record SelfSigned(KeyStore store, Path storeFile, Path caFile) {
         List.of("-ext", extension, "-keystore", file.toString(), "-storepass", PASSWORD));
     assertEquals(0, keytool.inheritIO().start().waitFor());
     KeyStore store = KeyStore.getInstance(file.toFile(), PASSWORD.toCharArray());
-    Path ca = Files.write(directory.resolve("ca"), store.getCertificate("node").getEncoded());
+    String base64 =
+        Base64.getMimeEncoder().encodeToString(store.getCertificate("node").getEncoded());
+    String pem = "-----BEGIN CERTIFICATE-----\n" + base64 + "\n-----END CERTIFICATE-----\n";
+    Path ca = Files.writeString(directory.resolve("ca"), pem);
     return new SelfSigned(store, file, ca);
   }
 

@@ -3,9 +3,13 @@ package sh.evermind.tests;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Map;
+import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
@@ -19,11 +23,35 @@ class SettingsTest {
   private static final String KEY = "evk_" + "a".repeat(58);
 
   @Test
-  void apiKeyInPlaceOfItsFileIsNotShown() {
+  void wrongFileIsExplainedWithoutItsPath(@TempDir Path directory) throws Exception {
+    Path utf16 = Files.writeString(directory.resolve("key"), KEY, StandardCharsets.UTF_16);
+    Map<String, Consumer<Path>> options =
+        Map.of(
+            "EVERMIND_API_KEY_FILE", Evermind.builder()::apiKeyFile,
+            "EVERMIND_CA_FILE", Evermind.builder()::caFile,
+            "EVERMIND_CERT_FILE", file -> Evermind.builder().clientCertificate(file, file));
+    Map<Path, String> causes =
+        Map.of(
+            Path.of("chosen-by-an-operator"),
+            "NoSuchFile",
+            Path.of("/dev/zero"),
+            "larger than 4 MiB",
+            utf16,
+            "UTF-16");
+    options.forEach((variable, option) ->
+        causes.forEach((file, cause) -> {
+          var error = assertThrows(IllegalArgumentException.class, () -> option.accept(file));
+          String text = error + " " + error.getCause();
+          assertTrue(text.contains(variable) && text.contains(cause), text);
+          assertFalse(text.contains(file.toString()), text);
+        }));
+  }
+
+  @Test
+  void secretInPlaceOfAnEndpointIsNotShown() {
     var error =
-        assertThrows(
-            IllegalArgumentException.class, () -> Evermind.builder().apiKeyFile(Path.of(KEY)));
-    assertFalse((error + " " + error.getCause()).contains(KEY));
+        assertThrows(IllegalArgumentException.class, () -> Evermind.builder().endpoints(KEY));
+    assertFalse(error.getMessage().contains(KEY));
   }
 
   @Test

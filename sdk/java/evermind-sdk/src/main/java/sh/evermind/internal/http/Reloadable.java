@@ -1,7 +1,5 @@
 package sh.evermind.internal.http;
 
-import java.io.IOException;
-import java.io.InputStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -10,14 +8,13 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BiFunction;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
+import sh.evermind.internal.TextFiles;
 import sh.evermind.internal.runtime.Moment;
 
 /** A setting that may come from a file, which is then read again when it changes. Thread-safe. */
 public final class Reloadable<T> {
   /** The least time between two checks of the source, so that most requests read no file. */
   private static final Duration CHECK_INTERVAL = Duration.ofSeconds(1);
-
-  private static final int BYTES_MAX = 4 << 20;
 
   /** Returns the value for the present input, or throws {@link IllegalArgumentException}. */
   private final UnaryOperator<T> update;
@@ -36,18 +33,15 @@ public final class Reloadable<T> {
   }
 
   /**
-   * Reads a file. The parser also gets the previous value, or null. Like the parser, it throws
-   * {@link IllegalArgumentException} if that fails.
+   * Reads the text file of the setting {@code name}. The parser also gets the previous value, or
+   * null. Like the parser, it throws {@link IllegalArgumentException} if that fails.
    */
-  public static <T> Reloadable<T> read(String name, Path file, BiFunction<byte[], T, T> parser) {
+  public static <T> Reloadable<T> read(String name, Path file, BiFunction<String, T, T> parser) {
     Objects.requireNonNull(file, "file");
     try {
-      return derive(readFile(file), () -> readAgain(file), parser);
-    } catch (IOException | IllegalArgumentException e) {
-      // The path may be the API key itself, in the wrong variable.
-      Secrets secrets = new Secrets(null, null);
-      String message = secrets.redact("failed to read the " + name + " " + file + ": " + e);
-      throw new IllegalArgumentException(message, secrets.appearIn(e) ? null : e);
+      return derive(TextFiles.read(file), () -> readAgain(file), parser);
+    } catch (IllegalArgumentException e) {
+      throw new IllegalArgumentException("cannot use " + name + ": " + e.getMessage(), e);
     }
   }
 
@@ -88,7 +82,7 @@ public final class Reloadable<T> {
         parser.apply(first, null),
         previous -> {
           S input = source.get();
-          if (input == null || Objects.deepEquals(input, parsed.get())) {
+          if (input == null || input.equals(parsed.get())) {
             return previous;
           }
           T next = parser.apply(input, previous);
@@ -97,18 +91,8 @@ public final class Reloadable<T> {
         });
   }
 
-  private static byte[] readAgain(Path file) {
-    try {
-      // Opening a pipe again would block.
-      return Files.isRegularFile(file) ? readFile(file) : null;
-    } catch (IOException e) {
-      return null;
-    }
-  }
-
-  private static byte[] readFile(Path file) throws IOException {
-    try (InputStream in = Files.newInputStream(file)) {
-      return in.readNBytes(BYTES_MAX);
-    }
+  private static String readAgain(Path file) {
+    // Opening a pipe again would block.
+    return Files.isRegularFile(file) ? TextFiles.read(file) : null;
   }
 }
