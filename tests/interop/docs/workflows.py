@@ -1,10 +1,12 @@
 """Tests whole workflows from the code blocks of the manual, on a cluster with TLS: see README.md."""
 
+import shlex
 import sys
 import time
 from contextlib import ExitStack
 
 from ..support.entry import start_suite, to_repeat
+from .page import read
 from .reader import Reader
 
 DEPLOY = "docs/operate/deploy.md"
@@ -44,6 +46,21 @@ def incident(reader):
     reader.check(f"evermind lock history deploy/production --json | jq -r '{admitted}'", "rollback")
 
 
+def cron(reader):
+    entry, environment = (block.text for block in read("docs/guides/cron-job.md").blocks[:2])
+    environment = environment.replace("/etc/reports", ".").replace("/usr/local/bin", "../bin")
+    command = entry.split(maxsplit=5)[5].replace("/etc/reports", ".")
+    reader.follow(DEPLOY, "5. Connect an application")
+    reader.check(f"printf %s {shlex.quote(environment)} > environment")
+    reader.check("printf '#!/bin/sh\\necho built' > ../bin/build-report; chmod +x ../bin/build-report")
+    # Cron passes on none of the shell's variables, and its user has no context.
+    run = f"env -i HOME=/nonexistent sh -c {shlex.quote(command)}"
+    reader.check(run, "built")
+    reader.check(run, "")
+    reader.check("sed -i /EVERMIND_CA_FILE/d environment")
+    reader.check(f"{run} || echo failed", "… certificate … failed")
+
+
 def operations(reader):
     def wait_for(query):
         reader.check(f"""until promtool query instant http://127.0.0.2:9090 "{query}" | grep '=>'; do sleep 1; done""")
@@ -69,7 +86,7 @@ def operations(reader):
     reader.follow(DEPLOY, "Next")
 
 
-WORKFLOWS = {"incident": incident, "operations": operations}
+WORKFLOWS = {"cron": cron, "incident": incident, "operations": operations}
 
 
 def main():

@@ -46,7 +46,7 @@ class Project:
 
     def __init__(self, stack, system, definition):
         self._stack, self._system, self._definition = stack, system, definition
-        self._environment = Cluster(stack, nodes=1).environment
+        self._environment = Cluster(stack, nodes=1, uses_tls=True).environment
         self.directory = log_directory(stack, "pipeline")
         for folder in ("bin", "repository"):
             (self.directory / folder).mkdir()

@@ -16,6 +16,9 @@ from pathlib import Path
 
 from ...support.process import TIMEOUT_S, until
 
+# The file in which the manual's runners have the certificate of the cluster's CA.
+CA_FILE = "/etc/ssl/evermind-ca.crt"
+
 
 def only(mapping, *keywords):
     unknown = mapping.keys() - set(keywords)
@@ -67,6 +70,9 @@ class Pipeline:
 
     def _shell(self, script, variables, can_be_cancelled):
         """Runs a script to its end, and returns whether it has succeeded."""
+        # The job finds the CA only if the pipeline names it, and not through the context of `evermind dev`.
+        ca_file = self._environment["EVERMIND_CA_FILE"] if variables.get("EVERMIND_CA_FILE") == CA_FILE else ""
+        variables = variables | {"EVERMIND_CA_FILE": ca_file, "XDG_RUNTIME_DIR": str(self._directory)}
         with open(self._directory / "jobs.log", "a") as log:
             print(f"$ {script}", file=log, flush=True)
             # A test in the background of a shell would pass on an ignored SIGINT.
@@ -184,7 +190,7 @@ class GitLab(Pipeline):
     FILE = ".gitlab-ci.yml"
 
     def plan(self):
-        assert list(self._definition) == ["default", "plan", "apply", "discard"]
+        assert list(self._definition) == ["variables", "default", "plan", "apply", "discard"]
         only(self._definition["default"], "after_script")
         self._job("plan")
 
@@ -215,11 +221,13 @@ class GitLab(Pipeline):
         for need in job.get("needs", []):
             for path, content in self._artifacts[need].items():
                 (self._workspace / path).write_bytes(content)
+        variables = self._definition["variables"]
         # GitLab adds commands after the script, so the shell never replaces itself with the last line.
-        is_success = self._shell("\n".join([*job["script"], ":"]), {"CI_JOB_STATUS": "running"}, True)
+        is_success = self._shell("\n".join([*job["script"], ":"]), variables | {"CI_JOB_STATUS": "running"}, True)
         status = "canceled" if self._cancelled.is_set() else "success" if is_success else "failed"
         # GitLab would only warn of this failure.
-        assert self._shell("\n".join(job["after_script"]), {"CI_JOB_STATUS": status}, False), "the cleanup failed"
+        variables = variables | {"CI_JOB_STATUS": status}
+        assert self._shell("\n".join(job["after_script"]), variables, False), "the cleanup failed"
         if status == "success":
             paths = job.get("artifacts", {}).get("paths", [])
             self._artifacts[name] = {path: (self._workspace / path).read_bytes() for path in paths}
