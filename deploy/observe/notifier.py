@@ -19,9 +19,12 @@ from typing import Any
 
 type Json = dict[str, Any]
 
-WEBHOOK = os.environ.get("WEBHOOK_URL") or sys.exit("error: WEBHOOK_URL is not set")
+WEBHOOK = os.environ.get("WEBHOOK_URL", "").strip()
+# The URL is a secret, and urllib's error would quote a malformed one.
+if not re.fullmatch(r"(?ai)https?://[\w.:\[\]-]+([/?][!-~]*)?", WEBHOOK):
+    sys.exit("error: WEBHOOK_URL is not set to a URL of the form https://HOST/PATH")
 PREFIX = "--prefix=" + os.environ.get("LOCK_PREFIX", "")
-MAX_WAIT_MS = 1000 * int(os.environ.get("MAX_WAIT_SECONDS", "180"))
+MAX_WAIT_MS = 1000 * int(os.environ.get("MAX_WAIT_SECONDS", "").strip() or "180")
 TYPES = "queued,granted,wait_ended,released,finished,expired,force_released,frozen"
 FILE = Path("notifier.json")
 
@@ -147,6 +150,6 @@ def follow() -> None:
                 save(cursor=event.get("cursor"), clusterMs=at_ms)
 
 
-save(**json.loads(FILE.read_text()) if FILE.exists() else {})
+save(**json.loads(FILE.read_bytes()) if FILE.exists() else {})
 while True:
     follow()

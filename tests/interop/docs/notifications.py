@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
 from ..support.entry import start_suite, to_repeat
-from ..support.process import read_line, until
+from ..support.process import ROOT, read_line, run, until
 from .chat import MARKUP
 from .shell import matches
 from .team import Team
@@ -65,7 +65,7 @@ def healthy(team: Team, seconds: int) -> None:
     # The freeze comes first, because a new freeze is worth a message.
     team.run("freeze add --prefix cron/frozen --reason sale --tenant default")
     team.start_alertmanager()
-    notifier = team.start_notifier()
+    notifier = team.start_notifier(MAX_WAIT_SECONDS="")
     team.start("lock run cron/frozen --wait forever -- true")
     team.start("lock run cron/frozen-too free --wait forever -- true")
     candidates = [team.start("elect primary -- sleep infinity")]
@@ -154,6 +154,12 @@ def notifier(team: Team, _seconds: int) -> None:
         for message in expected:
             chat.await_message(message)
         assert len(chat.messages()) == len(expected), chat.messages()
+
+    # A malformed URL is refused at once, and is not shown.
+    program = ROOT / "deploy/observe/notifier.py"
+    options = {"cwd": team.directory, "env": {"WEBHOOK_URL": "chat.example/secret"}}
+    refusal = run(sys.executable, program, check=False, **options).stderr
+    assert "WEBHOOK_URL" in refusal and "secret" not in refusal, refusal
 
     # 1. Each kind of message, beside a standby and waiters behind a freeze.
     last_ms, process = 0, start()
