@@ -27,8 +27,9 @@ func TestReadmeLeadsFromAnEmptyProjectToALock(t *testing.T) {
 	if lines := strings.Count(body, "\n") - 1; lines > 10 {
 		t.Errorf("main has %d lines", lines)
 	}
+	install := "go mod init example.com/first\ngo mod edit -replace evermind.sh/evermind=\"$EVERMIND/sdk/go\"\ngo mod tidy\n"
 	// -race reuses the packages that were compiled for this test.
-	shell := exec.Command("sh", "-ec", blocks(readme, "sh")[0]+"go run -race .\ngo list -m all")
+	shell := exec.Command("sh", "-ec", install+"go run -race .\ngo list -m all")
 	shell.Dir = t.TempDir()
 	shell.Env = append(append(os.Environ(), server.Env()...), "EVERMIND="+must(filepath.Abs("../../..")))
 	expect(t, os.WriteFile(filepath.Join(shell.Dir, "main.go"), []byte(program), 0o600), nil)

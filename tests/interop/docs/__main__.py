@@ -50,10 +50,9 @@ class Runner:
         clients = {client for run in runs for client in run.clients}
         self._paths = {client: project.prepare(client, self._directory / client) for client in clients}
         self._database = Database(stack) if any(run.has_database for run in runs) else None
-        self._clone = project.copy_clone(self._directory / "clone") if arguments.nightly else ROOT
         if any(block.nightly and "mvn" in block.text for run in runs for block in run.steps):
             install = "mvn --quiet install -DskipTests -pl evermind-sdk,evermind-junit -am"
-            output(*install.split(), cwd=self._clone / "sdk/java")
+            output(*install.split(), cwd=ROOT / "sdk/java")
         self.is_stopping = False
 
     def run(self, number, run):
@@ -82,7 +81,7 @@ class Runner:
             paths += self._paths[client]
         environment = Cluster(stack, nodes=1).environment if run.page.has_cluster else clean_environment(directory)
         environment["PATH"] = os.pathsep.join([*map(str, paths), os.environ["PATH"]])
-        environment |= {"EVERMIND": str(self._clone), "TMPDIR": str(directory)}
+        environment |= {"EVERMIND": str(ROOT), "TMPDIR": str(directory)}
         environment["EVERMIND_WORKER_THREADS"] = worker_threads(0)
         # Without cached bytecode, every Python program would compile the client again.
         environment.pop("PYTHONDONTWRITEBYTECODE", None)

@@ -42,12 +42,3 @@ def _quick_java(directory):
         (directory / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
         (directory / name).chmod(0o755)
     return directory
-
-
-def copy_clone(directory):
-    """Copies the clients without their builds, so that a page can install them as from a new clone."""
-    for name in output("git", "ls-files", "sdk", cwd=ROOT).splitlines():
-        if (ROOT / name).exists():
-            (directory / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(ROOT / name, directory / name)
-    return directory

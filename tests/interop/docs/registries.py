@@ -24,15 +24,15 @@ FETCH = re.compile(
 )
 # A package with or without a version or extras. A path, such as `./evermind` or `evermind-1.tgz`, is none.
 NAME = re.compile(r"(@evermind-sh/[\w-]+|evermind\.sh/[\w./-]+|evermind(?:[-_][a-z]+)*)([@=<>~:\[].*)?")
-LOCAL_FLAGS = {"--no-index", "--path"}
+LOCAL_FLAGS = {"--git", "--no-index", "--path"}
 # Deno's specifiers, registries' pages, CDNs, and images or charts in public registries.
 ADDRESS = re.compile(
     r"(?:\b(?:npm|jsr):|(?:esm\.sh|unpkg\.com|jsdelivr\.net/npm|npmjs\.com/package|pypi\.org/project)/)@?evermind"
     r"|(?:ghcr\.io|docker\.io|quay\.io)/[\w/-]*evermind"
 )
 MAVEN_COORDINATES = re.compile(r"<groupId>sh\.evermind<|\bsh\.evermind:")
-# Maven asks Central for an artifact that is not installed. The tutorial has the command that installs it.
-MAVEN_INSTALL = re.compile(r"\bmvn .*sdk/java.* install\b|first-lock\.md#(?:use-a-client-library|java)")
+# Maven asks Central for an artifact that no other repository has. The installation page adds one.
+MAVEN_INSTALL = re.compile(r"<url>.*third_party/maven<|install\.md#java")
 
 
 def fetched(line):
@@ -55,9 +55,9 @@ def problems(text):
         if continued:
             continue
         for name in fetched(line):
-            yield number, f"this fetches `{name}` from a registry; hint: install it from a clone"
+            yield number, f"this fetches `{name}` from a registry; hint: link to docs/start/install.md"
         if MAVEN_COORDINATES.search(line) and not has_maven_install:
-            yield number, "Maven would fetch `sh.evermind` from a registry; hint: show `mvn -f sdk/java install`"
+            yield number, "Maven would fetch `sh.evermind` from a registry; hint: link to install.md#java"
 
 
 def check():
