@@ -564,6 +564,11 @@ packages: _packaged
     bash deploy/packages/smoke.sh {{ quote(target / "packages") }}
     cargo-zigbuild check --locked --package evermind --target aarch64-apple-darwin
 
+# The installation page, from Git and from packages, in projects that have left their clone behind
+[group("nightly")]
+installation: _debug
+    {{ with_debug }} python3 -m tests.interop.docs.installation
+
 # The README's two commands in a clean clone, as an ordinary user (root)
 [group("nightly")]
 clean-clone:
