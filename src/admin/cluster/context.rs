@@ -98,11 +98,14 @@ pub(super) fn follow(
     Contexts::update(|all| {
         let context = all.get_mut(name)?;
         follow_list(&mut context.urls, cluster, |m| &m.http, came, left);
-        let votes = |id: &u64| {
-            let mut members = cluster.members.iter();
-            !left.is_empty() || members.any(|m| m.id == *id && m.wanted == WantedRole::Voter)
-        };
-        let voters: Vec<_> = came.iter().copied().filter(votes).collect();
+        // A learner is no initial member, so `add_voters` has not listed its name.
+        let nodes = context.nodes.iter().filter_map(|node| node.parse().ok());
+        let names: Vec<_> = nodes
+            .map(|node: PeerAddress| node.host.to_string())
+            .collect();
+        let votes = |m: &&MemberInfo| !left.is_empty() || names.contains(&m.name);
+        let voters = cluster.members.iter().filter(votes).map(|m| m.id);
+        let voters: Vec<_> = voters.filter(|id| came.contains(id)).collect();
         follow_list(&mut context.nodes, cluster, |m| &m.peer, &voters, left);
         Ok(())
     })

@@ -104,6 +104,7 @@ impl Operator<'_> {
                 let role = (WantedRole::Voter, None);
                 self.change(id, role, false, change.timeout).await?;
                 context::add_voters(self.context, &select::name_of(&cluster, id))?;
+                context::follow(self.context, &cluster, &[id], &[])?;
                 format!("{} is a voter", self.label(id))
             }
             Command::Demote {
