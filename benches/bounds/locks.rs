@@ -46,7 +46,7 @@ pub(crate) fn acquire_as_api_keys_expire(w: &mut World) -> Action {
     acquire_starts_32_grants(w)
 }
 
-/// As [`acquire_as_api_keys_expire`], and each of the waits' 2,048 keys is in a full shard.
+/// As [`acquire_as_api_keys_expire`], and the hashed maps have full shards.
 pub(crate) fn acquire_in_full_cluster(w: &mut World) -> Action {
     w.fills.push(|w| w.fill_cluster(false));
     acquire_as_api_keys_expire(w)

@@ -113,7 +113,7 @@ impl State {
         Self {
             now_ms: 0,
             wall_ms: 0,
-            locks: Locks::new(hash_key),
+            locks: Locks::new(),
             attachments: Attachments::default(),
             requests: Requests::new(hash_key),
             node_records: NodeRecords::default(),

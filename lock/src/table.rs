@@ -36,6 +36,7 @@ pub use deadlocks::{
 pub use read::AttachmentState;
 pub use restored::Restoration;
 pub use snapshot::{RestoreError, TableView};
+pub use warnings::WaitSearch;
 
 /// The log index, term and timestamps of the log entry to apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -354,7 +355,7 @@ impl LockTable {
                 "{holder} has a description but neither holds nor awaits the lock"
             );
         }
-        for (resource, lock) in state.locks.records().iter() {
+        for (ref resource, lock) in state.locks.records().iter() {
             let limit = lock.grants.mode().and_then(LockMode::limit);
             ensure!(
                 limit.is_none_or(|limit| lock.grants.permits() <= limit.into())

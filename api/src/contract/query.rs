@@ -84,6 +84,7 @@ impl TryFrom<LocksParameters> for LocksQuery {
                     prefix: prefix.unwrap_or_default(),
                     search: given.search,
                     is_closed_only: given.closed,
+                    long_except: None,
                     has_queues: given.waiters,
                 },
                 after: cursor.map(after).transpose()?,
@@ -134,6 +135,17 @@ pub(crate) struct BlockersQuery {
 pub(crate) struct FreezesQuery {
     pub(crate) key: Option<Key>,
     pub(crate) prefix: Option<String>,
+    #[serde(default = "linearizable", deserialize_with = "consistency")]
+    pub(crate) consistency: Consistency,
+}
+
+/// The query of `GET /admin/freezes`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AllFreezesQuery {
+    /// The last tenant of the previous page.
+    #[serde(rename = "cursor")]
+    pub(crate) after: Option<TenantId>,
     #[serde(default = "linearizable", deserialize_with = "consistency")]
     pub(crate) consistency: Consistency,
 }
@@ -213,6 +225,8 @@ impl ForceQuery {
 pub(crate) struct LicencesQuery {
     #[serde(default, rename = "cursor", deserialize_with = "licence_cursor")]
     pub(crate) after: Option<LicenceId>,
+    #[serde(default, rename = "keys")]
+    pub(crate) has_keys: bool,
     #[serde(default, deserialize_with = "search")]
     pub(crate) search: Search,
     #[serde(default = "linearizable", deserialize_with = "consistency")]

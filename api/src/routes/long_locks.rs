@@ -1,13 +1,13 @@
 //! Lists the long locks of a deleted API key or a revoked licence, which no client may be left to
 //! release.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::body::Body;
 use evermind_lock::command::{KeyId, LicenceId};
-use evermind_lock::limits::LEASE_MS_MAX;
 use evermind_lock::names::TenantId;
-use evermind_lock::view::{LockView, PageSize};
+use evermind_lock::view::{LockFilter, LockView, PageSize};
 use evermind_protocol::DeletedApiKey;
 use evermind_raft::api::Consistency::Stale;
 use http::Response;
@@ -15,12 +15,11 @@ use http::Response;
 use crate::backend::Backend;
 use crate::contract::encode::json;
 use crate::contract::lock_replies::lock_info;
-use crate::contract::query::PAGE_MAX;
 use crate::request::state::AppState;
 use crate::request::timeout::poll_or_timeout;
 
 const LISTED_MAX: usize = 100;
-/// Bounds the search in a large tenant, so that the client does not time out.
+/// Bounds the search on an overloaded node, so that the client does not time out.
 const SEARCH_MAX: Duration = Duration::from_secs(2);
 
 /// Replaces the response `deleted` by a list of the long locks of `key`, or else of the whole
@@ -69,29 +68,29 @@ async fn search<B: Backend>(
     is_orphan: &(dyn Fn(KeyId) -> bool + Sync),
     found: &mut Vec<LockView>,
 ) -> bool {
-    let size = PageSize::listing(PAGE_MAX);
+    let size = PageSize::listing(LISTED_MAX + 1);
     let mut after = None;
-    // This node has applied the change, so its table has every such grant.
-    while let Ok((page, _)) = state
-        .backend
-        .list(
-            Stale,
-            Some(licence),
-            tenant,
-            "".into(),
-            after.as_ref(),
-            size,
-        )
-        .await
-    {
-        found.extend(page.locks.into_iter().filter(|lock| {
-            let grant = lock.oldest();
-            grant.expires_in_ms > LEASE_MS_MAX && grant.api_key.is_some_and(is_orphan)
-        }));
+    // The API keys that have turned out to have a client. Later pages pass over their locks.
+    let mut others = BTreeSet::new();
+    loop {
+        let filter = LockFilter {
+            long_except: Some(others.clone()),
+            ..LockFilter::default()
+        };
+        // This node has applied the change, so its table has every such grant.
+        let page = (state.backend).list(Stale, Some(licence), tenant, filter, after.as_ref(), size);
+        let Ok((page, _)) = page.await else {
+            return false;
+        };
+        for lock in page.locks {
+            match lock.oldest().api_key {
+                Some(acquirer) if is_orphan(acquirer) => found.push(lock),
+                other => others.extend(other),
+            }
+        }
         after = page.next_after;
         if after.is_none() || found.len() > LISTED_MAX {
             return found.len() <= LISTED_MAX;
         }
     }
-    false
 }

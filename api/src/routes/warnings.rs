@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::licence::FoundKey;
-use evermind_lock::table::LockTable;
+use evermind_lock::table::{LockTable, WaitSearch};
 use evermind_lock::warning::{Expiry, LongWait};
 use evermind_protocol::{self as protocol, Warnings};
 use evermind_raft::api::Consistency;
@@ -108,26 +108,18 @@ pub(super) async fn longest_wait<B: Backend>(
     let payer = caller.map(|key| key.licence);
     let now_ms = state.backend.now_ms(Clock::Current);
     let ended = &state.events.statistics.ended_waits;
-    let mut longest = ended.longest(own, prefix, now_ms);
-    let search = async {
-        let list = || state.find_local(|table| Some(table.tickets(own)));
-        let waits = state.time_budget.begin_exclusive(payer, list).await;
-        let mut waits = waits.unwrap_or_default();
-        waits.retain(|(_, lock)| lock.key.as_str().starts_with(prefix));
-        // Tickets rise with time, so the first step nearly always finds the result.
-        waits.sort_unstable_by_key(|(ticket, _)| *ticket);
-        for waits in waits.chunks(WAITERS_PER_STEP) {
-            let step = |table: &LockTable| {
-                for wait in waits {
-                    let above_ms = longest.as_ref().map_or(0, |wait| wait.waited_ms);
-                    longest = table.long_wait(wait, now_ms, above_ms).or(longest.take());
-                }
-                Some(())
-            };
-            let step = || state.find_local(step);
-            state.time_budget.run_exclusive(payer, step).await;
+    let mut search = WaitSearch::new(own, prefix, now_ms);
+    search.longest = ended.longest(own, prefix, now_ms);
+    let steps = async {
+        let mut step = || {
+            let step = |table: &LockTable| Some(table.search_waits(&mut search, WAITERS_PER_STEP));
+            state.find_local(step).unwrap_or(true)
+        };
+        let mut is_complete = state.time_budget.begin_exclusive(payer, &mut step).await;
+        while !is_complete {
+            is_complete = state.time_budget.run_exclusive(payer, &mut step).await;
         }
     };
-    let _ = timeout(SEARCH_TIME, search).await;
-    longest
+    let _ = timeout(SEARCH_TIME, steps).await;
+    search.longest
 }

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use crate::support::fake::Answer;
+use crate::support::fixtures::ACME;
 use crate::support::script::{API_KEY, LICENCE_KEY};
 use crate::support::server::Server;
 
@@ -157,6 +158,24 @@ async fn deleting_a_key_lists_its_own_long_locks() {
             assert_eq!(reply.json()["complete"], count <= 100);
         }
     }
+}
+
+#[tokio::test]
+async fn deleting_a_key_does_not_page_through_the_other_locks() {
+    let server = Server::start(Answer::Apply).await;
+    let (deleted, other) = (long_lease_key(&server).await, long_lease_key(&server).await);
+    (0..3_000).for_each(|number| server.fake.claim(ACME, &format!("short/{number}"), "u"));
+    let long = |key: String| json!({"key": key, "noExpiry": true});
+    for number in 0..250 {
+        let body = long(format!("other/{number}"));
+        assert_eq!(server.lock("acquire", &other, body).await.status, 200);
+    }
+    server.lock("acquire", &deleted, long("z".into())).await;
+    let path = "/admin/licences/lic_4/keys/key_3";
+    let reply = server.admin("DELETE", path, None).await.json();
+    assert_eq!(reply["longLocks"][0]["key"], "z");
+    assert_eq!(reply["complete"], true);
+    assert_eq!(server.fake.state.borrow().listings.len(), 2);
 }
 
 #[tokio::test]

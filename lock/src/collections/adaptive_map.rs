@@ -120,6 +120,23 @@ impl<K: Ord + Clone, V: Clone, const WIDTH: usize> AdaptiveMap<K, V, WIDTH> {
         })
     }
 
+    /// Consumes the map, and returns its entries in order. Lets go of each node once it is read, so
+    /// that writes to a clone need not copy that node.
+    pub(crate) fn into_entries(self) -> impl Iterator<Item = (K, V)> {
+        let mut unread = vec![Arc::new(self)];
+        let lists = std::iter::from_fn(move || {
+            loop {
+                match Arc::unwrap_or_clone(unread.pop()?) {
+                    Self::List(list) => return Some(list),
+                    Self::Tree { children, .. } => {
+                        unread.extend(children.into_iter().rev().map(|(_, child)| child));
+                    }
+                }
+            }
+        });
+        lists.flatten()
+    }
+
     /// Calls `keep` on every entry in order, and removes those for which it returns `false`.
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
         self.retain_below(&mut keep);

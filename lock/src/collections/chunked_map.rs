@@ -44,6 +44,14 @@ impl<V> ChunkedMap<V> {
         self.chunks.values().flatten()
     }
 
+    /// Returns the entries from `start` on.
+    pub(crate) fn iter_from(&self, start: At) -> impl Iterator<Item = &(At, V)> {
+        let first = self.chunks.range(..=start).next_back();
+        let chunks = self.chunks.range(first.map_or(start, |(at, _)| *at)..);
+        let entries = chunks.flat_map(|(_, chunk)| chunk);
+        entries.skip_while(move |(at, _)| *at < start)
+    }
+
     pub(crate) fn first(&self) -> Option<(At, &V)> {
         let (_, chunk) = self.chunks.first_key_value()?;
         chunk.first().map(|(at, value)| (*at, value))
@@ -195,6 +203,7 @@ mod tests {
                 prop_assert_eq!(map.first(), tree.first_key_value().map(|(at, number)| (*at, number)));
             }
             prop_assert!(map.iter().map(|(at, value)| (at, value)).eq(&tree));
+            prop_assert!(map.iter_from((20, 20)).map(|(at, value)| (at, value)).eq(tree.range((20, 20)..)));
             let fits = |chunk: &Vec<_>| (1..=CHUNK_LEN).contains(&chunk.len());
             prop_assert!(map.chunks.values().all(fits));
             // The order in which the entries were added does not matter.

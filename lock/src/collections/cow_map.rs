@@ -2,12 +2,11 @@
 //! copies one group's pointers and one shard.
 
 use std::hash::{BuildHasher as _, Hasher as _};
-use std::ops::Bound;
 use std::sync::Arc;
 
 use ahash::RandomState;
 
-use super::adaptive_map::{AdaptiveMap, Entries};
+use super::adaptive_map::AdaptiveMap;
 use super::bitmap::Bitmap;
 
 const GROUPS: usize = Bitmap::BITS;
@@ -15,7 +14,7 @@ const GROUPS: usize = Bitmap::BITS;
 const SHARDS_PER_GROUP: usize = Bitmap::BITS;
 
 /// Number of shards: about 60 entries each at 1,000,000 entries.
-pub(crate) const SHARDS: usize = GROUPS * SHARDS_PER_GROUP;
+const SHARDS: usize = GROUPS * SHARDS_PER_GROUP;
 
 /// Maximum number of entries that a shard stores as a single sorted list; a larger shard becomes a
 /// tree of such lists. The lists must be short: one log entry can copy 2,000 of them, and each
@@ -160,24 +159,6 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         Arc::make_mut(&mut group.shards[at.shard]).get_mut(key)
     }
 
-    /// Calls `change` with a key's value, or with a default value if the key is absent. `change`
-    /// returns a result, and `true` to keep the entry. Returns that result, whether the key existed
-    /// before the call, and whether it exists afterwards.
-    pub(crate) fn alter<T>(
-        &mut self,
-        key: &K,
-        change: impl FnOnce(&K, &mut V) -> (T, bool),
-    ) -> (T, bool, bool)
-    where
-        V: Default,
-    {
-        self.change(&ShardPosition::of(key, self.hash_key), |shard| {
-            let altered = shard.alter(key, change);
-            let (_, before, after) = altered;
-            (altered, isize::from(after) - isize::from(before))
-        })
-    }
-
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.change(&ShardPosition::of(&key, self.hash_key), |shard| {
             let before = shard.insert(key, value);
@@ -217,25 +198,5 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
                 .map(|(key, value)| (key.clone(), value.clone()));
             entries.collect::<Vec<_>>()
         })
-    }
-
-    /// Returns one iterator per shard over the entries from `start` on, each in key order.
-    pub(crate) fn shards_from(
-        &self,
-        start: Bound<&K>,
-    ) -> impl Iterator<Item = Entries<'_, K, V, SHARD_WIDTH>> {
-        self.shards().map(move |shard| shard.iter_from(start))
-    }
-
-    #[cfg(test)]
-    pub(crate) fn shard_len_max(&self) -> usize {
-        self.shards().map(AdaptiveMap::len).max().unwrap_or(0)
-    }
-
-    #[cfg(test)]
-    pub(crate) fn unshared_with(&self, other: &Self) -> usize {
-        let groups = self.groups.iter().zip(&other.groups);
-        let shards = groups.flat_map(|(a, b)| a.shards.iter().zip(&b.shards));
-        shards.filter(|(a, b)| !Arc::ptr_eq(a, b)).count()
     }
 }

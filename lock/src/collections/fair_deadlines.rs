@@ -1,6 +1,7 @@
 //! A compact deadline queue for each group, for up to millions of entries.
 
 use std::collections::BTreeMap;
+use std::ops::RangeBounds;
 
 use super::chunked_map::{At, ChunkedMap};
 
@@ -76,6 +77,15 @@ impl<G: Ord + Clone, V> FairDeadlines<G, V> {
         let group = group.unwrap_or(earliest);
         let (at, value) = self.groups.get(group)?.1.first()?;
         (at.0 < now_ms).then_some((group, at, value))
+    }
+
+    /// Returns the groups in `range` that have entries, in order, each with its entries.
+    pub(crate) fn groups(
+        &self,
+        range: impl RangeBounds<G>,
+    ) -> impl Iterator<Item = (&G, &ChunkedMap<V>)> {
+        let groups = self.groups.range(range);
+        groups.map(|(group, (_, entries))| (group, entries))
     }
 
     /// Returns up to `limit` groups that have a deadline before `now_ms`, earliest first.

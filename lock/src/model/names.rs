@@ -311,6 +311,12 @@ fn canonical(host: &str) -> String {
     }
 }
 
+#[cfg(test)]
+thread_local! {
+    /// The number of comparisons of names, with which tests measure a search.
+    pub(crate) static COMPARISONS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
 const WORD_BYTES: usize = size_of::<u128>();
 
 /// Returns the same as `one.cmp(other)`.
@@ -319,6 +325,8 @@ const WORD_BYTES: usize = size_of::<u128>();
 /// whose keys share a long prefix can delay the other tenants by more than a second.
 #[inline]
 fn compare(one: &str, other: &str) -> Ordering {
+    #[cfg(test)]
+    COMPARISONS.set(COMPARISONS.get() + 1);
     if cfg!(target_env = "musl") {
         compare_by_words(one.as_bytes(), other.as_bytes())
     } else {

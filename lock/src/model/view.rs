@@ -1,5 +1,7 @@
 //! Locks as clients see them.
 
+use std::collections::BTreeSet;
+
 use crate::claim::{KeySelection, LockMode};
 use crate::description::Description;
 use crate::ids::KeyId;
@@ -29,6 +31,8 @@ pub struct LockFilter {
     pub search: Search,
     /// Only locks in their lock delay, or with a grant that was released and still blocks them.
     pub is_closed_only: bool,
+    /// If set, only locks with more than 24 h left that none of these API keys has acquired.
+    pub long_except: Option<BTreeSet<KeyId>>,
     /// True if the page also has the [`LocksPage::queues`].
     pub has_queues: bool,
 }

@@ -1,6 +1,7 @@
 //! The store of freezes, and of the sweeps that their starts and ends leave.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use super::changed::Changed;
@@ -237,6 +238,15 @@ impl Index {
     pub(crate) fn all(&self) -> impl Iterator<Item = (&TenantId, Entry<'_>)> {
         let entries = self.by_target.iter();
         entries.map(|((tenant, _, id), record)| (tenant, (id, record)))
+    }
+
+    /// Returns the lowest tenant above `after` that has records.
+    pub(crate) fn next_tenant(&self, after: Option<&TenantId>) -> Option<&TenantId> {
+        let start = after.map(|tenant| (tenant.clone(), FreezeTarget::All, FreezeId::lowest()));
+        let start = start.map_or(Bound::Unbounded, Bound::Included);
+        let entries = self.by_target.range((start, Bound::Unbounded));
+        let mut tenants = entries.map(|((tenant, ..), _)| tenant);
+        tenants.find(|tenant| Some(*tenant) != after)
     }
 
     fn starting_at(

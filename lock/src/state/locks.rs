@@ -27,20 +27,18 @@ pub(crate) mod queue;
 mod usage;
 pub(crate) mod waiter;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use self::grant::{Grant, Origin, length};
 use self::grants::Grants;
 use self::index::{Index, Indexed};
-use self::lock::{Lock, SharedLock};
+use self::lock::{Lock, LockMap, SharedLock};
 use self::pool_grants::PoolGrant;
 use self::queue::Queue;
 use self::usage::Usage;
 use self::waiter::Waiter;
 use super::changed::Changed;
 use crate::claim::LockMode;
-use crate::collections::{CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::ids::SessionId;
 use crate::key_set::KeySet;
@@ -64,7 +62,7 @@ pub(crate) struct Contention {
 
 #[derive(Debug)]
 pub(crate) struct Locks {
-    records: CowMap<Resource, SharedLock>,
+    records: LockMap,
     next_token: u64,
     next_ticket: u64,
     pub(crate) index: Index,
@@ -75,15 +73,11 @@ pub(crate) struct Locks {
 }
 
 impl Locks {
-    pub(crate) fn new(hash_key: HashKey) -> Self {
-        Self::restore(CowMap::new(hash_key), 1, 1)
+    pub(crate) fn new() -> Self {
+        Self::restore(LockMap::default(), 1, 1)
     }
 
-    pub(crate) fn restore(
-        records: CowMap<Resource, SharedLock>,
-        next_token: u64,
-        next_ticket: u64,
-    ) -> Self {
+    pub(crate) fn restore(records: LockMap, next_token: u64, next_ticket: u64) -> Self {
         Self {
             index: Index::of(&records),
             records,
@@ -94,7 +88,7 @@ impl Locks {
         }
     }
 
-    pub(crate) fn records(&self) -> &CowMap<Resource, SharedLock> {
+    pub(crate) fn records(&self) -> &LockMap {
         &self.records
     }
 
@@ -288,7 +282,7 @@ impl Locks {
         let (ticket, is_multi_key) = (self.issue_ticket(), waiter.keys().is_some());
         waiter.ticket = ticket;
         self.index.add_waiter(resource, ticket, waiter.deadlines());
-        self.index.add_multi_key_wait(resource, &waiter);
+        self.index.add_arrival(resource, &waiter);
         self.change(resource, |lock| lock.queue.put(Arc::new(waiter)));
         if is_multi_key {
             self.copy_waiter(resource, ticket);
@@ -299,7 +293,7 @@ impl Locks {
     pub(crate) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<Arc<Waiter>> {
         let waiter = self.leave_queue(resource, ticket)?;
         (self.index).remove_waiter(resource, ticket, waiter.deadlines());
-        self.index.remove_multi_key_wait(resource, &waiter);
+        self.index.remove_arrival(resource, &waiter);
         for other in resource.others(waiter.keys()) {
             self.leave_queue(&other, ticket);
         }
@@ -329,7 +323,7 @@ impl Locks {
         }
     }
 
-    /// Modifies a waiter. `change` must not alter the holder or the ticket.
+    /// Modifies a waiter. `change` must not alter the holder, the ticket or the start of the wait.
     pub(crate) fn change_waiter<T>(
         &mut self,
         resource: &Resource,
@@ -367,9 +361,14 @@ impl Locks {
             lock.grants.set_limit(limit);
             lock.queue.set_limit(limit, now_ms)
         });
-        for (ticket, before_ms, after_ms) in ended {
-            let (before, after) = ((before_ms, None), (after_ms, None));
-            self.index.move_waiter(resource, ticket, before, after);
+        for (ticket, [before, after]) in ended {
+            (self.index).move_waiter(resource, ticket, (before.end, None), (after.end, None));
+            // A wait that began in this very millisecond is backdated.
+            if before.start != after.start {
+                let (arrivals, Resource { tenant, key }) = (&mut self.index.arrivals, resource);
+                arrivals.remove(tenant, (before.start, ticket));
+                arrivals.insert(tenant, (after.start, ticket), key.clone());
+            }
         }
     }
 
@@ -387,14 +386,14 @@ impl Locks {
                 let pool_after = PoolGrant::of(lock);
                 if pool_before.is_some() || pool_after.is_some() {
                     self.index.pool_grants.change(
-                        stored,
+                        &stored,
                         pool_before.as_ref(),
                         pool_after.as_ref(),
                     );
                 }
                 let after = Indexed::of(lock, resource);
                 (sessions[1], usage[1]) = (lock.contended_session(), Usage::of(lock, resource));
-                ((changed, before, after, stored.clone()), !lock.is_empty())
+                ((changed, before, after, stored), !lock.is_empty())
             });
         (self.index.usages).change(&resource.tenant, usage[0], usage[1]);
         if sessions[0] != sessions[1] {
@@ -512,10 +511,7 @@ impl Locks {
 
     /// Returns `true` if each multi-key grant or waiter of this lock is stored identically under
     /// all its keys. Each copy is compared only with the first key's copy, to avoid quadratic cost.
-    fn check_copies(&self, resource: &Resource) -> bool {
-        let Some(lock) = self.get(resource) else {
-            return false;
-        };
+    fn check_copies(&self, resource: &Resource, lock: &Lock) -> bool {
         let has = |keys: Option<&KeySet>, is_same: &dyn Fn(&Resource) -> bool| {
             keys.is_none_or(|keys| {
                 let leads = keys.is_led_by(resource);
@@ -583,9 +579,8 @@ impl Locks {
                 "{tenant} has too many locks or waiters"
             );
         }
-        let mut tokens = BTreeSet::new();
-        let mut tickets = BTreeSet::new();
-        for (resource, lock) in self.records.iter() {
+        let (mut tokens, mut tickets) = (Vec::with_capacity(self.leases()), Vec::new());
+        for (ref resource, lock) in self.records.iter() {
             let name = &resource.key;
             ensure!(!lock.is_empty(), "lock {name} has no holder or waiter");
             ensure!(
@@ -594,7 +589,7 @@ impl Locks {
             );
             lock.grants.check()?;
             ensure!(
-                self.check_copies(resource),
+                self.check_copies(resource, lock),
                 "a multi-key lock or wait on {name} differs between its keys"
             );
             let mut modes = lock.queue.iter().map(Waiter::mode);
@@ -612,7 +607,7 @@ impl Locks {
             for grant in lock.grants.iter() {
                 let token = grant.fencing_token;
                 let leads = lock.grants.keys().is_none_or(|keys| *keys.first() == *name);
-                ensure!(!leads || tokens.insert(token), "duplicate token {token}");
+                tokens.extend(leads.then_some(token));
                 ensure!(token < self.next_token, "token {token} was not granted yet");
                 ensure!(token <= FENCING_TOKEN_MAX, "token {token} is too high");
                 ensure!(
@@ -643,10 +638,7 @@ impl Locks {
             );
             for waiter in lock.queue.iter() {
                 let (holder, ticket) = (&waiter.holder, waiter.ticket);
-                ensure!(
-                    !waiter.leads(resource) || tickets.insert(ticket),
-                    "duplicate queue ticket {ticket}"
-                );
+                tickets.extend(waiter.leads(resource).then_some(ticket));
                 ensure!(
                     ticket < self.next_ticket,
                     "ticket {ticket} was not issued yet"
@@ -667,8 +659,17 @@ impl Locks {
                 );
             }
         }
-        Ok(())
+        check_unique(tokens, "token")?;
+        check_unique(tickets, "queue ticket")
     }
+}
+
+fn check_unique(mut numbers: Vec<u64>, noun: &str) -> Result<(), String> {
+    numbers.sort_unstable();
+    let repeated = numbers.array_windows().find(|[one, next]| one == next);
+    repeated.map_or(Ok(()), |[number, _]| {
+        Err(format!("duplicate {noun} {number}"))
+    })
 }
 
 #[cfg(evermind_mutants)]
@@ -716,13 +717,12 @@ impl Lock {
 /// multi-key grant or waiter; each such grant or waiter is copied to its other keys. Fails if a
 /// copy conflicts with the state already stored for one of those keys.
 pub(crate) fn add_copies(
-    locks: &mut CowMap<Resource, SharedLock>,
+    locks: &mut LockMap,
     leads: Vec<(Resource, SharedLock)>,
 ) -> Result<(), String> {
     for (lead, lock) in leads {
         let mut change = |other: &Resource, add: &dyn Fn(&mut Lock) -> bool| {
-            let add =
-                |_: &Resource, other: &mut SharedLock| (add(SharedLock::make_mut(other)), true);
+            let add = |_, other: &mut SharedLock| (add(SharedLock::make_mut(other)), true);
             let (is_added, ..) = locks.alter(other, add);
             ensure!(is_added, "a multi-key claim conflicts on {}", other.key);
             Ok(())

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use super::changed::Changed;
 use super::locks::grant::Grant;
 use super::locks::grants::Grants;
-use super::locks::lock::SharedLock;
+use super::locks::lock::LockMap;
 use super::locks::{Contention, Due};
 use super::tenant_usage::TenantUsage;
 use crate::claim::LockMode;
@@ -90,13 +90,10 @@ impl Index {
 
 impl Sessions {
     pub(crate) fn new(hash_key: HashKey) -> Self {
-        Self::restore(CowMap::new(hash_key), &CowMap::new(hash_key))
+        Self::restore(CowMap::new(hash_key), &LockMap::default())
     }
 
-    pub(crate) fn restore(
-        records: CowMap<SessionId, Session>,
-        locks: &CowMap<Resource, SharedLock>,
-    ) -> Self {
+    pub(crate) fn restore(records: CowMap<SessionId, Session>, locks: &LockMap) -> Self {
         let mut index = Index {
             claims: Claims::of(locks),
             ..Index::default()
@@ -296,7 +293,7 @@ impl Sessions {
         }
     }
 
-    pub(crate) fn is_index_consistent(&self, locks: &CowMap<Resource, SharedLock>) -> bool {
+    pub(crate) fn is_index_consistent(&self, locks: &LockMap) -> bool {
         Self::restore(self.records.clone(), locks).index == self.index
     }
 
@@ -361,9 +358,13 @@ struct Claims {
 
 impl Claims {
     /// Collects the grants and waits of each session from `locks`. Omits sessions that have none.
-    fn of(locks: &CowMap<Resource, SharedLock>) -> BTreeMap<SessionId, Self> {
+    fn of(locks: &LockMap) -> BTreeMap<SessionId, Self> {
         let mut claims: BTreeMap<SessionId, Self> = BTreeMap::new();
-        for (resource, lock) in locks.iter() {
+        let in_sessions = locks.filter(|lock| {
+            let session = |grant: &Grant| lock.grants.options_of(grant.fencing_token).session;
+            !lock.queue.is_empty() || lock.grants.iter().any(|grant| session(grant).is_some())
+        });
+        for (ref resource, lock) in in_sessions {
             let leads = (lock.grants.keys()).is_none_or(|keys| keys.is_led_by(resource));
             let held = lock.grants.iter().filter(|_| leads).filter_map(|grant| {
                 let options = lock.grants.options_of(grant.fencing_token);

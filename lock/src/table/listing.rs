@@ -1,8 +1,6 @@
 //! Views of held locks, one at a time and in pages.
 
 use std::borrow::Cow;
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::iter;
 use std::ops::Bound;
 
@@ -174,7 +172,7 @@ impl TableView {
         filter: &LockFilter,
         examined_bytes: &mut usize,
     ) -> bool {
-        if filter.search.is_empty() && !filter.is_closed_only {
+        if filter.search.is_empty() && !filter.is_closed_only && filter.long_except.is_none() {
             return true;
         }
         let none = Description::default();
@@ -184,6 +182,14 @@ impl TableView {
             let all = lock.grants.iter();
             all.filter(|grant| self.end_ms(lock, grant) >= self.now_ms())
         };
+        if let Some(api_keys) = &filter.long_except
+            && !grants().next().is_some_and(|grant| {
+                self.end_ms(lock, grant) - self.now_ms() > LEASE_MS_MAX
+                    && !api_keys.contains(&grant.origin.api_key)
+            })
+        {
+            return false;
+        }
         if filter.is_closed_only {
             let delay = lock.grants.delay();
             let is_delayed = delay.is_some_and(|(until_ms, _)| until_ms >= self.now_ms());
@@ -202,18 +208,18 @@ impl TableView {
         filter.search.matches(iter::once(key).chain(texts))
     }
 
-    /// Returns the locks of all tenants that a restore's hold-off does not cover, in unspecified
-    /// order: those with more than 24 h left. Scans the whole table.
-    pub fn long_locks(&self) -> impl Iterator<Item = (&Resource, GrantView)> {
+    /// Returns the locks of all tenants that a restore's hold-off does not cover, in order: those
+    /// with more than 24 h left. Scans the whole table.
+    pub fn long_locks(&self) -> impl Iterator<Item = (Resource, GrantView)> {
         self.locks.iter().filter_map(|(resource, lock)| {
-            let grant = self.lock_view(resource, lock, 1)?.grants.pop()?;
+            let grant = self.lock_view(&resource, lock, 1)?.grants.pop()?;
             (grant.expires_in_ms > LEASE_MS_MAX).then_some((resource, grant))
         })
     }
 
     /// Returns a page of a tenant's held locks that match `filter`, and whose keys sort after
     /// `after`. A `size` of 0 locks counts as 1. A page of a search can be short or empty without
-    /// being the last. Can take milliseconds in a large table.
+    /// being the last. The cost does not depend on the number of other locks.
     pub fn locks(
         &self,
         tenant: &TenantId,
@@ -232,37 +238,23 @@ impl TableView {
             return page;
         };
         let from = match after {
-            Some(after) if *after >= first => Bound::Excluded(after.clone()),
-            _ => Bound::Included(first),
+            Some(after) if *after >= first => Bound::Excluded(after),
+            _ => Bound::Included(&first),
         };
-        let from = from.map(|key| Resource {
-            tenant: tenant.clone(),
-            key,
-        });
-        // Each shard yields its locks in order. Merge them: `heads` has the next key of each shard.
-        let is_match = |(resource, _): &(&Resource, _)| {
-            resource.tenant == *tenant && resource.key.as_str().starts_with(prefix)
-        };
-        let shards = self.locks.shards_from(from.as_ref());
-        let mut shards: Vec<_> = shards
-            .map(|shard| shard.take_while(is_match).peekable())
-            .collect();
-        let heads = shards.iter_mut().enumerate();
-        let mut heads: BinaryHeap<_> = heads
-            .filter_map(|(at, shard)| Some(Reverse((shard.peek()?.0, at))))
-            .collect();
         let (mut listed, mut bytes, mut examined_bytes) = (0, 0, 0);
         let mut last: Option<&Key> = None;
-        while let Some(Reverse((_, at))) = heads.pop()
-            && let Some((resource, lock)) = shards[at].next()
-        {
-            heads.extend(shards[at].peek().map(|(next, _)| Reverse((*next, at))));
+        let locks = self.locks.of_tenant(tenant, from);
+        for (key, lock) in locks.take_while(|(key, _)| key.as_str().starts_with(prefix)) {
+            let resource = &Resource {
+                tenant: tenant.clone(),
+                key: key.clone(),
+            };
             if examined_bytes >= EXAMINED_BYTES_MAX {
                 page.next_after = last.cloned();
                 break;
             }
             if !self.is_selected(resource, lock, &filter, &mut examined_bytes) {
-                last = Some(&resource.key);
+                last = Some(key);
                 continue;
             }
             let view = self.lock_view(resource, lock, size.grants);
@@ -275,7 +267,7 @@ impl TableView {
                 }
                 listed += 1;
             }
-            last = Some(&resource.key);
+            last = Some(key);
             for grant in view.iter().flat_map(|view| &view.grants) {
                 let keys = grant.keys.set().filter(|_| size.shows_keys);
                 bytes += resource.key.as_str().len() + shown_bytes(&grant.description, keys);

@@ -475,6 +475,11 @@ impl LockTable {
         })
     }
 
+    /// Returns the lowest tenant above `after` that may have freezes.
+    pub fn next_tenant_with_freezes(&self, after: Option<&TenantId>) -> Option<&TenantId> {
+        self.state.freezes.index.next_tenant(after)
+    }
+
     /// Returns the target of a freeze that is in force, or whose id is still remembered.
     pub fn freeze_target(&self, key: &FreezeKey) -> Option<FreezeTarget> {
         Some(self.state.freezes.get(key, self.now_ms())?.target.clone())

@@ -32,7 +32,7 @@ use crate::state::freezes::{FreezeRecords, Freezes, Sweeps};
 use crate::state::locks::attachments::Attachments;
 use crate::state::locks::descriptions::Descriptions;
 use crate::state::locks::forced_releases::ForcedReleases;
-use crate::state::locks::lock::SharedLock;
+use crate::state::locks::lock::{LockMap, SharedLock};
 use crate::state::locks::pinned_limits::LimitOverrides;
 use crate::state::locks::{Locks, add_copies};
 use crate::state::logouts::LogoutLists;
@@ -68,11 +68,11 @@ pub enum RestoreError {
 
 /// A consistent, immutable view of the table as of one log entry.
 ///
-/// It shares memory with the table, which copies a shard before modifying it (copy-on-write).
+/// It shares memory with the table, which copies a part before modifying it (copy-on-write).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableView {
     pub(super) meta: Meta,
-    pub(super) locks: CowMap<Resource, SharedLock>,
+    pub(super) locks: LockMap,
     idempotency: CowMap<IdempotencyId, IdempotencyRecord>,
     node_records: Arc<BTreeMap<NodeId, Arc<NodeRecord>>>,
     pub(super) licences: CowMap<LicenceId, Licence>,
@@ -100,8 +100,8 @@ impl TableView {
         self.clone().into_records()
     }
 
-    /// Consumes the view and returns every record, in a fixed order. Frees each shard once read, so
-    /// that later writes to the live table need not copy that shard.
+    /// Consumes the view and returns every record, in a fixed order. Frees each part once read, so
+    /// that later writes to the live table need not copy that part.
     pub fn into_records(self) -> impl Iterator<Item = (RecordKey, Record)> + use<> {
         use {Record as R, RecordKey as K};
         let roster = self.record(&K::Roster).map(|record| (K::Roster, record));
@@ -512,7 +512,7 @@ impl Tenants {
 
 /// Seeded bug: derives the next fencing token from the live leases only.
 #[cfg(evermind_mutants)]
-fn guessed_token(locks: &CowMap<Resource, SharedLock>) -> u64 {
+fn guessed_token(locks: &LockMap) -> u64 {
     let grants = locks.iter().flat_map(|(_, lock)| lock.grants.iter());
     1 + grants.map(|grant| grant.fencing_token).max().unwrap_or(0)
 }

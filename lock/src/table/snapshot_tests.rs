@@ -1,8 +1,8 @@
 //! The cost of a view, counted and not timed.
 
-use crate::collections::SHARDS;
+use crate::collections::WIDTH;
 use crate::command::{Acquire, Action, Claim, Command, KeyHash, KeyId, OpId, Operation};
-use crate::names::{Holder, Key, Resource, TenantId};
+use crate::names::{COMPARISONS, Holder, Key, Resource, TenantId};
 use crate::outcome::Outcome;
 use crate::record::RecordKey;
 use crate::table::{EntryContext, LockTable, TableView};
@@ -78,20 +78,14 @@ fn a_view_is_whole_and_shares_what_does_not_change() {
     is_for_other_threads(&view);
     assert_eq!(unshared(&table, &view), 0, "taking a view copied something");
 
-    // Each entry copies the shard that it writes to, once.
     for number in 0..50 {
         assert_eq!(take(&mut table, LEASES + number, "b"), Outcome::Queued);
-        let copied = unshared(&table, &view) as u64;
-        assert!(copied <= number + 1, "{copied} parts for {number} entries");
     }
+    // Each entry copies only the leaf that it writes to.
+    let copied = unshared(&table, &view);
+    assert!((50..=50 * WIDTH).contains(&copied), "{copied} locks");
     // Meta, one record, the licence that is charged, and the locks.
     assert_eq!(table.take_changes().len(), 53);
-
-    // No shard is so large that copying it would delay an entry: with 1,000,000 leases each has
-    // five times as many, about 60. Random keys fill shards unevenly, but not by much.
-    let largest = table.state.locks.records().shard_len_max() as u64;
-    let average = LEASES / SHARDS as u64;
-    assert!(largest < 4 * average, "{largest} in one shard of {average}");
 
     // The view has not changed.
     let resource = Resource {
@@ -107,7 +101,7 @@ fn a_view_is_whole_and_shares_what_does_not_change() {
 }
 
 #[test]
-fn shards_that_a_view_has_dropped_are_not_copied() {
+fn locks_that_a_view_has_dropped_are_not_copied() {
     let leases = 50_000;
     let mut table = full_table(leases);
     let mut records = table.view().into_records();
@@ -172,4 +166,16 @@ fn a_listing_is_in_order_and_complete() {
         .collect();
     expected.sort();
     assert_eq!(keys, expected);
+}
+
+#[test]
+fn a_page_compares_about_as_many_keys_in_a_large_table() {
+    let [small, large] = [200, 20_000].map(|leases| {
+        let view = full_table(leases).view();
+        COMPARISONS.set(0);
+        let page = view.locks(&tenant(), "key/15", None, PageSize::listing(10));
+        assert_eq!(page.locks.len(), 10);
+        COMPARISONS.get()
+    });
+    assert!(large < 4 * small, "{small} and {large} comparisons");
 }

@@ -1,8 +1,10 @@
 //! Finds long waits and expiring credentials, for the metrics and `evermind doctor`.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 
 use super::LockTable;
+use crate::collections::At;
 use crate::description::Description;
 use crate::freeze::FreezeState;
 use crate::ids::KeyId;
@@ -19,37 +21,73 @@ const IN_USE_MS: u64 = 8 * DAY_MS;
 const EXPIRED_MS: u64 = DAY_MS;
 const DAY_MS: u64 = 86_400_000;
 
-impl LockTable {
-    /// Returns the ticket and the first lock of each waiter of `only`, or else of all tenants.
-    pub fn tickets(&self, only: Option<&TenantId>) -> Vec<(u64, Resource)> {
-        let waits = &self.state.locks.index.waits;
-        let next = |tenant: &&TenantId| waits.next_group(Some(tenant)).filter(|_| only.is_none());
-        let mut found = Vec::new();
-        for tenant in std::iter::successors(only.or_else(|| waits.next_group(None)), next) {
-            found.extend(waits.items(tenant).map(|(ticket, key)| {
-                let (tenant, key) = (tenant.clone(), key.clone());
-                (*ticket, Resource { tenant, key })
-            }));
+/// A search for the longest wait, which [`LockTable::search_waits`] carries out in steps.
+#[derive(Debug)]
+pub struct WaitSearch<'a> {
+    tenant: Option<&'a TenantId>,
+    prefix: &'a str,
+    now_ms: u64,
+    /// The tenant and the arrival at which the next step starts.
+    next: Option<(TenantId, At)>,
+    /// The longest wait so far. The search replaces it only with a longer one.
+    pub longest: Option<LongWait>,
+}
+
+impl<'a> WaitSearch<'a> {
+    /// Begins a search among the waiters of `tenant`, or else of all tenants, whose first keys start
+    /// with `prefix`. Their waits are measured up to the cluster time `now_ms`.
+    pub fn new(tenant: Option<&'a TenantId>, prefix: &'a str, now_ms: u64) -> Self {
+        Self {
+            tenant,
+            prefix,
+            now_ms,
+            next: tenant.map(|tenant| (tenant.clone(), (0, 0))),
+            longest: None,
         }
-        found
+    }
+}
+
+impl LockTable {
+    /// Continues `search` with up to `limit` waiters, and returns `true` if it is complete. It reads
+    /// a tenant's waiters oldest first, and only while one could have the longest wait.
+    pub fn search_waits(&self, search: &mut WaitSearch<'_>, mut limit: usize) -> bool {
+        let (first, mut start) = search.next.take().unzip();
+        let first = first.map_or(Bound::Unbounded, Bound::Included);
+        let last = search.tenant.cloned();
+        let last = last.map_or(Bound::Unbounded, Bound::Included);
+        let resumed = first.clone();
+        for (tenant, arrivals) in self.state.locks.index.arrivals.groups((first, last)) {
+            let start = start.take();
+            let start = start.filter(|_| resumed.as_ref() == Bound::Included(tenant));
+            for &((joined_ms, ticket), ref key) in arrivals.iter_from(start.unwrap_or_default()) {
+                if limit == 0 {
+                    search.next = Some((tenant.clone(), (joined_ms, ticket)));
+                    return false;
+                }
+                limit -= 1;
+                let longest = search.longest.as_ref();
+                let above_ms = longest.map_or(WAIT_MS_MIN - 1, |wait| wait.waited_ms);
+                if search.now_ms.saturating_sub(joined_ms) <= above_ms {
+                    break;
+                }
+                if key.as_str().starts_with(search.prefix) {
+                    let (tenant, key) = (tenant.clone(), key.clone());
+                    let wait = self.long_wait(&Resource { tenant, key }, ticket, search.now_ms);
+                    let longer = wait.filter(|wait| wait.waited_ms > above_ms);
+                    search.longest = longer.or(search.longest.take());
+                }
+            }
+        }
+        true
     }
 
-    /// Returns the wait with `ticket` at the cluster time `now_ms`, if it is longer than `above_ms`.
-    pub fn long_wait(
-        &self,
-        (ticket, lead): &(u64, Resource),
-        now_ms: u64,
-        above_ms: u64,
-    ) -> Option<LongWait> {
-        let waiter = self.state.locks.waiter(lead, *ticket)?;
-        if now_ms.saturating_sub(waiter.joined_ms) <= above_ms {
-            return None;
-        }
+    /// Returns the wait with `ticket` at the cluster time `now_ms`, if it is long.
+    fn long_wait(&self, lead: &Resource, ticket: u64, now_ms: u64) -> Option<LongWait> {
+        let waiter = self.state.locks.waiter(lead, ticket)?;
         let description = self.state.descriptions.get(lead, &waiter.holder);
         let locks: Vec<_> = lead.each(waiter.keys()).collect();
         let locks = locks.iter().map(|lock| &**lock);
-        let wait = self.counted_wait(locks, description, waiter.joined_ms, now_ms)?;
-        (wait.waited_ms > above_ms).then_some(wait)
+        self.counted_wait(locks, description, waiter.joined_ms, now_ms)
     }
 
     /// Returns the long waits that the events of the last applied entry have ended.

@@ -83,7 +83,8 @@ impl Transition<'_> {
             return Vec::new();
         };
         let requests_max = queue.len() * 2 * ATTACHMENTS_PER_WAITER_MAX;
-        let is_revoked = revocations.bulk_lookup(requests_max, locks.records().hash_key());
+        let hash_key = self.state.accounts.api_keys().hash_key();
+        let is_revoked = revocations.bulk_lookup(requests_max, hash_key);
         let above = queue
             .iter()
             .filter(|waiter| waiter.mode().permits() > limit);

@@ -1,6 +1,7 @@
 //! Long waits, and credentials that expire.
 
 use evermind_lock::command::KeyId;
+use evermind_lock::table::WaitSearch;
 
 use crate::support::log::Log;
 
@@ -13,13 +14,20 @@ fn run(log: &mut Log, at_s: u64, lines: &[&str]) {
     }
 }
 
-/// Returns the key and the seconds of each wait in progress that counts at `at_s`.
-fn waits(log: &Log, at_s: u64) -> Vec<(String, u64)> {
-    let tickets = log.table.tickets(None);
-    let waits = (tickets.iter()).filter_map(|wait| log.table.long_wait(wait, at_s * 1_000, 0));
-    waits
-        .map(|wait| (wait.resource.key.to_string(), wait.waited_ms / 1_000))
-        .collect()
+/// Returns the key and the seconds of the longest wait at `at_s`, and the number of waiters read.
+fn search(log: &Log, at_s: u64) -> (Option<(String, u64)>, usize) {
+    let mut search = WaitSearch::new(None, "", at_s * 1_000);
+    let mut steps = 1;
+    while !log.table.search_waits(&mut search, 1) {
+        steps += 1;
+    }
+    let longest = search.longest;
+    let longest = longest.map(|wait| (wait.resource.key.to_string(), wait.waited_ms / 1_000));
+    (longest, steps)
+}
+
+fn longest(log: &Log, at_s: u64) -> Option<(String, u64)> {
+    search(log, at_s).0
 }
 
 /// Returns the seconds of each wait that the last entry has ended.
@@ -34,10 +42,28 @@ fn a_wait_counts_while_it_lasts_and_when_it_times_out() {
     let mut log = Log::new();
     let lines = ["acquire k a lease=7200000", "acquire k b window=300000"];
     run(&mut log, 0, &lines);
-    assert_eq!(waits(&log, 9), []);
-    assert_eq!(waits(&log, 200), [("k".to_owned(), 200)]);
+    assert_eq!(longest(&log, 9), None);
+    assert_eq!(longest(&log, 200), Some(("k".to_owned(), 200)));
     run(&mut log, 301, &["expire"]);
-    assert_eq!((ended(&mut log), waits(&log, 301)), (vec![301], vec![]));
+    assert_eq!((ended(&mut log), longest(&log, 301)), (vec![301], None));
+}
+
+#[test]
+fn the_search_reads_no_waiter_behind_the_longest_wait() {
+    let mut log = Log::new();
+    let standby = r#"acquire z standby window=600000 metadata={"election":true}"#;
+    let holders = ["acquire k a lease=7200000", "acquire z a lease=7200000"];
+    run(&mut log, 0, &[holders[0], holders[1], standby]);
+    run(&mut log, 1, &["acquire z b window=600000"]);
+    for number in 0..100 {
+        run(
+            &mut log,
+            2,
+            &[&format!("acquire k w{number} window=300000")],
+        );
+    }
+    assert_eq!(search(&log, 9), (None, 1));
+    assert_eq!(search(&log, 50), (Some(("z".to_owned(), 49)), 3));
 }
 
 #[test]
@@ -45,10 +71,7 @@ fn a_standby_never_counts() {
     let mut log = Log::new();
     let standby = r#"acquire k b window=600000 metadata={"zone":"a","election":true}"#;
     run(&mut log, 0, &["acquire k a lease=7200000", standby]);
-    assert_eq!(
-        (log.table.tickets(None).len(), waits(&log, 400)),
-        (1, vec![])
-    );
+    assert_eq!((log.table.waiting(), longest(&log, 400)), (1, None));
     run(&mut log, 400, &["release k a"]);
     assert_eq!(ended(&mut log), []);
 }
@@ -64,18 +87,12 @@ fn a_wait_counts_only_from_the_end_of_a_freeze_over_any_of_its_keys() {
         "acquire a brief keys=a,deploy/d window=200000",
     ];
     run(&mut log, 0, &lines);
-    assert_eq!(
-        (log.table.tickets(None).len(), waits(&log, 190)),
-        (3, vec![])
-    );
+    assert_eq!((log.table.waiting(), longest(&log, 190)), (3, None));
     run(&mut log, 201, &["expire"]);
-    assert_eq!(
-        (log.table.tickets(None).len(), ended(&mut log)),
-        (2, vec![])
-    );
+    assert_eq!((log.table.waiting(), ended(&mut log)), (2, vec![]));
     run(&mut log, 400, &["unfreeze deploy/*"]);
     assert_eq!(ended(&mut log), []);
-    assert_eq!(waits(&log, 450), [("a".to_owned(), 50)]);
+    assert_eq!(longest(&log, 450), Some(("a".to_owned(), 50)));
 }
 
 #[test]

@@ -96,7 +96,7 @@ impl SharedTable {
         self.read(TableState::progress)
     }
 
-    /// Returns an immutable view of the lock table, at the cost of one pointer copy per shard.
+    /// Returns an immutable view of the lock table, in constant time.
     pub(super) fn view(&self) -> StateView {
         self.read(|state| StateView {
             meta: state.meta(),

@@ -82,6 +82,7 @@ proptest! {
                 prop_assert_eq!(map.get(&key), tree.get(&key));
                 prop_assert_eq!(map.get_mut(&key), tree.get_mut(&key));
             }
+            prop_assert!(map.clone().into_entries().eq(tree.clone()));
             // The form does not matter for equality.
             prop_assert!(map == AdaptiveMap::List(tree.into_iter().collect()));
         }

@@ -4,9 +4,9 @@ use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::lock::SharedLock;
+use super::lock::LockMap;
 use super::waiter::WaitingRequest;
-use crate::collections::{AdaptiveMap, CowMap};
+use crate::collections::AdaptiveMap;
 use crate::ids::{KeyId, NodeId, OpId};
 use crate::names::Resource;
 use crate::state::dedup::node_records::NodeRecord;
@@ -39,12 +39,9 @@ pub(crate) struct Attachments {
 
 impl Attachments {
     /// Rebuilds the index from the wait queues and the nodes' deduplication records.
-    pub(crate) fn of(
-        locks: &CowMap<Resource, SharedLock>,
-        node_records: &BTreeMap<NodeId, Arc<NodeRecord>>,
-    ) -> Self {
+    pub(crate) fn of(locks: &LockMap, node_records: &BTreeMap<NodeId, Arc<NodeRecord>>) -> Self {
         let mut attachments = Self::default();
-        for (resource, lock) in locks.iter() {
+        for (ref resource, lock) in locks.filter(|lock| !lock.queue.is_empty()) {
             let leading = lock.queue.iter().filter(|waiter| waiter.leads(resource));
             for waiter in leading {
                 let wait = (resource.clone(), waiter.ticket);

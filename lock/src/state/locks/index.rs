@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::lock::{Lock, SharedLock};
+use super::lock::{Lock, LockMap};
 use super::pool_grants::{PoolGrant, PoolGrants};
 use super::usage::{Usage, Usages};
 use super::waiter::Waiter;
-use crate::collections::{CowMap, FairDeadlines, FairQueue};
+use crate::collections::{FairDeadlines, FairQueue};
 use crate::names::{Key, Resource, TenantId};
 
 /// A per-tenant queue of lock work, ordered by deadline, on which a client's response depends. Each
@@ -27,6 +27,8 @@ pub(crate) struct Index {
     pub(crate) uncontended: FairDeadlines<TenantId, Key>,
     /// Disconnected waiters, ordered by the time at which they lose their queue position.
     pub(crate) tickets: FairDeadlines<TenantId, Key>,
+    /// The first key of each waiter, ordered by the start of its wait and by its ticket.
+    pub(crate) arrivals: FairDeadlines<TenantId, Key>,
     /// Maps the ticket of each multi-key waiter to the keys that it could take now: the keys that
     /// are free and have this waiter first in their queue.
     ready: BTreeMap<u64, BTreeSet<Key>>,
@@ -89,29 +91,41 @@ pub(crate) enum Due {
 }
 
 impl Index {
-    pub(super) fn of(locks: &CowMap<Resource, SharedLock>) -> Self {
+    pub(super) fn of(locks: &LockMap) -> Self {
         let mut index = Self::default();
+        let mut leases = Vec::with_capacity(locks.len());
         for (resource, lock) in locks.iter() {
-            let usage = Usage::of(lock, resource);
-            index
-                .usages
-                .change(&resource.tenant, Usage::default(), usage);
-            let leading = lock.queue.iter().filter(|waiter| waiter.leads(resource));
-            for waiter in leading {
-                index.add_multi_key_wait(resource, waiter);
-                index.add_waiter(resource, waiter.ticket, waiter.deadlines());
-            }
-            if lock.queue.is_parked() {
-                index.parked.insert(resource.clone());
-            }
-            let keys = lock.grants.keys();
-            index.multi_key += usize::from(keys.is_some_and(|keys| keys.is_led_by(resource)));
-            index.add(&Indexed::of(lock, resource), resource);
-            index
-                .pool_grants
-                .change(resource, None, PoolGrant::of(lock).as_ref());
+            let mut indexed = Indexed::of(lock, &resource);
+            let uncontended = indexed.lease.take_if(|(_, is_contended)| !*is_contended);
+            index.add(&indexed, &resource);
+            index.add_rest(&resource, lock);
+            leases.extend(uncontended.map(|(at, _)| (at, resource)));
+        }
+        // In the order of their deadlines, the leases are appended, and fill their chunks.
+        leases.sort_unstable_by_key(|(at, _)| *at);
+        for (at, Resource { tenant, key }) in leases {
+            index.uncontended.insert(&tenant, at, key);
         }
         index
+    }
+
+    /// Adds the entries of a lock that [`Indexed`] does not cover.
+    fn add_rest(&mut self, resource: &Resource, lock: &Lock) {
+        let usage = Usage::of(lock, resource);
+        self.usages
+            .change(&resource.tenant, Usage::default(), usage);
+        let leading = lock.queue.iter().filter(|waiter| waiter.leads(resource));
+        for waiter in leading {
+            self.add_arrival(resource, waiter);
+            self.add_waiter(resource, waiter.ticket, waiter.deadlines());
+        }
+        if lock.queue.is_parked() {
+            self.parked.insert(resource.clone());
+        }
+        let keys = lock.grants.keys();
+        self.multi_key += usize::from(keys.is_some_and(|keys| keys.is_led_by(resource)));
+        self.pool_grants
+            .change(resource, None, PoolGrant::of(lock).as_ref());
     }
 
     pub(super) fn add(&mut self, indexed: &Indexed, resource: &Resource) {
@@ -159,8 +173,10 @@ impl Index {
         }
     }
 
-    /// Indexes a waiter if it is in several queues. `lead` is its first lock.
-    pub(super) fn add_multi_key_wait(&mut self, lead: &Resource, waiter: &Waiter) {
+    /// Adds the entries that stay the same during a wait. `lead` is the waiter's first lock.
+    pub(super) fn add_arrival(&mut self, lead: &Resource, waiter: &Waiter) {
+        let at = (waiter.joined_ms, waiter.ticket);
+        self.arrivals.insert(&lead.tenant, at, lead.key.clone());
         self.multi_key += usize::from(waiter.keys().is_some());
         if waiter.granted_keys().is_some() {
             let id = (lead.tenant.clone(), waiter.ticket);
@@ -168,7 +184,9 @@ impl Index {
         }
     }
 
-    pub(super) fn remove_multi_key_wait(&mut self, lead: &Resource, waiter: &Waiter) {
+    pub(super) fn remove_arrival(&mut self, lead: &Resource, waiter: &Waiter) {
+        let at = (waiter.joined_ms, waiter.ticket);
+        self.arrivals.remove(&lead.tenant, at);
         self.multi_key -= usize::from(waiter.keys().is_some());
         if waiter.granted_keys().is_some() {
             let id = (lead.tenant.clone(), waiter.ticket);

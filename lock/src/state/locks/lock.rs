@@ -5,7 +5,7 @@ use super::grants::Grants;
 use super::queue::Queue;
 use super::waiter::Waiter;
 use crate::claim::LockMode;
-use crate::collections::CowMap;
+use crate::collections::{CowMap, ResourceMap};
 use crate::ids::SessionId;
 use crate::outcome::Refusal;
 use crate::session::Session;
@@ -17,9 +17,12 @@ pub struct Lock {
     pub(crate) queue: Queue,
 }
 
-/// A lock in the table. Shared, so that copying a shard during a snapshot does not copy its locks.
+/// A lock in the table. Shared, so that copying a leaf during a snapshot does not copy its locks.
 /// Unlike `std::sync::Arc`, this type has no weak count, so a lease fits an allocation of 128 bytes.
 pub(crate) type SharedLock = triomphe::Arc<Lock>;
+
+/// All locks that are held or waited for.
+pub(crate) type LockMap = ResourceMap<SharedLock>;
 
 const _: () = assert!(size_of::<usize>() + size_of::<Lock>() <= 128);
 

@@ -1,6 +1,6 @@
 //! The wait queue of one resource.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use super::waiter::Waiter;
@@ -8,8 +8,8 @@ use crate::claim::LockMode;
 use crate::collections::AdaptiveMap;
 use crate::names::Holder;
 
-/// The wait queue of one lock. Cloning must be cheap, because copying a shard of the lock table
-/// clones every queue in that shard.
+/// The wait queue of one lock. Cloning must be cheap, because the first change of a lock after a
+/// snapshot clones it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Queue(Option<Arc<Waiters>>);
 
@@ -256,8 +256,8 @@ impl Queue {
     }
 
     /// Sets a new semaphore limit, and times out the waiters that need more permits than that.
-    /// Returns each such waiter's ticket, old deadline and new deadline.
-    pub(super) fn set_limit(&mut self, limit: u32, now_ms: u64) -> Vec<(u64, u64, u64)> {
+    /// Returns each such waiter's ticket, and the old and the new period of its wait.
+    pub(super) fn set_limit(&mut self, limit: u32, now_ms: u64) -> Vec<(u64, [Range<u64>; 2])> {
         let mut ended = Vec::new();
         let Some(queue) = self.0.as_mut().map(Arc::make_mut) else {
             return ended;
@@ -268,9 +268,9 @@ impl Queue {
                 options.mode = options.mode.with_limit(limit);
             }
             if waiter.mode().is_above_limit() && !crate::mutant!(WaitAboveLimitKept) {
-                let before_ms = waiter.ends_ms();
+                let before = waiter.joined_ms..waiter.ends_ms();
                 waiter.end_now(now_ms);
-                ended.push((waiter.ticket, before_ms, waiter.ends_ms()));
+                ended.push((waiter.ticket, [before, waiter.joined_ms..waiter.ends_ms()]));
             }
             true
         });
