@@ -9,10 +9,10 @@ use evermind_advice::history::SharedHistory;
 use evermind_advice::retry_costs::{CostReport, RetryCosts};
 use evermind_lock::command::{Acquire, Action, LicenceId, NodeId, Release};
 use evermind_lock::details::DetailedDecision;
-use evermind_lock::names::{Key, TenantId};
+use evermind_lock::names::{Key, Resource, TenantId};
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
-use evermind_lock::view::{LockFilter, LocksPage, PageSize};
+use evermind_lock::view::{LockFilter, LockView, LocksPage, PageSize};
 use evermind_raft::api::{
     AcceptedAt, BackupStream, ClusterStatus, Consistency, MemberState, NodeError,
 };
@@ -63,6 +63,13 @@ pub trait Backend: Clone + Send + Sync + 'static {
         consistency: Consistency,
         read: impl FnOnce(&LockTable) -> T + Send,
     ) -> impl Future<Output = Result<T, NodeError>> + Send;
+
+    /// Reads one lock linearizably; `None` if it is free. Also returns the position in the event log
+    /// at which it was read. Fails like [`Backend::read`].
+    fn lock(
+        &self,
+        resource: &Resource,
+    ) -> impl Future<Output = Result<(Option<LockView>, EventPosition), NodeError>> + Send;
 
     /// Lists a tenant's locks that match `filter`, and whose keys sort after `after`. Also
     /// returns the position in the event log at which the page was read. Fails like
@@ -240,6 +247,14 @@ impl Backend for Node {
             self.wait_for(consistency).await?;
         }
         Ok(self.read_local(read))
+    }
+
+    async fn lock(
+        &self,
+        resource: &Resource,
+    ) -> Result<(Option<LockView>, EventPosition), NodeError> {
+        self.wait_for(Consistency::Linearizable).await?;
+        Ok(self.read_with_position(|table| table.lock(resource)))
     }
 
     async fn list(

@@ -223,10 +223,10 @@ impl<S, M> LockEvent<S, M> {
 /// The response to a long poll for events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = LockEvents, bound = ""))]
-pub struct EventsPage<S = String, M = Metadata> {
+pub struct EventsPage<E = LockEvent> {
     /// The events, oldest first. Empty if none occurred before the timeout.
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<LockEvent>))]
-    pub events: Vec<LockEvent<S, M>>,
+    pub events: Vec<E>,
     /// The `after` parameter for the next request.
     pub cursor: String,
     /// The current cluster time in ms, with which a client can date the events. Cluster time skips

@@ -26,11 +26,13 @@ use crate::limits::Limits;
 use crate::metrics::deadlocks::DeadlockCounts;
 use crate::metrics::gauges::Gauges;
 use crate::metrics::http::HttpMetrics;
+use crate::routes::events::EncodedEvents;
 use crate::tokens::Tokens;
 
 pub(crate) struct AppState<B> {
     pub(crate) backend: B,
     pub(crate) events: Events,
+    pub(crate) encoded_events: EncodedEvents,
     pub(crate) unknown_api_keys: UnknownKeys,
     pub(crate) unknown_licence_keys: UnknownKeys,
     pub(crate) tokens: Tokens,
@@ -111,6 +113,7 @@ impl<B: Backend> AppState<B> {
         );
         Self {
             events,
+            encoded_events: EncodedEvents::default(),
             backend,
             unknown_api_keys: UnknownKeys::default(),
             unknown_licence_keys: UnknownKeys::default(),

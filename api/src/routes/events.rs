@@ -1,6 +1,7 @@
 //! `GET /v1/events` and `/admin/events`: streams of lock events.
 
 mod encoding;
+mod shared;
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use evermind_admission::limits::SUBSCRIBERS;
 use evermind_lock::command::KeyHash;
 use evermind_lock::key_terms::Permission;
-use evermind_lock::lock_event::LockEvent;
+use evermind_lock::names::{Key, Resource, TenantId};
 use evermind_lock::view::PageSize;
 use evermind_protocol::{Code, EventType, EventsPage};
 use evermind_raft::api::Consistency;
@@ -25,6 +26,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use tokio::time::{Instant, sleep_until};
 
 use self::encoding::{Format, Snapshot};
+use self::shared::EncodedEvent;
+pub(crate) use self::shared::EncodedEvents;
 use crate::backend::{Backend, Clock, Condition};
 use crate::console::Browser;
 use crate::contract::decode;
@@ -170,30 +173,8 @@ async fn answer<B: Backend>(
     let mut after = after.map(|after| after.position);
     let mut locks = None;
     if let (true, Some(tenant)) = (query.snapshot, &tenant) {
-        let permit = state.list_responses.take(who.payer())?;
-        // An exact match sorts before all longer keys with this prefix.
-        let size = PageSize::snapshot(if query.is_exact { 1 } else { usize::MAX });
-        let snapshot = state.backend.list(
-            Consistency::Linearizable,
-            who.payer(),
-            tenant,
-            query.prefix.as_str().into(),
-            None,
-            size,
-        );
-        let (mut page, position) = respond::read(state.limits.answer_margin, snapshot).await?;
-        if page.next_after.is_some() && !query.is_exact {
-            let detail = "the snapshot exceeds 4 MiB: use a longer `prefix`. Alternatively, get a cursor with `wait=0`, list the locks page by page, and then watch with `after=<cursor>`";
-            return Err(
-                Problem::new(Code::LimitReached, detail).extensions(ProblemExtensions {
-                    snapshot_too_large: Some(true),
-                    ..ProblemExtensions::default()
-                }),
-            );
-        }
-        page.locks
-            .retain(|lock| !query.is_exact || lock.key.as_str() == query.prefix);
-        (locks, after) = (Some(Snapshot::new(page.locks, permit)), Some(position));
+        let (snapshot, position) = read_snapshot(&state, &who, tenant, &query).await?;
+        (locks, after) = (Some(snapshot), Some(position));
     }
     let filter = EventFilter {
         tenant,
@@ -239,6 +220,51 @@ async fn answer<B: Backend>(
     Ok(response)
 }
 
+/// Reads the locks that a stream begins with, and the position of the first event after them.
+async fn read_snapshot<B: Backend>(
+    state: &AppState<B>,
+    who: &Principal,
+    tenant: &TenantId,
+    query: &EventsQuery,
+) -> Result<(Snapshot, EventPosition), Problem> {
+    let bound = state.limits.answer_margin;
+    if query.is_exact
+        && let Ok(key) = Key::new(&query.prefix)
+    {
+        let tenant = tenant.clone();
+        let resource = Resource { tenant, key };
+        let (lock, position) = respond::read(bound, state.backend.lock(&resource)).await?;
+        // Only a lock with more holders than one read shows needs a listing.
+        if (lock.iter()).all(|lock| lock.grants.len() as u64 >= lock.holders) {
+            return Ok((Snapshot::new(Vec::from_iter(lock), None), position));
+        }
+    }
+    let permit = state.list_responses.take(who.payer())?;
+    // An exact match sorts before all longer keys with this prefix.
+    let size = PageSize::snapshot(if query.is_exact { 1 } else { usize::MAX });
+    let listing = state.backend.list(
+        Consistency::Linearizable,
+        who.payer(),
+        tenant,
+        query.prefix.as_str().into(),
+        None,
+        size,
+    );
+    let (mut page, position) = respond::read(bound, listing).await?;
+    if page.next_after.is_some() && !query.is_exact {
+        let detail = "the snapshot exceeds 4 MiB: use a longer `prefix`. Alternatively, get a cursor with `wait=0`, list the locks page by page, and then watch with `after=<cursor>`";
+        return Err(
+            Problem::new(Code::LimitReached, detail).extensions(ProblemExtensions {
+                snapshot_too_large: Some(true),
+                ..ProblemExtensions::default()
+            }),
+        );
+    }
+    page.locks
+        .retain(|lock| !query.is_exact || lock.key.as_str() == query.prefix);
+    Ok((Snapshot::new(page.locks, Some(permit)), position))
+}
+
 fn problem(lost: EventsLost, cluster: &[u8; 16]) -> Problem {
     match lost {
         EventsLost::Gone { oldest, newest } => {
@@ -261,12 +287,10 @@ impl<B: Backend> EventStream<B> {
         EventCursor::new(&self.state.events.cluster_id, position).text()
     }
 
-    fn reply<'a>(&self, at: EventPosition, event: &'a LockEvent) -> EventReply<'a> {
-        events::change(
-            event,
-            self.cursor(at),
-            matches!(self.who, Principal::Operator(_)),
-        )
+    fn encode(&self, batch: &EventBatch) -> Vec<Arc<EncodedEvent>> {
+        let is_for_operator = matches!(self.who, Principal::Operator(_));
+        let cluster = &self.state.events.cluster_id;
+        (self.state.encoded_events).of(batch, cluster, is_for_operator)
     }
 
     /// Checks that the client is still authorised. Called after reading events, so that an event
@@ -322,9 +346,9 @@ impl<B: Backend> EventStream<B> {
         let batch = batch.map_err(|lost| problem(lost, &self.state.events.cluster_id))?;
         self.check()?;
         Ok((is_last || !batch.events.is_empty()).then(|| {
-            let events = batch.events.iter();
+            let events = self.encode(&batch);
             json_bytes(&EventsPage {
-                events: events.map(|(at, event)| self.reply(*at, event)).collect(),
+                events: events.iter().map(|event| &event.json).collect(),
                 cursor: self.cursor(batch.upto),
                 cluster_ms: Some(self.state.backend.now_ms(Clock::Current)),
             })
@@ -406,10 +430,11 @@ impl<B: Backend> EventStream<B> {
             self.format.write(&last, &mut text);
             return text;
         }
-        for (at, event) in &batch.events {
-            self.format.write(&self.reply(*at, event), &mut text);
-            self.known = *at;
+        for event in self.encode(&batch) {
+            let json = event.json.get().as_bytes();
+            self.format.write_json(Some(&event.cursor), json, &mut text);
         }
+        self.known = batch.events.last().map_or(self.known, |(at, _)| *at);
         if is_progress_due {
             self.progress_at = Some(Instant::now());
             self.known = batch.upto;

@@ -152,8 +152,30 @@ async fn a_snapshot_comes_before_the_changes() {
     assert_eq!(many.json()["snapshotTooLarge"], true);
     let state = server.fake.state.borrow();
     let limits: Vec<_> = state.listings.iter().map(|listing| listing.limit).collect();
-    assert_eq!(limits, [usize::MAX, 1, usize::MAX]);
+    assert_eq!(limits, [usize::MAX, usize::MAX]);
     assert_eq!(state.linearizable_reads, 3);
+}
+
+#[tokio::test]
+async fn a_watch_of_one_key_lists_only_a_lock_with_many_holders() {
+    let server = Server::start(Answer::Apply).await;
+    let mut holders = 0;
+    for (wanted, observers, listings) in [(0, 1, 0), (100, 50, 0), (101, 1, 1)] {
+        for _ in holders..wanted {
+            let shared = json!({"key": "a", "mode": "shared"});
+            assert_eq!(server.lock("acquire", API_KEY, shared).await.status, 200);
+        }
+        holders = wanted;
+        let mut streams = Vec::new();
+        for _ in 0..observers {
+            streams.push(open(&server, "/v1/events?snapshot=true&key=a", "").await);
+        }
+        for stream in &mut streams {
+            let text = read_until(stream, "progress").await;
+            assert_eq!(text.matches(r#""type":"held""#).count(), holders);
+        }
+        assert_eq!(server.fake.state.borrow().listings.len(), listings);
+    }
 }
 
 #[tokio::test]

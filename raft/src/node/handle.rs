@@ -197,6 +197,15 @@ impl Node {
         self.inner.state.replica.read(read)
     }
 
+    /// Works like [`Self::read_local`], and also returns the event position from which to watch for
+    /// changes.
+    pub fn read_with_position<T>(&self, read: impl FnOnce(&LockTable) -> T) -> (T, EventPosition) {
+        self.inner.state.replica.table.read_at(|table, applied| {
+            let log_index = applied.map_or(0, |id| id.index);
+            (read(table), EventPosition::after_entry(log_index))
+        })
+    }
+
     /// Runs a list request on a background thread. List requests run one at a time, in round-robin
     /// order of their licences. The `payer` of an operator is `None`.
     async fn run_listing<T: Send + 'static>(
@@ -518,14 +527,14 @@ impl Node {
     /// [`NodeError::NoLeader`] if no leader confirmed the linearizable read within 5 s.
     pub async fn backup(&self) -> Result<BackupStream, NodeError> {
         self.inner.read_barrier.wait().await?;
-        Ok(self.local_backup())
+        Ok(self.local_backup(self.wall_ms()))
     }
 
     /// Starts streaming this node's own lock table, which may be stale. Returns `None` unless the
     /// node has lost files, so that [`Node::rescue`] was called.
     pub fn rescued_backup(&self) -> Option<BackupStream> {
         let is_rescued = self.inner.resources.is_rescued.load(Ordering::Acquire);
-        is_rescued.then(|| self.local_backup())
+        is_rescued.then(|| self.stale_backup())
     }
 
     /// Returns the checks of this node's files. If they find a loss, the caller must
@@ -541,16 +550,21 @@ impl Node {
         resources.is_rescued.store(true, Ordering::Release);
         let disk = Arc::clone(&resources.disk);
         let dir = resources.dir.path().to_owned();
-        let backup = self.local_backup();
+        let backup = self.stale_backup();
         let save = move || rescue::save(&*disk, &dir, backup);
         offload(&*self.inner.executor, "rescue", save).await
     }
 
-    fn local_backup(&self) -> BackupStream {
+    /// The cluster may have gone on without this node, so the backup has the date of its last entry.
+    fn stale_backup(&self) -> BackupStream {
+        self.local_backup(self.read_local(LockTable::wall_ms))
+    }
+
+    fn local_backup(&self, wall_ms: u64) -> BackupStream {
         let inner = &self.inner;
         let origin = BackupOrigin {
             cluster: inner.peers.endpoint().identity.cluster.unwrap_or_default(),
-            wall_ms: self.wall_ms(),
+            wall_ms,
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let executor = Arc::clone(&inner.executor);

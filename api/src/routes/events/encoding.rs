@@ -42,13 +42,19 @@ impl Format {
     }
 
     pub(super) fn write(self, event: &EventReply<'_>, to: &mut Vec<u8>) {
+        self.write_json(event.cursor.as_deref(), &json_bytes(event), to);
+    }
+
+    pub(super) fn write_json(self, cursor: Option<&str>, json: &[u8], to: &mut Vec<u8>) {
         if self == Self::ServerSent {
-            if let Some(cursor) = &event.cursor {
-                to.extend_from_slice(format!("id: {cursor}\n").as_bytes());
+            if let Some(cursor) = cursor {
+                for part in ["id: ", cursor, "\n"] {
+                    to.extend_from_slice(part.as_bytes());
+                }
             }
             to.extend_from_slice(b"data: ");
         }
-        to.extend_from_slice(&json_bytes(event));
+        to.extend_from_slice(json);
         to.extend_from_slice(if self == Self::ServerSent {
             b"\n\n"
         } else {
@@ -59,11 +65,11 @@ impl Format {
 
 pub(super) struct Snapshot {
     holders: Box<dyn Iterator<Item = (Key, GrantView)> + Send + Sync>,
-    _permit: Permit,
+    _permit: Option<Permit>,
 }
 
 impl Snapshot {
-    pub(super) fn new(locks: Vec<LockView>, permit: Permit) -> Self {
+    pub(super) fn new(locks: Vec<LockView>, permit: Option<Permit>) -> Self {
         // In a lock delay and after a forced release, an event has already reported the grant's end.
         let held = locks.into_iter().filter(|lock| lock.holders > 0);
         let holders = held.flat_map(|LockView { key, grants, .. }| {

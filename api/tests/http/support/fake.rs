@@ -19,7 +19,7 @@ use evermind_lock::details::DetailedDecision;
 use evermind_lock::names::{Key, Owner, Resource, TenantId};
 use evermind_lock::outcome::{Decision, Granted, Outcome};
 use evermind_lock::table::{EntryContext, LockTable};
-use evermind_lock::view::{LockFilter, LocksPage, PageSize};
+use evermind_lock::view::{LockFilter, LockView, LocksPage, PageSize};
 use evermind_raft::api::{
     AcceptedAt, ClusterStatus, Consistency, MemberState, MemberStatus, NodeError, Role, WantedRole,
 };
@@ -326,6 +326,14 @@ impl Backend for Fake {
             self.check_available()?;
         }
         Ok(read(&self.state.borrow().table))
+    }
+
+    async fn lock(
+        &self,
+        resource: &Resource,
+    ) -> Result<(Option<LockView>, EventPosition), NodeError> {
+        let lock = self.read(Consistency::Linearizable, |table| table.lock(resource));
+        Ok((lock.await?, EventPosition::after_entry(9)))
     }
 
     async fn list(
