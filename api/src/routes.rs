@@ -113,6 +113,7 @@ documented_routes! {
     "/admin/licences/{id}/usage" => get(licences::usage);
     "/admin/locks/{identity}" =>
         get(lock_admin::locks), patch(lock_admin::set_limit), delete(lock_admin::release);
+    "/admin/freezes" => get(freezes::list_all);
     "/admin/freezes/{identity}" => get(freezes::list), post(freezes::add);
     "/admin/freezes/{identity}/{id}" => patch(freezes::change), delete(freezes::remove);
     "/admin/waiters/{identity}" => get(lock_admin::waiters);

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{Client, Code, Error, LicenceInfo};
+use evermind_client::{Client, Code, Error, LicenceInfo, LicencesPage, Response};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
@@ -253,11 +253,24 @@ pub(crate) async fn matching_licences(
     client: &Client,
     search: Option<&str>,
 ) -> Result<(Vec<Value>, Vec<LicenceInfo>), Error> {
+    collect_licences(async |cursor| client.search_licences(search, cursor.as_deref()).await).await
+}
+
+/// Works like [`all_licences`], and each licence has its API keys.
+pub(crate) async fn licences_with_keys(
+    client: &Client,
+) -> Result<(Vec<Value>, Vec<LicenceInfo>), Error> {
+    collect_licences(async |cursor| client.licences_with_keys(cursor.as_deref()).await).await
+}
+
+async fn collect_licences(
+    page_after: impl AsyncFn(Option<String>) -> Result<Response<LicencesPage>, Error>,
+) -> Result<(Vec<Value>, Vec<LicenceInfo>), Error> {
     let mut bodies = Vec::new();
     let mut licences = Vec::new();
     let mut cursor = None;
     loop {
-        let page = client.search_licences(search, cursor.as_deref()).await?;
+        let page = page_after(cursor).await?;
         let mut body: Value = serde_json::from_str(&page.body).unwrap_or_default();
         if let Value::Array(more) = body["licences"].take() {
             bodies.extend(more);

@@ -1,21 +1,18 @@
 //! Reports the freezes in force, so that a forgotten freeze is noticed.
 
-use std::collections::BTreeSet;
+use std::iter::repeat;
 use std::time::Duration;
 
 use evermind_client::{Client, Error, Freeze, FreezeTarget};
-use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::timeout;
 
 use super::finding::{Finding, Severity};
-use crate::cli::tenant::all_licences;
 use crate::cli::{duration, plural, shell};
 
 const CHECK: &str = "freezes";
 /// The age at which a freeze without an end gets a warning, as in `EvermindFreezeForgotten`.
 const FORGOTTEN_MS: u64 = 24 * 3_600_000;
 const TIMEOUT: Duration = Duration::from_secs(5);
-const CONCURRENT_READS: usize = 4;
 
 /// A freeze and its tenant; `None` for the tenant of the API key.
 type Found = (Option<String>, Freeze);
@@ -34,25 +31,13 @@ pub(super) async fn check(client: &Client, is_operator: bool) -> Option<Finding>
 }
 
 async fn read(client: &Client, is_operator: bool) -> Result<Vec<Found>, Error> {
-    let tenants = if is_operator {
-        let (_, licences) = all_licences(client).await?;
-        licences
-            .into_iter()
-            .map(|licence| Some(licence.identity))
-            .collect()
-    } else {
-        BTreeSet::from([None])
-    };
-    let list = |tenant: Option<String>| async move {
-        let response = client.freezes(tenant.as_deref(), FreezeTarget::All).await?;
-        let freezes = response.value.freezes.into_iter();
-        Ok::<Vec<_>, Error>(freezes.map(|freeze| (tenant.clone(), freeze)).collect())
-    };
-    stream::iter(tenants)
-        .map(list)
-        .buffered(CONCURRENT_READS)
-        .try_concat()
-        .await
+    if !is_operator {
+        let own = client.freezes(None, FreezeTarget::All).await?.value.freezes;
+        return Ok(own.into_iter().map(|freeze| (None, freeze)).collect());
+    }
+    let tenants = client.all_freezes().await?.into_iter();
+    let found = tenants.flat_map(|it| repeat(Some(it.identity)).zip(it.freezes));
+    Ok(found.collect())
 }
 
 /// Describes the oldest freeze without an end, or else the oldest freeze.

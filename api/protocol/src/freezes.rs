@@ -192,6 +192,27 @@ pub struct FreezeList {
     pub freezes: Vec<Freeze>,
 }
 
+/// One page of the freezes of all tenants.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct FreezesPage {
+    /// The tenants that have freezes, in byte order.
+    pub tenants: Vec<TenantFreezes>,
+    /// The `cursor` parameter for the next page. Null on the last page.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub cursor: Option<String>,
+}
+
+/// A tenant and all its freezes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct TenantFreezes {
+    /// The tenant (lock namespace).
+    pub identity: String,
+    /// The freezes, ordered as in the tenant's own list.
+    pub freezes: Vec<Freeze>,
+}
+
 /// The response to the removal of a freeze.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = RemoveFreezeResponse))]

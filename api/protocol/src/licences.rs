@@ -158,7 +158,7 @@ pub struct LicenceInfo {
     pub revoked: Option<String>,
     /// The number of API keys that the licence has.
     pub api_keys: u64,
-    /// The licence's API keys. Absent from lists of licences.
+    /// The licence's API keys. A list of licences has them only with `keys=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<ApiKeyInfo>))]
     pub keys: Option<Vec<ApiKeyInfo>>,

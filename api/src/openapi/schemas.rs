@@ -91,6 +91,8 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::FreezeRequest>(),
         of::<protocol::Freeze>(),
         of::<protocol::FreezeList>(),
+        of::<protocol::FreezesPage>(),
+        of::<protocol::TenantFreezes>(),
         of::<protocol::FreezeRemoved>(),
         of::<protocol::ChangeFreezeRequest>(),
         of::<protocol::AdmitWaiterRequest>(),

@@ -15,8 +15,8 @@ use super::document;
 use crate::contract::decode;
 use crate::contract::lock_statistics::{ArrivalsQuery, OptimizeQuery, StatisticsQuery};
 use crate::contract::query::{
-    AuditQuery, BlockersQuery, ConsistencyQuery, DeadlocksQuery, FreezesQuery, LicencesQuery,
-    LocksQuery, SessionsQuery, WaitersQuery,
+    AllFreezesQuery, AuditQuery, BlockersQuery, ConsistencyQuery, DeadlocksQuery, FreezesQuery,
+    LicencesQuery, LocksQuery, SessionsQuery, WaitersQuery,
 };
 use crate::routes::history::contract::HistoryQuery;
 
@@ -113,6 +113,7 @@ fn queries_have_the_parameters_that_are_read() {
         ("/v1/waiters", parameters::<WaitersQuery>()),
         ("/admin/locks/{identity}", parameters::<LocksQuery>()),
         ("/v1/freezes", parameters::<FreezesQuery>()),
+        ("/admin/freezes", parameters::<AllFreezesQuery>()),
         ("/v1/blockers", parameters::<BlockersQuery>()),
         ("/admin/deadlocks", parameters::<DeadlocksQuery>()),
         ("/admin/licences", parameters::<LicencesQuery>()),

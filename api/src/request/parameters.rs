@@ -48,6 +48,10 @@ parameters! {
             .schema_type(Type::Boolean));
     SessionSearch = search("sessions", "the name, API key id, owner or a metadata value");
     LicenceSearch = search("licences", "the id, name, tenant or status, which includes \"quota used up\"");
+    LicenceKeys = query("keys", text(
+        "Also return the `keys` of each licence. A page then ends after about 4,000 API keys.")
+        .schema_type(Type::Boolean));
+    TenantCursor = query("cursor", tenant("The `cursor` of the previous page."));
     AuditSearch = search("events", "any field. The outcome also counts as `failed` or `unknown`, where that applies");
     AllNodes = query("allNodes", text(
         "Add up `settings` over all nodes, so that every node returns the same advice.")
@@ -58,8 +62,7 @@ parameters! {
     FreezeId = path("id", text("The id of the freeze."));
     Tenant = path("identity", tenant("The tenant that the lock, freeze or session belongs to."));
     TenantFilter = query("identity", tenant("Only include the sessions of this tenant."));
-    DeadlockFilter = query("identity", tenant("Only include the deadlocks of this tenant.")),
-        query("cursor", tenant("The `cursor` of the previous page."));
+    DeadlockFilter = query("identity", tenant("Only include the deadlocks of this tenant."));
     Ticket = path("ticket", count("The waiter's ticket (queue sequence number)."));
     SessionName = path("name", text("The session's public name, for example `ses_7`."));
     LicenceId = path("id", text("The licence id, for example `lic_7`."));

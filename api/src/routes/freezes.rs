@@ -1,4 +1,4 @@
-//! `/v1/freezes` and `/admin/freezes/{identity}`.
+//! `/v1/freezes` and `/admin/freezes`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,10 @@ use evermind_lock::limits::LICENCES_MAX;
 use evermind_lock::names::TenantId;
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::LockTable;
-use evermind_protocol::{ChangeFreezeRequest, Freeze, FreezeList, FreezeRemoved, FreezeRequest};
+use evermind_protocol::{
+    ChangeFreezeRequest, Freeze, FreezeList, FreezeRemoved, FreezeRequest, FreezesPage,
+    TenantFreezes,
+};
 use evermind_raft::api::Consistency;
 use http::{Request, Response};
 
@@ -21,9 +24,9 @@ use crate::contract::decode;
 use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::freezes::{freeze_change, freeze_info, new_freeze};
 use crate::contract::problem::Problem;
-use crate::contract::query::FreezesQuery;
+use crate::contract::query::{AllFreezesQuery, FreezesQuery, PAGE_MAX};
 use crate::request::auth::{check_terms, prefix_of};
-use crate::request::extract::{FreezePath, Principal, Query, TargetTenant};
+use crate::request::extract::{FreezePath, Operator, Principal, Query, TargetTenant};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::state::AppState;
@@ -135,6 +138,48 @@ pub(crate) async fn list<B: Backend>(
         json_bytes(&FreezeList { freezes })
     };
     let bytes = state.time_budget.run(payer, encode).await;
+    Ok(ok(Body::from(permit.hold(bytes))))
+}
+
+/// List the freezes of every tenant
+///
+/// A page ends with the tenant that brings it to 1,000 freezes.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/freezes", operation_id = "listFreezesOfAllTenants",
+    params(param::TenantCursor, param::Consistency),
+    responses((status = 200, description = "A page of freezes",
+        body = ref("#/components/schemas/FreezesPage"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
+pub(crate) async fn list_all<B: Backend>(
+    _: Operator,
+    State(state): State<Arc<AppState<B>>>,
+    Query(query): Query<AllFreezesQuery>,
+) -> Result<Response<Body>, Problem> {
+    let permit = state.list_responses.take(None)?;
+    let read = |table: &LockTable| {
+        let (mut found, mut count, mut last) = (Vec::new(), 0, query.after.as_ref());
+        while let Some(tenant) = table.next_tenant_with_freezes(last) {
+            if count >= PAGE_MAX {
+                return (found, last.map(TenantId::to_string));
+            }
+            let freezes: Vec<_> = table.freezes(tenant).collect();
+            count += freezes.len().max(1);
+            found.extend((!freezes.is_empty()).then(|| (tenant.clone(), freezes)));
+            last = Some(tenant);
+        }
+        (found, None)
+    };
+    let (found, cursor) = respond::read_table(&state, query.consistency, read).await?;
+    let encode = || {
+        let tenants = found.iter().map(|(tenant, freezes)| TenantFreezes {
+            identity: tenant.to_string(),
+            freezes: freezes.iter().map(freeze_info).collect(),
+        });
+        let tenants = tenants.collect();
+        json_bytes(&FreezesPage { tenants, cursor })
+    };
+    let bytes = state.time_budget.run(None, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 

@@ -9,6 +9,7 @@ use evermind_lock::licence::{LicenceStatus, LicenceView};
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::search::Search;
 use evermind_lock::table::LockTable;
+use evermind_lock::trust_rule::TrustRule;
 use evermind_protocol::{
     Code, CreateLicenceRequest, LicencesPage, NewLicenceKey, UpdateLicenceRequest,
 };
@@ -34,6 +35,9 @@ use crate::request::extract::{ApiKeyPath, LicencePath, Operator, Query};
 use crate::request::parameters as param;
 use crate::request::state::AppState;
 use crate::request::{body, respond};
+
+/// A page of licences with their API keys ends with the licence that reaches this number of keys.
+const PAGE_KEYS: usize = 4_000;
 
 /// Create a licence
 ///
@@ -87,7 +91,7 @@ async fn create_licence<B: Backend>(
 /// Returns the licences in creation order, including revoked licences.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/licences", operation_id = "listLicences",
-    params(param::LicenceSearch, param::Page, param::Consistency),
+    params(param::LicenceSearch, param::LicenceKeys, param::Page, param::Consistency),
     responses((status = 200, description = "A page of licences",
         body = ref("#/components/schemas/LicencesPage"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
@@ -110,13 +114,28 @@ pub(crate) async fn list<B: Backend>(
         let found = step.into_iter().filter(|view| matches(view, &query.search));
         state.time_budget.run(None, || licences.extend(found)).await;
     }
-    let more = licences.len() > limit;
-    licences.truncate(limit);
-    let last = licences.last().filter(|_| more);
-    let views = licences.iter().map(|view| licence_info(view, None));
+    let failing = state.tokens.failing_rules();
+    let (mut page, mut key_count) = (Vec::new(), 0);
+    let mut rest = licences.iter();
+    while page.len() < limit
+        && key_count < PAGE_KEYS
+        && let Some(view) = rest.next()
+    {
+        page.push(if query.has_keys {
+            key_count += view.api_keys;
+            let convert = || {
+                let found = state.find_local(|table| with_keys(&state, table, view.id, &failing));
+                found.map(|(view, keys)| licence_info(&view, Some(&keys)))
+            };
+            let info = state.time_budget.run(None, convert).await;
+            info.ok_or(Refusal::LicenceNotFound)?
+        } else {
+            licence_info(view, None)
+        });
+    }
     Ok(json(&LicencesPage {
-        cursor: last.map(|last| licence_id(last.id)),
-        licences: views.collect(),
+        cursor: rest.next().and(page.last()).map(|last| last.id.clone()),
+        licences: page,
     }))
 }
 
@@ -173,16 +192,23 @@ pub(super) async fn find<B: Backend>(
     id: LicenceId,
 ) -> Result<(LicenceView, LicenceKeys), Problem> {
     let failing = state.tokens.failing_rules();
-    let read = |table: &LockTable| {
-        let keys = LicenceKeys {
-            keys: table.api_keys_of(id),
-            rules: Arc::clone(table.trust_rules()),
-            failing,
-        };
-        Some((table.licence(id, state.wall_ms())?, keys))
-    };
+    let read = |table: &LockTable| with_keys(state, table, id, &failing);
     let found = respond::read_table(state, Linearizable, read).await?;
     Ok(found.ok_or(Refusal::LicenceNotFound)?)
+}
+
+fn with_keys<B: Backend>(
+    state: &AppState<B>,
+    table: &LockTable,
+    id: LicenceId,
+    failing: &[Arc<TrustRule>],
+) -> Option<(LicenceView, LicenceKeys)> {
+    let keys = LicenceKeys {
+        keys: table.api_keys_of(id),
+        rules: Arc::clone(table.trust_rules()),
+        failing: failing.to_vec(),
+    };
+    Some((table.licence(id, state.wall_ms())?, keys))
 }
 
 /// Update a licence

@@ -3,6 +3,9 @@
 mod admit;
 mod effects;
 
+use evermind_lock::command::Action;
+use evermind_lock::freeze::{AddFreeze, FreezeKey, FreezeTarget};
+use evermind_lock::names::{FreezeId, Key, Reason, TenantId};
 use serde_json::{Value, json};
 
 use crate::support::fake::Answer;
@@ -225,4 +228,37 @@ async fn a_tenant_without_a_licence_cannot_be_frozen() {
     let path = format!("{path}/sale");
     let removed = server.admin("DELETE", &path, None).await;
     assert_eq!(removed.error(), (404, "freeze_not_found"));
+}
+
+#[tokio::test]
+async fn an_operator_lists_the_freezes_of_all_tenants_in_pages() {
+    let server = Server::start(Answer::Apply).await;
+    let page = async |query: &str| {
+        let path = format!("/admin/freezes{query}");
+        let page = server.admin("GET", &path, None).await.json();
+        let tenants = page["tenants"].as_array().unwrap().iter();
+        let counts = tenants.map(|it| json!([it["identity"], targets(&it["freezes"]).len()]));
+        json!([counts.collect::<Value>(), page["cursor"]])
+    };
+    assert_eq!(page("").await, json!([[], null]));
+    for (tenant, count) in [("acme", 1_000), ("tests", 1)] {
+        for number in 0..count {
+            let name = number.to_string();
+            server.fake.apply(Action::AddFreeze(AddFreeze {
+                caller: None,
+                key: FreezeKey {
+                    tenant: TenantId::new(tenant).unwrap(),
+                    id: FreezeId::new(&name).unwrap(),
+                },
+                target: FreezeTarget::Key(Key::new(&name).unwrap()),
+                owner: None,
+                reason: Reason::new("sale").unwrap(),
+                duration_ms: 60_000,
+                is_exclusive: false,
+            }));
+        }
+    }
+    assert_eq!(page("").await, json!([[["acme", 1_000]], "acme"]));
+    assert_eq!(page("?cursor=acme").await, json!([[["tests", 1]], null]));
+    assert_eq!(server.get("/admin/freezes").await.status, 401);
 }

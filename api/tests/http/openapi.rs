@@ -235,6 +235,7 @@ async fn successful_responses_have_every_documented_property() {
             "Freeze",
         ),
         ("GET /v1/freezes", "", "FreezeList"),
+        ("GET /admin/freezes", "", "FreezesPage"),
         ("PATCH /v1/freezes/y", r#"{"expiresIn":9}"#, "Freeze"),
         ("DELETE /v1/freezes/y", "", "RemoveFreezeResponse"),
         ("GET /v1/locks/z", "", "LockView"),

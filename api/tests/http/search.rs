@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use evermind_advice::retry_costs::{Cost, CostReport, RetrySettings};
+use evermind_api::hash;
 use evermind_lock::command::{
     Acquire, Action, AuditEntry, Claim, CreateLicence, Description, KeyHash,
 };
@@ -297,4 +298,27 @@ async fn the_advice_adds_up_all_nodes_and_reports_a_missing_one() {
         server.get("/v1/optimize").await.json()["settings"],
         json!([])
     );
+}
+
+#[tokio::test]
+async fn a_page_of_licences_with_their_keys_ends_after_4000_keys() {
+    let server = Server::start(Answer::Apply).await;
+    let owners = ["second", "third", LICENCE_KEY, "fifth"].map(|key| hash(key.as_bytes()));
+    for number in 0..4_000_usize {
+        server.fake.apply(Action::CreateApiKey {
+            licence: owners[number % 4],
+            hash: hash(&number.to_le_bytes()),
+            terms: None,
+        });
+    }
+    let new = json!({"name": "without keys"});
+    admin(&server, "POST", "/admin/licences", Some(new)).await;
+    let first = admin(&server, "GET", "/admin/licences?keys=true", None).await;
+    assert_eq!(first["cursor"], "lic_5");
+    let third = admin(&server, "GET", "/admin/licences/lic_3", None).await;
+    assert_eq!(first["licences"][2], third);
+    let path = "/admin/licences?keys=true&cursor=lic_5";
+    let last = admin(&server, "GET", path, None).await;
+    assert_eq!(each(&last["licences"], "keys"), json!([[]]));
+    assert_eq!(last["cursor"], Value::Null);
 }

@@ -1,13 +1,13 @@
 //! The freezes of a restored cluster, which the operator has to compare with the current ones.
 
-use evermind_client::{Client, Error, Freeze, FreezeTarget};
+use evermind_client::{Client, Error, Freeze};
 use evermind_lock::freeze::FreezeView;
 use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::table::TableView;
 use evermind_process::say;
 use serde::Serialize;
 
-use super::long_locks::{LISTED_MAX, say_table, tenants};
+use super::long_locks::{LISTED_MAX, say_table};
 use crate::cli::freezes::{HEADER, row};
 
 /// A freeze from a backup, with its tenant.
@@ -38,10 +38,9 @@ impl Freezes {
 
     pub(crate) async fn of_cluster(operator: &Client) -> Result<Self, Error> {
         let mut all = Self::default();
-        for tenant in tenants(operator).await? {
-            let list = operator.freezes(Some(&tenant), FreezeTarget::All).await?;
-            for freeze in list.value.freezes {
-                all.add(&tenant, freeze);
+        for tenant in operator.all_freezes().await? {
+            for freeze in tenant.freezes {
+                all.add(&tenant.identity, freeze);
             }
         }
         Ok(all)

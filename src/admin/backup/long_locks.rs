@@ -108,7 +108,7 @@ impl LongLocks {
 }
 
 /// Returns the tenants of all licences.
-pub(super) async fn tenants(operator: &Client) -> Result<BTreeSet<String>, Error> {
+async fn tenants(operator: &Client) -> Result<BTreeSet<String>, Error> {
     let (_, licences) = all_licences(operator).await?;
     Ok(licences.into_iter().map(|it| it.identity).collect())
 }

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use std::time::UNIX_EPOCH;
 
 use evermind_client::{
-    Client, CreateLicenceRequest, Error, LicenceInfo, TrustRuleRequest, UpdateLicenceRequest,
+    Client, CreateLicenceRequest, Error, TrustRuleRequest, UpdateLicenceRequest,
 };
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::file::read_or_stdin;
@@ -24,12 +24,12 @@ use serde_json::json;
 use self::diff::Diff;
 use self::file::{Date, Licence, Rule};
 use self::plan::Change;
+use super::operator::read_all;
 use super::trust_rule;
 use crate::admin::licences;
 use crate::cli::admin_connection::AdminConnection;
 use crate::cli::duration::as_ms;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::tenant::all_licences;
 use crate::cli::{output, plural};
 
 const FORMAT: &str = r#"The file:
@@ -87,8 +87,7 @@ impl Args {
     }
 
     async fn apply(&self, client: &Client, file: &[Licence]) -> Result<(), Failure> {
-        let cluster = progress::wait_for(client, NO_RESPONSE_YET, read(client)).await;
-        let cluster = cluster.map_err(licences::failure)?;
+        let (_, cluster) = progress::wait_for(client, NO_RESPONSE_YET, read_all(client)).await?;
         let now = Date(as_ms(UNIX_EPOCH.elapsed().unwrap_or_default()));
         let changes = plan::plan(file, &cluster, now)?;
         if let Some(danger) = plan::risky_changes(file, &cluster, &changes).filter(|_| !self.force)
@@ -129,15 +128,6 @@ impl Args {
         say!("{verb} {}", plural::count(changes.len(), "change"));
         Ok(())
     }
-}
-
-/// Returns all licences with their API keys.
-async fn read(client: &Client) -> Result<Vec<LicenceInfo>, Error> {
-    let (_, mut licences) = all_licences(client).await?;
-    for licence in licences.iter_mut().filter(|licence| licence.api_keys > 0) {
-        *licence = client.licence(&licence.id).await?.value;
-    }
-    Ok(licences)
 }
 
 /// `created` collects the ids of new licences, by name.

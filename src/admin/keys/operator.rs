@@ -3,11 +3,11 @@
 use std::process::ExitCode;
 
 use evermind_client::{
-    Client, Code, Error, FoundApiKey, IssueApiKeyRequest, LicenceInfo, LicenceStatus, Response,
-    TrustRuleRequest,
+    Client, Code, FoundApiKey, IssueApiKeyRequest, LicenceInfo, LicenceStatus, TrustRuleRequest,
 };
 use evermind_process::exit::{Failure, NO_SUCH};
 use evermind_process::{escape, say};
+use serde_json::Value;
 
 use super::{TeamArgs, Terms, announce, trust_rule};
 use crate::admin::licences::{self, key_table};
@@ -15,7 +15,7 @@ use crate::cli::admin_connection::AdminToken;
 use crate::cli::client_error::to_failure;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::tenant::all_licences;
+use crate::cli::tenant::{all_licences, licences_with_keys};
 
 #[derive(Debug, clap::Args)]
 #[group(skip)]
@@ -126,22 +126,17 @@ impl Args {
 
     pub(super) async fn list(&self, client: &Client, json: bool) -> Result<ExitCode, Failure> {
         let id = progress::wait_for(client, NO_RESPONSE_YET, self.id(client)).await?;
-        let reading = progress::wait_for(client, NO_RESPONSE_YET, with_keys(client, id));
-        let outcome = reading.await.map(|licences| {
-            let section = |licence: &Response<LicenceInfo>| {
-                let (id, name) = (&licence.value.id, escape::line(&licence.value.name));
-                format!("Licence {id} ({name}):\n{}", key_table(&licence.value))
-            };
-            let mut sections: Vec<_> = licences.iter().map(section).collect();
-            if sections.is_empty() {
-                sections.push("no licence has an API key\n".to_owned());
-            }
-            let bodies: Vec<_> = licences.iter().map(|it| it.body.trim()).collect();
-            Output {
-                json: format!(r#"{{"licences":[{}]}}"#, bodies.join(",")),
-                text: sections.join("\n"),
-            }
-        });
+        let outcome = if let Some(id) = id {
+            let read = progress::wait_for(client, NO_RESPONSE_YET, client.licence(&id)).await;
+            read.map(|licence| listing(&[(licence.body.trim().to_owned(), licence.value)]))
+        } else {
+            let (bodies, all) =
+                progress::wait_for(client, NO_RESPONSE_YET, read_all(client)).await?;
+            let all = bodies.iter().map(Value::to_string).zip(all);
+            Ok(listing(&Vec::from_iter(
+                all.filter(|(_, it)| it.api_keys > 0),
+            )))
+        };
         output::print(json, outcome, licences::failure)
     }
 
@@ -195,9 +190,9 @@ impl Args {
         if let Some(id) = self.id(client).await? {
             return Ok(id);
         }
-        let all = with_keys(client, None).await.map_err(licences::failure)?;
+        let (_, all) = read_all(client).await?;
         let has_key = |it: &LicenceInfo| it.keys.iter().flatten().any(|known| known.id == key);
-        let found = all.into_iter().map(|it| it.value).find(has_key);
+        let found = all.into_iter().find(has_key);
         found.map(|licence| licence.id).ok_or_else(|| {
             Failure::new("no licence has this API key; it may already be deleted")
                 .hint("give the key's id, not its name; `evermind keys list` shows the ids")
@@ -233,19 +228,29 @@ fn is_id(text: &str) -> bool {
     number.is_some_and(|number| number.parse::<u64>().is_ok())
 }
 
-/// Reads the licence `id`, or else every licence that has an API key.
-async fn with_keys(
-    client: &Client,
-    id: Option<String>,
-) -> Result<Vec<Response<LicenceInfo>>, Error> {
-    if let Some(id) = id {
-        return Ok(vec![client.licence(&id).await?]);
+/// Reads every licence with its API keys, both as raw JSON and parsed.
+pub(super) async fn read_all(client: &Client) -> Result<(Vec<Value>, Vec<LicenceInfo>), Failure> {
+    licences_with_keys(client).await.map_err(|error| match error.code() {
+        Some(Code::InvalidRequest) => to_failure(error).hint(
+            "this node is too old to list the API keys of all licences: finish the upgrade, or use the `evermind` command of its release",
+        ),
+        _ => licences::failure(error),
+    })
+}
+
+/// Describes the API keys of some licences, each of which comes with its JSON text.
+fn listing(licences: &[(String, LicenceInfo)]) -> Output {
+    let section = |(_, licence): &(String, LicenceInfo)| {
+        let (id, name) = (&licence.id, escape::line(&licence.name));
+        format!("Licence {id} ({name}):\n{}", key_table(licence))
+    };
+    let mut sections: Vec<_> = licences.iter().map(section).collect();
+    if sections.is_empty() {
+        sections.push("no licence has an API key\n".to_owned());
     }
-    // The list of licences has only the number of their keys.
-    let (_, listed) = all_licences(client).await?;
-    let mut read = Vec::new();
-    for licence in listed.iter().filter(|licence| licence.api_keys > 0) {
-        read.push(client.licence(&licence.id).await?);
+    let bodies: Vec<_> = licences.iter().map(|(body, _)| body.as_str()).collect();
+    Output {
+        json: format!(r#"{{"licences":[{}]}}"#, bodies.join(",")),
+        text: sections.join("\n"),
     }
-    Ok(read)
 }

@@ -41,6 +41,28 @@ fn sum(cluster: &TestCluster, name: &str) -> u64 {
 }
 
 #[test]
+fn commands_send_no_request_for_each_licence() {
+    let cluster = TestCluster::start_alone();
+    let requests = |command: &str| {
+        let served = r#"evermind_http_requests_total{operation="admin",outcome="ok"}"#;
+        let before = sum(&cluster, served);
+        let ended = cluster.operate(command);
+        assert!(ended.stdout.contains("a-0"), "{ended:?}");
+        sum(&cluster, served) - before
+    };
+    let mut counts = Vec::new();
+    for numbers in [0..1, 1..4] {
+        for name in numbers.map(|number| format!("a-{number}")) {
+            cluster.succeeds(&format!("licences create --name {name} --tenant {name}"));
+            cluster.succeeds(&format!("keys create --licence {name}"));
+        }
+        cluster.succeeds("freeze add --tenant a-0 --prefix a-0 --reason sale");
+        counts.push(["keys list", "doctor"].map(requests));
+    }
+    assert_eq!(counts[0], counts[1]);
+}
+
+#[test]
 fn a_start_and_a_transfer_are_no_failovers() {
     const TRANSFERS: u64 = 6;
     let cluster = TestCluster::start();

@@ -136,7 +136,7 @@ pub(crate) async fn list<B: Backend>(
 /// Tenants are searched one after the other, so a page is not a snapshot.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/deadlocks", operation_id = "listDeadlocksAsOperator",
-    params(param::DeadlockFilter, param::Consistency),
+    params(param::DeadlockFilter, param::TenantCursor, param::Consistency),
     responses((status = 200, description = "A page of deadlocks",
         body = ref("#/components/schemas/DeadlocksPage"))),
     extensions(("x-errors" = json!("InvalidRequest"))),

@@ -165,6 +165,20 @@ impl Client {
         self.read(format!("/admin/licences{query}")).await
     }
 
+    /// Like [`Client::licences`], but each licence has its `keys`, and a page ends after about 4000
+    /// API keys. Needs nodes of 0.5.0 or later.
+    pub async fn licences_with_keys(
+        &self,
+        cursor: Option<&str>,
+    ) -> Result<Response<LicencesPage>, Error> {
+        let query = query_string([
+            ("limit", Some("1000")),
+            ("keys", Some("true")),
+            ("cursor", cursor),
+        ]);
+        self.read(format!("/admin/licences{query}")).await
+    }
+
     /// Returns the licence `id` (such as `lic_2`) with its API keys. Fails if it does not exist.
     pub async fn licence(&self, id: &str) -> Result<Response<LicenceInfo>, Error> {
         self.read(format!("/admin/licences/{}", encode(id))).await

@@ -4,9 +4,11 @@
 
 use evermind_protocol::{
     ChangeFreezeRequest, Freeze, FreezeList, FreezeRemoved, FreezeRequest, FreezeTarget,
+    FreezesPage, TenantFreezes,
 };
 use http::Method;
 
+use super::listing::query_string;
 use super::{CallSpec, Client, encode, parse};
 use crate::error::Error;
 use crate::prefix::Prefix;
@@ -68,6 +70,21 @@ impl Client {
         let mut path = path(identity);
         path.extend(query(&self.prefix, target));
         self.read(path).await
+    }
+
+    /// Returns each tenant that has freezes, with its freezes, ordered by tenant. Sends one request
+    /// for about 1000 freezes. Needs an [admin client](Client::admin), and nodes of 0.5.0 or later.
+    pub async fn all_freezes(&self) -> Result<Vec<TenantFreezes>, Error> {
+        let (mut tenants, mut cursor) = (Vec::new(), None::<String>);
+        loop {
+            let query = query_string([("cursor", cursor.as_deref())]);
+            let page: FreezesPage = self.read(format!("/admin/freezes{query}")).await?.value;
+            tenants.extend(page.tenants);
+            cursor = page.cursor;
+            if cursor.is_none() {
+                return Ok(tenants);
+            }
+        }
     }
 
     /// Changes the reason, the owner or the end of a freeze, without a gap. `identity` names a
