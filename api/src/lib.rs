@@ -33,7 +33,7 @@ mod metrics;
 #[cfg(test)]
 mod openapi;
 mod operations;
-pub mod outbound_tls;
+pub mod outbound;
 mod request;
 mod routes;
 mod server;

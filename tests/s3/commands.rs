@@ -68,6 +68,8 @@ fn a_wrong_setting_is_named() {
         ("AWS_ACCESS_KEY_ID", "id\n", 2, "line break"),
         ("AWS_CA_BUNDLE", "", 1, "set AWS_CA_BUNDLE"),
         ("AWS_CA_BUNDLE", "/dev/null", 2, "no certificate"),
+        ("AWS_CA_BUNDLE", "/dev/zero", 2, "larger than"),
+        ("AWS_CA_BUNDLE", SECRET, 2, "AWS_CA_BUNDLE"),
         (
             "AWS_ENDPOINT_URL",
             "http://127.0.0.1:1",

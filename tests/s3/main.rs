@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod commands;
+mod connections;
 mod scheduled;
 mod server;
+mod stores;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -77,7 +77,24 @@ impl S3 {
         }
     }
 
-    fn address(&self) -> SocketAddr {
+    /// Restarts a server that has TLS with a self-signed certificate, which its commands trust.
+    pub(crate) fn sign_itself(&mut self, is_ca: IsCa) {
+        let key = KeyPair::generate().unwrap();
+        let mut own = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        own.is_ca = is_ca;
+        let own = own.self_signed(&key).unwrap().pem();
+        for (name, pem) in [("ca", &own), ("crt", &own), ("key", &key.serialize_pem())] {
+            fs::write(self.dir.path().join(name), pem).unwrap();
+        }
+        self.restart();
+    }
+
+    /// Returns the file in `AWS_CA_BUNDLE`.
+    pub(crate) fn ca_file(&self) -> PathBuf {
+        self.dir.path().join("ca")
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
         ([127, 0, 0, 1], self.ports.port(0)).into()
     }
 
@@ -90,7 +107,8 @@ impl S3 {
     pub(crate) fn command(&self, words: &str) -> Command {
         let mut command = evermind();
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("AWS_") {
+            let upper = name.to_string_lossy().to_uppercase();
+            if upper.starts_with("AWS_") || upper.ends_with("_PROXY") {
                 command.env_remove(name);
             }
         }
@@ -100,7 +118,7 @@ impl S3 {
             .env("AWS_SECRET_ACCESS_KEY", SECRET);
         if self.has_tls {
             command.env("AWS_ENDPOINT_URL", format!("https://{}", self.address()));
-            command.env("AWS_CA_BUNDLE", self.dir.path().join("ca"));
+            command.env("AWS_CA_BUNDLE", self.ca_file());
         } else {
             command.env("AWS_ENDPOINT_URL", format!("http://{}", self.address()));
             command.env("AWS_ALLOW_HTTP", "true");

@@ -10,7 +10,7 @@ use http::Uri;
 
 use super::key_set::KeySet;
 use super::problem::Problem;
-use crate::outbound_tls::roots;
+use crate::outbound::roots;
 
 /// Validates a trust rule as a node would, without contacting its issuer.
 ///

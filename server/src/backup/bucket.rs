@@ -5,6 +5,7 @@ mod redact;
 mod transport;
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_storage::state_machine::{BackupFile, SNAPSHOT_BYTES_MAX};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path as Key;
 use object_store::{
     GetOptions, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, RetryConfig,
@@ -79,7 +80,16 @@ impl Bucket {
             return Ok(None);
         };
         error::check_variables(std::env::vars_os())?;
-        let s3 = AmazonS3Builder::from_env()
+        let mut s3 = AmazonS3Builder::from_env();
+        // A bucket with Object Lock refuses an upload without a checksum. The AWS SDKs send one too,
+        // unless this variable turns it off for a server that does not support it.
+        let calculation = std::env::var("AWS_REQUEST_CHECKSUM_CALCULATION").unwrap_or_default();
+        if !calculation.eq_ignore_ascii_case("when_required")
+            && std::env::var_os("AWS_CHECKSUM_ALGORITHM").is_none()
+        {
+            s3 = s3.with_checksum_algorithm(Checksum::SHA256);
+        }
+        let s3 = s3
             .with_bucket_name(name)
             .with_http_connector(Connector::from_env()?)
             // Not every server implements DeleteObjects.
@@ -98,29 +108,28 @@ impl Bucket {
     /// Reads an object of up to 8 GiB into memory. Fails if it is missing or a request fails.
     pub fn download(&self, url: &Path) -> Result<Vec<u8>, Failure> {
         let key = object_key(url)?;
-        let mut all = Vec::new();
-        loop {
-            let read = self.read(&key, all.len(), PART_BYTES);
-            let (part, size) = read.map_err(|error| failed("read", url, &error))?;
-            if size > SNAPSHOT_BYTES_MAX {
-                let error = io::Error::other("it is larger than any backup");
-                return Err(failed("read", url, &error));
-            }
-            all.extend_from_slice(&part);
-            if part.is_empty() || all.len() as u64 >= size {
-                return Ok(all);
-            }
+        let read = |range| {
+            let read = self.read(&key, range);
+            read.map_err(|error| failed("read", url, &error))
+        };
+        // The response to HEAD would have the size too, but not the reason for an error.
+        let (_, size) = read(0..1)?;
+        if size > SNAPSHOT_BYTES_MAX {
+            let error = io::Error::other("it is larger than any backup");
+            return Err(failed("read", url, &error));
         }
+        let mut all = Vec::new();
+        for start in (0..size).step_by(PART_BYTES) {
+            let (part, _) = read(start..size.min(start + PART_BYTES as u64))?;
+            all.extend_from_slice(&part);
+        }
+        Ok(all)
     }
 
-    /// Returns up to `bytes` bytes from the start of an object. The inner error concerns only this
-    /// object: it was deleted, is archived, or is encrypted with another key.
-    pub(super) fn read_start(
-        &self,
-        url: &Path,
-        bytes: usize,
-    ) -> Result<io::Result<Bytes>, Failure> {
-        match self.read(&object_key(url)?, 0, bytes) {
+    /// Returns the first `bytes` bytes of an object that has at least as many. The inner error
+    /// concerns only this object: it was deleted, is archived, or is encrypted with another key.
+    pub(super) fn read_start(&self, url: &Path, bytes: u64) -> Result<io::Result<Bytes>, Failure> {
+        match self.read(&object_key(url)?, 0..bytes) {
             Ok((start, _)) => Ok(Ok(start)),
             Err(error) if error::concerns_one_object(&error) => {
                 Ok(Err(io::Error::other(failed("read", url, &error).message)))
@@ -129,9 +138,10 @@ impl Bucket {
         }
     }
 
-    /// Returns up to `bytes` bytes of an object from `offset` on, and the object's size.
-    fn read(&self, key: &Key, offset: usize, bytes: usize) -> object_store::Result<(Bytes, u64)> {
-        let options = GetOptions::new().with_range(Some(offset as u64..(offset + bytes) as u64));
+    /// Returns a range of an object, and the object's size. The range must end within the object,
+    /// because some servers otherwise respond with the whole object.
+    fn read(&self, key: &Key, range: Range<u64>) -> object_store::Result<(Bytes, u64)> {
+        let options = GetOptions::new().with_range(Some(range));
         self.runtime.block_on(async {
             let response = self.s3.get_opts(key, options).await?;
             let size = response.meta.size;

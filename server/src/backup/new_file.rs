@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::FileOwner;
 use evermind_storage::state_machine::{BackupFile, SnapshotError};
+use evermind_text::path::shown;
+use tempfile::NamedTempFile;
 
 /// The file name suffix of a backup that is still being written.
 pub(super) const UNFINISHED: &str = ".unfinished";
@@ -18,86 +20,93 @@ const SYNC_INTERVAL_BYTES: usize = 2 << 20;
 /// A temporary file that is renamed to its final path when complete, or deleted on drop.
 pub(super) struct NewFile {
     path: PathBuf,
-    unfinished: PathBuf,
-    file: File,
+    file: NamedTempFile,
     unsynced_bytes: usize,
-    is_finished: bool,
 }
 
 impl NewFile {
-    /// Creates `<path>.unfinished` with mode 0600, because a backup contains the hashes of all
-    /// keys. Fails on an I/O error, or if either path exists and is not a regular file.
+    /// Creates `<path>.<random>.unfinished` with mode 0600, because a backup contains the hashes of
+    /// all keys. Fails on an I/O error, or if `path` exists and is not a regular file.
     pub(super) fn create(path: &Path) -> Result<Self, Failure> {
-        let mut unfinished = path.as_os_str().to_owned();
-        unfinished.push(UNFINISHED);
-        let unfinished = PathBuf::from(unfinished);
         // A rename would replace a link, a pipe or a device such as /dev/stdout itself.
-        for path in [path, &unfinished] {
-            if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
-                let what = format!("{} exists and is not a regular file", path.display());
-                return Err(Failure::usage(what).hint("specify a regular file, or - for stdout"));
-            }
+        if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
+            let what = format!("{} exists and is not a regular file", path.display());
+            return Err(Failure::usage(what).hint("specify a regular file, or - for stdout"));
         }
-        // An interrupted backup may have left this file, with any mode.
-        let file = match fs::remove_file(&unfinished) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => File::options()
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(&unfinished),
-        };
-        let file = file.map_err(|error| failed(path, &error))?;
+        let mut prefix = path.file_name().unwrap_or_default().to_owned();
+        prefix.push(".");
+        remove_abandoned(directory(path), &prefix.to_string_lossy());
+        let mut options = File::options();
+        options.write(true).create_new(true).mode(0o600);
+        let file = tempfile::Builder::new()
+            .prefix(&prefix)
+            .suffix(UNFINISHED)
+            // The error of `tempfile_in` would quote the path, which may be a secret.
+            .make_in(directory(path), |path| options.open(path))
+            .map_err(|error| failed(path, &error))?;
+        // On a file system without locks, `remove_abandoned` cannot lock the file either.
+        let _ = file.as_file().try_lock();
         Ok(Self {
             path: path.to_owned(),
-            unfinished,
             file,
             unsynced_bytes: 0,
-            is_finished: false,
         })
     }
 
     /// Appends bytes to the file, and syncs it after every 2 MiB. Fails on an I/O error.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        let mut written = self.file.write_all(bytes);
+        let mut written = self.file.as_file().write_all(bytes);
         self.unsynced_bytes += bytes.len();
         if self.unsynced_bytes >= SYNC_INTERVAL_BYTES {
             self.unsynced_bytes = 0;
-            written = written.and_then(|()| self.file.sync_data());
+            written = written.and_then(|()| self.file.as_file().sync_data());
         }
         written.map_err(|error| failed(&self.path, &error))
     }
 
-    /// Syncs the file and renames it to its final path. Fails on an I/O error or an invalid backup.
-    pub(super) fn finish(mut self) -> Result<(), Failure> {
-        let synced = self.file.sync_all();
-        synced.map_err(|error| failed(&self.path, &error))?;
-        let verified = BackupFile::open(&self.unfinished).and_then(|backup| backup.verify());
-        verified.map_err(|error| unverified(&error))?;
-        self.rename().map_err(|error| failed(&self.path, &error))
-    }
-
-    fn rename(&mut self) -> io::Result<()> {
-        if let Some(owner) = FileOwner::to_keep(&self.path) {
-            owner.give(&self.unfinished)?;
-        }
-        fs::rename(&self.unfinished, &self.path)?;
-        self.is_finished = true;
-        let parent = self.path.parent();
-        let parent = parent.filter(|parent| !parent.as_os_str().is_empty());
-        match File::open(parent.unwrap_or(Path::new(".")))?.sync_all() {
-            // Some network file systems cannot sync a directory: fsync(2), EINVAL.
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
-            synced => synced,
-        }
+    /// Syncs the file and renames it to its final path. Returns this backup, even if another process
+    /// has replaced it by then. Fails on an I/O error or an invalid backup.
+    pub(super) fn finish(self) -> Result<BackupFile, Failure> {
+        let Self { path, file, .. } = self;
+        let synced = file.as_file().sync_all();
+        synced.map_err(|error| failed(&path, &error))?;
+        let backup = BackupFile::open(file.path()).map_err(|error| unverified(&error))?;
+        backup.verify().map_err(|error| unverified(&error))?;
+        rename(file, &path).map_err(|error| failed(&path, &error))?;
+        Ok(backup)
     }
 }
 
-impl Drop for NewFile {
-    fn drop(&mut self) {
-        if !self.is_finished {
-            // If this fails, the next backup with this name deletes it.
-            let _ = fs::remove_file(&self.unfinished);
+fn rename(file: NamedTempFile, path: &Path) -> io::Result<()> {
+    if let Some(owner) = FileOwner::to_keep(path) {
+        owner.give(file.path())?;
+    }
+    file.persist(path)?;
+    match File::open(directory(path))?.sync_all() {
+        // Some network file systems cannot sync a directory: fsync(2), EINVAL.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        synced => synced,
+    }
+}
+
+fn directory(path: &Path) -> &Path {
+    let parent = path.parent();
+    let parent = parent.filter(|parent| !parent.as_os_str().is_empty());
+    parent.unwrap_or(Path::new("."))
+}
+
+/// Deletes the temporary files of killed processes, whose locks are free. An empty file stays,
+/// because its writer may not have locked it yet.
+fn remove_abandoned(dir: &Path, prefix: &str) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let name = name.to_string_lossy();
+        if name.starts_with(prefix)
+            && name.ends_with(UNFINISHED)
+            && (entry.metadata()).is_ok_and(|found| found.is_file() && found.len() > 0)
+            && File::open(entry.path()).is_ok_and(|file| file.try_lock_shared().is_ok())
+        {
+            let _ = fs::remove_file(entry.path());
         }
     }
 }
@@ -119,7 +128,7 @@ pub(super) fn incomplete(error: &dyn std::error::Error) -> Failure {
 }
 
 fn failed(path: &Path, error: &io::Error) -> Failure {
-    Failure::new(format!("cannot write {}: {error}", path.display()))
+    Failure::new(format!("cannot write {}: {error}", shown(path)))
         .hint(crate::unwritable::hint(error))
 }
 

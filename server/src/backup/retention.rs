@@ -82,10 +82,11 @@ impl Retention<'_> {
         // The clock of an earlier leader may have been wrong, so backups are ordered by log index.
         old.sort();
         old.truncate((old.len() + 1).saturating_sub(keep));
-        let unfinished = self.ending() + UNFINISHED;
+        let own = self.ending();
+        let is_unfinished = |end: &str| end.starts_with(&own) && end.ends_with(UNFINISHED);
         let unfinished = others
             .iter()
-            .filter(|file| ending(file) == Some(&unfinished));
+            .filter(|file| ending(file).is_some_and(is_unfinished));
         let paths = old
             .iter()
             .map(|(_, path)| *path)

@@ -8,13 +8,14 @@ use evermind_process::exit::Failure;
 use evermind_storage::state_machine::{
     BackupFile, BackupHeader, SNAPSHOT_BYTES_MAX, SnapshotError,
 };
+use evermind_text::path::shown;
 
 use super::bucket::{Bucket, object_key};
 use super::new_file::{NewFile, incomplete, unverified};
 
 /// The number of bytes that is read for the header of a backup in a bucket. A header has a few
 /// bytes for each member.
-const HEADER_BYTES_MAX: usize = 64 << 10;
+const HEADER_BYTES_MAX: u64 = 64 << 10;
 
 /// The file system, or one bucket.
 pub struct Store(Option<Bucket>);
@@ -53,8 +54,7 @@ impl Store {
         for chunk in chunks {
             file.write(chunk?.as_ref())?;
         }
-        file.finish()?;
-        BackupFile::open(path).map_err(|error| incomplete(&error))
+        file.finish()
     }
 
     /// Returns `true` if `path` names a file or an object. Fails if a bucket cannot be listed.
@@ -71,7 +71,7 @@ impl Store {
     pub fn list(&self, dir: &Path) -> Result<Vec<Entry>, Failure> {
         let Some(bucket) = &self.0 else {
             return list_directory(dir).map_err(|error| {
-                Failure::new(format!("cannot list {}: {error}", dir.display()))
+                Failure::new(format!("cannot list {}: {error}", shown(dir)))
                     .hint("check that the directory exists and is readable")
             });
         };
@@ -86,11 +86,12 @@ impl Store {
     /// Reads the header of a backup. The outer error is a failed request to the bucket. The inner
     /// error means that this file is unreadable, or is not a backup that this binary supports.
     pub fn header(&self, entry: &Entry) -> Result<Result<BackupHeader, SnapshotError>, Failure> {
+        let bytes = entry.bytes.min(HEADER_BYTES_MAX);
         let backup = match &self.0 {
             None => BackupFile::open(&entry.path),
             // S3 refuses every range of an empty object.
-            Some(_) if entry.bytes == 0 => BackupFile::from_bytes(Vec::new()),
-            Some(bucket) => match bucket.read_start(&entry.path, HEADER_BYTES_MAX)? {
+            Some(_) if bytes == 0 => BackupFile::from_bytes(Vec::new()),
+            Some(bucket) => match bucket.read_start(&entry.path, bytes)? {
                 Ok(start) => BackupFile::from_bytes(start.into()),
                 Err(error) => Err(error.into()),
             },

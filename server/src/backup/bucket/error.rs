@@ -5,19 +5,29 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
 
+use evermind_api::outbound::MARKED_AS_CA;
 use evermind_process::exit::Failure;
 
 use super::redact::redact;
 
 const CREDENTIALS: &str = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that they may list, read, write and delete objects in the bucket";
 const REGION: &str = "set AWS_REGION to the region of the bucket";
+const TOKEN_FILES: [&str; 2] = [
+    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+];
 
 /// The hint for an error of the server or of a library that contains a text. The first match
 /// applies. `object_store` exposes these causes only as text.
 #[rustfmt::skip]
 const HINTS: &[(&str, &str)] = &[
     ("169.254.169.254", "no credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; ~/.aws is not read"),
+    (MARKED_AS_CA, "give the server a certificate with basicConstraints=CA:FALSE, and set AWS_CA_BUNDLE to its CA, or to that certificate if it is self-signed"),
+    ("certificate expired", "renew the server's certificate, or correct this machine's clock"),
+    ("certificate not valid for name", "use a name of the server's certificate in AWS_ENDPOINT_URL"),
     ("invalid peer certificate", "if the server has a private CA, set AWS_CA_BUNDLE to the CA's PEM file"),
+    ("tunnel error", "check HTTPS_PROXY, or list the bucket's server in NO_PROXY"),
+    ("x-amz-checksum", "set AWS_REQUEST_CHECKSUM_CALCULATION=when_required if the server does not support checksums, and unset it for a bucket with Object Lock"),
     ("NoSuchBucket", "create the bucket, or correct its name: Evermind does not create buckets"),
     ("NoSuchKey", "`evermind backup list s3://BUCKET/PREFIX` shows the existing backups"),
     ("InvalidObjectState", "the object is in an archive storage class: restore it in the bucket first"),
@@ -107,7 +117,12 @@ fn without_xml(error: &str) -> String {
 pub(super) fn check_variables(
     variables: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<(), Failure> {
-    for (name, value) in variables {
+    let variables: Vec<_> = variables.collect();
+    // A platform may name a token file that this user cannot read. Static credentials come first.
+    let has_key = variables
+        .iter()
+        .any(|(name, _)| name == "AWS_ACCESS_KEY_ID");
+    for (name, value) in &variables {
         let name = name.to_string_lossy();
         let value = value.to_string_lossy();
         if name.starts_with("AWS_") && value.contains(char::is_control) {
@@ -116,13 +131,8 @@ pub(super) fn check_variables(
                     .hint("remove the line break at the end of the value"),
             );
         }
-        if name == "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"
-            && std::fs::read_to_string(&*value).is_ok_and(|token| token.contains(char::is_control))
-        {
-            return Err(
-                Failure::usage(format!("the file in {name} contains a control character"))
-                    .hint("remove the line break at the end of the file"),
-            );
+        if !has_key && TOKEN_FILES.contains(&&*name) {
+            check_token_file(&name, &value)?;
         }
         let is_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
         if matches!(&*name, "AWS_REGION" | "AWS_DEFAULT_REGION") && !value.chars().all(is_name) {
@@ -145,6 +155,22 @@ pub(super) fn check_variables(
             return Err(Failure::usage(format!("{name} contains credentials"))
                 .hint("move them to AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"));
         }
+    }
+    Ok(())
+}
+
+/// `object_store` reads a token file without a bound, and its error quotes the variable's value.
+fn check_token_file(name: &str, path: &str) -> Result<(), Failure> {
+    let token = evermind_text::read(path).map_err(|error| {
+        Failure::usage(format!("cannot read the file in {name}: {error}"))
+            .hint("set it to the path of the file that contains the token")
+    })?;
+    // This token is sent in a header.
+    if name == "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE" && token.contains(char::is_control) {
+        return Err(
+            Failure::usage(format!("the file in {name} contains a control character"))
+                .hint("remove the line break at the end of the file"),
+        );
     }
     Ok(())
 }
@@ -176,5 +202,9 @@ mod tests {
         assert!(check("AWS_ENDPOINT_URL", "https://minio:9000").is_ok());
         assert!(check("AWS_REGION", "eu west").is_err());
         assert!(check("PS1", "\n").is_ok());
+        for name in TOKEN_FILES {
+            let message = check(name, "the-token").unwrap_err().message;
+            assert!(message.contains(name) && !message.contains("the-token"));
+        }
     }
 }

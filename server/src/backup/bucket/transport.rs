@@ -1,25 +1,19 @@
-//! HTTP for `object_store`, on the hyper and rustls that the binary already contains.
+//! HTTP for `object_store`, which adapts the responses of servers that differ from Amazon S3.
 
-use std::error::Error;
-use std::path::Path;
 use std::time::Duration;
 
-use evermind_api::outbound_tls;
+use evermind_api::outbound::{self, Client, Proxy};
 use evermind_process::duration::parse_duration;
 use evermind_process::exit::Failure;
-use http::StatusCode;
 use http::header::{CONTENT_RANGE, RANGE};
-use http_body_util::{BodyExt as _, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::{Client, connect};
-use hyper_util::rt::TokioExecutor;
+use http::{Request, StatusCode};
+use http_body_util::BodyExt as _;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
-    HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::path::Path as Key;
 use object_store::{ClientConfigKey, ClientOptions};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 
 use super::error::RequestError;
 
@@ -33,36 +27,30 @@ impl Connector {
     /// Trusts the CAs in the file `AWS_CA_BUNDLE`, or else the system's trust store.
     pub(super) fn from_env() -> Result<Self, Failure> {
         let file = std::env::var_os("AWS_CA_BUNDLE").filter(|file| !file.is_empty());
-        let roots = file.map(|file| read_roots(file.as_ref())).transpose()?;
-        Ok(Self(outbound_tls::config(roots)))
+        let read = |file| outbound::roots(evermind_text::read(file)?.as_bytes());
+        let roots = file.map(read).transpose().map_err(|error| {
+            Failure::usage(format!("cannot read the file in AWS_CA_BUNDLE: {error}"))
+                .hint("set it to the path of a PEM file with CA certificates")
+        })?;
+        Ok(Self(outbound::tls(roots)))
     }
-}
-
-fn read_roots(file: &Path) -> Result<RootCertStore, Failure> {
-    let pem = std::fs::read(file).map_err(Into::into);
-    pem.and_then(|pem| outbound_tls::roots(&pem))
-        .map_err(|error| {
-            Failure::usage(format!("cannot read {}: {error}", file.display()))
-                .hint("AWS_CA_BUNDLE must name a PEM file with CA certificates")
-        })
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let value = |key| options.get_config_value(&key).unwrap_or_default();
-        let duration = |key: ClientConfigKey| {
-            parse_duration(&value(key)).map_err(|error| object_store::Error::Generic {
-                store: "S3",
-                source: format!("AWS_{}: {error}", key.as_ref().to_uppercase()).into(),
-            })
+        let failed = |why: String| object_store::Error::Generic {
+            store: "S3",
+            source: why.into(),
         };
-        let mut tcp = connect::HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_connect_timeout(Some(duration(ClientConfigKey::ConnectTimeout)?));
-        let tls = HttpsConnectorBuilder::new().with_tls_config(self.0.clone());
-        let connector = tls.https_or_http().enable_http1().wrap_connector(tcp);
+        let duration = |key: ClientConfigKey| {
+            parse_duration(&value(key))
+                .map_err(|error| failed(format!("AWS_{}: {error}", key.as_ref().to_uppercase())))
+        };
+        let connect_timeout = duration(ClientConfigKey::ConnectTimeout)?;
+        let client = Client::new(&self.0, Proxy::FromEnv, connect_timeout, BODY_BYTES_MAX);
         Ok(HttpClient::new(Service {
-            client: Client::builder(TokioExecutor::new()).build(connector),
+            client: client.map_err(failed)?,
             timeout: duration(ClientConfigKey::Timeout)?,
             allows_http: value(ClientConfigKey::AllowHttp).eq_ignore_ascii_case("true"),
         }))
@@ -71,7 +59,7 @@ impl HttpConnector for Connector {
 
 #[derive(Debug)]
 struct Service {
-    client: Client<HttpsConnector<connect::HttpConnector>, HttpRequestBody>,
+    client: Client,
     /// Covers a whole request, from the name lookup to the last byte of the response.
     timeout: Duration,
     allows_http: bool,
@@ -82,14 +70,16 @@ impl Service {
         let query = request.uri().query().unwrap_or_default();
         let is_listing = query.split('&').any(|pair| pair == "list-type=2");
         let is_read = request.headers().contains_key(RANGE);
-        let response = self.client.request(request).await;
-        let (mut head, body) = response.map_err(|error| broken(&error))?.into_parts();
+        let (head, body) = request.into_parts();
+        let body = body.collect().await;
+        let body = body.map_err(|error| RequestError::Broken(error.to_string()))?;
+        let request = Request::from_parts(head, body.to_bytes());
+        let response = self.client.send(request).await;
+        let (mut head, mut body) = response.map_err(RequestError::Broken)?.into_parts();
         // `rclone serve s3` sends a range with status 200, which `object_store` would refuse.
         if head.status == StatusCode::OK && head.headers.contains_key(CONTENT_RANGE) {
             head.status = StatusCode::PARTIAL_CONTENT;
         }
-        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-        let mut body = body.map_err(|error| broken(&*error))?.to_bytes();
         // Errors quote the body, and the page of a gateway may quote the request's headers.
         let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
         if !head.status.is_success() && !text.trim_ascii_start().starts_with(b"<") {
@@ -125,10 +115,6 @@ impl HttpService for Service {
             HttpError::new(kind, error)
         })
     }
-}
-
-fn broken(error: &(dyn Error + 'static)) -> RequestError {
-    RequestError::Broken(Failure::caused_by("the request failed", error).message)
 }
 
 /// Removes the keys that `object_store` cannot represent, such as `a//b`, from a listing. One of
@@ -173,6 +159,7 @@ fn is_usable(escaped: &str) -> bool {
 mod tests {
     use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;
+    use std::path::Path;
 
     use object_store::ObjectStoreExt as _;
     use object_store::aws::AmazonS3Builder;
