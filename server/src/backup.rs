@@ -11,6 +11,6 @@ mod schedule;
 mod store;
 
 pub use self::bucket::Bucket;
-pub use self::child::{scan, store_from_stdin};
+pub use self::child::{PATH_VARIABLE, scan, store_from_stdin};
 pub(crate) use self::schedule::{Every, Schedule};
 pub use self::store::{Entry, Store, receive};

@@ -24,7 +24,7 @@ use self::summary::Summary;
 use crate::cli::admin_connection::AdminConnection;
 use crate::cli::output;
 use evermind_process::exit::Failure;
-use evermind_server::backup::{Bucket, scan, store_from_stdin};
+use evermind_server::backup::{Bucket, PATH_VARIABLE, scan, store_from_stdin};
 
 pub(crate) use freezes::Freezes;
 pub(crate) use long_locks::LongLocks;
@@ -89,12 +89,14 @@ enum Command {
     #[command(hide = true)]
     Store {
         keep: usize,
+        #[arg(env = PATH_VARIABLE)]
         file: PathBuf,
     },
     /// Internal to scheduled backups: finds the newest backup of a cluster
     #[command(hide = true)]
     Scan {
         cluster: u128,
+        #[arg(env = PATH_VARIABLE)]
         dir: PathBuf,
     },
 }
@@ -161,5 +163,9 @@ pub(crate) fn refused(path: &Path, error: &SnapshotError) -> Failure {
              or use another backup: a damaged or incomplete one cannot be partially restored"
         }
     };
-    Failure::caused_by(&format!("cannot use backup {}", path.display()), error).hint(hint)
+    let path = match error {
+        SnapshotError::Io(_) => evermind_text::path::shown(path),
+        _ => path.to_string_lossy(),
+    };
+    Failure::caused_by(&format!("cannot use backup {path}"), error).hint(hint)
 }

@@ -20,6 +20,10 @@ use super::store::Store;
 /// The exit code of a child that has saved its backup, but could not delete an old one.
 pub(super) const NOT_PRUNED: u8 = 4;
 
+/// The environment variable with the path for a child. Every user can read the arguments of a
+/// process, and `--backup-dir` may have been set to a secret by mistake.
+pub const PATH_VARIABLE: &str = "EVERMIND_BACKUP_PATH";
+
 /// The result of a scan of the backup directory.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Scan {
@@ -47,7 +51,7 @@ pub(super) fn scan_in_child(dir: &Path, cluster: ClusterId) -> Result<Scan, Fail
         .map_err(|error| Failure::caused_by("the backup process failed", &error))
 }
 
-/// Runs `evermind backup SUBCOMMAND ARGUMENT PATH` with `input` on stdin, and returns its stdout.
+/// Runs `evermind backup SUBCOMMAND ARGUMENT` for `path` with `input` on stdin. Returns its stdout.
 fn run(
     subcommand: &str,
     argument: &str,
@@ -62,7 +66,7 @@ fn run(
     }
     let mut command = Command::new(binary);
     command.args(["backup", subcommand, "--", argument]);
-    command.arg(path).stdin(Stdio::piped());
+    command.env(PATH_VARIABLE, path).stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(failed)?;
     if let Some(mut stdin) = child.stdin.take() {

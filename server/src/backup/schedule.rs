@@ -89,7 +89,7 @@ impl Schedule {
             gauges.record_backup_attempt(result.is_ok());
             let Err(failure) = result else { return };
             tracing::warn!(
-                dir = %self.dir.display(), error = %failure.message,
+                error = %failure.message,
                 "scheduled backup failed; hint: {}",
                 failure.hint.as_deref().unwrap_or("the node tries again by itself")
             );
