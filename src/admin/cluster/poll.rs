@@ -65,8 +65,11 @@ pub(super) async fn poll<T, E: AsRef<str>>(
         {
             return Err(to_failure(error));
         }
+        // A query waits for a node that hangs, so the leader's status may be seconds old by now. A
+        // status from before the timeout must not be the last word.
+        let asked = views::of_leader(&views).map_or_else(Moment::now, |leader| leader.sent);
         match check(&views, progress.began) {
-            Err(why) if Moment::now().since(progress.began) < timeout => {
+            Err(why) if asked.since(progress.began) < timeout => {
                 progress.report(why.as_ref());
             }
             outcome => {

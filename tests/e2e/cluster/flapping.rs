@@ -1,4 +1,5 @@
-//! A node in a crash loop is healthy for a moment after each start.
+//! `cluster ok-to-stop` with a node that hangs, or is in a crash loop. The latter is healthy for a
+//! moment after each start.
 
 use std::time::{Duration, Instant};
 
@@ -6,6 +7,19 @@ use crate::harness::command::Running;
 use crate::harness::{TestCluster, until};
 
 const SOON: Duration = Duration::from_secs(30);
+
+/// Each query waits for that node, long after the leader has responded.
+#[test]
+fn slow_a_node_that_hangs_may_stop() {
+    let cluster = TestCluster::start();
+    let hung = cluster.followers()[0];
+    let ok_to_stop = format!("cluster ok-to-stop {}", cluster.name(hung));
+    cluster.pause(hung);
+    // Only the first run asks the leader repeatedly, until it reports the node as unreachable.
+    for _ in 0..3 {
+        cluster.succeeds(&ok_to_stop);
+    }
+}
 
 #[test]
 fn slow_no_node_may_stop_while_another_keeps_crashing() {
