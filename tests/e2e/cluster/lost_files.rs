@@ -142,6 +142,28 @@ fn the_newest_state_leaves_nodes_that_cannot_save_it() {
 }
 
 #[test]
+fn a_stale_state_is_listed_before_a_backup_that_was_saved_earlier() {
+    let cluster = TestCluster::start();
+    let (leader, lost) = (cluster.leader(), cluster.followers()[0]);
+    let data_dir = &cluster.node(lost).data_dir;
+    fs::create_dir(data_dir.join("rescued.backup")).unwrap();
+    fs::remove_file(data_dir.join("node")).unwrap();
+    assert!(cluster.log_says(lost, "cannot save its state", SOON));
+    cluster.client(leader).take("k", "u", 600_000);
+
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path().display();
+    let [current, stale] = [leader, lost].map(|id| {
+        let url = format!("http://{}", cluster.node(id).http);
+        let save = format!("backup save {dir}/{id} --json --url {url}");
+        cluster.succeeds(&save).json()
+    });
+    assert_eq!(stale["stale"], true);
+    let listed = cluster.succeeds(&format!("backup list {dir} --json"));
+    assert_eq!(listed.json()[1]["file"], current["file"], "{listed:?}");
+}
+
+#[test]
 fn a_node_that_is_stopped_right_after_a_deletion_saves_a_backup() {
     let (cluster, _) = after(|cluster, dir| {
         fs::remove_dir_all(dir.join("wal")).unwrap();
@@ -193,6 +215,15 @@ fn a_directory_without_its_small_files_is_recovered_under_the_id_that_the_operat
         data_dir.display()
     );
     cluster.operate(&recover).failed(1, "--supersede ID");
+    let contexts = cluster.dir().join("recorded.toml");
+    fs::write(
+        &contexts,
+        format!("[contexts.prod]\nurls = []\ncluster = {id}"),
+    )
+    .unwrap();
+    let mut mistyped = command(&format!("{recover} --supersede 0badc0de"));
+    mistyped.env("EVERMIND_CONTEXTS_FILE", contexts);
+    run(mistyped, SOON).failed(2, &format!("`prod` records {}", id.as_str().unwrap()));
     let warnings = cluster
         .succeeds(&format!("{recover} --supersede {}", id.as_str().unwrap()))
         .stderr;

@@ -41,7 +41,7 @@ pub struct BackupHeader {
     pub cluster_version: u8,
     /// The backup's last applied log entry, and the membership and cluster time as of that entry.
     pub state: StateMeta,
-    /// The creation time, in ms since the Unix epoch.
+    /// The creation time, or for a rescued state the time of its last entry, in Unix ms.
     pub wall_ms: u64,
     /// The number of members in the source cluster.
     pub members: u32,
