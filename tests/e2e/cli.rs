@@ -19,6 +19,7 @@ mod optimize;
 mod outcomes;
 mod pools_and_long_locks;
 mod search;
+mod secret_paths;
 mod session_run;
 mod stages;
 mod streams;
@@ -26,4 +27,5 @@ mod streams;
 mod terminal;
 #[cfg(target_os = "linux")]
 mod top;
+mod typed_input;
 mod waiting;

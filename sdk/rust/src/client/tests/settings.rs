@@ -18,6 +18,27 @@ async fn a_half_written_api_key_is_ignored() {
 }
 
 #[test]
+fn a_variable_with_a_secret_in_place_of_a_path_is_named_and_not_shown() {
+    let secret = "a secret without a prefix";
+    for names in [
+        &["EVERMIND_API_KEY_FILE"][..],
+        &["EVERMIND_CA_FILE", "EVERMIND_API_KEY"],
+        &[
+            "EVERMIND_KEY_FILE",
+            "EVERMIND_CERT_FILE",
+            "EVERMIND_API_KEY",
+        ],
+    ] {
+        let client = Client::from_variables(|name| names.contains(&name).then(|| secret.into()));
+        let error = client.err().unwrap().to_string();
+        assert!(
+            error.contains(names[0]) && !error.contains(secret),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn an_api_key_in_place_of_its_path_is_not_shown() {
     let client = Client::from_key_file(["http://a"], format!("evk_{}", "a".repeat(58)));
     let error = client.err().unwrap().to_string();
