@@ -597,6 +597,11 @@ tokens: _debug
 figures:
     python3 -m benches.figures
 
+# Each feature through each interface, at three sizes (an idle machine)
+[group("measurements")]
+features: _release
+    python3 -m benches.features {{ quote(target / "release/evermind") }}
+
 # A fleet of more than 5,000 clients
 [group("measurements")]
 large-fleet: _release

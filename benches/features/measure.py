@@ -13,6 +13,7 @@ from .rows import Row
 
 # A sample repeats its call for at least this long.
 SAMPLE_S = 0.05
+WARM_UP_S = 0.2
 # Only a call that hangs takes this long.
 CALL_MAX_S = 600
 
@@ -35,7 +36,8 @@ def measure(row: Row, nodes: Sequence[Node], rounds: int) -> list[Sample | None]
         for node in (*nodes[first:], *nodes[:first]):
             try:
                 if node in samples:
-                    samples[node].append(sample(row, node))
+                    least_s = SAMPLE_S if turn else WARM_UP_S
+                    samples[node].append(sample(row, node, least_s))
             except (AssertionError, OSError, HTTPException) as error:
                 del samples[node]
                 name = f"{row.interface}: {row.feature}"
@@ -48,7 +50,7 @@ def measure(row: Row, nodes: Sequence[Node], rounds: int) -> list[Sample | None]
     ]
 
 
-def sample(row: Row, node: Node) -> Sample:
+def sample(row: Row, node: Node, least_s: float) -> Sample:
     count, items, node.refusals = node.count(row.size), 0, 0
     # A restarted node is a new process, whose CPU time starts at 0.
     server_before_s = {node.pid: cpu_s(node.pid)}
@@ -56,7 +58,7 @@ def sample(row: Row, node: Node) -> Sample:
     signal.signal(signal.SIGALRM, time_out)
     signal.alarm(CALL_MAX_S)
     try:
-        while (wall_s := time.perf_counter() - began) < SAMPLE_S:
+        while (wall_s := time.perf_counter() - began) < least_s:
             items += row.run(node, count)
     finally:
         signal.alarm(0)
