@@ -89,15 +89,6 @@ enum Command {
     /// Stream lock events until interrupted
     Watch(watch::Args),
     Run(run::Args),
-    /// Internal to `lock run`: terminates the command when the lock is lost
-    #[command(hide = true)]
-    Watchdog,
-    /// Internal to `lock run`: replaces itself with the command
-    #[command(hide = true)]
-    Launcher(run::watchdog::launcher::Args),
-    /// Internal to `lock run`: detects signals to the whole process group
-    #[command(hide = true)]
-    Canary,
 }
 
 /// The lock to acquire, and how long to wait for it.
@@ -247,9 +238,6 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Command::Admit(args) => single_threaded()?.block_on(admit::run(args)),
         Command::Break(args) => force::run(args),
         Command::Watch(args) => single_threaded()?.block_on(watch::run(args)),
-        Command::Watchdog => run::watchdog::run(),
-        Command::Launcher(args) => run::watchdog::launcher::run(args),
-        Command::Canary => run::watchdog::run_canary(),
         Command::Acquire {
             lock,
             session,

@@ -87,10 +87,13 @@ fn definition() -> clap::Command {
 
 fn main() -> ExitCode {
     abort_on_panic();
-    let mut definition = definition();
     let words: Vec<_> = std::env::args_os().collect();
+    if let Some(outcome) = lock::run::run_if_internal(&words) {
+        return outcome.unwrap_or_else(|failure| failure.report());
+    }
+    let mut definition = definition();
     let matches = cli::usage::parse(&mut definition, &words).unwrap_or_else(|error| error.exit());
-    if let Err(failure) = cli::variables::check(&definition, &matches) {
+    if let Err(failure) = cli::variables::check(definition, &matches) {
         return failure.report();
     }
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -118,7 +121,7 @@ fn main() -> ExitCode {
         Command::Completions(args) => cli::manual::completions(&args, &Cli::command()),
         Command::Man(args) => cli::manual::man(&args, Cli::command()),
         Command::Version => {
-            cli::output::write(&definition.render_version()).map(|()| ExitCode::SUCCESS)
+            cli::output::write(&Cli::command().render_version()).map(|()| ExitCode::SUCCESS)
         }
     };
     cli::known_cluster::save();

@@ -32,6 +32,7 @@ use self::job::{Job, not_started};
 pub(crate) use self::options::JobOptions;
 use self::stage::{Stage, StageArgs};
 use self::watchdog::CrashReport;
+pub(crate) use self::watchdog::run_if_internal;
 use super::{ACQUIRE_LEASE, AcquireArgs, RUN_LEASE, session_id};
 use crate::cli::client_error::to_failure_of_acquire;
 use crate::cli::connection::Connection;

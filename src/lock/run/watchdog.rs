@@ -29,20 +29,21 @@
 mod canary;
 mod child;
 mod crash_report;
+mod entry;
 mod handle;
 mod helper;
-pub(in crate::lock) mod launcher;
+mod launcher;
 mod link;
 mod messages;
 mod running;
 mod supervisor;
 mod tracker;
 
-pub(in crate::lock) use self::canary::{Canary, Received, run as run_canary};
+pub(in crate::lock) use self::canary::{Canary, Received};
 pub(in crate::lock) use self::crash_report::CrashReport;
+pub(crate) use self::entry::run_if_internal;
 pub(in crate::lock) use self::handle::Watchdog;
 pub(in crate::lock) use self::messages::{Event, Exit, Request, Start};
-pub(in crate::lock) use self::supervisor::run;
 
 /// The watchdog's process name. If `pkill -9 evermind` matched it too, no process would be left to
 /// terminate the job.

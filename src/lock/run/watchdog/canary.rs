@@ -88,7 +88,7 @@ impl Canary {
     }
 }
 
-pub(in crate::lock) fn run() -> Result<ExitCode, Failure> {
+pub(super) fn run() -> Result<ExitCode, Failure> {
     platform::set_name(NAME);
     answer_queries().map_err(|error| Failure::new(format!("cannot record signals: {error}")))?;
     Ok(ExitCode::SUCCESS)

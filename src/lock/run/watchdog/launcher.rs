@@ -14,7 +14,7 @@ use crate::lock::run::platform::Platform;
 use crate::lock::run::terminal::Terminal;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::lock) struct Args {
+pub(super) struct Args {
     /// Process id of the parent; the command is killed if the parent dies
     #[arg(long)]
     parent: i32,
@@ -31,7 +31,7 @@ pub(in crate::lock) struct Args {
     command: Vec<OsString>,
 }
 
-pub(in crate::lock) fn run(args: &Args) -> Result<ExitCode, Failure> {
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let Some((program, arguments)) = args.command.split_first() else {
         return Err(Failure::usage("no command given"));
     };

@@ -265,7 +265,7 @@ fn names(stats: Vec<ProcessStat>) -> Vec<Process> {
     stats.into_iter().map(|stat| stat.process).collect()
 }
 
-pub(in crate::lock) fn run() -> Result<ExitCode, Failure> {
+pub(super) fn run() -> Result<ExitCode, Failure> {
     platform::set_name(super::NAME);
     supervise().map_err(|error| Failure::new(format!("cannot supervise the command: {error}")))?;
     Ok(ExitCode::SUCCESS)
