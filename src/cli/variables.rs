@@ -20,8 +20,8 @@ pub(crate) fn with_sdk_variables(cli: Command) -> Command {
 /// Checks the variables of a command that connects to a cluster. An unknown variable is only a
 /// warning, because it may be meant for the command of `lock run`. It is an error if it looks like
 /// an address and nothing else selects the cluster: the command would use another cluster.
-pub(crate) fn check(cli: &Command, matches: &ArgMatches) -> Result<(), Failure> {
-    let mut command = cli;
+pub(crate) fn check(cli: Command, matches: &ArgMatches) -> Result<(), Failure> {
+    let mut command = &cli;
     let mut flags = matches;
     while let Some((name, inner)) = flags.subcommand()
         && let Some(subcommand) = command.find_subcommand(name)
@@ -39,7 +39,11 @@ pub(crate) fn check(cli: &Command, matches: &ArgMatches) -> Result<(), Failure> 
         || [URL_VARIABLE, CONTEXT_VARIABLE]
             .into_iter()
             .any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
-    let known = with_sdk_variables(cli.clone());
+    let known = with_sdk_variables(cli);
+    // Each check collects the variables of all commands, so the usual case gets only one.
+    if evermind_server::check_variables(std::env::vars_os(), &known).is_ok() {
+        return Ok(());
+    }
     let is_ours = |(name, _): &(OsString, _)| name.as_encoded_bytes().starts_with(b"EVERMIND_");
     for variable in std::env::vars_os().filter(is_ours) {
         let name = variable.0.to_string_lossy().into_owned();
