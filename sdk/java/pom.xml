@@ -98,6 +98,8 @@
               <arg>-Xlint:all</arg>
               <arg>-Xdoclint:all,-missing</arg>
               <arg>-Werror</arg>
+              <!-- Otherwise each concatenation is linked on first use, which delays the first lock. -->
+              <arg>-XDstringConcat=inline</arg>
             </compilerArgs>
           </configuration>
         </plugin>

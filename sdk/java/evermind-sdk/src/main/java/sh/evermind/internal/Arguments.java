@@ -44,7 +44,11 @@ public final class Arguments {
   public static String token(String name, String value, int lengthMax) {
     int length = Objects.requireNonNull(value, name).length();
     require(length > 0, name + " is empty");
-    if (length > lengthMax || !value.chars().allMatch(c -> c > ' ' && c <= '~')) {
+    boolean isValid = length <= lengthMax;
+    for (int i = 0; isValid && i < length; i++) {
+      isValid = value.charAt(i) > ' ' && value.charAt(i) <= '~';
+    }
+    if (!isValid) {
       throw new IllegalArgumentException(
           name + " must be 1 to " + lengthMax + " visible ASCII characters");
     }

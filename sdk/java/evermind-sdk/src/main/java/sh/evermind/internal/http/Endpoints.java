@@ -5,7 +5,6 @@ import java.net.URI;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
-import java.util.Comparator;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
@@ -113,7 +112,11 @@ final class Endpoints {
 
   /** Starts a lookup for each URL that has no address yet, so that a failover needs none. */
   void resolveMissing() {
-    order.stream().filter(e -> e.route == null).forEach(e -> resolve(e.url));
+    for (Endpoint endpoint : order) {
+      if (endpoint.route == null) {
+        resolve(endpoint.url);
+      }
+    }
   }
 
   void retire() {
@@ -146,7 +149,9 @@ final class Endpoints {
       }
     }
     int room = ADDRESSES_MAX - of(url).size();
-    added.stream().limit(room).forEach(route -> order.add(new Endpoint(transport, url, route)));
+    for (Route route : added.subList(0, Math.min(room, added.size()))) {
+      order.add(new Endpoint(transport, url, route));
+    }
     sort();
     of(url).forEach(leaderSearch::include);
   }
@@ -169,6 +174,6 @@ final class Endpoints {
   }
 
   private void sort() {
-    order.sort(Comparator.comparing(endpoint -> endpoint.isSlow));
+    order.sort((a, b) -> Boolean.compare(a.isSlow, b.isSlow));
   }
 }

@@ -85,7 +85,7 @@ final class Renewal {
         isLong
             ? Moment.after(CONFIRM_INTERVAL)
             : Moment.earlier(
-                deadline.plus(margin().negated()), Moment.after(scale(lease, 1.0 / 3)));
+                deadline.plus(scale(margin(), -1)), Moment.after(scale(lease, 1.0 / 3)));
     // By the time that a node fails, the name server may be down too.
     transport.resolveMissing();
   }

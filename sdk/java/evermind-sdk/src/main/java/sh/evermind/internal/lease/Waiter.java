@@ -43,7 +43,18 @@ final class Waiter implements TimerGroup.Member {
 
   private Moment wakeAt;
 
-  private record Name(List<String> keys, boolean isPool) {}
+  /** The generated methods of a record are linked on first use, which delays the first lock. */
+  private record Name(List<String> keys, boolean isPool) {
+    @Override
+    public boolean equals(Object other) {
+      return other instanceof Name name && keys.equals(name.keys) && isPool == name.isPool;
+    }
+
+    @Override
+    public int hashCode() {
+      return keys.hashCode();
+    }
+  }
 
   /** The waiters of one client. */
   static final class Queues {

@@ -21,7 +21,10 @@ public final class Durations {
     return min(max(value, least), most);
   }
 
-  /** Multiplies without the {@code BigDecimal} of {@link Duration#multipliedBy}. */
+  /**
+   * Multiplies without the {@code BigDecimal} of {@link Duration#multipliedBy} and {@link
+   * Duration#negated}, whose initialization is slow.
+   */
   public static Duration scale(Duration value, double factor) {
     return Duration.ofNanos((long) (value.toNanos() * factor));
   }
