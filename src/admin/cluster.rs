@@ -3,6 +3,7 @@
 mod bootstrap;
 mod config_map;
 mod context;
+mod kubernetes;
 mod majority;
 mod members;
 pub(crate) mod mismatch;
@@ -11,6 +12,7 @@ mod ok_to_stop;
 mod poll;
 pub(crate) mod quorum;
 pub(crate) mod reachability;
+mod rollout;
 mod select;
 pub(crate) mod status;
 mod table;
@@ -57,6 +59,7 @@ enum Command {
     #[command(flatten)]
     Members(members::Command),
     OkToStop(ok_to_stop::Args),
+    Rollout(rollout::Args),
     Recover(RecoverArgs),
     EndHoldOff(crate::admin::backup::hold_off::Args),
 }
@@ -67,6 +70,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Some(Command::Status(args)) => status::run(&args.connection, args.json),
         Some(Command::Bootstrap(args)) => bootstrap::run(args),
         Some(Command::OkToStop(args)) => ok_to_stop::run(args),
+        Some(Command::Rollout(args)) => rollout::run(args),
         Some(Command::Members(command)) => members::run(command),
         Some(Command::EndHoldOff(args)) => crate::admin::backup::hold_off::run(args),
         Some(Command::Recover(args)) => crate::admin::backup::recover(args),

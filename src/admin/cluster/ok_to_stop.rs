@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use evermind_client::ClusterInfo;
+use evermind_client::{Client, ClusterInfo};
 use evermind_process::duration::parse_duration;
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::runtime::single_threaded;
@@ -28,7 +28,7 @@ use crate::cli::status_connection::StatusConnection;
 pub(super) struct Args {
     /// Name or id of the node to stop [default: any one node]
     node: Option<String>,
-    /// Time to wait for a positive answer; the check itself may take 16s
+    /// Time to wait for a positive answer; the check itself may take 16s, or longer if a node hangs
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
     #[arg(help = "Time to wait for a positive answer", long_help)]
     wait: Duration,
@@ -41,34 +41,8 @@ pub(super) struct Args {
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (client, is_operator) = args.connection.client_of_all()?;
-    let check = |liveness: Liveness<'_>| {
-        let Some(node) = &args.node else {
-            return liveness.check_without_any().map(Ok);
-        };
-        match stopped(liveness.cluster, node) {
-            Ok(ids) => (liveness.check_without(&ids).map(Ok))
-                .map_err(|why| format!("without {node}, {why}")),
-            Err(failure) => Ok(Err(failure)),
-        }
-    };
-    let are_up = |views: &[View], began| check(Liveness::of(views, began)?);
-    let are_stable = |views: &[View], began| check(Liveness::of(views, began)?.only_stable());
-    let polled = async {
-        let began = Instant::now();
-        // Every running member responds to the leader within `SILENCE_MAX`.
-        match poll((&client, is_operator), args.wait.max(SILENCE_MAX), are_up).await? {
-            Ok(Ok(())) => {}
-            refused => return Ok(refused),
-        }
-        // Enough nodes are up now. They get the time to prove themselves, however short `--wait` is.
-        let left = args.wait.saturating_sub(began.elapsed());
-        let timeout = left.max(Timing::DEFAULT.promotion + SILENCE_MAX);
-        poll((&client, is_operator), timeout, are_stable).await
-    };
-    let why = match single_threaded()?.block_on(polled)? {
-        Ok(found) => found.map(|()| None)?,
-        Err(why) => Some(why),
-    };
+    let checked = check((&client, is_operator), args.node.as_deref(), args.wait);
+    let why = single_threaded()?.block_on(checked)?.err();
     if args.json {
         output::line(&json!({ "ok": why.is_none(), "reason": why }).to_string())?;
     } else if why.is_none() {
@@ -80,6 +54,41 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         let failure = Failure::new(format!("not safe to stop: {why}"));
         Err(failure.hint(hint).code(UNAVAILABLE))
     })
+}
+
+/// Waits for up to `wait` until the cluster can spare `node`, or else any one node. The inner error
+/// is the reason why it cannot.
+pub(super) async fn check(
+    cluster: (&Client, bool),
+    node: Option<&str>,
+    wait: Duration,
+) -> Result<Result<(), String>, Failure> {
+    let check = |liveness: Liveness<'_>| {
+        let Some(node) = node else {
+            return liveness.check_without_any().map(Ok);
+        };
+        match stopped(liveness.cluster, node) {
+            Ok(ids) => (liveness.check_without(&ids).map(Ok))
+                .map_err(|why| format!("without {node}, {why}")),
+            Err(failure) => Ok(Err(failure)),
+        }
+    };
+    let are_up = |views: &[View], began| check(Liveness::of(views, began)?);
+    let are_stable = |views: &[View], began| check(Liveness::of(views, began)?.only_stable());
+    let began = Instant::now();
+    // Every running member responds to the leader within `SILENCE_MAX`.
+    match poll(cluster, wait.max(SILENCE_MAX), are_up).await? {
+        Ok(Ok(())) => {}
+        Ok(Err(failure)) => return Err(failure),
+        Err(why) => return Ok(Err(why)),
+    }
+    // Enough nodes are up now. They get the time to prove themselves, however short `--wait` is.
+    let left = wait.saturating_sub(began.elapsed());
+    let timeout = left.max(Timing::DEFAULT.promotion + SILENCE_MAX);
+    match poll(cluster, timeout, are_stable).await? {
+        Ok(found) => found.map(Ok),
+        Err(why) => Ok(Err(why)),
+    }
 }
 
 /// Returns the members that stop with `node`. Fails for an unknown id, which may be a typo.
