@@ -46,7 +46,7 @@ service:
   type: ClusterIP
   annotations: {}
 
-# The DNS domain of the Kubernetes cluster, for the Service's full name in the certificates.
+# The DNS domain of the Kubernetes cluster, for the names that clients use.
 clusterDomain: cluster.local
 
 networkPolicy:

@@ -14,6 +14,7 @@ from .control_plane import ControlPlane
 from .kubelet import Kubelet
 from .network import Network
 from .release import NAMESPACE, Release
+from .rollouts import RELEASED
 from .steps import STEPS
 
 
@@ -23,6 +24,7 @@ def main():
     names = [step.__name__ for step in STEPS]
     parser.add_argument("binary", metavar="EVERMIND_BINARY")
     parser.add_argument("steps", nargs="*", metavar="STEP", help=f"default: {' '.join(names)}")
+    parser.add_argument("--released", metavar="BINARY", help=f"the binary of {RELEASED}; default: EVERMIND_BINARY")
     arguments = parser.parse_args()
     binary, requested = arguments.binary, arguments.steps
     if not set(requested) <= set(names):
@@ -48,7 +50,7 @@ def main():
     api = ControlPlane(directory)
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     api.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": labels}})
-    release = Release(Kubelet(api, network, directory, NAMESPACE, binary))
+    release = Release(Kubelet(api, network, directory, NAMESPACE, binary, {RELEASED: arguments.released or binary}))
     for step in STEPS:
         if requested and step is not STEPS[0] and step.__name__ not in requested:
             continue

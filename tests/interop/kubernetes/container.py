@@ -12,6 +12,8 @@ from ..support.cluster import worker_threads
 from ..support.process import run
 
 ENTRYPOINT = "/usr/local/bin/evermind"
+#: The tag of an image whose server exits at once. Its other commands work, so the hooks pass.
+BAD_TAG = "bad"
 
 
 class Container:
@@ -22,7 +24,7 @@ class Container:
 
     def __init__(self, pod, spec):
         self.pod, self.spec = pod, spec
-        self.is_ready = False
+        self.is_ready = self.has_served = False
         security = pod.spec["securityContext"]
         variables = dict(pod.kubelet.variables)
         ordinal = pod.name.rpartition("-")[2]
@@ -35,9 +37,13 @@ class Container:
             else:
                 variables[variable["name"]] = expand(variable["value"])
 
+        tag = spec["image"].rpartition(":")[2]
+        if tag == BAD_TAG:
+            variables["EVERMIND_PEER_LISTEN"] = "broken"
+
         root = pod.directory / spec["name"]
         if not root.exists():
-            run("cp", "-al", pod.kubelet.image, root)
+            run("cp", "-al", pod.kubelet.tagged.get(tag, pod.kubelet.image), root)
         mounts = [(pod.kubelet.etc, "/etc"), ("/dev", "/dev"), ("/proc", "/proc")]
         mounts += [(pod.volumes[mount["name"]], mount["mountPath"]) for mount in spec["volumeMounts"]]
         # The mounts exist only in the process's own namespace, so no clean-up can follow them.
@@ -72,7 +78,7 @@ class Container:
 
     def _follow_readiness(self):
         for self.is_ready in self._verdicts("readinessProbe"):
-            pass
+            self.has_served |= self.is_ready
 
     def _verdicts(self, kind):
         """Yields True after a success, and False after `failureThreshold` failures in a row."""

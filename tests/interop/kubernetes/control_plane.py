@@ -55,13 +55,22 @@ class ControlPlane:
         run("kubectl", "config", "set-credentials", "admin", f"--token={self.token}")
         run("kubectl", "config", "set-context", "test", "--cluster=test", "--user=admin")
         run("kubectl", "config", "use-context", "test")
-        self._start(
+        self.controllers = None
+        self.restart_controllers()
+
+    def restart_controllers(self, *flags):
+        """Runs the controller manager with these extra flags, such as feature gates."""
+        if self.controllers:
+            self.controllers.kill()
+            self.controllers.wait()
+        self.controllers = self._start(
             "kube-controller-manager",
-            f"--kubeconfig={kubeconfig}",
+            f"--kubeconfig={os.environ['KUBECONFIG']}",
             f"--controllers={CONTROLLERS}",
             f"--root-ca-file={self.ca}",
             "--leader-elect=false",
             "--secure-port=0",
+            *flags,
         )
 
     def call(self, method, path, body=None):
@@ -80,8 +89,8 @@ class ControlPlane:
             raise OSError(f"{method} {path}: {why}") from None
 
     def _start(self, *command):
-        with open(self.directory / f"{command[0]}.log", "w") as log:
-            subprocess.Popen(command, stdout=log, stderr=log)
+        with open(self.directory / f"{command[0]}.log", "a") as log:
+            return subprocess.Popen(command, stdout=log, stderr=log)
 
     def _is_ready(self):
         try:

@@ -13,21 +13,17 @@ from .pod import Pod
 
 
 class Kubelet:
-    """Runs each pod of one Kubernetes namespace. Every image is replaced by `binary`."""
+    """Runs each pod of one Kubernetes namespace. An image has `binary`, unless `tags` names another."""
 
-    def __init__(self, api, network, directory, namespace, binary):
+    def __init__(self, api, network, directory, namespace, binary, tags):
         self.api, self.network, self.directory = api, network, directory
-        self.etc, self.image = network.hosts.parent, directory / "image"
+        self.etc, self.image = network.hosts.parent, build_image(binary, directory / "image")
+        self.tagged = {tag: build_image(path, directory / f"image-{tag}") for tag, path in tags.items()}
         self.prefix = f"/api/v1/namespaces/{namespace}"
         self.slices = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices"
         self.variables = {"KUBERNETES_SERVICE_HOST": ADDRESS, "KUBERNETES_SERVICE_PORT": PORT}
         #: Every pod that has run, by uid, oldest first.
         self.pods = {}
-        libraries = re.findall(r"/\S+", run("ldd", binary, check=False).stdout)
-        for source, target in [(binary, ENTRYPOINT), *zip(libraries, libraries)]:
-            path = Path(f"{self.image}{target}")
-            path.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(source, path)
         api.call("POST", "/api/v1/nodes", {"metadata": {"name": "test"}})
         threading.Thread(target=self._synchronize, daemon=True).start()
 
@@ -48,3 +44,15 @@ class Kubelet:
                 pod.grace_s = metadata.get("deletionGracePeriodSeconds") if metadata else 0
             self.network.publish(listed(f"{self.prefix}/services"), listed(self.slices))
             time.sleep(0.5)
+
+
+def build_image(binary, root):
+    """Copies a binary and its libraries into the directory `root`, and returns it."""
+    libraries = [Path(path) for path in re.findall(r"/\S+", run("ldd", binary, check=False).stdout)]
+    # The image has no ld.so.cache, so the loader would miss a libgcc in /usr/local.
+    beside_libc = [(one, libc.with_name(one.name)) for libc in libraries if libc.name == "libc.so.6" for one in libraries]
+    for source, target in [(binary, ENTRYPOINT), *zip(libraries, libraries), *beside_libc]:
+        path = Path(f"{root}{target}")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(source, path)
+    return root

@@ -36,14 +36,15 @@ def pod_settings(_):
     limits, marks, overrides = {"cpu": "2", "memory": "1Gi"}, {"team": "a", "mesh": "on"}, {"mesh": "off"}
     values = {"resources": {"limits": limits}, "podLabels": marks, "podAnnotations": marks}
     found = pods(render({**ACCOUNT, **values, "jobs": {"podLabels": overrides, "podAnnotations": overrides}}))
-    assert set(found) == {"node", "bootstrap", "pre-upgrade", "pre-rollback", "test"}
+    assert set(found) == {"node", "bootstrap", "pre-upgrade", "pre-rollback", "rollout", "test"}
     for component, pod in found.items():
         spec = pod["spec"]
         expected = marks if component == "node" else {**marks, **overrides}
         assert all(expected.items() <= pod["metadata"][field].items() for field in ("labels", "annotations")), pod
         assert all(c["resources"]["limits"] == limits for c in spec["containers"] + spec.get("initContainers", [])), pod
         assert spec["serviceAccountName"] == "default"
-        assert spec["automountServiceAccountToken"] == (component == "bootstrap")
+        assert spec["automountServiceAccountToken"] == (component in ("bootstrap", "rollout"))
+        assert spec["dnsConfig"]["options"] == [{"name": "ndots", "value": "5"}]
 
     objects = render({"serviceAccount": {"annotations": {"role": "backups"}}}, validation="client")
     accounts = {o["metadata"]["name"]: o["metadata"]["annotations"] for o in objects if o["kind"] == "ServiceAccount"}
@@ -78,6 +79,26 @@ def redis_port(_):
     assert {"port": 7800, "protocol": "TCP"} in first(objects, "NetworkPolicy")["spec"]["ingress"][1]["ports"]
 
 
+def large_numbers(_):
+    """Helm reads the numbers of a values file as floats."""
+    values = {
+        "existingSecret": "given",
+        "config": {"max-connections": 1_000_000},
+        "metrics": {
+            "prometheusRule": True,
+            "maxWaitSeconds": 2_000_000,
+            "jobThresholds": [{"maxAgeSeconds": 2_678_400, "maxHeldSeconds": "Inf"}],
+        },
+        "resources": {"limits": {"memory": 4_000_000_000}},
+        "podSecurityContext": {"runAsUser": 1_000_680_000},
+        "tolerations": [{"tolerationSeconds": 5_000_000}],
+    }
+    text = run("helm", "template", CHART, "--values=-", input=json.dumps(values)).stdout
+    assert "e+0" not in text, [line for line in text.splitlines() if "e+0" in line]
+    for expected in ('value: "1000000"', "vector(2000000)", "vector(2678400)", "vector(Inf)", "runAsUser: 1000680000"):
+        assert expected in text, expected
+
+
 def supersede_flag(_):
     objects = render({**ACCOUNT, "bootstrap": {"lostCluster": "0000000a", "supersede": ["0000000a", "12345678"]}})
     assert "--supersede=0000000a,12345678" in pods(objects)["bootstrap"]["spec"]["containers"][0]["args"]
@@ -103,6 +124,7 @@ STEPS = [
     jobs_need_no_spare_machine,
     network_settings,
     redis_port,
+    large_numbers,
     supersede_flag,
     names_that_are_not_yaml_strings,
     next_chart_version,

@@ -8,16 +8,6 @@ from .release import NAME
 WAIT = ("--wait", "--wait-for-jobs", "--timeout=10m")
 
 
-def rollback_of_broken_pod(release):
-    before, pods = release.voters(3), [release.pod(n) for n in (0, 1)]
-    with release.clients:
-        release.helm("upgrade", "--reuse-values", "--set=config.log-format=wrong")
-        eventually("the new pod crashes", lambda: release.pod(2).restarts)
-        release.helm("rollback", *WAIT)
-        release.kubectl("rollout", "status", f"statefulset/{NAME}")
-    assert (release.voters(3), [release.pod(n) for n in (0, 1)]) == (before, pods)
-
-
 def rollback_keeps_secret(release):
     changed = release.secret("node.toml") + "\n# rotated\n"
     release.kubectl("patch", "secret", NAME, "--patch", json.dumps({"stringData": {"node.toml": changed}}))
@@ -48,9 +38,12 @@ def rollback_of_single_node(release):
     """Also https://github.com/bitnami/charts/pull/31539: etcd's hook failed when scaling from 3 to 1."""
     release.upgrade("--set=replicas=1")
     release.voters(1)
-    release.helm("upgrade", "--reuse-values", "--set=config.log-format=wrong")
+    failed = release.upgrade("--set=config.log-format=wrong", "--timeout=45s", check=False)
+    assert "post-upgrade hooks failed" in failed.stderr, failed.stderr
     eventually("the new pod crashes", lambda: release.pod(0).restarts)
-    release.helm("rollback", "--no-hooks", *WAIT)
+    # The Job of the failed upgrade still runs, and replaces the pod.
+    release.helm("rollback", "--no-hooks")
+    release.voters(1)
     release.upgrade("--set=replicas=3")
     release.voters(3)
 

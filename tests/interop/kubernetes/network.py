@@ -24,16 +24,16 @@ class Network:
         run("mount", "-t", "tmpfs", "tmpfs", "/run")
         run("ip", "link", "set", "lo", "up")
         run("ip", "link", "add", "pods", "address", "02:00:00:00:00:01", "type", "bridge")
-        run("ip", "address", "add", f"{ADDRESS}/24", "dev", "pods")
+        run("ip", "address", "add", f"{ADDRESS}/16", "dev", "pods")
         run("ip", "link", "set", "pods", "up")
 
     def attach(self):
         """Creates a network namespace with an IP address that was never used. Returns both."""
         number = next(self.numbers)
-        name, address = f"pod{number}", f"10.77.0.{number}"
+        name, address = f"pod{number}", f"10.77.{number // 256}.{number % 256}"
         run("ip", "netns", "add", name)
         run("ip", "link", "add", name, "master", "pods", "up", "type", "veth", "peer", "eth0", "netns", name)
-        inside = f"link set lo up\nlink set eth0 up\naddress add {address}/24 dev eth0\nroute add default via {ADDRESS}\n"
+        inside = f"link set lo up\nlink set eth0 up\naddress add {address}/16 dev eth0\nroute add default via {ADDRESS}\n"
         run("ip", "-n", name, "-batch", "-", input=inside)
         return name, address
 
@@ -51,9 +51,11 @@ class Network:
             own = [s for s in slices if s["metadata"]["labels"]["kubernetes.io/service-name"] == name]
             ready = [e for s in own for e in s.get("endpoints") or [] if e["conditions"]["ready"]]
             if address == "None":
-                lines += [f"{e['addresses'][0]} {e['hostname']}.{domain} {domain}" for e in ready]
+                for endpoint in ready:
+                    host = f"{endpoint['hostname']}.{domain}"
+                    lines.append(f"{endpoint['addresses'][0]} {host} {host}.cluster.local {domain}")
                 continue
-            lines.append(f"{address} {domain}")
+            lines.append(f"{address} {domain} {domain}.cluster.local")
             if address not in self.backends:
                 run("ip", "address", "add", f"{address}/32", "dev", "pods")
                 listener = socket.create_server((address, service["spec"]["ports"][0]["port"]))

@@ -1,11 +1,12 @@
 """The life of one release. Each step begins and ends with three healthy nodes."""
 
 import json
+import re
 import socket
 import uuid
 
 from ..support.process import run
-from . import manifests, mistakes
+from . import manifests, mistakes, rollouts
 from .control_plane import eventually
 from .release import NAME, NAMESPACE
 
@@ -19,6 +20,11 @@ def install(release):
     release.helm("test")
     release.connect()
     assert release.voters(3) == [1, 2, 3]
+    hosts = re.findall(r"https://(\S+?):7600", run("helm", "get", "notes", NAME, f"--namespace={NAMESPACE}").stdout)
+    assert hosts == [f"{NAME}-{n}.{NAME}-nodes.{NAMESPACE}.svc.cluster.local" for n in range(3)], hosts
+    for n, host in enumerate(hosts):
+        plain = socket.create_connection((release.pod(n).address, 7600), timeout=30)
+        release.clients.tls.wrap_socket(plain, server_hostname=host).close()
     for log in release.kubelet.directory.glob(f"{NAME}-*.log"):
         assert not any(release.secret(key) in log.read_text() for key in ("api-key", "admin-token")), log
 
@@ -59,7 +65,6 @@ def rolling_upgrade(release):
     before, secret, pods = release.voters(3), release.secret("node.toml"), [release.pod(n) for n in range(3)]
     with release.clients:
         release.upgrade("--set=image.tag=next")
-        release.kubectl("rollout", "status", f"statefulset/{NAME}")
     assert not any(pod is release.pod(n) for n, pod in enumerate(pods))
     assert (release.voters(3), release.secret("node.toml")) == (before, secret)
 
@@ -67,8 +72,7 @@ def rolling_upgrade(release):
 def redis_clients(release):
     """Turns the Redis listener on, and takes a lock at the pod that a Sentinel names."""
     release.upgrade("--set=redis.enabled=true")
-    release.kubectl("rollout", "status", f"statefulset/{NAME}")
-    addresses = {f"{NAME}-{n}.{NAME}-nodes.{NAMESPACE}.svc": release.pod(n).address for n in range(3)}
+    addresses = {f"{NAME}-{n}.{NAME}-nodes.{NAMESPACE}.svc.cluster.local": release.pod(n).address for n in range(3)}
 
     def call(host, port, command):
         commands = [["AUTH", release.clients.api_key], command.split(), ["QUIT"]]
@@ -100,7 +104,7 @@ def keys_in_git(release):
         return connection.getresponse().status
 
     release.uninstall()
-    # Without --wait, the hook starts before the nodes are up.
+    # The hook must not start before the nodes are up, even without --wait.
     release.helm("install", keys("pods", NAMESPACE))
     release.connect()
     assert status() == 200
@@ -141,8 +145,9 @@ def all_volumes_lost(release):
     lost = release.cluster_id()
     release.uninstall()
     release.kubectl("delete", "pvc", "--all")
-    release.helm("install")
-    release.kubectl("wait", "job", "--all", "--for=condition=Failed", "--timeout=5m")
+    assert "post-install" in release.helm("install", "--timeout=10s", check=False).stderr
+    bootstrap = "--selector=app.kubernetes.io/component=bootstrap"
+    release.kubectl("wait", "job", bootstrap, "--for=condition=Failed", "--timeout=5m")
     assert f"--new-cluster={lost}" in release.kubelet.pod(f"{NAME}-bootstrap").log.read_text()
     assert not any(release.pod(n).container.is_ready for n in range(3))
 
@@ -182,7 +187,6 @@ def own_certificate(release):
 STEPS = [
     install,
     *manifests.STEPS,
-    mistakes.rollback_of_broken_pod,
     mistakes.rollback_keeps_secret,
     mistakes.refused_upgrade_changes_nothing,
     mistakes.rollback_of_single_node,
@@ -190,6 +194,7 @@ STEPS = [
     deleted_volume,
     scaling,
     rolling_upgrade,
+    *rollouts.STEPS,
     redis_clients,
     keys_in_git,
     upgrade_without_failure_tolerance,

@@ -39,9 +39,17 @@ app.kubernetes.io/component: node
 {{- toJson $names -}}
 {{- end -}}
 
-{{/* The URLs of all nodes, separated by commas. */}}
-{{- define "evermind.urls" -}}
-https://{{ include "evermind.nodes" . | fromJsonArray | join ":7600,https://" }}:7600
+{{/*
+The end of the names that clients use: with a low ndots, musl does not complete a name that ends in
+.svc. Empty for a certificate that the user supplies, which need not have the full names.
+*/}}
+{{- define "evermind.clientSuffix" -}}
+{{- if not .Values.tls.existingSecret }}.{{ .Values.clusterDomain | default "cluster.local" }}{{ end -}}
+{{- end -}}
+
+{{/* A string as it is, and a number in digits: Helm reads 1000000 as a float, which prints as 1e+06. */}}
+{{- define "evermind.text" -}}
+{{ ternary . (toJson .) (kindIs "string" .) }}
 {{- end -}}
 
 {{/* The names that each certificate has in addition to its node's name, as a JSON array. */}}

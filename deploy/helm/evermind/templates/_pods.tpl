@@ -1,6 +1,8 @@
 {{/* The fields that every pod has. */}}
 {{- define "evermind.pod" -}}
 enableServiceLinks: false
+# The image uses musl, which completes a node's name only if it has fewer dots than this.
+dnsConfig: { options: [{ name: ndots, value: "5" }] }
 securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 {{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
 {{- if $value }}
@@ -40,16 +42,17 @@ annotations: {{- toYaml . | nindent 2 }}
 
 {{/*
 A pod that runs commands against the cluster, one after another.
-Takes a dict: root (the chart's context), url, commands (a list of argument lists), and optionally
-serviceAccount, and configMap, whose files appear in /etc/evermind. With bootstrap: true, the pod gets
-an API token and the user's variables and volumes.
+Takes a dict: root (the chart's context), commands (a list of argument lists), and optionally url
+(default: the Service), serviceAccount, and configMap, whose files appear in /etc/evermind. With
+apiToken: true, the pod can call Kubernetes. With extras: true, it gets the user's variables and volumes.
 */}}
 {{- define "evermind.commandPod" -}}
-{{- $extra := ternary .root.Values dict (hasKey . "bootstrap") -}}
+{{- $extra := ternary .root.Values dict (hasKey . "extras") -}}
+{{- $url := .url | default (printf "https://%s:7600" (include "evermind.host" .root)) -}}
 {{ include "evermind.pod" .root }}
 restartPolicy: Never
 serviceAccountName: {{ .serviceAccount | default (include "evermind.serviceAccount" .root) | quote }}
-automountServiceAccountToken: {{ hasKey . "bootstrap" }}
+automountServiceAccountToken: {{ hasKey . "apiToken" }}
 {{- $resources := merge ((.root.Values.jobs).resources | default dict | deepCopy) (pick (.root.Values.resources | default dict) "limits") }}
 {{- range $field, $commands := dict "initContainers" (initial .commands) "containers" (list (last .commands)) }}
 {{- if $commands }}
@@ -60,7 +63,7 @@ automountServiceAccountToken: {{ hasKey . "bootstrap" }}
     {{- include "evermind.container" $.root | nindent 4 }}
     resources: {{ toJson $resources }}
     env:
-      - { name: EVERMIND_BASE_URL, value: {{ quote $.url }} }
+      - { name: EVERMIND_BASE_URL, value: {{ quote $url }} }
       - { name: EVERMIND_CA_FILE, value: /etc/evermind/ca.crt }
       - { name: EVERMIND_ADMIN_TOKEN_FILE, value: /etc/evermind/admin-token }
       - { name: EVERMIND_API_KEY_FILE, value: /etc/evermind/api-key }
@@ -105,7 +108,6 @@ optionally component (default: the event), configMap, and keepLog, which keeps a
 {{- $name := include "evermind.name" .root -}}
 {{- $account := (.root.Values.serviceAccount).existing | default (printf "%s-hook" $name) -}}
 {{- $component := .component | default .event -}}
-{{- $url := printf "https://%s:7600" (include "evermind.host" .root) -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -124,5 +126,5 @@ spec:
   activeDeadlineSeconds: 280
   template:
     metadata: {{- include "evermind.commandMetadata" (dict "root" .root "component" $component) | nindent 6 }}
-    spec: {{- include "evermind.commandPod" (dict "root" .root "url" $url "commands" .commands "serviceAccount" $account "configMap" .configMap) | nindent 6 }}
+    spec: {{- include "evermind.commandPod" (dict "root" .root "commands" .commands "serviceAccount" $account "configMap" .configMap) | nindent 6 }}
 {{- end -}}

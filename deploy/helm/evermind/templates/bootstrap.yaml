@@ -7,8 +7,9 @@
 {{- $command = append $command (printf "--%s=%s" $flag $value) }}
 {{- end }}
 {{- end }}
-{{- $command = concat $command (include "evermind.nodes" . | fromJsonArray) }}
-{{- $pod := include "evermind.commandPod" (dict "root" . "bootstrap" true "url" (include "evermind.urls" .) "commands" (list $command)) }}
+{{- $nodes := include "evermind.nodes" . | fromJsonArray }}
+{{- $urls := printf "https://%s:7600" (join ":7600,https://" $nodes) }}
+{{- $pod := include "evermind.commandPod" (dict "root" . "apiToken" true "extras" true "url" $urls "commands" (list (concat $command $nodes))) }}
 {{- $metadata := include "evermind.commandMetadata" (dict "root" . "component" "bootstrap") }}
 apiVersion: batch/v1
 kind: Job

@@ -9,7 +9,8 @@ spec:
   secretName: {{ include "evermind.tlsSecret" $ }}
   issuerRef: {{ toJson . }}
   commonName: {{ include "evermind.name" $ }}
-  dnsNames: {{ append (include "evermind.tlsNames" $ | fromJsonArray) (printf "*.%s" (include "evermind.domain" $)) | toJson }}
+  {{- $pods := printf "*.%s" (include "evermind.domain" $) }}
+  dnsNames: {{ concat (include "evermind.tlsNames" $ | fromJsonArray) (list $pods (print $pods (include "evermind.clientSuffix" $))) | toJson }}
   usages: [digital signature, server auth, client auth]
   privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
 {{- end }}

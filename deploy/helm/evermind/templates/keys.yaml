@@ -5,10 +5,6 @@ licence has been added since. No value passes --force, because --reuse-values wo
 {{- if .Values.keys }}
 {{- $name := printf "%s-keys" (include "evermind.name" .) }}
 {{- $commands := list (list "keys" "apply" "/etc/evermind/keys.toml") }}
-{{- /* Without --wait, a new cluster is not up yet. A running one needs only a majority. */}}
-{{- if or .Release.IsInstall (include "evermind.needsBootstrap" .) }}
-{{- $commands = prepend $commands (list "cluster" "wait" "--timeout=4m") }}
-{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -38,7 +38,7 @@ spec: {{- .Files.Get "alerts.yaml" | nindent 2 }}
     {{- with .Values.metrics.maxWaitSeconds }}
     - name: evermind-wait-threshold
       rules:
-        - { record: "evermind:max_wait_seconds", expr: "vector({{ . }})", labels: { job: {{ quote $job }} } }
+        - { record: "evermind:max_wait_seconds", expr: "vector({{ include "evermind.text" . }})", labels: { job: {{ quote $job }} } }
     {{- end }}
     {{- with .Values.metrics.jobThresholds }}
     - name: evermind-job-thresholds
@@ -47,7 +47,7 @@ spec: {{- .Files.Get "alerts.yaml" | nindent 2 }}
         {{- $series := merge (dict "job" $job) (pick $entry "tenant" "key") }}
         {{- range $field, $name := dict "maxAgeSeconds" "age" "maxHeldSeconds" "held" }}
         {{- with get $entry $field }}
-        - { record: "evermind:job_max_{{ $name }}_seconds", expr: "vector({{ . }})", labels: {{ toJson $series }} }
+        - { record: "evermind:job_max_{{ $name }}_seconds", expr: "vector({{ include "evermind.text" . }})", labels: {{ toJson $series }} }
         {{- end }}
         {{- end }}
         {{- end }}

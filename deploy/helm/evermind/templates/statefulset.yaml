@@ -1,10 +1,26 @@
-{{- $tlsSecret := include "evermind.tlsSecret" . }}
 {{- /* Kubernetes would refuse this too, but only after Helm has changed other objects. */}}
 {{- $persistence := toJson .Values.persistence }}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "evermind.name" .) | dig "metadata" "annotations" "evermind.sh/persistence" $persistence }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "evermind.name" .) }}
+{{- $installed := $running | dig "metadata" "annotations" "evermind.sh/persistence" $persistence }}
 {{- if ne $persistence $installed }}
 {{- fail (printf "persistence cannot change from %s: resize the PersistentVolumeClaims instead (see the chart's README)" $installed) }}
 {{- end }}
+{{- /*
+Kubernetes refuses OnDelete beside the `rollingUpdate` that it has added as a default, and a
+server-side apply removes only the fields that Helm has set. So Helm sets the field first, with a
+partition that excludes every pod.
+*/}}
+{{- if $running | dig "spec" "updateStrategy" "rollingUpdate" "" }}
+{{ include "evermind.statefulSet" . }}
+  updateStrategy: { rollingUpdate: { partition: 7 } }
+---
+{{- end }}
+{{ include "evermind.statefulSet" . }}
+  # The Job in rollout.yaml replaces the pods.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
+
+{{- define "evermind.statefulSet" -}}
+{{- $tlsSecret := include "evermind.tlsSecret" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -13,7 +29,7 @@ metadata:
   labels: {{- include "evermind.labels" . | nindent 4 }}
   # The next upgrade compares its values with these.
   annotations:
-    evermind.sh/persistence: {{ quote $persistence }}
+    evermind.sh/persistence: {{ toJson .Values.persistence | quote }}
     evermind.sh/settings-digest: {{ include "evermind.settingsDigest" . | quote }}
 spec:
   replicas: {{ .Values.replicas }}
@@ -65,13 +81,17 @@ spec:
             - { name: EVERMIND_DATA_DIR, value: /var/lib/evermind }
             {{- if (.Values.redis).enabled }}
             - { name: EVERMIND_REDIS_LISTEN, value: "[::]:7800" }
+            {{- /* Sentinel replies name this host. */}}
+            {{- if not (hasKey .Values.config "advertise-http") }}
+            - { name: EVERMIND_ADVERTISE_HTTP, value: "https://$(EVERMIND_NAME){{ include "evermind.clientSuffix" . }}:7600" }
+            {{- end }}
             {{- end }}
             {{- if $tlsSecret }}
             - { name: EVERMIND_TLS_CERT, value: /etc/evermind/tls.crt }
             - { name: EVERMIND_TLS_KEY, value: /etc/evermind/tls.key }
             - { name: EVERMIND_TLS_CA, value: /etc/evermind/ca.crt }
             {{- else }}
-            - { name: EVERMIND_TLS_NAMES, value: {{ include "evermind.tlsNames" . | fromJsonArray | join "," | quote }} }
+            - { name: EVERMIND_TLS_NAMES, value: {{ append (include "evermind.tlsNames" . | fromJsonArray) (print "$(EVERMIND_NAME)" (include "evermind.clientSuffix" .)) | join "," | quote }} }
             {{- end }}
             {{- if .Values.metrics.serviceMonitor }}
             - { name: EVERMIND_METRICS_TOKEN_FILE, value: /etc/evermind/metrics-token }
@@ -80,7 +100,7 @@ spec:
             - { name: EVERMIND_MONITOR_JOBS, value: {{ join "," . | quote }} }
             {{- end }}
             {{- range $flag, $value := .Values.config }}
-            - { name: EVERMIND_{{ $flag | replace "-" "_" | upper }}, value: {{ quote $value }} }
+            - { name: EVERMIND_{{ $flag | replace "-" "_" | upper }}, value: {{ include "evermind.text" $value | quote }} }
             {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
@@ -106,8 +126,7 @@ spec:
             failureThreshold: 3
           lifecycle:
             # The pod keeps serving while the Service stops sending it new connections, and the pod
-            # before it proves itself. With podManagementPolicy Parallel, Kubernetes would ignore
-            # minReadySeconds (kubernetes/kubernetes#119234), and an eviction always does.
+            # that was evicted before it proves itself: an eviction ignores minReadySeconds.
             preStop: { sleep: { seconds: 10 } }
           volumeMounts:
             - { name: data, mountPath: /var/lib/evermind }
@@ -145,6 +164,7 @@ spec:
         {{- with .Values.persistence.storageClass }}
         storageClassName: {{ quote . }}
         {{- end }}
+{{- end }}
 {{- if gt (int .Values.replicas) 1 }}
 ---
 apiVersion: policy/v1

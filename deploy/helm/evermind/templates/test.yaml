@@ -6,4 +6,4 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
   {{- include "evermind.commandMetadata" (dict "root" . "component" "test" "annotations" $hook) | nindent 2 }}
-spec: {{- include "evermind.commandPod" (dict "root" . "url" (printf "https://%s:7600" (include "evermind.host" .)) "commands" $commands) | nindent 2 }}
+spec: {{- include "evermind.commandPod" (dict "root" . "commands" $commands) | nindent 2 }}

@@ -12,7 +12,7 @@
 {{- fail (printf "replicas cannot change together with other values or the chart's version: first upgrade with replicas=%d" $current) }}
 {{- end }}
 {{- $commands := list (concat (list "cluster" "set") (include "evermind.nodes" . | fromJsonArray)) }}
-{{- /* A rolling update ignores the disruption budget. A single node never tolerates a failure. */}}
+{{- /* While a pod is down, the StatefulSet keeps its good revision. A single node never tolerates a failure. */}}
 {{- if and .Values.upgradeHook.requireFailureTolerance (gt $current 1) }}
 {{- $commands = prepend $commands (list "cluster" "ok-to-stop" "--wait=30s") }}
 {{- end }}
