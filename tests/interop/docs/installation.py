@@ -146,7 +146,8 @@ class Machine:
             for name in settings
         }
         self._environment |= {
-            "GIT_ALLOW_PROTOCOL": "file",
+            # Go must see HTTPS here, although Git replaces the URL.
+            "GIT_ALLOW_PROTOCOL": "file:https",
             "GIT_CONFIG_COUNT": "2",
             "CARGO_NET_GIT_FETCH_WITH_CLI": "true",
             "CARGO_INSTALL_ROOT": str(self.directory / "cargo"),
