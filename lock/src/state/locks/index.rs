@@ -94,17 +94,21 @@ impl Index {
     pub(super) fn of(locks: &LockMap) -> Self {
         let mut index = Self::default();
         let mut leases = Vec::with_capacity(locks.len());
-        for (resource, lock) in locks.iter() {
+        let mut locks = locks.iter().peekable();
+        while let Some((resource, lock)) = locks.next() {
             let mut indexed = Indexed::of(lock, &resource);
             let uncontended = indexed.lease.take_if(|(_, is_contended)| !*is_contended);
             index.add(&indexed, &resource);
             index.add_rest(&resource, lock);
-            leases.extend(uncontended.map(|(at, _)| (at, resource)));
-        }
-        // In the order of their deadlines, the leases are appended, and fill their chunks.
-        leases.sort_unstable_by_key(|(at, _)| *at);
-        for (at, Resource { tenant, key }) in leases {
-            index.uncontended.insert(&tenant, at, key);
+            let Resource { tenant, key } = resource;
+            leases.extend(uncontended.map(|(at, _)| (at, key)));
+            if locks.peek().is_none_or(|(next, _)| next.tenant != tenant) {
+                // In the order of their deadlines, the leases are appended, and fill their chunks.
+                leases.sort_unstable_by_key(|(at, _)| *at);
+                for (at, key) in leases.drain(..) {
+                    index.uncontended.insert(&tenant, at, key);
+                }
+            }
         }
         index
     }

@@ -165,12 +165,11 @@ impl Locks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::collections::HashKey;
     use crate::names::Key;
 
     /// Returns a store in which the tenants "0", "1", and so on each use `leases` and `bytes`.
     fn used_by(tenant_count: usize, leases: usize, bytes: usize) -> Locks {
-        let mut locks = Locks::new(HashKey::default());
+        let mut locks = Locks::new();
         let usage = Usage {
             leases,
             bytes,
