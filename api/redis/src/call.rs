@@ -144,7 +144,7 @@ impl<'a> Call<'a> {
 
     /// Runs the call on `view`. Fails if its script cannot begin in time.
     pub(crate) async fn plan(&mut self, host: Host<'_>, view: &View) -> Result<Plan, Error> {
-        let wait = Wait::AtMost(host.timeout, self.priority);
+        let wait = Wait::to_begin(self.priority, host.timeout);
         let (tx, reply) = self.run(host, wait, view.clone(), false).await?;
         if !self.is_probed && !tx.only_releases() {
             self.find_grants_if_free(host, view, &tx).await?;

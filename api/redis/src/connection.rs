@@ -75,11 +75,7 @@ async fn serve_commands<B: Backend, S: Socket>(
             .map(|frame| session.role(frame))
             .collect();
         let admission = wait_until_ready(session, quantum.cost, &roles).await?;
-        session.script_timeout = if roles.contains(&Some(Role::Holder)) {
-            SCRIPT_TIMEOUT
-        } else {
-            SCRIPT_TIMEOUT.saturating_sub(admission.waited)
-        };
+        session.script_timeout = SCRIPT_TIMEOUT.saturating_sub(admission.waited);
         session.peers_deadline = Instant::now() + SCRIPT_TIMEOUT;
         execute(session, &quantum.frames, &roles, admission).await?;
         // `execute` checks the token before each command except a login. If the quantum had only

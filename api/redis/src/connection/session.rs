@@ -510,7 +510,7 @@ impl<B: Backend, S: Socket> Session<B, S> {
         let compiled = scripts
             .run(
                 payer,
-                Wait::AtMost(self.script_timeout, priority),
+                Wait::to_begin(priority, self.script_timeout),
                 move |lua| lua.compile(&copy).map(drop),
             )
             .await;

@@ -17,7 +17,7 @@ use crate::error::Error;
 
 /// Maximum idle interpreters of a node. A new one takes about as long as ten scripts.
 const IDLE_INTERPRETERS_MAX: usize = 256;
-/// Maximum time for which one quantum of a connection waits for its scripts to begin. The client may
+/// Maximum time for which one quantum of a connection waits for its tries to begin. The client may
 /// be gone by then, which only the next write can show.
 pub(crate) const SCRIPT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -26,11 +26,21 @@ type Job = Box<dyn FnOnce(&Shared) + Send>;
 /// The terms on which a job waits for a thread.
 #[derive(Clone, Copy)]
 pub(crate) enum Wait {
-    /// The job begins a call. It is refused unless it starts within this time.
-    AtMost(Duration, Priority),
-    /// The job continues a call, whose earlier work would be lost. It has a high priority, and no
-    /// time limit.
+    /// The job begins a try. It is refused unless it starts within this time.
+    AtMost(Duration),
+    /// The job is a holder's, or continues a call whose earlier work would be lost. It has a high
+    /// priority, and no time limit.
     ToFinish,
+}
+
+impl Wait {
+    /// Returns the terms of the first job of a call with this `priority`.
+    pub(crate) fn to_begin(priority: Priority, limit: Duration) -> Self {
+        match priority {
+            Priority::High => Self::ToFinish,
+            Priority::Normal => Self::AtMost(limit),
+        }
+    }
 }
 
 /// The threads that run the Lua scripts of a Redis listener. Dropping the pool ends them.
@@ -111,22 +121,22 @@ impl ScriptPool {
             Err(Error::Refused("TRYAGAIN", reason.into()))
         };
         let priority = match wait {
-            Wait::AtMost(Duration::ZERO, _) => return overloaded(),
-            Wait::AtMost(_, priority) => priority,
+            Wait::AtMost(Duration::ZERO) => return overloaded(),
+            Wait::AtMost(_) => Priority::Normal,
             Wait::ToFinish => Priority::High,
         };
         let (sender, mut receiver) = oneshot::channel();
         let job = move |shared: &Shared| drop(sender.send(shared.with_interpreter(licence, work)));
         let queued = self.shared.push(payer, priority, Box::new(job));
         let early = match wait {
-            Wait::AtMost(limit, _) => timeout(limit, &mut receiver).await.ok(),
+            Wait::AtMost(limit) => timeout(limit, &mut receiver).await.ok(),
             Wait::ToFinish => None,
         };
         // In a full queue, every job starts just before its timeout. So the timeout only takes the job
         // out of the queue, and a job that has started is awaited.
         let result = match (early, wait) {
             (Some(result), _) => result,
-            (None, Wait::AtMost(..)) if queued.as_ref().is_some_and(Queued::withdraw) => {
+            (None, Wait::AtMost(_)) if queued.as_ref().is_some_and(Queued::withdraw) => {
                 return overloaded();
             }
             (None, _) => receiver.await,

@@ -18,7 +18,7 @@ use crate::transaction::{Transaction, View};
 const LONG: Duration = Duration::from_mins(1);
 
 fn within(limit: Duration) -> Wait {
-    Wait::AtMost(limit, Priority::Normal)
+    Wait::to_begin(Priority::Normal, limit)
 }
 
 fn run(source: &str) -> Result<Reply, Error> {
@@ -143,7 +143,7 @@ async fn holders_and_begun_calls_overtake_new_calls() {
         pool.run(payer, Wait::ToFinish, move |_| resumed.recv_timeout(LONG)),
         call("new", within(LONG)),
         call("begun", Wait::ToFinish),
-        call("holder", Wait::AtMost(LONG, Priority::High)),
+        call("holder", Wait::to_begin(Priority::High, Duration::ZERO)),
         async { resume.send(()).unwrap() },
     );
     assert_eq!(Vec::from_iter(order.try_iter()), ["begun", "holder", "new"]);

@@ -202,7 +202,6 @@ pub(super) fn many_keys(clients: &[Client]) -> Statuses {
     let source = "local name = 'kkkkkkk' for i = 1, 6 do name = name .. name end
         local keys = {} for i = 1, 128 do keys[i] = name .. i end
         return redis.call('exists', unpack(keys))";
-    // This script runs before and after its entry. Behind the pipelines of hundreds of connections,
-    // nearly every call would time out in the queue.
+    // Behind the pipelines of hundreds of connections, nearly every call would be refused unrun.
     flood_on(clients, 6, Manner::Reads, &encode(&["EVAL", source, "0"]))
 }
