@@ -9,6 +9,7 @@ import java.net.InetSocketAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.KeyStore;
+import java.security.cert.Certificate;
 import java.util.Base64;
 import java.util.List;
 import javax.net.ssl.KeyManagerFactory;
@@ -29,11 +30,13 @@ record SelfSigned(KeyStore store, Path storeFile, Path caFile) {
         List.of("-ext", extension, "-keystore", file.toString(), "-storepass", PASSWORD));
     assertEquals(0, keytool.inheritIO().start().waitFor());
     KeyStore store = KeyStore.getInstance(file.toFile(), PASSWORD.toCharArray());
-    String base64 =
-        Base64.getMimeEncoder().encodeToString(store.getCertificate("node").getEncoded());
-    String pem = "-----BEGIN CERTIFICATE-----\n" + base64 + "\n-----END CERTIFICATE-----\n";
-    Path ca = Files.writeString(directory.resolve("ca"), pem);
+    Path ca = Files.writeString(directory.resolve("ca"), pem(store.getCertificate("node")));
     return new SelfSigned(store, file, ca);
+  }
+
+  static String pem(Certificate certificate) throws Exception {
+    String base64 = Base64.getMimeEncoder().encodeToString(certificate.getEncoded());
+    return "-----BEGIN CERTIFICATE-----\n" + base64 + "\n-----END CERTIFICATE-----\n";
   }
 
   SSLContext context() throws Exception {

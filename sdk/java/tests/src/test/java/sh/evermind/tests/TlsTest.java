@@ -58,9 +58,8 @@ class TlsTest {
   private static void assertCaFileIsReadAgain(DevCluster cluster, Path file) throws Exception {
     var system = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
     system.init((KeyStore) null);
-    Files.write(
-        file,
-        ((X509TrustManager) system.getTrustManagers()[0]).getAcceptedIssuers()[0].getEncoded());
+    var other = ((X509TrustManager) system.getTrustManagers()[0]).getAcceptedIssuers()[0];
+    Files.writeString(file, SelfSigned.pem(other));
     try (Evermind evermind = cluster.builder().caFile(file).build()) {
       assertUntrusted(evermind);
       Files.write(file, Files.readAllBytes(cluster.caFile().orElseThrow()));
