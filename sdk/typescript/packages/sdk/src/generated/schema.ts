@@ -953,6 +953,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/freezes": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the freezes of every tenant
+         * @description A page ends with the tenant that brings it to 1,000 freezes.
+         */
+        get: operations["listFreezesOfAllTenants"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/blockers/{identity}": {
         parameters: {
             query?: never;
@@ -2453,6 +2473,13 @@ export interface components {
             /** @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 421, 429 and 504. */
             softFail?: boolean | null;
         };
+        /** @description One page of the freezes of all tenants. */
+        FreezesPage: {
+            /** @description The tenants that have freezes, in byte order. */
+            tenants: components["schemas"]["TenantFreezes"][];
+            /** @description The `cursor` parameter for the next page. Null on the last page. */
+            cursor: string | null;
+        };
         /** @description A waiting request that a freeze blocks, while its session holds another lock. */
         FrozenWait: {
             /** @description The first frozen key of the request. */
@@ -2858,7 +2885,7 @@ export interface components {
              * @description The number of API keys that the licence has.
              */
             apiKeys: number;
-            /** @description The licence's API keys. Absent from lists of licences. */
+            /** @description The licence's API keys. A list of licences has them only with `keys=true`. */
             keys?: components["schemas"]["LicenceApiKey"][];
         };
         /** @description An API key, without its secret. */
@@ -4016,6 +4043,13 @@ export interface components {
             outcome?: "success" | "failure" | null;
             /** @description A note on `outcome`, which it requires: 1 to 256 bytes of UTF-8 without control characters. */
             outcomeMessage?: string | null;
+        };
+        /** @description A tenant and all its freezes. */
+        TenantFreezes: {
+            /** @description The tenant (lock namespace). */
+            identity: string;
+            /** @description The freezes, ordered as in the tenant's own list. */
+            freezes: components["schemas"]["Freeze"][];
         };
         /**
          * @description A summary of a latency histogram. Percentiles are in ms, rounded up by at most 12.5 %, and null
@@ -7871,6 +7905,8 @@ export interface operations {
             query?: {
                 /** @description Only include the licences that match these words, ignoring case: at most 16, separated by white space. Each word must occur in the id, name, tenant or status, which includes "quota used up". */
                 search?: string;
+                /** @description Also return the `keys` of each licence. A page then ends after about 4,000 API keys. */
+                keys?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
                 /** @description The maximum number of entries to return, 100 by default. */
@@ -8289,6 +8325,47 @@ export interface operations {
             };
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["LicenceNotFoundOrNotFound"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
+    listFreezesOfAllTenants: {
+        parameters: {
+            query?: {
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of freezes */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FreezesPage"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
