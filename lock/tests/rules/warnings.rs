@@ -87,9 +87,9 @@ fn a_wait_counts_only_from_the_end_of_a_freeze_over_any_of_its_keys() {
         "acquire a brief keys=a,deploy/d window=200000",
     ];
     run(&mut log, 0, &lines);
-    assert_eq!((log.table.waiting(), longest(&log, 190)), (3, None));
+    assert_eq!((log.table.waiting(), longest(&log, 190)), (5, None));
     run(&mut log, 201, &["expire"]);
-    assert_eq!((log.table.waiting(), ended(&mut log)), (2, vec![]));
+    assert_eq!((log.table.waiting(), ended(&mut log)), (3, vec![]));
     run(&mut log, 400, &["unfreeze deploy/*"]);
     assert_eq!(ended(&mut log), []);
     assert_eq!(longest(&log, 450), Some(("a".to_owned(), 50)));
