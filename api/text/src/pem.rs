@@ -1,11 +1,11 @@
 //! Prepares PEM text for a parser that finds a block only at the start of a line.
 
-/// Removes the white space around each line, as in text that was copied from YAML. Also removes
-/// byte order marks, which remain in a bundle when `cat` has joined its files.
+/// Removes the white space around each line, as in text that was copied from YAML. Also separates
+/// the files that `cat` has joined, which may have a byte order mark and no final line break.
 pub fn unindent(pem: &[u8]) -> Vec<u8> {
-    let is_blank = |c: char| c.is_whitespace() || c == '\u{feff}';
-    let text = String::from_utf8_lossy(pem);
-    let lines = text.lines().map(|line| line.trim_matches(is_blank));
+    let text = String::from_utf8_lossy(pem).replace('\u{feff}', "");
+    let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let lines = text.lines().map(str::trim);
     lines.flat_map(|line| line.bytes().chain([b'\n'])).collect()
 }
 
@@ -19,5 +19,14 @@ mod tests {
             unindent("  a b\r\n\tc \n\u{feff}d\n".as_bytes()),
             b"a b\nc\nd\n"
         );
+    }
+
+    #[test]
+    fn files_that_were_joined_without_a_line_break_are_separated() {
+        for between in ["", "\u{feff}"] {
+            let joined = format!("-----END A-----{between}-----BEGIN B-----");
+            let separated = b"-----END A-----\n-----BEGIN B-----\n";
+            assert_eq!(unindent(joined.as_bytes()), separated);
+        }
     }
 }
