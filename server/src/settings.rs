@@ -6,7 +6,7 @@ pub(crate) mod peer_address;
 pub(crate) mod rate_limit;
 pub(crate) mod unknown_variables;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, FromArgMatches as _};
 use evermind_api::{JobPrefix, Origin};
@@ -302,7 +302,7 @@ impl Settings {
     }
 
     /// Fails if one source (file, environment or flags) sets a secret both as text and as a file,
-    /// or in place of a path.
+    /// or has mixed up a secret and a path.
     pub(crate) fn check_secrets(&mut self, layer: &str) -> Result<(), Failure> {
         let check = |name: &str, path: Option<&PathBuf>| {
             path.map_or(Ok(()), |path| {
@@ -321,6 +321,14 @@ impl Settings {
         }
         for (secret, text, file) in self.secrets() {
             check(&format!("{secret}-file"), file.as_ref())?;
+            // A path is easy to guess, and would work as the secret without any error.
+            if text
+                .as_ref()
+                .is_some_and(|text| Path::new(text.trim()).is_file())
+            {
+                let message = format!("{secret} in the {layer} is the path of a file");
+                return Err(Failure::usage(message).hint(format!("use {secret}-file instead")));
+            }
             if text.is_some() && file.is_some() {
                 return Err(Failure::usage(format!(
                     "both {secret} and {secret}-file are set in the {layer}"

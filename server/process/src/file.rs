@@ -37,10 +37,16 @@ pub fn unreadable(option: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::usage(format!("cannot read {} ({option}): {error}", shown(path))).hint(hint)
 }
 
-/// Fails if `path` has the form of a secret, and does not exist. Otherwise a command that creates
-/// its file would publish the secret as a name.
+/// Fails if `path` does not exist, and has the form of a secret or ends with a carriage return.
+/// Otherwise a command that creates its file would publish the secret as a name, or miss the file
+/// that was meant.
 pub fn refuse_secret(option: &str, path: &Path) -> Result<(), Failure> {
-    if !(has_form_of_secret(&path.to_string_lossy()) && may_be_secret(path)) {
+    let text = path.to_string_lossy();
+    if text.ends_with('\r') && !path.exists() {
+        let failure = Failure::usage(format!("{option} ends with a carriage return"));
+        return Err(failure.hint("save the file that sets it with Unix line endings"));
+    }
+    if !(has_form_of_secret(&text) && may_be_secret(path)) {
         return Ok(());
     }
     Err(Failure::usage(format!(
