@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use evermind_api::AuditFile;
 use evermind_process::exit::Failure;
+use evermind_text::path::shown;
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -31,11 +32,10 @@ pub(crate) struct JsonLines {
 impl JsonLines {
     pub(crate) fn create(path: PathBuf) -> Result<Self, Failure> {
         if let Err(error) = open(&path) {
-            return Err(Failure::new(format!(
-                "cannot open --audit-log {}: {error}",
-                path.display()
-            ))
-            .hint(crate::unwritable::hint(&error)));
+            return Err(
+                Failure::new(format!("cannot open --audit-log {}: {error}", shown(&path)))
+                    .hint(crate::unwritable::hint(&error)),
+            );
         }
         Ok(Self::start(path))
     }

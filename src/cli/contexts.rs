@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use evermind_process::exit::Failure;
 use evermind_process::{file, say, secret, toml_text};
-use evermind_text::path::shown;
+use evermind_text::path::{REDACTED, shown};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::shell;
@@ -100,6 +100,11 @@ impl Contexts {
                 "`evermind init` and `evermind context add` create a context".to_owned()
             } else {
                 format!("the contexts are: {}", names.join(", "))
+            };
+            let name = if file::has_form_of_secret(name) {
+                REDACTED
+            } else {
+                name
             };
             Failure::usage(format!("there is no context `{name}`")).hint(hint)
         })

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use evermind_client::{Client, Error, Moment};
+use evermind_process::file::has_form_of_secret;
 use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, PosixSpawnFlags, posix_spawnp};
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::wait::waitpid;
@@ -41,6 +42,10 @@ const END: u8 = 4;
 /// Returns the output of `command` without surrounding white space, or the reason for a failure.
 /// Repeats a command that fails for a few seconds.
 pub(super) fn run_first(command: &str) -> Result<String, String> {
+    // The shell would have the key among its arguments, and print it as an unknown command.
+    if has_form_of_secret(command) && !command.trim().contains(['/', ' ']) {
+        return Err("it is a key or a token, and not a command".to_owned());
+    }
     let has_failed = AtomicBool::new(false);
     let until = Moment::now().plus(FIRST_RETRY_FOR);
     loop {

@@ -46,7 +46,9 @@ impl fmt::Display for InvalidTokens {
                 "each line must be `TOKEN` or `NAME TOKEN`, with a name of up to {NAME_CHARS_MAX} characters"
             ),
             Self::Hash => f.write_str("a hash must be `sha256:` and 64 hexadecimal digits"),
-            Self::Duplicate => f.write_str("names and tokens must be unique"),
+            Self::Duplicate => f.write_str(
+                "names and tokens must be unique, so only one line may be without a name",
+            ),
         }
     }
 }

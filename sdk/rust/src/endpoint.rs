@@ -57,8 +57,9 @@ impl FromStr for Endpoint {
                 why: "an address must not contain a user name or a password".to_owned(),
             });
         }
+        // A query may contain a credential too.
         let refuse = |why: &str| Error::Endpoint {
-            text: text.to_owned(),
+            text: text.split_inclusive(['?', '#']).take(1).collect(),
             why: why.to_owned(),
         };
         let text = text.trim();
@@ -128,7 +129,9 @@ mod tests {
 
     #[test]
     fn a_password_in_an_address_is_not_shown() {
-        let error = "http://ann:secret@a:1".parse::<Endpoint>().unwrap_err();
-        assert!(!format!("{error} {error:?}").contains("secret"), "{error}");
+        for text in ["http://ann:secret@a:1", "http://a/?key=secret"] {
+            let error = text.parse::<Endpoint>().unwrap_err();
+            assert!(!format!("{error} {error:?}").contains("secret"), "{error}");
+        }
     }
 }

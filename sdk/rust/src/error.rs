@@ -28,10 +28,14 @@ pub enum Error {
     #[error("no endpoint given")]
     NoEndpoint,
     /// The API key or licence key is empty or cannot be sent in an HTTP header.
-    #[error("the API key is empty or has characters that are not allowed in an HTTP header")]
+    #[error(
+        "the API key is empty, or has a line break or another character that HTTP does not allow"
+    )]
     ApiKey,
     /// The admin token is empty or cannot be sent in an HTTP header.
-    #[error("the admin token is empty or has characters that are not allowed in an HTTP header")]
+    #[error(
+        "the admin token is empty, or has a line break or another character that HTTP does not allow"
+    )]
     AdminToken,
     /// The function of [`Client::from_token_provider`](crate::Client::from_token_provider) failed,
     /// or returned no token within the call's time limit. Has the text of the function's error.

@@ -10,6 +10,7 @@ use evermind_process::exit::{Failure, NODE_UNFIT};
 use evermind_storage::data_dir::{DataDir, DataDirError, Mark};
 use evermind_storage::disk::{DryRunDisk, RealDisk};
 use evermind_storage::preflight;
+use evermind_text::path::shown;
 use nix::unistd::{AccessFlags, access};
 
 use super::{ParseUrl, ServeConfig, advertised_url};
@@ -110,7 +111,7 @@ fn writable(flag: &str, path: &Path, missing_max: usize) -> Result<(), Failure> 
     let existing = candidates.find(|path| path.exists()).unwrap_or(path);
     access(existing, AccessFlags::W_OK).map_err(|errno| {
         let error = io::Error::from(errno);
-        Failure::new(format!("cannot write {flag} {}: {error}", path.display()))
+        Failure::new(format!("cannot write {flag} {}: {error}", shown(path)))
             .hint(unwritable::hint(&error))
     })
 }

@@ -54,12 +54,7 @@ const NEEDS: [(&str, &str); 17] = [
 ];
 
 /// The files that a command creates, under any name that does not have the form of a secret.
-const CREATED: [&str; 4] = [
-    "backup save ",
-    "bench --plot",
-    "init --out",
-    "serve --audit-log",
-];
+const CREATED: [&str; 2] = ["bench --plot", "init --out"];
 
 struct PathOption {
     command: String,

@@ -75,6 +75,35 @@ fn every_kind_of_file_may_come_from_windows_and_must_have_an_end() {
 }
 
 #[test]
+fn a_mixed_up_value_is_refused_and_not_shown() {
+    let dir = tempfile::tempdir().unwrap();
+    let token = dir.path().join("evermind-admin-token-2027");
+    fs::write(&token, "a-token-with-many-different-characters").unwrap();
+    let (token, key) = (token.to_str().unwrap(), "evk_7391046285739104628573910462");
+    let serve = "serve --check --name 127.0.0.1 --seeds 127.0.0.1 --data-dir";
+    let show = "lock show k --url http://127.0.0.1:1";
+    for (line, expected) in [
+        (
+            format!("{serve} new --admin-token {token}"),
+            "use admin-token-file",
+        ),
+        (format!("{serve} new\r"), "carriage return"),
+        (format!("{show} --api-key-command {key}"), "not a command"),
+        (format!("lock show k --context {key}"), "no context"),
+        (format!("{show}/?key={key} --api-key k"), "query"),
+    ] {
+        let mut command = crate::harness::process::evermind();
+        command.args(line.split(' ')).current_dir(dir.path());
+        let ended = run(command, SOON);
+        let is_refused = !ended.status.success() && ended.stderr.contains(expected);
+        assert!(
+            is_refused && !ended.stderr.contains(key),
+            "{line}: {ended:?}"
+        );
+    }
+}
+
+#[test]
 fn empty_variables_loose_lists_and_capitals_do_no_harm() {
     let cluster = TestCluster::start_alone();
     let succeeds = |arguments: &[&str], empty: &str| {

@@ -1,5 +1,6 @@
 """The settings of a client, from its arguments and the environment."""
 
+import contextlib
 import getpass
 import math
 import os
@@ -147,10 +148,11 @@ def _parse(text: str) -> SplitResult:
     error = ValueError("an endpoint must be http[s]://host[:port][/path], without a password")
     if not re.fullmatch("(?ai)https?://[!-~]+", text) or re.search("[@?#]", text):
         raise error
-    url = urlsplit(text.rstrip("/"))
-    if not url.hostname or url.port == 0:
-        raise error
-    return url
+    with contextlib.suppress(ValueError):
+        url = urlsplit(text.rstrip("/"))
+        if url.hostname and url.port != 0:
+            return url
+    raise error
 
 
 def _account_name() -> str | None:

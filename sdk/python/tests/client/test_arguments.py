@@ -49,6 +49,7 @@ def test_a_wrong_lock(key: Any, options: Any, error: type[Exception], hint: str)
         ({"endpoints": []}, "empty"),
         ({"endpoints": "host:7601"}, "http"),
         ({"endpoints": "http://ann:secret@host"}, "password"),
+        ({"endpoints": "http://host:secret"}, "port"),
         ({"endpoints": "https://host", "ca_file": "/missing"}, "ca_file"),
         ({"cert_file": "a.crt"}, "both cert_file and key_file"),
         ({"key_file": "a.key"}, "both cert_file and key_file"),
