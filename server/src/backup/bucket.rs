@@ -13,7 +13,7 @@ use bytes::Bytes;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_storage::state_machine::{BackupFile, SNAPSHOT_BYTES_MAX};
-use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::path::Path as Key;
 use object_store::{
     GetOptions, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, RetryConfig,
@@ -72,6 +72,16 @@ pub(super) fn object_key(url: &Path) -> Result<Key, Failure> {
     Ok(key)
 }
 
+/// Returns a builder with those of the `AWS_*` `variables` that `object_store` knows.
+fn builder(variables: &[(String, String)]) -> AmazonS3Builder {
+    let known = variables
+        .iter()
+        .filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value)));
+    known.fold(AmazonS3Builder::new(), |s3, (key, value)| {
+        s3.with_config(key, value)
+    })
+}
+
 impl Bucket {
     /// Returns a client for the bucket of `url`, or `None` if `url` is a path in the file system.
     /// Sends no request. Fails if the URL or an `AWS_*` variable is invalid.
@@ -79,13 +89,12 @@ impl Bucket {
         let Some((name, _)) = parse(url)? else {
             return Ok(None);
         };
-        error::check_variables(std::env::vars_os())?;
-        let mut s3 = AmazonS3Builder::from_env();
+        let mut s3 = builder(&error::check_variables(std::env::vars_os())?);
         // A bucket with Object Lock refuses an upload without a checksum. The AWS SDKs send one too,
         // unless this variable turns it off for a server that does not support it.
         let calculation = std::env::var("AWS_REQUEST_CHECKSUM_CALCULATION").unwrap_or_default();
         if !calculation.eq_ignore_ascii_case("when_required")
-            && std::env::var_os("AWS_CHECKSUM_ALGORITHM").is_none()
+            && s3.get_config_value(&AmazonS3ConfigKey::Checksum).is_none()
         {
             s3 = s3.with_checksum_algorithm(Checksum::SHA256);
         }

@@ -12,6 +12,7 @@ use super::redact::redact;
 
 const CREDENTIALS: &str = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that they may list, read, write and delete objects in the bucket";
 const REGION: &str = "set AWS_REGION to the region of the bucket";
+const CHECKSUMS: &str = "set AWS_REQUEST_CHECKSUM_CALCULATION=when_required if the server does not support checksums, and unset it for a bucket with Object Lock";
 const TOKEN_FILES: [&str; 2] = [
     "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
@@ -26,8 +27,10 @@ const HINTS: &[(&str, &str)] = &[
     ("certificate expired", "renew the server's certificate, or correct this machine's clock"),
     ("certificate not valid for name", "use a name of the server's certificate in AWS_ENDPOINT_URL"),
     ("invalid peer certificate", "if the server has a private CA, set AWS_CA_BUNDLE to the CA's PEM file"),
-    ("tunnel error", "check HTTPS_PROXY, or list the bucket's server in NO_PROXY"),
-    ("x-amz-checksum", "set AWS_REQUEST_CHECKSUM_CALCULATION=when_required if the server does not support checksums, and unset it for a bucket with Object Lock"),
+    ("tunnel error", "HTTPS_PROXY or ALL_PROXY must name a working HTTP proxy; or list the bucket's server in NO_PROXY"),
+    ("x-amz-checksum", CHECKSUMS),
+    ("NotImplemented", CHECKSUMS),
+    ("XAmzContentSHA256Mismatch", CHECKSUMS),
     ("NoSuchBucket", "create the bucket, or correct its name: Evermind does not create buckets"),
     ("NoSuchKey", "`evermind backup list s3://BUCKET/PREFIX` shows the existing backups"),
     ("InvalidObjectState", "the object is in an archive storage class: restore it in the bucket first"),
@@ -113,29 +116,35 @@ fn without_xml(error: &str) -> String {
         .collect()
 }
 
-/// Refuses values that cannot be part of a request. `object_store` panics on them.
+/// Returns the `AWS_*` variables that are set. Refuses values that cannot be part of a request,
+/// because `object_store` panics on them.
 pub(super) fn check_variables(
     variables: impl Iterator<Item = (OsString, OsString)>,
-) -> Result<(), Failure> {
-    let variables: Vec<_> = variables.collect();
+) -> Result<Vec<(String, String)>, Failure> {
+    let text = |text: OsString| text.to_string_lossy().into_owned();
+    let variables: Vec<_> = variables
+        .map(|(name, value)| (text(name), text(value)))
+        .filter(|(name, _)| name.starts_with("AWS_"))
+        // An empty endpoint is refused, because without it a backup would go to Amazon.
+        .filter(|(name, value)| !value.is_empty() || name.starts_with("AWS_ENDPOINT"))
+        .collect();
     // A platform may name a token file that this user cannot read. Static credentials come first.
     let has_key = variables
         .iter()
         .any(|(name, _)| name == "AWS_ACCESS_KEY_ID");
     for (name, value) in &variables {
-        let name = name.to_string_lossy();
-        let value = value.to_string_lossy();
-        if name.starts_with("AWS_") && value.contains(char::is_control) {
+        let name = name.as_str();
+        if value.contains(char::is_control) {
             return Err(
                 Failure::usage(format!("{name} contains a control character"))
                     .hint("remove the line break at the end of the value"),
             );
         }
-        if !has_key && TOKEN_FILES.contains(&&*name) {
-            check_token_file(&name, &value)?;
+        if !has_key && TOKEN_FILES.contains(&name) {
+            check_token_file(name, value)?;
         }
         let is_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-        if matches!(&*name, "AWS_REGION" | "AWS_DEFAULT_REGION") && !value.chars().all(is_name) {
+        if matches!(name, "AWS_REGION" | "AWS_DEFAULT_REGION") && !value.chars().all(is_name) {
             return Err(
                 Failure::usage(format!("{name} is not a region")).hint("example: eu-west-1")
             );
@@ -156,7 +165,7 @@ pub(super) fn check_variables(
                 .hint("move them to AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"));
         }
     }
-    Ok(())
+    Ok(variables)
 }
 
 /// `object_store` reads a token file without a bound, and its error quotes the variable's value.
@@ -201,7 +210,8 @@ mod tests {
         assert!(check("AWS_ENDPOINT_URL", "https://id:secret@minio").is_err());
         assert!(check("AWS_ENDPOINT_URL", "https://minio:9000").is_ok());
         assert!(check("AWS_REGION", "eu west").is_err());
-        assert!(check("PS1", "\n").is_ok());
+        assert_eq!(check("PS1", "\n").unwrap(), []);
+        assert_eq!(check("AWS_SESSION_TOKEN", "").unwrap(), []);
         for name in TOKEN_FILES {
             let message = check(name, "the-token").unwrap_err().message;
             assert!(message.contains(name) && !message.contains("the-token"));
