@@ -101,10 +101,11 @@ impl Operator<'_> {
             Command::Promote { node, change } => {
                 let cluster = self.status().await?;
                 let (_, id) = select::members(&cluster, node)?;
-                let role = (WantedRole::Voter, None);
-                self.change(id, role, false, change.timeout).await?;
+                let role = (&WantedRole::Voter, None);
+                self.request(id, role, false).await?;
                 context::add_voters(self.context, &select::name_of(&cluster, id))?;
                 context::follow(self.context, &cluster, &[id], &[])?;
+                self.complete(id, role, change.timeout).await?;
                 format!("{} is a voter", self.label(id))
             }
             Command::Demote {
@@ -113,8 +114,9 @@ impl Operator<'_> {
                 anyway,
             } => {
                 let (_, id) = select::members(&self.status().await?, node)?;
-                let role = (WantedRole::Learner, None);
-                self.change(id, role, anyway.force, change.timeout).await?;
+                let role = (&WantedRole::Learner, None);
+                self.request(id, role, anyway.force).await?;
+                self.complete(id, role, change.timeout).await?;
                 format!("{} is a learner", self.label(id))
             }
             Command::Replace { old, new, change } => {
@@ -125,14 +127,17 @@ impl Operator<'_> {
                     let failure = Failure::usage("a node cannot replace itself");
                     return Err(failure.hint("`evermind cluster` shows the nodes").into());
                 }
-                let role = (WantedRole::Voter, Some(old));
-                self.change(new, role, false, change.timeout).await?;
+                check_order(&cluster, old, new)?;
+                let (role, replaces) = (&WantedRole::Voter, Some(old));
+                self.request(new, (role, replaces), false).await?;
+                // The cluster completes the change even if this command is interrupted.
                 let [left, came] = [old, new].map(|id| select::name_of(&cluster, id));
                 if left != came {
                     context::add_voters(self.context, &came)?;
                     context::update(self.context, &[], &context::unused_hosts(&cluster, &left))?;
                 }
                 context::follow(self.context, &cluster, &[new], &[old])?;
+                self.complete(new, (role, replaces), change.timeout).await?;
                 format!("{} replaced {}", self.label(new), self.label(old))
             }
             Command::TransferLeader { node, .. } => self.transfer(node.as_deref()).await?,
@@ -221,8 +226,8 @@ impl Operator<'_> {
         let name = match Selected::find(&cluster, node)? {
             Selected::Name(name) => [name],
             Selected::Id(id) => {
-                let role = (WantedRole::Leaving, None);
-                self.change(id, role, force, timeout).await?;
+                let role = (&WantedRole::Leaving, None);
+                self.request(id, role, force).await?;
                 // During a replacement, another member has the name.
                 let mut left = select::name_of(&cluster, id);
                 left.retain(|name| {
@@ -233,6 +238,7 @@ impl Operator<'_> {
                 });
                 context::update(self.context, &[], &context::unused_hosts(&cluster, &left))?;
                 context::follow(self.context, &cluster, &[], &[id])?;
+                self.complete(id, role, timeout).await?;
                 return Ok(format!("{} has left the cluster", self.label(id)));
             }
         };
@@ -262,15 +268,14 @@ impl Operator<'_> {
         Ok(format!("{leader} is now the leader"))
     }
 
-    /// Gives the member `node` a role, in which it may replace another member, and waits for that.
-    async fn change(
+    /// Asks the cluster to give the member `node` a role, in which it may replace another member.
+    async fn request(
         &self,
         node: u64,
-        (role, replaces): (WantedRole, Option<u64>),
+        (role, replaces): (&WantedRole, Option<u64>),
         force: bool,
-        timeout: Duration,
     ) -> Result<(), Stop> {
-        if role != WantedRole::Voter && !force {
+        if *role != WantedRole::Voter && !force {
             check_rest(&self.views, node)?;
         }
         let request = MemberRequest {
@@ -279,7 +284,7 @@ impl Operator<'_> {
             force,
             ..MemberRequest::default()
         };
-        let leaves = replaces.or((role == WantedRole::Leaving).then_some(node));
+        let leaves = replaces.or((*role == WantedRole::Leaving).then_some(node));
         let was_member = views::statuses(&self.views)
             .any(|cluster| cluster.members.iter().any(|m| Some(m.id) == leaves));
         match self.client.change_member(node, &request).await {
@@ -287,14 +292,37 @@ impl Operator<'_> {
             Err(error) if was_member && error.code() == Some(&Code::MemberNotFound) => {}
             changed => changed?,
         }
+        Ok(())
+    }
+
+    /// Waits until the cluster has completed a [request](Self::request).
+    async fn complete(
+        &self,
+        node: u64,
+        (role, replaces): (&WantedRole, Option<u64>),
+        timeout: Duration,
+    ) -> Result<(), Stop> {
         let goal = Goal::Changed {
             node,
-            role: &role,
+            role,
             replaces,
         };
         wait(&self.observer, timeout, goal).await?;
         Ok(())
     }
+}
+
+/// Fails if a voter is to replace a learner, as when the arguments are swapped.
+fn check_order(cluster: &ClusterInfo, old: u64, new: u64) -> Result<(), Failure> {
+    let member = |id| cluster.members.iter().find(|member| member.id == id);
+    let is_learner = member(old).is_some_and(|old| !old.voter && old.wanted == WantedRole::Learner);
+    if is_learner && member(new).is_some_and(|new| new.voter) {
+        let failure = Failure::usage("a voter cannot replace a learner");
+        return Err(
+            failure.hint("name the old node first; `evermind cluster remove` removes a learner")
+        );
+    }
+    Ok(())
 }
 
 /// Returns the ids of the members that have one of `names`.

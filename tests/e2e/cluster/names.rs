@@ -51,7 +51,10 @@ fn slow_nodes_are_added_changed_and_removed_by_name() {
     ok(format!("add {d} --learner"));
     cluster.await_ready();
     assert_eq!(row(&ok(String::new()), &d).unwrap(), "learner up");
-    ok(format!("replace {c} {d}"));
+    operate(&cluster, &format!("cluster replace {d} {c}")).failed(2, "old node first");
+    // The context follows even if the command does not wait for the end.
+    operate(&cluster, &format!("cluster replace {c} {d} --timeout 0s"));
+    ok("wait".into());
     let table = ok(String::new());
     assert_eq!(row(&table, &c), None);
     assert_eq!(row(&table, &d).unwrap(), "follower up");
