@@ -1,6 +1,7 @@
 //! Parses the headers that deduplicate retries: either `Idempotency-Key`, or `Evermind-Client` and
 //! `Evermind-Operation`, with which a client numbers its operations.
 
+use data_encoding::HEXLOWER_PERMISSIVE;
 use evermind_lock::command::{ClientId, ClientOperation, Idempotency, RequestName, Settled};
 use evermind_lock::limits::CLIENT_SEQUENCE_MAX;
 use evermind_lock::mutant;
@@ -133,9 +134,10 @@ fn client_operation(
 }
 
 fn read_client(text: &str) -> Option<ClientId> {
-    let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let number = is_hex.then(|| u128::from_str_radix(text, 16).ok())??;
-    Some(ClientId(number.to_be_bytes()))
+    let mut id = [0; 16];
+    let digits = (text.len() == 2 * id.len()).then_some(text.as_bytes())?;
+    HEXLOWER_PERMISSIVE.decode_mut(digits, &mut id).ok()?;
+    Some(ClientId(id))
 }
 
 /// Parses a sequence number. Rejects signs and leading zeros, so that each number has one spelling.

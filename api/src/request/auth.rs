@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::net::IpAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -130,9 +129,15 @@ pub(crate) async fn authenticate_key<B: Backend>(
     connection: &ClientConnection,
     purpose: Purpose,
 ) -> Result<Authentication, Problem> {
-    // 1. Find the key.
-    let lookup = pin!(identify(state, key, connection.address));
-    let found = poll_or_timeout(state.limits.answer_margin, lookup).await;
+    // 1. Find the key. Nearly every key that clients use is in the local table.
+    let hash = hash(key);
+    let found = if let Some(caller) = state.find_local(|table| table.api_key(&hash)) {
+        Some(Ok((caller, None)))
+    } else {
+        // Boxed, so that the future of every request stays small.
+        let lookup = Box::pin(identify(state, key, hash, connection.address));
+        poll_or_timeout(state.limits.answer_margin, lookup).await
+    };
     let (caller, token) = match found.unwrap_or_else(|| Err(lookup_failed(NodeError::Unknown))) {
         Ok(found) => found,
         Err(problem) if problem.refuses_key() => return Err(problem),
@@ -186,19 +191,18 @@ pub(crate) async fn authenticate_key<B: Backend>(
 }
 
 /// Returns the API key that `secret` is, or acts as.
-#[inline]
 async fn identify<B: Backend>(
     state: &AppState<B>,
     secret: &[u8],
+    hash: KeyHash,
     from: IpAddr,
 ) -> Result<(FoundKey, Option<Arc<Token>>), Problem> {
-    let hash = hash(secret);
     if is_token(state, secret, &hash) {
         let tokens = &state.tokens;
         let token = if let Some(token) = tokens.remembered(&state.backend, &hash) {
             token
         } else {
-            // Boxed, so that the future of every request stays small.
+            // Boxed, so that a remembered token allocates only a small future.
             Box::pin(tokens.verify(&state.backend, &state.fair_queue, from, secret, hash)).await?
         };
         if !evermind_lock::mutant!(ExpiredTokenCached) {
