@@ -85,9 +85,11 @@ class Pod:
         if kind == "downwardAPI":
             return {"namespace": self.kubelet.prefix.rsplit("/", 1)[1].encode()}
         decode = {"secret": base64.b64decode, "configMap": str.encode}[kind]
-        data = self._get(f"{kind.lower()}s", source["name"])["data"]
+        found = self._get(f"{kind.lower()}s", source["name"])
+        data = {key: decode(text) for key, text in found.get("data", {}).items()}
+        data |= {key: base64.b64decode(text) for key, text in found.get("binaryData", {}).items()}
         items = source.get("items") or [{"key": key, "path": key} for key in data]
-        return {item["path"]: decode(data[item["key"]]) for item in items}
+        return {item["path"]: data[item["key"]] for item in items}
 
     def _get(self, kind, name):
         return eventually(f"{kind}/{name} exists", lambda: self.api.call("GET", f"{self.kubelet.prefix}/{kind}/{name}"))

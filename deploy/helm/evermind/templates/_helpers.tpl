@@ -57,7 +57,7 @@ The end of the names that clients use: with a low ndots, musl does not complete 
 {{- $name := include "evermind.name" . -}}
 {{- $host := include "evermind.host" . -}}
 {{- $own := list $name (printf "%s.%s" $name .Release.Namespace) $host (printf "%s.%s" $host (.Values.clusterDomain | default "cluster.local")) (include "evermind.domain" .) -}}
-{{- concat $own .Values.tls.extraNames | toJson -}}
+{{- concat $own (.Values.tls.extraNames | default list) | toJson -}}
 {{- end -}}
 
 {{- define "evermind.secret" -}}

@@ -11,8 +11,9 @@ metadata:
   name: {{ $name }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "evermind.labels" . | nindent 4 }}
-data:
-  keys.toml: {{ toJson .Values.keys }}
+# As text, a file from --set-file would lose every byte that is not UTF-8.
+binaryData:
+  keys.toml: {{ b64enc .Values.keys }}
 ---
 {{ include "evermind.hook" (dict "root" . "event" "post-install,post-upgrade" "component" "keys" "commands" $commands "configMap" $name "keepLog" true) }}
 {{- end }}

@@ -2,8 +2,8 @@
 Kubernetes' rolling update can cost the majority: it deletes a ready pod while another is down, or,
 with MaxUnavailableStatefulSet, every pod that is not ready. So this Job replaces the pods.
 
-It runs after an install too, because Helm's --wait skips a StatefulSet with OnDelete. It has no
-deadline: Helm's --timeout fails the release, and the next hook replaces the Job.
+It runs after an install too, because Helm's --wait skips a StatefulSet with OnDelete. Helm's
+--timeout fails the release, and the next hook replaces the Job.
 */}}
 {{- $set := include "evermind.name" . }}
 {{- $name := printf "%s-rollout" $set }}
@@ -19,6 +19,8 @@ metadata:
     helm.sh/hook-weight: "-2"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
+  # Argo CD has no timeout, and would wait for ever after a bad revision.
+  activeDeadlineSeconds: 3600
   template:
     metadata: {{- include "evermind.commandMetadata" (dict "root" . "component" "rollout") | nindent 6 }}
     spec: {{- include "evermind.commandPod" (dict "root" . "apiToken" true "commands" (list (list "cluster" "rollout" $set))) | nindent 6 }}

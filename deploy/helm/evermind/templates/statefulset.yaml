@@ -41,7 +41,7 @@ spec:
   # Nothing in the template depends on `replicas`, so scaling restarts no pod.
   template:
     metadata:
-      labels: {{- merge (include "evermind.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      labels: {{- merge (include "evermind.selector" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
