@@ -81,6 +81,23 @@ pub(super) const BREAKS: &[Break] = &[
     Break::named("`rescued.backup`"),
     Break::named("`M`"),
     Break::named("--tenant NAME"),
+    Break::named("read all licences in pages"),
+    Break::named("differs only in case"),
+    Break::named("`--supersede`"),
+    Break::named("`cluster replace`"),
+    // Files and backups.
+    Break::named("A byte order mark"),
+    Break::named("the path of a file"),
+    Break::named("must be UTF-8"),
+    Break::named("the form of a secret"),
+    Break::named("`NO_PROXY`"),
+    Break::named("`AWS_REQUEST_CHECKSUM_CALCULATION"),
+    // Helm.
+    Break::named("`kubectl rollout restart`"),
+    Break::named("`--no-hooks`"),
+    Break::named("`image.tag`"),
+    Break::named("`kubectl patch statefulset"),
+    Break::named("`clusterDomain`"),
     // The command and the clients have a new version.
     Break {
         edits: &[["docs/start/install.md", "evermind 0.4.0", "evermind …"]],
