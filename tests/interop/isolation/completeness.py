@@ -32,7 +32,8 @@ def commands():
     for file in [source / "commands.rs", *source.glob("commands/*.rs")]:
         yield from re.findall(r'\bcommand\(\s*"([^"]+)"', file.read_text())
     for file in [source / "sentinel.rs", source / "connection.rs", *source.glob("connection/*.rs")]:
-        for function, body in re.findall(r"(?s)\bfn (\w+)(.*?)(?=\bfn |\Z)", file.read_text()):
+        product = file.read_text().partition("#[cfg(test)]\nmod tests {")[0]
+        for function, body in re.findall(r"(?s)\bfn (\w+)(.*?)(?=\bfn |\Z)", product):
             parent = "SENTINEL" if file.stem == "sentinel" else PARENTS.get(function, "")
             for name in re.findall(r'(?:\bb|\bis\(name, )"([a-zA-Z][\w.-]*)"', body):
                 yield f"{parent} {name}".strip()
