@@ -22,7 +22,6 @@ const SOURCES: &[&str] = &[
     "server/process/src",
     "server/src",
     "api/protocol/src",
-    "api/text/src",
     "sdk/rust/src",
     "src",
     "benches/compare/src",
@@ -45,7 +44,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<usize> {
         let graph = graph(&modules);
         let count: usize = graph.values().map(BTreeSet::len).sum();
         ensure!(
-            count > 10 || (count > 0 && modules.len() < 10),
+            3 * count >= modules.len().max(1),
             "control: only {count} imports were found in {sources}"
         );
         if let Some(cycle) = cycle(&graph) {
