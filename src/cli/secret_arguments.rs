@@ -37,7 +37,7 @@ pub(super) fn check(command: &Command, matches: &ArgMatches) -> Result<(), Error
 /// Replaces the word that `error` quotes if it may be a secret. For example, clap takes PEM text for
 /// an unknown flag, and the second word of `--admin-token-file $(cat FILE)` for an extra argument.
 pub(super) fn redact(command: &Command, error: &mut Error) {
-    let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let text = |kind| error.get(kind).map_or_default(ToString::to_string);
     let (kind, may_be_anything) = match error.kind() {
         ErrorKind::UnknownArgument => (ContextKind::InvalidArg, true),
         ErrorKind::InvalidSubcommand => (ContextKind::InvalidSubcommand, true),
@@ -69,7 +69,7 @@ mod tests {
 
     fn path_names(command: &Command) -> Vec<String> {
         let paths = command.get_arguments().filter(|it| takes_path(it));
-        let names = paths.flat_map(Arg::get_value_names).flatten();
+        let names = paths.filter_map(Arg::get_value_names).flatten();
         let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
         names
             .map(ToString::to_string)

@@ -59,7 +59,7 @@ mod tests {
     fn malformed_text_is_refused() {
         let unmarked = utf16("secret", u16::to_le_bytes);
         for bytes in [
-            &b"caf\xe9"[..],
+            &b"cl\xe9"[..],
             b"\xff\xfea\0b",
             b"\xff\xfe\0\xd8",
             &unmarked,

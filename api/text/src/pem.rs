@@ -6,7 +6,7 @@ pub fn unindent(pem: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(pem).replace('\u{feff}', "");
     let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
     let lines = text.lines().map(str::trim);
-    lines.flat_map(|line| line.bytes().chain([b'\n'])).collect()
+    lines.flat_map(|line| line.bytes().chain(*b"\n")).collect()
 }
 
 #[cfg(test)]

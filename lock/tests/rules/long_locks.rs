@@ -24,16 +24,16 @@ fn a_page_of_long_locks_passes_over_the_other_locks() {
     }
     log.run("acquire long u lease=86400001");
     let table = log.table.view();
-    let (long, _) = table.long_locks().next().unwrap();
+    let (resource, _) = table.long_locks().next().unwrap();
     let list = |except: &[KeyId]| {
         let filter = LockFilter {
             long_except: Some(except.iter().copied().collect()),
             ..LockFilter::default()
         };
-        let page = table.locks(&long.tenant, filter, None, PageSize::listing(1));
+        let page = table.locks(&resource.tenant, filter, None, PageSize::listing(1));
         assert_eq!(page.next_after, None);
         Vec::from_iter(page.locks.into_iter().map(|lock| lock.key))
     };
-    assert_eq!(list(&[KeyId(2)]), [long.key.clone()]);
+    assert_eq!(list(&[KeyId(2)]), std::slice::from_ref(&resource.key));
     assert_eq!(list(&[KeyId(1)]), []);
 }

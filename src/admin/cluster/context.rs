@@ -103,8 +103,8 @@ pub(super) fn follow(
         let names: Vec<_> = nodes
             .map(|node: PeerAddress| node.host.to_string())
             .collect();
-        let votes = |m: &&MemberInfo| !left.is_empty() || names.contains(&m.name);
-        let voters = cluster.members.iter().filter(votes).map(|m| m.id);
+        let is_listed = |m: &&MemberInfo| !left.is_empty() || names.contains(&m.name);
+        let voters = cluster.members.iter().filter(is_listed).map(|m| m.id);
         let voters: Vec<_> = voters.filter(|id| came.contains(id)).collect();
         follow_list(&mut context.nodes, cluster, |m| &m.peer, &voters, left);
         Ok(())

@@ -61,7 +61,7 @@ impl Kubernetes {
         } else {
             "application/json"
         };
-        let body = body.map(|body| body.to_string()).unwrap_or_default();
+        let body = body.map_or_default(|body| body.to_string());
         // The kubelet rotates the token, so it is read for each request.
         let token = service_account(self.feature, "token")?;
         let exchange = async {

@@ -327,8 +327,8 @@ fn check_order(cluster: &ClusterInfo, old: u64, new: u64) -> Result<(), Failure>
 
 /// Returns the ids of the members that have one of `names`.
 fn ids(cluster: &ClusterInfo, names: &[String]) -> Vec<u64> {
-    let named = cluster.members.iter().filter(|m| names.contains(&m.name));
-    named.map(|member| member.id).collect()
+    let found = cluster.members.iter().filter(|m| names.contains(&m.name));
+    found.map(|member| member.id).collect()
 }
 
 /// Fails if removing `node` from the voters would leave no quorum of live voters. The server
