@@ -60,7 +60,10 @@ class Network:
                 run("ip", "address", "add", f"{address}/32", "dev", "pods")
                 listener = socket.create_server((address, service["spec"]["ports"][0]["port"]))
                 threading.Thread(target=self._accept, args=(listener, address), daemon=True).start()
-            self.backends[address] = [(e["addresses"][0], own[0]["ports"][0]["port"]) for e in ready]
+            # The ports of an EndpointSlice have no fixed order.
+            name = service["spec"]["ports"][0].get("name")
+            targets = [port["port"] for one in own for port in one["ports"] or [] if port["name"] == name]
+            self.backends[address] = [(e["addresses"][0], targets[0]) for e in ready]
         new = self.hosts.with_name("hosts.new")
         new.write_text("\n".join(lines) + "\n")
         new.replace(self.hosts)
