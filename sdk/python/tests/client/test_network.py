@@ -204,8 +204,9 @@ def test_a_partial_key_and_a_pipe_keep_the_api_key(secure: DevCluster, tmp_path:
 
 
 def test_an_api_key_given_as_its_file_is_redacted(secure: DevCluster) -> None:
-    with pytest.raises(ValueError, match="redacted"):
+    with pytest.raises(ValueError, match="api_key_file") as caught:
         evermind.Client(api_key_file=secure.api_key)
+    assert secure.api_key not in str(caught.value)
 
 
 def test_http_at_a_tls_port_has_a_hint(secure: DevCluster) -> None:
