@@ -167,7 +167,7 @@ def own_certificate(release):
     """One wildcard certificate for all pods, as cert-manager issues it."""
     directory = release.kubelet.directory
     new_key = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-    run(*new_key, "-subj=/CN=CA", "-keyout=ca.key", "-out=ca.crt", cwd=directory)
+    run(*new_key, "-subj=/CN=CA", "-addext=keyUsage=keyCertSign", "-keyout=ca.key", "-out=ca.crt", cwd=directory)
     extensions = [
         f"subjectAltName=DNS:*.{NAME}-nodes.{NAMESPACE}.svc,DNS:{NAME}.{NAMESPACE}.svc",
         "extendedKeyUsage=serverAuth,clientAuth",
