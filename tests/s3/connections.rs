@@ -58,7 +58,7 @@ fn a_failure_of_the_proxy_is_named_without_its_password() {
     let mut list = s3.command(LIST);
     list.env("HTTPS_PROXY", proxy);
     let ended = run(list, STEP_TIMEOUT);
-    ended.failed(1, "hint: check HTTPS_PROXY");
+    ended.failed(1, "hint: HTTPS_PROXY or ALL_PROXY");
     assert!(!ended.stderr.contains("hunter2"), "{ended:?}");
 }
 
