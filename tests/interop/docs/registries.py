@@ -57,7 +57,7 @@ def problems(text):
         for name in fetched(line):
             yield number, f"this fetches `{name}` from a registry; hint: link to docs/start/install.md"
         if MAVEN_COORDINATES.search(line) and not has_maven_install:
-            yield number, "Maven would fetch `sh.evermind` from a registry; hint: link to install.md#java"
+            yield number, "Maven would fetch `sh.evermind` from a registry; hint: link to docs/start/install.md#java"
 
 
 def check():
