@@ -17,7 +17,7 @@ use crate::cli::output;
 use crate::cli::status_connection::StatusConnection;
 
 const QUERY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long one pod waits for the others to spare it. By then another pod may be the one to replace.
+/// The timeout of one `ok-to-stop` check, after which the pod to replace is chosen again.
 const SPARE_WAIT: Duration = Duration::from_secs(30);
 
 /// Replace the outdated pods of a StatefulSet
