@@ -1,5 +1,7 @@
 //! Removes credentials from a text that a server may have influenced.
 
+use evermind_text::path::REDACTED;
+
 /// A word that shares this many consecutive bytes with a secret is removed. That also finds a secret
 /// that was cut, wrapped or percent-encoded.
 const SHARED_BYTES: usize = 8;
@@ -7,8 +9,6 @@ const SHARED_BYTES: usize = 8;
 /// A word with this many consecutive characters of Base64 is removed. That finds secrets that were
 /// encoded, and temporary credentials, which only `object_store` knows.
 const TOKEN_BYTES: usize = 40;
-
-const REDACTED: &str = "[redacted]";
 
 const SECRET_VARIABLES: [&str; 5] = [
     "AWS_SECRET_ACCESS_KEY",
