@@ -134,7 +134,8 @@ async def console_logins(connection, *_):
     # 32 newer logouts end a ticket.
     if await connection.fetch(http("POST /console/session", body={"ticket": ticket}, headers=headers, tolerated="401")):
         cookie = re.search(rb"set-cookie: ([^;]+)", connection.head)[1].decode()
-        await connection.send(http("DELETE /console/session", headers=f"{headers}Cookie: {cookie}\r\n"))
+        # A busy node answers 202, and commits the logout later.
+        await connection.send(http("DELETE /console/session", headers=f"{headers}Cookie: {cookie}\r\n", tolerated="202"))
 
 
 def large_reads(number):
