@@ -115,10 +115,10 @@ pub(crate) struct Operations {
     window: CongestionWindow,
     waits: HashMap<u64, Wait>,
     cancelled: BTreeMap<u64, Attachment>,
-    /// The permit and send time of each operation that was cancelled after it was sent. The permit
-    /// is held until the result arrives or times out. Otherwise a client could bypass its limit on
+    /// The permit and the last send of each operation that was cancelled after it was sent. The permit
+    /// is held while the operation may be on its way. Otherwise a client could bypass its limit on
     /// operations in flight by disconnecting.
-    cancelled_permits: BTreeMap<u64, (Permit, Duration)>,
+    cancelled_permits: BTreeMap<u64, (Permit, (LeaderHint, Duration))>,
     /// An upper bound on the number of `waits` with `is_unconfirmed` set.
     unconfirmed: usize,
     accepted: Accepted,
@@ -360,8 +360,11 @@ impl Operations {
     /// Returns, in sequence order, the operations that are unsent, were sent to another leader, or
     /// have reached their resend timeout. Removes expired operations.
     pub(crate) fn due(&mut self, leader: LeaderHint, now: Duration) -> Vec<u64> {
-        self.cancelled_permits
-            .retain(|_, (_, sent_at)| now < *sent_at + RESEND_AFTER);
+        // Under overload, a commit takes seconds. A shorter timeout would then free the permits faster
+        // than the log takes their operations.
+        self.cancelled_permits.retain(|_, (_, (to, at))| {
+            (leader == *to || leader == LeaderHint::None) && now < *at + RESEND_AFTER_MAX
+        });
         let window_end = self.window_end(now);
         let base = self.answered_below;
         // While earlier operations finish, the later ones are probably only queued, and copies
@@ -453,8 +456,8 @@ impl Operations {
         if let Some(attachment) = open.attachment.filter(|_| maybe_proposed) {
             self.cancelled.insert(sequence, attachment);
         }
-        if let Some((_, at)) = open.sent {
-            self.cancelled_permits.insert(sequence, (open.permit, at));
+        if let Some(sent) = open.sent {
+            self.cancelled_permits.insert(sequence, (open.permit, sent));
         }
         None
     }
@@ -570,6 +573,7 @@ impl Operations {
         // This entry reported everything below `answered_below` as answered. Nothing below it can
         // take effect any more.
         self.cancelled = self.cancelled.split_off(&open.answered_below);
+        self.cancelled_permits = self.cancelled_permits.split_off(&open.answered_below);
         let Some(caller) = open.caller else { return };
         // 3. A queued acquire keeps its caller until an event ends the wait.
         if decision.outcome == Outcome::Queued

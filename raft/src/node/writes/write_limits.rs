@@ -148,6 +148,11 @@ impl ConcurrencyLimit {
         self.semaphore().acquire(&self.licence, self.units).await
     }
 
+    /// Waits for a permit without a time limit. Dropping the future leaves the queue.
+    pub(super) async fn wait(&self) -> Permit {
+        self.semaphore().wait(&self.licence, self.units).await
+    }
+
     fn semaphore(&self) -> &KeyedSemaphore {
         &self.limits.0.semaphores[self.class as usize]
     }

@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -111,6 +112,13 @@ impl Writer {
         *self.leader.borrow()
     }
 
+    fn can_serve(&self) -> bool {
+        matches!(
+            self.leader(),
+            LeaderHint::Local { .. } | LeaderHint::Remote { .. }
+        )
+    }
+
     /// Records that this node has finished replaying its log after startup.
     pub(crate) fn caught_up(&self) {
         self.has_replayed.store(true, Ordering::Release);
@@ -203,9 +211,12 @@ impl Writer {
         limit: ConcurrencyLimit,
     ) -> Result<Reservation, NodeError> {
         let since = self.clock.since_boot();
-        let permit = limit.permit().await.map_err(|_| match self.leader() {
-            LeaderHint::None | LeaderHint::NotServing { .. } => NodeError::no_leader(),
-            LeaderHint::Local { .. } | LeaderHint::Remote { .. } => NodeError::TooManyOperations,
+        let permit = limit.permit().await.map_err(|_| {
+            if self.can_serve() {
+                NodeError::TooManyOperations
+            } else {
+                NodeError::no_leader()
+            }
         })?;
         let waited = self.clock.since_boot().saturating_sub(since);
         Ok(Reservation { permit, waited })
@@ -348,9 +359,16 @@ impl Writer {
         };
         let writer = Arc::clone(self);
         runtime.spawn(async move {
-            // The command is needed even if the licence stays at its limit.
-            let reservation = writer.wait_for_permit(limit).await.unwrap_or_default();
-            writer.submit_with_permit(abandon, reservation.permit);
+            let mut waiting = pin!(limit.wait());
+            // A node that cannot serve gets no permits back, and the command is needed all the same.
+            let permit = loop {
+                match timeout(LEADER_WAIT_MAX, &mut waiting).await {
+                    Ok(permit) => break permit,
+                    Err(_) if writer.can_serve() => {}
+                    Err(_) => break Permit::default(),
+                }
+            };
+            writer.submit_with_permit(abandon, permit);
         });
     }
 

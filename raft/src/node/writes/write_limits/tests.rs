@@ -4,8 +4,7 @@ use std::task::{Context, Poll, Waker};
 use evermind_lock::command::{Acquire, Claim, KeyId, OpId, SessionCommand, SessionId, SessionStep};
 use evermind_lock::names::{Holder, Key, Resource, TenantId};
 use evermind_lock::outcome::{Decision, Outcome};
-use tokio::task::yield_now;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::api::NodeError;
@@ -109,24 +108,44 @@ fn releases_and_keep_alives_have_their_own_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disconnect_frees_no_room_until_its_entry_is_applied_or_overdue() {
-    let (writer, _queue) = testing::writer();
-    let limits = WriteLimits::new(std::sync::Arc::default());
-    let room = || {
-        let limit = limits.for_acquire(NOISY, 64);
-        let permits: Vec<_> = from_fn(|| limit.try_acquire()).collect();
-        permits.len()
-    };
-    let flood: Vec<_> = (0..4).map(|_| start(&writer, &limits, NOISY)).collect();
-    send(&writer);
-    drop(flood);
-    assert_eq!(room(), 0);
-    decide(&writer, &[1], &Outcome::Queued);
-    assert_eq!(room(), 1);
-    // The other three were lost.
-    assert!(writer.lock().needs_sweep());
-    writer.lock().due(LEADER, Duration::from_secs(1));
-    assert_eq!(room(), 4);
+async fn a_disconnect_frees_no_room_while_its_operation_may_be_on_its_way() {
+    let losses: [fn(&Arc<Writer>, &WriteLimits); 3] = [
+        |writer, _| drop(writer.lock().due(LEADER, Duration::from_secs(8))),
+        |writer, _| {
+            drop(
+                writer
+                    .lock()
+                    .due(LeaderHint::Local { term: 6 }, Duration::ZERO),
+            )
+        },
+        |writer, limits| {
+            let _later = start(writer, limits, QUIET);
+            decide(writer, &send(writer), &Outcome::Queued);
+        },
+    ];
+    for show_loss in losses {
+        let (writer, _queue) = testing::writer();
+        let limits = WriteLimits::new(std::sync::Arc::default());
+        let room = || {
+            let limit = limits.for_acquire(NOISY, 64);
+            let permits: Vec<_> = from_fn(|| limit.try_acquire()).collect();
+            permits.len()
+        };
+        let flood: Vec<_> = (0..4).map(|_| start(&writer, &limits, NOISY)).collect();
+        send(&writer);
+        drop(flood);
+        assert_eq!(room(), 0);
+        decide(&writer, &[1], &Outcome::Queued);
+        assert_eq!(room(), 1);
+        // Commits are slow, and the leader loses touch with its followers for a moment.
+        for leader in [LEADER, LeaderHint::None] {
+            writer.lock().due(leader, Duration::from_secs(7));
+            assert_eq!(room(), 1);
+        }
+        assert!(writer.lock().needs_sweep());
+        show_loss(&writer, &limits);
+        assert_eq!(room(), 4);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -138,13 +157,19 @@ async fn waiters_that_disconnect_together_leave_their_queues_in_turn() {
         decide(&writer, &send(&writer), &Outcome::Queued);
         acquisition
     };
+    writer.leader.send_replace(LEADER);
     drop((0..10).map(wait).collect::<Vec<_>>());
     for count in [4, 4, 2, 0] {
-        yield_now().await;
+        sleep(2 * LEADER_WAIT_MAX).await;
         let abandons = send(&writer);
         assert_eq!(abandons.len(), count);
         decide(&writer, &abandons, &Outcome::Done);
     }
+
+    drop((0..10).map(wait).collect::<Vec<_>>());
+    writer.leader.send_replace(LeaderHint::None);
+    sleep(2 * LEADER_WAIT_MAX).await;
+    assert_eq!(send(&writer).len(), 10);
 }
 
 #[tokio::test(start_paused = true)]
