@@ -55,3 +55,24 @@ impl<B: Backend> LockRoutes for AppState<B> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use evermind_raft::node::Node;
+
+    use super::*;
+
+    /// Each request allocates and copies its future, and a waiting acquire keeps it.
+    #[test]
+    fn the_futures_stay_small() {
+        fn bytes<A, B, C, F>(_: impl Fn(A, B, C) -> F) -> usize {
+            size_of::<F>()
+        }
+        let sizes = [
+            bytes(acquire::<Node>),
+            bytes(extend::<Node>),
+            bytes(release::<Node>),
+        ];
+        assert!(sizes.iter().all(|&bytes| bytes <= 3584), "{sizes:?}");
+    }
+}
