@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use evermind_client::{Code, Error};
 use serde::Serialize;
 
 /// The severity of a finding. Exit codes follow Nagios-style monitoring plugins.
@@ -53,6 +54,18 @@ impl Finding {
             check,
             message: message.into(),
             hint: None,
+        }
+    }
+
+    /// Returns the note that `what` could not be read. `instead` is the hint.
+    pub(super) fn unchecked(check: &'static str, what: &str, error: &Error, instead: &str) -> Self {
+        let hint = match error.code() {
+            Some(Code::NotFound) => "the node may be older than this command: finish the upgrade",
+            _ => instead,
+        };
+        Self {
+            severity: Severity::Note,
+            ..Self::warning(check, format!("{what} were not checked: {error}"), hint)
         }
     }
 

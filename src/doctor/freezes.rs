@@ -18,16 +18,20 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 type Found = (Option<String>, Freeze);
 
 pub(super) async fn check(client: &Client, is_operator: bool) -> Option<Finding> {
-    let why = match timeout(TIMEOUT, read(client, is_operator)).await {
-        Ok(Ok(freezes)) => return oldest_freeze(&freezes),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("listing them took more than {} s", TIMEOUT.as_secs()),
-    };
-    let message = format!("the freezes were not checked: {why}");
-    Some(Finding {
-        severity: Severity::Note,
-        ..Finding::warning(CHECK, message, "run `evermind freeze list`")
-    })
+    let hint = "run `evermind freeze list`";
+    match timeout(TIMEOUT, read(client, is_operator)).await {
+        Ok(Ok(freezes)) => oldest_freeze(&freezes),
+        Ok(Err(error)) => Some(Finding::unchecked(CHECK, "the freezes", &error, hint)),
+        Err(_) => {
+            let seconds = TIMEOUT.as_secs();
+            let message =
+                format!("the freezes were not checked: listing them took more than {seconds} s");
+            Some(Finding {
+                severity: Severity::Note,
+                ..Finding::warning(CHECK, message, hint)
+            })
+        }
+    }
 }
 
 async fn read(client: &Client, is_operator: bool) -> Result<Vec<Found>, Error> {

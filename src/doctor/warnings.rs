@@ -2,7 +2,7 @@
 
 use evermind_client::{Client, Expiry, LongWait};
 
-use super::finding::{Finding, Severity};
+use super::finding::Finding;
 use crate::cli::{duration, shell};
 
 /// The wait that gets a warning, as in the shipped alert.
@@ -19,12 +19,9 @@ pub(super) async fn check(client: &Client, is_operator: bool) -> Vec<Finding> {
             wait.into_iter().chain(expiries).collect()
         }
         Err(error) => {
-            let message = format!("the waits and the credentials were not checked: {error}");
+            let what = "the waits and the credentials";
             let hint = "run `evermind lock list` and `evermind keys list`";
-            vec![Finding {
-                severity: Severity::Note,
-                ..Finding::warning("queues", message, hint)
-            }]
+            vec![Finding::unchecked("queues", what, &error, hint)]
         }
     }
 }
@@ -83,6 +80,7 @@ fn expiry(expiry: &Expiry) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::doctor::finding::Severity;
 
     #[test]
     fn a_wait_of_three_minutes_is_a_warning_that_names_its_lock() {
