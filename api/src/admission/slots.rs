@@ -17,6 +17,7 @@
 //! - Each licence has a fair share of the slots for lock clients: see [`Share`]. Beyond that share, a
 //!   new client cannot acquire locks, and gets a `Retry-After` from the [`RetrySchedule`].
 
+mod refusals;
 #[cfg(test)]
 mod tests;
 
@@ -34,6 +35,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::refusals::{OpenRefusals, RetrySchedule};
 use super::rate_limit::network;
 
 /// The number of connections beyond the connection limit that are reserved for `/livez` and
@@ -72,6 +74,7 @@ pub(crate) struct Slots {
     shares: FairShare,
     /// Each licence has its own schedule, so that its refused clients defer no other licence.
     retries: Mutex<HashMap<LicenceId, RetrySchedule>>,
+    open_refusals: OpenRefusals,
     /// The number of authenticated requests answered so far. A logical clock for `idle_since`.
     answers: AtomicU64,
     state: Mutex<State>,
@@ -127,6 +130,7 @@ impl Slots {
             lock_max,
             shares: FairShare::new(limits::connections(lock_max)),
             retries: Mutex::default(),
+            open_refusals: OpenRefusals::default(),
             answers: AtomicU64::default(),
             state: Mutex::default(),
         }
@@ -182,6 +186,11 @@ impl Slots {
             self.shares.total().units / limits::CONNECTION_UNITS,
             self.lock_max,
         )
+    }
+
+    /// Returns the number of authenticated requests that were answered so far.
+    pub(crate) fn answers(&self) -> u64 {
+        self.answers.load(Ordering::Relaxed)
     }
 
     /// Returns `true` if accepting should pause until evicted connections have closed.
@@ -253,6 +262,11 @@ impl Slot {
     /// release a lock, but not acquire one.
     pub(crate) fn check_room(&self) -> Result<(), (LicenceId, Refusal)> {
         self.share.lock().check_room()
+    }
+
+    /// Counts a refusal for lack of room. Returns `false` if its connection must close.
+    pub(crate) fn count_refusal(&self) -> bool {
+        self.slots.open_refusals.try_take(self.slots.answers())
     }
 
     /// Schedules a retry for a client that is refused, and returns its pause, from 1 s to 60 s.
@@ -610,44 +624,4 @@ fn take_units(mut permit: Permit, is_holder: bool) -> Result<Permit, Refusal> {
         permit.resize(HOLDER_UNITS);
     }
     Ok(permit)
-}
-
-/// The shortest `Retry-After`, which counts whole seconds.
-const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
-/// The longest `Retry-After`, so that a flood cannot defer later clients without bound.
-const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
-
-/// A node invites one retry a second for this many connections that it has room for. A retry may
-/// need a TLS handshake, so these retries take up to 10 % of the CPU time that the room stands for.
-const CONNECTIONS_PER_RETRY: usize = 100;
-const RETRIES_PER_SECOND_MIN: usize = 10;
-
-/// Gives each client that is refused the next free time for a retry.
-///
-/// If only a few clients are refused, they retry after 1 s, perhaps at a node that has room. But if
-/// thousands did so, their TLS handshakes would take the CPU time that the holders' renewals need.
-/// So the pause grows with the number of refused clients. A client whose call would time out before
-/// its retry fails at once, and costs the cluster one handshake.
-struct RetrySchedule {
-    interval: Duration,
-    next: Option<Instant>,
-}
-
-impl RetrySchedule {
-    /// Creates the schedule of a node that has room for `connections` of lock clients.
-    fn new(connections: usize) -> Self {
-        let per_second = (connections / CONNECTIONS_PER_RETRY).max(RETRIES_PER_SECOND_MIN);
-        Self {
-            interval: Duration::from_secs(1) / u32::try_from(per_second).unwrap_or(u32::MAX),
-            next: None,
-        }
-    }
-
-    /// Schedules a retry, and returns the pause before it, from 1 s to 60 s.
-    fn schedule(&mut self, now: Instant) -> Duration {
-        let backlog = self.next.map_or(Duration::ZERO, |next| next - now);
-        let backlog = backlog.min(RETRY_AFTER_MAX);
-        self.next = Some(now + backlog + self.interval);
-        backlog.max(RETRY_AFTER_MIN)
-    }
 }

@@ -150,8 +150,13 @@ async fn connection<S: Socket>(
             };
             let mut response = app.answer(request, connection).await;
             let is_stream = response.body().size_hint().exact().is_none();
+            // `softFail` can give an error the status 200, so the status does not show an error.
+            let is_error = response.extensions().get::<Code>().is_some();
+            let lacks_room = is_error && slot.check_room().is_err();
             // Hyper does not wait for the rest of an unread body, and would close without notice.
-            let must_close = !phase.is_request_read() || (is_stream && !has_chunks);
+            let must_close = !phase.is_request_read()
+                || (is_stream && !has_chunks)
+                || (lacks_room && !slot.count_refusal());
             if is_leaving.load(Ordering::Relaxed) || must_close {
                 let headers = response.headers_mut();
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
@@ -163,9 +168,6 @@ async fn connection<S: Socket>(
                 return Ok(response.map(|body| Body::new(stream(body))));
             }
             let is_key_refused = response.extensions().get::<KeyRefused>().is_some();
-            // `softFail` can give an error the status 200, so the status does not show an error.
-            let is_error = response.extensions().get::<Code>().is_some();
-            let lacks_room = is_error && slot.check_room().is_err();
             slot.end_request(is_key_refused || lacks_room);
             mutant!(ConnectionClosedSilently, one in 50: slot.close_without_eviction());
             phase.begin_response();

@@ -91,3 +91,29 @@ async fn a_crowd_beyond_the_cpu_limit_is_told_to_retry_ever_later() {
         assert_eq!(call(&mut holders[0], ACQUIRE).await.status, 200);
     }
 }
+
+#[tokio::test]
+async fn a_pool_that_ignores_retry_after_loses_its_refused_connections() {
+    let limits = Limits {
+        lock_connections_max: 3,
+        ..Limits::default()
+    };
+    let server = Server::with(Answer::Grant, limits).await;
+    let mut holders = [server.connect().await, server.connect().await];
+    for stream in &mut holders {
+        assert_eq!(call(stream, ACQUIRE).await.status, 200);
+    }
+    let mut refused = server.connect().await;
+    for _ in 0..256 {
+        let reply = call(&mut refused, ACQUIRE).await;
+        assert_eq!((reply.status, reply.header("connection")), (429, None));
+    }
+    let reply = call(&mut refused, ACQUIRE).await;
+    assert_eq!(reply.error(), (429, "limit_reached"));
+    assert_eq!(reply.header("connection"), Some("close"));
+
+    // The errors of a holder close nothing.
+    server.fake.answer(refuse(Refusal::LockNotFound));
+    let reply = call(&mut holders[0], RELEASE).await;
+    assert_eq!((reply.status, reply.header("connection")), (404, None));
+}

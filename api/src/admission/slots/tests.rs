@@ -227,21 +227,3 @@ fn a_crowd_on_any_route_neither_refuses_nor_evicts_another_licence() {
         assert_empty(&slots);
     }
 }
-
-#[test]
-fn the_pause_grows_with_the_crowd_and_shrinks_after_it() {
-    let (mut retries, now) = (RetrySchedule::new(2000), Instant::now());
-    let pauses: Vec<Duration> = (0..5000).map(|_| retries.schedule(now)).collect();
-    let seconds = [0, 20, 200, 1200, 4999].map(|client| pauses[client].as_secs());
-    assert_eq!(seconds, [1, 1, 10, 60, 60]);
-    assert_eq!(retries.schedule(now + RETRY_AFTER_MAX), RETRY_AFTER_MIN);
-}
-
-#[test]
-fn a_trickle_of_clients_retries_after_a_second() {
-    let (mut retries, start) = (RetrySchedule::new(128), Instant::now());
-    for client in 0..1000 {
-        let now = start + client * Duration::from_millis(100);
-        assert_eq!(retries.schedule(now), RETRY_AFTER_MIN);
-    }
-}
