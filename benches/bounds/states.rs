@@ -193,7 +193,7 @@ impl World {
     }
 
     /// Fills the cluster with leases, each of a new client or with a description, as far as the
-    /// limits allow. This makes the shards large that an entry copies for a snapshot.
+    /// limits allow. Each of four tenants then has as many locks as it may.
     pub(crate) fn fill_cluster(&mut self, has_clients: bool) {
         for _ in 0..4 {
             let tenant = self.tenant();
