@@ -24,6 +24,7 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("--evermind", type=Path, metavar="FILE", help="a server of this commit (default: build the dist profile)")
     add("--etcd", type=Path, metavar="FILE", help="an etcd binary (default: build one with Go)")
+    add("--baseline", type=Path, metavar="FILE", help="an earlier server of the same profile, to print its rates too")
     add(
         "--parts",
         nargs="*",
@@ -41,7 +42,7 @@ def parse_arguments() -> argparse.Namespace:
 def measure(arguments: argparse.Namespace, directory: Path) -> None:
     """Saves the results of each part as soon as it ends."""
     machine.prepare()
-    tools = Tools.build(arguments.parts, arguments.evermind, arguments.etcd)
+    tools = Tools.build(arguments.parts, arguments.evermind, arguments.etcd, arguments.baseline)
     subject = {**tools.version(), "build": BUILDS[tools.evermind.parent.name], "machine": machine.describe()}
     for name in arguments.parts:
         file = directory / f"{name}.json"
@@ -49,6 +50,8 @@ def measure(arguments: argparse.Namespace, directory: Path) -> None:
         with machine.observed() as conditions:
             results = PARTS[name](tools, arguments.trial)
         file.write_text(json.dumps({"subject": subject, "conditions": conditions, **results}, indent=1))
+        if name == "comparison" and tools.baseline and not results["failed"]:
+            print(page.baseline(results))
 
 
 def load(directory: Path) -> dict:

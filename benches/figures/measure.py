@@ -21,6 +21,10 @@ SYSTEMS = {
     "redlock": "Redlock",
     "postgres": "PostgreSQL",
 }
+# An earlier server that runs beside the others. The page does not show it.
+BASELINE = "baseline"
+MANY_LOCKS = 1_000_000
+EXPIRING_LOCKS = 200_000
 # The `max_connections` of benches/compare/src/systems/postgres.rs.
 POSTGRES_CLIENTS_MAX = 1100
 SDK_BENCHMARK = ["node", "benches/sdk/main.mjs", "--languages", "typescript,go,python,java"]
@@ -59,9 +63,10 @@ class Tools:
     evermind: Path
     etcd: Path
     compare: Path
+    baseline: Path | None
 
     @classmethod
-    def build(cls, parts: list[str], evermind: Path | None, etcd: Path | None) -> "Tools":
+    def build(cls, parts: list[str], evermind: Path | None, etcd: Path | None, baseline: Path | None) -> "Tools":
         """Builds everything first, so that no compiler runs during a measurement."""
         target = target_directory()
         if not evermind:
@@ -74,6 +79,7 @@ class Tools:
             (evermind or target / "dist/evermind").absolute(),
             (etcd or build_etcd()).absolute(),
             target / "compare/release/evermind-bench-compare",
+            baseline and baseline.absolute(),
         )
 
     def version(self) -> dict:
@@ -85,13 +91,13 @@ class Tools:
         }
 
 
-def run_benchmark(command: list, directory: Path, **variables) -> dict | None:
-    """Returns the compare.json that the command writes to `directory`. A failure keeps the servers' logs."""
+def run_benchmark(command: list, directory: Path, file: str = "compare.json", **variables) -> dict | None:
+    """Returns the JSON `file` that the command writes to `directory`. A failure keeps the servers' logs."""
     status = subprocess.run(command, cwd=ROOT, stdout=subprocess.DEVNULL, env=os.environ | variables).returncode
     if status != 0:
         print(f"FAILED: see the error above, and {directory}", file=sys.stderr)
         return None
-    results = json.loads((directory / "compare.json").read_text())
+    results = json.loads((directory / file).read_text())
     shutil.rmtree(directory)
     return results
 
@@ -110,11 +116,15 @@ def interleave(tools: Tools, options_by_system: dict[str, list[str]], is_trial: 
     runs = []
     for number in range(rounds):
         for system in systems[number % len(systems) :] + systems[: number % len(systems)]:
-            print(f"== round {number + 1} of {rounds}: {SYSTEMS[system]}", file=sys.stderr)
+            print(f"== round {number + 1} of {rounds}: {SYSTEMS.get(system, system)}", file=sys.stderr)
             directory = new_directory()
-            command = [tools.compare, "--evermind", tools.evermind, "--etcd", tools.etcd, "--dir", directory]
-            command += ["--rounds=1", "--only", system, *options_by_system[system]]
-            runs.append(run_benchmark(command, directory))
+            server, row = (tools.baseline, "evermind") if system == BASELINE else (tools.evermind, system)
+            command = [tools.compare, "--evermind", server, "--etcd", tools.etcd, "--dir", directory]
+            command += ["--rounds=1", "--only", row, *options_by_system[system]]
+            runs.append(result := run_benchmark(command, directory))
+            if result and system == BASELINE:
+                result["versions"] = {}
+                result["samples"] = [{**sample, "system": BASELINE} for sample in result["samples"]]
     return {"runs": runs, "failed": None in runs}
 
 
@@ -123,7 +133,8 @@ def comparison(tools: Tools, is_trial: bool) -> dict:
         clients = [count for count in CLIENTS if system != "postgres" or count <= POSTGRES_CLIENTS_MAX]
         return ["--clients", ",".join(map(str, clients)), "--duration", "100ms" if is_trial else "2s"]
 
-    return interleave(tools, {system: options(system) for system in SYSTEMS}, is_trial)
+    systems = [BASELINE, *SYSTEMS] if tools.baseline else SYSTEMS
+    return interleave(tools, {system: options(system) for system in systems}, is_trial)
 
 
 def scoped_call(tools: Tools, is_trial: bool) -> dict:
@@ -142,4 +153,14 @@ def failovers(tools: Tools, is_trial: bool) -> dict:
     return results
 
 
-PARTS = {"comparison": comparison, "scoped-call": scoped_call, "failovers": failovers}
+def sizing(tools: Tools, is_trial: bool) -> dict:
+    rows = {}
+    for part, count in {"leases": MANY_LOCKS, "mass-expiry": EXPIRING_LOCKS, "sessions": MANY_LOCKS}.items():
+        directory = new_directory()
+        command = [tools.compare, "own", "--evermind", tools.evermind, "--dir", directory, "--rounds=1"]
+        command += ["--only", part, f"--many={2000 if is_trial else count}"]
+        rows[part] = run_benchmark(command, directory, "own.json")
+    return {"rows": rows, "failed": None in rows.values()}
+
+
+PARTS = {"comparison": comparison, "scoped-call": scoped_call, "failovers": failovers, "sizing": sizing}
