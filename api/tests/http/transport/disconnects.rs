@@ -123,7 +123,7 @@ impl Listen for One {
         match self.0.take() {
             Some(socket) => Ok(Accepted {
                 opening: ready(Ok(socket)),
-                from: NEARBY.into(),
+                from: NEARBY,
                 has_ended: false,
             }),
             None => std::future::pending().await,

@@ -116,7 +116,7 @@ async fn a_disconnect_frees_no_room_while_its_operation_may_be_on_its_way() {
                 writer
                     .lock()
                     .due(LeaderHint::Local { term: 6 }, Duration::ZERO),
-            )
+            );
         },
         |writer, limits| {
             let _later = start(writer, limits, QUIET);
