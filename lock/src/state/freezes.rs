@@ -9,12 +9,12 @@ use super::locks::waiter::Waiter;
 use super::tenant_usage::TenantUsage;
 use crate::collections::FairQueue;
 use crate::ensure::ensure;
-use crate::freeze::{FreezeKey, FreezeRecord, FreezeTarget, Sweep};
+use crate::freeze::{FreezeKey, FreezeRecord, FreezeState, FreezeTarget, Sweep};
 use crate::limits::{
     FREEZE_TOMBSTONE_MS, FREEZES_MAX, FREEZES_PER_TARGET_MAX, FREEZES_PER_TENANT_MAX, NO_EXPIRY,
     PREFIX_FREEZES_PER_TENANT_MAX,
 };
-use crate::names::{FreezeId, Resource, TenantId};
+use crate::names::{FreezeId, Key, Resource, TenantId};
 
 pub(crate) type FreezeRecords = Arc<BTreeMap<FreezeKey, FreezeRecord>>;
 pub(crate) type Sweeps = Arc<BTreeMap<TenantId, Sweep>>;
@@ -76,15 +76,26 @@ impl Freezes {
             .chain(self.index.of_target(&resource.tenant, own))
     }
 
-    /// Returns the records of a tenant's freezes that have recently ended.
-    pub(crate) fn ended(&self, tenant: &TenantId) -> impl Iterator<Item = &FreezeRecord> {
-        let ids = self.index.tombstones.items(tenant);
-        ids.chain(self.index.unswept.items(tenant))
-            .filter_map(|id| {
-                let (tenant, id) = (tenant.clone(), id.clone());
-                self.records.get(&FreezeKey { tenant, id })
-            })
-            .filter(|record| record.freeze().is_none())
+    /// Returns the latest time after `since_ms` at which a freeze over a lock has ended.
+    ///
+    /// One log entry can ask this for thousands of locks. So it compares the key with only as many
+    /// ended prefixes as a tenant may have frozen at once, the newest first.
+    pub(crate) fn last_end_ms(&self, resource: &Resource, since_ms: u64) -> Option<u64> {
+        let newest_first = |key: Option<Key>| {
+            let at = |ms| (resource.tenant.clone(), key.clone(), ms, FreezeId::lowest());
+            let ends = at(since_ms.saturating_add(1))..at(u64::MAX);
+            let ended = self.index.ended.range(ends).rev();
+            ended.map(|((_, _, at_ms, _), target)| (*at_ms, target))
+        };
+        let of_key = newest_first(Some(resource.key.clone())).next();
+        let of_prefix = newest_first(None)
+            .take(PREFIX_FREEZES_PER_TENANT_MAX)
+            .find(|(_, target)| target.covers(resource.key.as_str()));
+        of_key
+            .into_iter()
+            .chain(of_prefix)
+            .map(|(at_ms, _)| at_ms)
+            .max()
     }
 
     #[inline]
@@ -207,7 +218,10 @@ impl Freezes {
 
 pub(crate) type Entry<'a> = (&'a FreezeId, &'a FreezeRecord);
 
-/// A tombstone is only in `tombstones` and `tombstone_usage`, so it costs a grant nothing.
+/// The tenant of an ended freeze, its key unless it froze a prefix, the time of its end, and its id.
+type EndedPosition = (TenantId, Option<Key>, u64, FreezeId);
+
+/// A tombstone is only in `ended`, `tombstones` and `tombstone_usage`, so it costs a grant nothing.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     /// Copies of the records, which save a lookup for each prefix that a key is compared with.
@@ -217,12 +231,28 @@ pub(crate) struct Index {
     /// The records that wait for a sweep, by [`FreezeRecord::sweep`].
     pub(crate) unswept: FairQueue<TenantId, FreezeId>,
     usage: TenantUsage,
+    ended: BTreeMap<EndedPosition, FreezeTarget>,
     tombstones: FairQueue<TenantId, FreezeId>,
     tombstone_usage: TenantUsage,
 }
 
 fn end_ms(record: &FreezeRecord) -> Option<u64> {
     Some(record.freeze()?.until_ms).filter(|ms| *ms != NO_EXPIRY)
+}
+
+fn ended_position(
+    tenant: &TenantId,
+    id: &FreezeId,
+    record: &FreezeRecord,
+) -> Option<EndedPosition> {
+    let FreezeState::Ended { at_ms } = record.state else {
+        return None;
+    };
+    let key = match &record.target {
+        FreezeTarget::Key(key) => Some(key.clone()),
+        FreezeTarget::All | FreezeTarget::Prefix(_) => None,
+    };
+    Some((tenant.clone(), key, at_ms, id.clone()))
 }
 
 impl Index {
@@ -294,6 +324,9 @@ impl Index {
     }
 
     fn add(&mut self, FreezeKey { tenant, id }: &FreezeKey, record: &FreezeRecord) {
+        if let Some(position) = ended_position(tenant, id, record) {
+            self.ended.insert(position, record.target.clone());
+        }
         if let Some(ended_ms) = record.tombstone_ms() {
             self.tombstone_usage.change(tenant, 0, 1);
             self.tombstones.insert(tenant, ended_ms, id.clone());
@@ -311,6 +344,9 @@ impl Index {
     }
 
     fn remove(&mut self, FreezeKey { tenant, id }: &FreezeKey, record: &FreezeRecord) {
+        if let Some(position) = ended_position(tenant, id, record) {
+            self.ended.remove(&position);
+        }
         if let Some(ended_ms) = record.tombstone_ms() {
             self.tombstone_usage.change(tenant, 1, 0);
             self.tombstones.remove(tenant, ended_ms, id.clone());

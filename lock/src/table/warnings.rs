@@ -6,7 +6,6 @@ use std::ops::Bound;
 use super::LockTable;
 use crate::collections::At;
 use crate::description::Description;
-use crate::freeze::FreezeState;
 use crate::ids::KeyId;
 use crate::lock_event::{LockChange, LockEvent, WaitEnd};
 use crate::names::{Resource, TenantId};
@@ -127,13 +126,8 @@ impl LockTable {
         {
             return None;
         }
-        for record in freezes.ended(&locks.clone().next()?.tenant) {
-            if let FreezeState::Ended { at_ms } = record.state
-                && at_ms > since_ms
-                && (locks.clone()).any(|lock| record.target.covers(lock.key.as_str()))
-            {
-                since_ms = at_ms;
-            }
+        for lock in locks.clone() {
+            since_ms = freezes.last_end_ms(lock, since_ms).unwrap_or(since_ms);
         }
         let waited_ms = now_ms.saturating_sub(since_ms);
         let first = locks.next().filter(|_| waited_ms >= WAIT_MS_MIN)?;

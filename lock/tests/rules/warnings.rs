@@ -96,6 +96,37 @@ fn a_wait_counts_only_from_the_end_of_a_freeze_over_any_of_its_keys() {
 }
 
 #[test]
+fn a_wait_is_compared_with_every_ended_freeze_of_its_key_and_with_128_prefixes() {
+    let mut log = Log::new();
+    let end_freeze = |log: &mut Log, at_s, target: &str| {
+        let lines = [
+            format!("freeze {target} sale"),
+            format!("unfreeze {target}"),
+        ];
+        run(log, at_s, &lines.each_ref().map(String::as_str));
+    };
+    run(
+        &mut log,
+        0,
+        &[
+            "acquire a/b holder lease=7200000",
+            "acquire a/b next window=600000",
+        ],
+    );
+    end_freeze(&mut log, 100, "a/b");
+    end_freeze(&mut log, 150, "a/*");
+    for number in 0..300 {
+        end_freeze(&mut log, 200, &format!("other/{number}"));
+    }
+    for number in 0..127 {
+        end_freeze(&mut log, 200, &format!("other/{number}/*"));
+    }
+    assert_eq!(longest(&log, 300), Some(("a/b".to_owned(), 150)));
+    end_freeze(&mut log, 200, "last/*");
+    assert_eq!(longest(&log, 300), Some(("a/b".to_owned(), 200)));
+}
+
+#[test]
 fn only_the_expiries_of_credentials_in_use_are_reported() {
     let mut log = Log::new();
     log.wall_ms = DAY_MS;
