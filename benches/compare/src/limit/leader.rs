@@ -307,7 +307,6 @@ async fn release(
 ) -> Result<Json<Released>, StatusCode> {
     commit(&commands, b'R', &asked.key, &asked.uuid).await?;
     Ok(Json(Released {
-        stage: None,
         released: true,
         message: None,
     }))
