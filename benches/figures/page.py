@@ -231,14 +231,13 @@ def many_locks(part: dict) -> str:
 
     _, memory_mb, _, rate_ratio = values("leases")
     p99_ms, _, expiry_s, _ = values("mass-expiry")
-    leader_percent, followers_percent = values("sessions")
+    cores = sum(values("sessions")) / 100
     results = {
         f"{MANY_LOCKS:,} locks are held.": f"The leader uses up to {memory_mb:.0f} MB. Eight clients reach "
         f"{rate_ratio:.1f} times the rate that they have among 1,000 locks.",
         f"{EXPIRING_LOCKS:,} leases expire at once.": f"That takes {expiry_s:.1f} s, and 99 % of the other requests "
         f"take up to {p99_ms:.0f} ms.",
-        "10,000 sessions are kept alive once a second.": f"The leader uses {leader_percent / 100:.2f} cores, and each "
-        f"follower {followers_percent / 200:.2f}.",
+        "10,000 sessions are kept alive once a second.": f"The nodes together use {cores:.1f} cores.",
     }
     return f"""\
 ## Many locks
