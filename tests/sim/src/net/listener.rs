@@ -85,13 +85,9 @@ impl evermind_api::Listen for SimListener {
     type Socket = SimStream;
     type Opening = Ready<io::Result<SimStream>>;
 
-    async fn accept(&mut self) -> io::Result<evermind_api::Accepted<Self::Opening>> {
+    async fn accept(&mut self) -> io::Result<(Self::Opening, SocketAddr)> {
         let (stream, from) = self.next().await?;
-        Ok(evermind_api::Accepted {
-            opening: ready(Ok(stream)),
-            from: from.ip(),
-            has_ended: false,
-        })
+        Ok((ready(Ok(stream)), from))
     }
 }
 
