@@ -25,6 +25,20 @@ async fn call(stream: &mut TcpStream, (path, body): (&str, &str)) -> Reply {
     read_one(stream).await
 }
 
+/// Returns a node without room for another client, and the holders that fill it.
+async fn at_its_cpu_limit() -> (Server, [TcpStream; 2]) {
+    let limits = Limits {
+        lock_connections_max: 3,
+        ..Limits::default()
+    };
+    let server = Server::with(Answer::Grant, limits).await;
+    let mut holders = [server.connect().await, server.connect().await];
+    for stream in &mut holders {
+        assert_eq!(call(stream, ACQUIRE).await.status, 200);
+    }
+    (server, holders)
+}
+
 #[tokio::test]
 async fn new_clients_are_turned_away_and_holders_are_not() {
     let server = Server::with_slots(Answer::Grant, 30).await;
@@ -64,15 +78,7 @@ async fn new_clients_are_turned_away_and_holders_are_not() {
 
 #[tokio::test]
 async fn a_crowd_beyond_the_cpu_limit_is_told_to_retry_ever_later() {
-    let limits = Limits {
-        lock_connections_max: 3,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
-    let mut holders = [server.connect().await, server.connect().await];
-    for stream in &mut holders {
-        assert_eq!(call(stream, ACQUIRE).await.status, 200);
-    }
+    let (server, mut holders) = at_its_cpu_limit().await;
 
     let mut newcomer = server.connect().await;
     let mut pauses_s: Vec<u64> = Vec::new();
@@ -94,15 +100,7 @@ async fn a_crowd_beyond_the_cpu_limit_is_told_to_retry_ever_later() {
 
 #[tokio::test]
 async fn a_pool_that_ignores_retry_after_loses_its_refused_connections() {
-    let limits = Limits {
-        lock_connections_max: 3,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
-    let mut holders = [server.connect().await, server.connect().await];
-    for stream in &mut holders {
-        assert_eq!(call(stream, ACQUIRE).await.status, 200);
-    }
+    let (server, mut holders) = at_its_cpu_limit().await;
     let mut refused = server.connect().await;
     for _ in 0..256 {
         let reply = call(&mut refused, ACQUIRE).await;
