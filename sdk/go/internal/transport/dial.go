@@ -41,7 +41,7 @@ func (pools) RoundTrip(request *http.Request) (*http.Response, error) {
 
 // newPool returns the connections of a node. It has no limit, so a renewal never waits for another
 // request. The dialers turn HTTP/2 off: a hedged request needs its own connection.
-func (n *node) newPool(config *Config) *http.Transport {
+func (n *node) newPool(config *Config, keys *keyExchange) *http.Transport {
 	settings := cmp.Or(config.TLS.Clone(), &tls.Config{})
 	settings.ServerName, settings.NextProtos = cmp.Or(settings.ServerName, n.endpoint.host), nil
 	if settings.ClientSessionCache == nil {
@@ -55,7 +55,9 @@ func (n *node) newPool(config *Config) *http.Transport {
 			if n.endpoint.proxy != nil {
 				return n.dial(ctx, target, &tls.Config{})
 			}
-			return n.dialTLS(ctx, target, withCertificate(settings, config.Certificate), config.RootCAs)
+			conn, err := n.dialTLS(ctx, target, keys.offer(withCertificate(settings, config.Certificate)), config.RootCAs)
+			keys.record(conn)
+			return conn, err
 		},
 		DisableCompression:     true,
 		MaxIdleConnsPerHost:    inFlightMax[priorityNormal] + inFlightMax[priorityRenewal] + inFlightMax[priorityRelease],

@@ -84,6 +84,28 @@ func TestSecondConnectionResumesTheSession(t *testing.T) {
 	expectResumption(t, clientOf(t, server, server.URL+"/base/", true))
 }
 
+func TestSpareKeyShareIsSentUntilAServerChoosesMLKEM(t *testing.T) {
+	groups := make(chan tls.CurveID, 1)
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Connection", "close")
+		fmt.Fprintf(w, `{"retried":%t}`, r.TLS.HelloRetryRequest)
+	}))
+	server.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		return &tls.Config{Certificates: server.TLS.Certificates, CurvePreferences: []tls.CurveID{<-groups}}, nil
+	}}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	transport := clientOf(t, server, server.URL, true)
+	// Only the fourth handshake lacks the key share that its server needs.
+	for i, group := range []tls.CurveID{tls.CurveP384, tls.X25519MLKEM768, tls.X25519MLKEM768, tls.CurveP384, tls.CurveP384} {
+		groups <- group
+		reply := transport.Do(context.Background(), CallSpec{Path: "/v1/locks"})
+		if want := fmt.Sprintf(`{"retried":%t}`, i == 3); string(reply.Body) != want {
+			t.Errorf("handshake %d: got %s (%v), want %s", i+1, reply.Body, reply.Cause, want)
+		}
+	}
+}
+
 func TestTunnelVerifiesTheNode(t *testing.T) {
 	server := gateway(t)
 	useProxy(t, server.Listener.Addr())

@@ -37,7 +37,7 @@ type node struct {
 func (t *Transport) newNode(e *endpoint, address netip.Addr) *node {
 	n := &node{endpoint: e, address: address, spareDials: make(chan struct{}, spareDialsMax)}
 	n.dialMax = max(keptAgeMax, t.config.Timeout)
-	n.pool = n.newPool(&t.config)
+	n.pool = n.newPool(&t.config, &t.keys)
 	for p := range priorityCount {
 		n.queues[p] = &requestQueue{t: t, node: n, priority: p}
 	}

@@ -3,9 +3,35 @@ package transport
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"net"
+	"sync/atomic"
 
 	"evermind.sh/evermind/internal/reload"
 )
+
+// keyExchange knows whether a server has chosen the hybrid key exchange with ML-KEM, as nodes do.
+//
+// By default, crypto/tls also generates a P-384 key for each handshake, in case the server lacks
+// ML-KEM. That takes a quarter of the handshake's CPU time, which is scarce when a fleet reconnects.
+type keyExchange struct{ isHybrid atomic.Bool }
+
+// offer returns the settings for one handshake. With a list of groups, crypto/tls sends key shares only
+// for the first. A server can still ask for another group, in a second round trip.
+func (k *keyExchange) offer(settings *tls.Config) *tls.Config {
+	if !k.isHybrid.Load() || len(settings.CurvePreferences) > 0 {
+		return settings
+	}
+	settings = settings.Clone()
+	settings.CurvePreferences = []tls.CurveID{tls.X25519MLKEM768, tls.CurveP384, tls.CurveP521, tls.X25519, tls.CurveP256}
+	return settings
+}
+
+// record notes the group of a completed handshake.
+func (k *keyExchange) record(conn net.Conn) {
+	if conn, ok := conn.(*tls.Conn); ok {
+		k.isHybrid.Store(conn.ConnectionState().CurveID == tls.X25519MLKEM768)
+	}
+}
 
 // withCertificate returns the settings for one handshake with the current client certificate, if any.
 func withCertificate(settings *tls.Config, files *reload.Value[*tls.Certificate]) *tls.Config {

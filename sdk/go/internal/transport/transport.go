@@ -70,6 +70,7 @@ type Transport struct {
 	sender   http.RoundTripper
 	provider *provider // Nil without a token provider.
 	cluster  cluster
+	keys     keyExchange
 	counters counters
 	tasks    tasks.Group
 	waking   atomic.Pointer[sync.WaitGroup] // The callers of the last batch that was answered.
