@@ -109,14 +109,26 @@ func (e *exchange) isAwaited() bool {
 	return slices.ContainsFunc(e.attempts, func(a *attempt) bool { return slices.Contains(a.call.open, a) })
 }
 
-// connected restarts the request's time of sending when it gets its connection, before any of it is
-// written. A renewed lease counts from that time. In a process with many busy goroutines a
-// handshake can take seconds, which the holder would otherwise lose from its lease.
+// connected restarts the times of a renewal's request when it gets its connection, before any of it
+// is written. In a process with many busy goroutines a handshake can take seconds. The holder would
+// otherwise lose them from its lease, and start another handshake just after sending the request.
 func (e *exchange) connected(httptrace.GotConnInfo) {
 	e.queue.t.mu.Lock()
 	defer e.queue.t.mu.Unlock()
-	if !e.isConnected {
-		e.isConnected, e.sent = true, clock.Now()
+	if e.isConnected {
+		return
+	}
+	began := e.sent.Mono
+	e.isConnected, e.sent = true, clock.Now()
+	if e.isKept {
+		return
+	}
+	handshake := e.sent.Mono - began
+	e.lateAt, e.closesAt = e.lateAt+handshake, e.closesAt+handshake
+	for _, a := range e.attempts {
+		if r := a.call.renewal; r != nil && a == a.call.newest && !a.call.ended {
+			r.postpone(handshake)
+		}
 	}
 }
 

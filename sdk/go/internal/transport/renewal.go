@@ -113,6 +113,13 @@ func (r *Renewal) schedule(at time.Duration) {
 	r.timer.Reset(at - clock.Mono())
 }
 
+// postpone delays the next attempt, as far as the lease has time to spare.
+func (r *Renewal) postpone(delay time.Duration) {
+	if r.nextAt < r.handshakeDeadline {
+		r.schedule(min(r.nextAt+delay, r.handshakeDeadline))
+	}
+}
+
 // shorten takes up to 20 % off a delay, by a jitter from 0 to 1.
 func shorten(delay time.Duration, jitter float64) time.Duration {
 	return delay - time.Duration(jitter*float64(delay/5))

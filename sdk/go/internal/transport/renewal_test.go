@@ -97,6 +97,26 @@ func TestSlowHandshakeIsAwaitedUntilItsTimeout(t *testing.T) {
 	}
 }
 
+func TestHandshakeDoesNotShortenTheWaitForAResponse(t *testing.T) {
+	const handshake, interval = 500 * time.Millisecond, time.Second
+	var requests atomic.Int64
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if io.Copy(io.Discard, r.Body); requests.Add(1) == 1 {
+			<-r.Context().Done()
+		}
+		io.WriteString(w, "{}")
+	}))
+	delay := sync.OnceFunc(func() { time.Sleep(handshake) })
+	server.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { delay(); return nil, nil }}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	began := time.Now()
+	mustRenew(t, clientOf(t, server, server.URL, true), Pace{Interval: interval, HandshakeTimeout: time.Minute})
+	if took := time.Since(began); took < handshake+shorten(interval, 1) {
+		t.Errorf("the second attempt was answered after %v", took)
+	}
+}
+
 func TestRenewalPassesDeadIdleConnections(t *testing.T) {
 	const idle = 8
 	var arrived sync.WaitGroup
