@@ -52,7 +52,7 @@ pub use evermind_advice::history::{JOB_PREFIXES_MAX, JobPrefix};
 pub use evermind_raft::peer::SCRIPT_BYTES_MAX;
 pub use gateway::{Gateway, GatewayClient, Intent, Pipeline, ReplyPermits};
 pub use limits::Limits;
-pub use listen::{Listen, Socket, close_connections};
+pub use listen::{Accepted, Listen, Socket, close_connections};
 pub use metrics::gauges::Gauges;
 pub use server::app::App;
 pub use server::serve::serve;

@@ -1,16 +1,21 @@
 //! Abstracts the listener, so that connections can be TCP, TLS or simulated.
 
+#[cfg(test)]
+mod tests;
+
 use std::convert::Infallible;
 use std::future::{Future, Ready, ready};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_raft::log_throttle::LogThrottle;
+use futures_util::FutureExt as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::sleep;
+use tokio::task::{coop, yield_now};
+use tokio::time::{Instant, sleep};
 
 use crate::admission::slots::{Slot, Slots};
 
@@ -22,6 +27,16 @@ const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The interval at which the accept loop checks whether evicted connections have closed.
 const CLEARING_PAUSE: Duration = Duration::from_millis(1);
+
+/// The number of connections that a listener serves before it yields to the other tasks. It serves
+/// one for each request that they answer if that is more, so a busy node still admits holders.
+const CONNECTIONS_PER_TURN_MIN: u64 = 128;
+/// The number of abandoned connections that count as one served connection.
+const DISCARDS_PER_CONNECTION: u64 = 2;
+
+/// A client that half-closes its connection after its request looks like one that has given up. So
+/// a listener discards such connections only once its backlog has not been empty for this long.
+const DISCARD_AFTER: Duration = Duration::from_secs(1);
 
 /// A connection to a client.
 pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {
@@ -66,6 +81,16 @@ impl Socket for TcpStream {
     }
 }
 
+/// A connection from the listen backlog.
+pub struct Accepted<O> {
+    /// The future that establishes the connection.
+    pub opening: O,
+    /// The address of the client.
+    pub from: IpAddr,
+    /// True if the client closed the connection while it was in the backlog.
+    pub has_ended: bool,
+}
+
 /// A listener that accepts client connections.
 pub trait Listen: Send {
     /// The type of an established connection.
@@ -75,35 +100,66 @@ pub trait Listen: Send {
     /// runs in the connection's task, with a timeout.
     type Opening: Future<Output = io::Result<Self::Socket>> + Send + 'static;
 
-    /// Waits for the next connection, and returns it with the address of the client. Cancel-safe.
-    /// Fails if the operating system cannot accept it, for example without free file descriptors.
-    fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Opening, SocketAddr)>> + Send;
+    /// Waits for the next connection. Cancel-safe. Fails if the operating system cannot accept it,
+    /// for example without free file descriptors.
+    fn accept(&mut self) -> impl Future<Output = io::Result<Accepted<Self::Opening>>> + Send;
 }
 
 impl Listen for TcpListener {
     type Socket = TcpStream;
     type Opening = Ready<io::Result<TcpStream>>;
 
-    async fn accept(&mut self) -> io::Result<(Self::Opening, SocketAddr)> {
+    async fn accept(&mut self) -> io::Result<Accepted<Self::Opening>> {
         let (stream, from) = TcpListener::accept(self).await?;
+        let has_ended = stream.has_ended();
         // A response is one small write: waiting for a full packet would only delay it.
         let _ = stream.set_nodelay(true);
-        Ok((ready(Ok(stream)), from))
+        Ok(Accepted {
+            opening: ready(Ok(stream)),
+            // A socket for both IP versions reports IPv4 clients as ::ffff:a.b.c.d.
+            from: from.ip().to_canonical(),
+            has_ended,
+        })
     }
 }
 
 /// Accepts connections for ever, gives each a slot, and passes it to `serve`.
+///
+/// Under overload, the backlog fills with connections whose clients have given up. Those are closed
+/// unread, so that a holder behind them is reached sooner.
 pub(crate) async fn accept<L: Listen>(
     listener: &mut L,
     slots: &Arc<Slots>,
     mut serve: impl FnMut(L::Opening, IpAddr, Arc<Slot>),
 ) {
+    let mut empty_at = Instant::now();
+    let mut answers = 0;
     loop {
-        while slots.has_too_many_closing() {
-            sleep(CLEARING_PAUSE).await;
+        let mut budget = answers.max(CONNECTIONS_PER_TURN_MIN) * DISCARDS_PER_CONNECTION;
+        while budget > 0 {
+            while slots.has_too_many_closing() {
+                sleep(CLEARING_PAUSE).await;
+            }
+            // Without `unconstrained`, the end of tokio's own budget would look like an empty backlog.
+            let queued = coop::unconstrained(next_connection(listener)).now_or_never();
+            let accepted = if let Some(accepted) = queued {
+                accepted
+            } else {
+                let accepted = next_connection(listener).await;
+                empty_at = Instant::now();
+                accepted
+            };
+            if accepted.has_ended && empty_at.elapsed() > DISCARD_AFTER {
+                budget -= 1;
+            } else {
+                budget = budget.saturating_sub(DISCARDS_PER_CONNECTION);
+                let Accepted { opening, from, .. } = accepted;
+                serve(opening, from, Arc::new(slots.take(from)));
+            }
         }
-        let (opening, from) = next_connection(listener).await;
-        serve(opening, from, Arc::new(slots.take(from)));
+        let before = slots.answers();
+        yield_now().await;
+        answers = slots.answers() - before;
     }
 }
 
@@ -115,52 +171,18 @@ pub async fn close_connections(listener: &mut impl Listen) -> Infallible {
     }
 }
 
-async fn next_connection<L: Listen>(listener: &mut L) -> (L::Opening, IpAddr) {
+async fn next_connection<L: Listen>(listener: &mut L) -> Accepted<L::Opening> {
     static FAILED: LogThrottle = LogThrottle::new();
     let mut pause = ACCEPT_PAUSE_MIN;
     loop {
         match listener.accept().await {
-            Ok((opening, from)) => return (opening, from.ip()),
+            Ok(accepted) => return accepted,
             Err(error) => {
                 if let Some(times) = FAILED.due(()) {
                     tracing::warn!(%error, times, "failed to accept a connection");
                 }
                 sleep(pause).await;
                 pause = (pause * 2).min(ACCEPT_PAUSE_MAX);
-            }
-        }
-    }
-}
-
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use std::io::Write as _;
-    use std::time::Instant;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_close_is_detected_despite_unread_bytes() {
-        let mut listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        for (sent, resets) in [("", false), ("", true), ("G", false), ("G", true)] {
-            let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-            let (socket, _) = Listen::accept(&mut listener).await.unwrap();
-            let socket = socket.await.unwrap();
-            client.write_all(sent.as_bytes()).unwrap();
-            assert!(!socket.has_ended());
-            client.set_nonblocking(true).unwrap();
-            let client = TcpStream::from_std(client).unwrap();
-            if resets {
-                client.set_zero_linger().unwrap();
-            }
-            drop(client);
-            // Loops without yielding to the runtime.
-            let since = Instant::now();
-            while !socket.has_ended() {
-                assert!(
-                    since.elapsed() < Duration::from_secs(5),
-                    "{sent:?} {resets}"
-                );
             }
         }
     }

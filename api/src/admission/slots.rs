@@ -188,6 +188,11 @@ impl Slots {
         )
     }
 
+    /// Returns the number of authenticated requests that were answered so far.
+    pub(crate) fn answers(&self) -> u64 {
+        self.answers.load(Ordering::Relaxed)
+    }
+
     /// Returns `true` if accepting should pause until evicted connections have closed.
     pub(crate) fn has_too_many_closing(&self) -> bool {
         self.state.lock().closing >= CLOSING_CONNECTIONS_MAX
@@ -261,8 +266,7 @@ impl Slot {
 
     /// Counts a refusal for lack of room. Returns `false` if its connection must close.
     pub(crate) fn count_refusal(&self) -> bool {
-        let answers = self.slots.answers.load(Ordering::Relaxed);
-        self.slots.open_refusals.try_take(answers)
+        self.slots.open_refusals.try_take(self.slots.answers())
     }
 
     /// Schedules a retry for a client that is refused, and returns its pause, from 1 s to 60 s.

@@ -1,12 +1,11 @@
 //! The listeners for HTTP and Redis clients, with or without TLS.
 
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use evermind_api::{Listen, Socket};
+use evermind_api::{Accepted, Listen, Socket};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use futures_util::future::BoxFuture;
@@ -103,20 +102,22 @@ impl Listen for ClientListener {
     type Socket = ClientSocket;
     type Opening = BoxFuture<'static, io::Result<ClientSocket>>;
 
-    async fn accept(&mut self) -> io::Result<(Self::Opening, SocketAddr)> {
-        let (opening, from) = Listen::accept(&mut self.listener).await?;
+    async fn accept(&mut self) -> io::Result<Accepted<Self::Opening>> {
+        let accepted = Listen::accept(&mut self.listener).await?;
         let tls = self.tls.clone();
         let refusal = self.refusal;
         let opening = async move {
-            let stream = opening.await?;
+            let stream = accepted.opening.await?;
             match tls {
                 Some(tls) => open(stream, &tls, refusal).await,
                 None => Ok(ClientSocket::Plain(stream)),
             }
         };
-        // A socket for both IP versions reports IPv4 clients as ::ffff:a.b.c.d.
-        let from = SocketAddr::new(from.ip().to_canonical(), from.port());
-        Ok((Box::pin(opening), from))
+        Ok(Accepted {
+            opening: Box::pin(opening),
+            from: accepted.from,
+            has_ended: accepted.has_ended,
+        })
     }
 }
 

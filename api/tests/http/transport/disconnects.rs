@@ -2,13 +2,13 @@
 
 use std::future::{Ready, ready};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, HttpBody};
-use evermind_api::{Access, App, Limits, Listen, Socket};
+use evermind_api::{Accepted, Access, App, Limits, Listen, Socket};
 use evermind_lock::names::Holder;
 use evermind_lock::outcome::{Granted, Outcome};
 use http::Request;
@@ -119,9 +119,13 @@ impl Listen for One {
     type Socket = Ended;
     type Opening = Ready<io::Result<Ended>>;
 
-    async fn accept(&mut self) -> io::Result<(Self::Opening, SocketAddr)> {
+    async fn accept(&mut self) -> io::Result<Accepted<Self::Opening>> {
         match self.0.take() {
-            Some(socket) => Ok((ready(Ok(socket)), SocketAddr::from((NEARBY, 1)))),
+            Some(socket) => Ok(Accepted {
+                opening: ready(Ok(socket)),
+                from: NEARBY,
+                has_ended: false,
+            }),
             None => std::future::pending().await,
         }
     }

@@ -85,9 +85,13 @@ impl evermind_api::Listen for SimListener {
     type Socket = SimStream;
     type Opening = Ready<io::Result<SimStream>>;
 
-    async fn accept(&mut self) -> io::Result<(Self::Opening, SocketAddr)> {
+    async fn accept(&mut self) -> io::Result<evermind_api::Accepted<Self::Opening>> {
         let (stream, from) = self.next().await?;
-        Ok((ready(Ok(stream)), from))
+        Ok(evermind_api::Accepted {
+            opening: ready(Ok(stream)),
+            from: from.ip(),
+            has_ended: false,
+        })
     }
 }
 

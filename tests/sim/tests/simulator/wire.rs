@@ -120,7 +120,7 @@ impl Wire {
         let mut listener = self.listen();
         let (_, dialed) = self.dial(Duration::from_secs(1), async {});
         let accepted = evermind_api::Listen::accept(&mut listener);
-        let (accepted, _) = self.runtime.block_on(accepted).unwrap();
+        let accepted = self.runtime.block_on(accepted).unwrap().opening;
         (
             dialed.unwrap().unwrap(),
             End::of(self.runtime.block_on(accepted).unwrap()),
