@@ -39,10 +39,10 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::LockHeld`](crate::Code::LockHeld) if another stage outlasts the wait, or the lock is
-    /// [frozen](Error::freeze). [`Code::GrantEnded`](crate::Code::GrantEnded) if the uuid does not
-    /// hold that grant, [`Code::Restoring`](crate::Code::Restoring) during the hold-off of a
-    /// restore, and [`Error::Request`] if the request has no uuid, or has a session.
+    /// [`Code::LockHeld`] if another stage outlasts the wait, or the lock is
+    /// [frozen](Error::freeze). [`Code::GrantEnded`] if the uuid does not hold that grant,
+    /// [`Code::Restoring`] during the hold-off of a restore, and [`Error::Request`] if the request
+    /// has no uuid, or has a session.
     pub async fn adopt(&self, request: &AcquireRequest) -> Result<LockGuard, Error> {
         self.adopt_with(request, &StageOptions::default()).await
     }
