@@ -86,9 +86,13 @@ func TestCloseReleasesNoLockThatIsInUse(t *testing.T) {
 	client.Close()
 	awaitFree(t, other, "unlocked")
 	awaitFree(t, other, "delayed")
-	if len(warnings) != 2 || !strings.Contains(<-warnings, "[scoped]") ||
-		!strings.Contains(<-warnings, "[election in-session leased]") {
-		t.Error("one warning must name the locks that are renewed, and one the locks that are left")
+	lines := make([]string, len(warnings))
+	for i := range lines {
+		lines[i] = <-warnings
+	}
+	if len(lines) != 2 || !strings.Contains(lines[0], "[scoped]") ||
+		!strings.Contains(lines[1], "[election in-session leased]") {
+		t.Errorf("one warning must name the locks that are renewed, and one the locks that are left: %q", lines)
 	}
 	for _, lock := range locks {
 		expect(t, context.Cause(lock.Context()), evermind.ErrLockLost)
