@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -84,6 +85,9 @@ func TestCloseReleasesNoLockThatIsInUse(t *testing.T) {
 	expect(t, must(idle.Lock(ctx, "delayed")).UnlockAfter(ctx, time.Hour), nil)
 
 	client.Close()
+	// A session that is collected before Close gets a warning of its own.
+	runtime.KeepAlive(session)
+	runtime.KeepAlive(idle)
 	awaitFree(t, other, "unlocked")
 	awaitFree(t, other, "delayed")
 	lines := make([]string, len(warnings))
