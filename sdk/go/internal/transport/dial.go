@@ -56,7 +56,7 @@ func (n *node) newPool(config *Config, keys *keyExchange) *http.Transport {
 				return n.dial(ctx, target, &tls.Config{})
 			}
 			conn, err := n.dialTLS(ctx, target, keys.offer(withCertificate(settings, config.Certificate)), config.RootCAs)
-			keys.record(conn)
+			keys.record(conn, err)
 			return conn, err
 		},
 		DisableCompression:     true,

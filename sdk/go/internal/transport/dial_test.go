@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -14,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -96,13 +98,54 @@ func TestSpareKeyShareIsSentUntilAServerChoosesMLKEM(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	transport := clientOf(t, server, server.URL, true)
-	// Only the fourth handshake lacks the key share that its server needs.
-	for i, group := range []tls.CurveID{tls.CurveP384, tls.X25519MLKEM768, tls.X25519MLKEM768, tls.CurveP384, tls.CurveP384} {
-		groups <- group
+	for i, step := range []struct {
+		group   tls.CurveID
+		retried bool
+	}{
+		{tls.CurveP384, false},
+		{tls.X25519MLKEM768, false},
+		{tls.X25519MLKEM768, false},
+		{tls.CurveP384, true},
+		{tls.CurveP384, false},
+		{tls.X25519MLKEM768, false},
+		{tls.SecP256r1MLKEM768, true},
+		{tls.X25519MLKEM768, false},
+		{tls.SecP384r1MLKEM1024, true},
+	} {
+		groups <- step.group
 		reply := transport.Do(context.Background(), CallSpec{Path: "/v1/locks"})
-		if want := fmt.Sprintf(`{"retried":%t}`, i == 3); string(reply.Body) != want {
-			t.Errorf("handshake %d: got %s (%v), want %s", i+1, reply.Body, reply.Cause, want)
+		if want := fmt.Sprintf(`{"retried":%t}`, step.retried); string(reply.Body) != want {
+			t.Fatalf("handshake %d: got %s (%v), want %s", i+1, reply.Body, reply.Cause, want)
 		}
+	}
+}
+
+func TestRefusedHandshakeRestoresTheSpareKeyShare(t *testing.T) {
+	var handshakes atomic.Int64
+	var retried atomic.Bool
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		retried.Store(r.TLS.HelloRetryRequest)
+		w.Header().Set("Connection", "close")
+		io.WriteString(w, "{}")
+	}))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		switch handshakes.Add(1) {
+		case 1:
+			return nil, nil
+		case 2:
+			return nil, errors.ErrUnsupported
+		}
+		return &tls.Config{Certificates: server.TLS.Certificates, CurvePreferences: []tls.CurveID{tls.CurveP384}}, nil
+	}}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	transport := clientOf(t, server, server.URL, true)
+	for range 2 {
+		mustRenew(t, transport, Pace{Interval: time.Second, HandshakeTimeout: time.Minute})
+	}
+	if retried.Load() {
+		t.Error("the server had to ask for the P-384 key share")
 	}
 }
 

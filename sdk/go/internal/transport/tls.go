@@ -3,6 +3,7 @@ package transport
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"net"
 	"sync/atomic"
 
@@ -22,14 +23,20 @@ func (k *keyExchange) offer(settings *tls.Config) *tls.Config {
 		return settings
 	}
 	settings = settings.Clone()
-	settings.CurvePreferences = []tls.CurveID{tls.X25519MLKEM768, tls.CurveP384, tls.CurveP521, tls.X25519, tls.CurveP256}
+	settings.CurvePreferences = []tls.CurveID{
+		tls.X25519MLKEM768, tls.SecP256r1MLKEM768, tls.SecP384r1MLKEM1024,
+		tls.CurveP384, tls.CurveP521, tls.X25519, tls.CurveP256,
+	}
 	return settings
 }
 
-// record notes the group of a completed handshake.
-func (k *keyExchange) record(conn net.Conn) {
+// record notes the outcome of a dial. A TLS alert restores the defaults, because the server may need
+// the spare key. Other errors do not: a node that restarts causes them for a whole fleet.
+func (k *keyExchange) record(conn net.Conn, err error) {
 	if conn, ok := conn.(*tls.Conn); ok {
 		k.isHybrid.Store(conn.ConnectionState().CurveID == tls.X25519MLKEM768)
+	} else if failure, ok := errors.AsType[*net.OpError](err); ok && failure.Op == "remote error" {
+		k.isHybrid.Store(false)
 	}
 }
 
