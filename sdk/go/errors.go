@@ -101,15 +101,16 @@ type Error struct {
 	// Freeze is the freeze that covers the lock after "lock_held" or "evicted", or nil.
 	Freeze *Freeze
 
-	cause error
+	cause  error
+	others string // The failures of the other endpoints.
 }
 
 // Error returns the message with its cause.
 func (e *Error) Error() string {
 	if e.cause == nil {
-		return "evermind: " + e.Message
+		return "evermind: " + e.Message + e.others
 	}
-	return "evermind: " + e.Message + ": " + strings.TrimPrefix(e.cause.Error(), "evermind: ")
+	return "evermind: " + e.Message + ": " + strings.TrimPrefix(e.cause.Error(), "evermind: ") + e.others
 }
 
 // Unwrap returns the underlying error, such as a network error or the reason for a loss, or nil.
@@ -152,7 +153,7 @@ func decode(ctx context.Context, reply *transport.Reply, result any) error {
 	case reply.Code != "":
 		return &Error{
 			Code: reply.Code, Message: reply.Message, Status: reply.Status,
-			RequestID: reply.RequestID, RetryAfter: reply.RetryAfter, cause: reply.Cause,
+			RequestID: reply.RequestID, RetryAfter: reply.RetryAfter, cause: reply.Cause, others: reply.Others,
 		}
 	case result != nil && json.Unmarshal(reply.Body, result) != nil:
 		return notUnderstood()

@@ -141,3 +141,15 @@ func TestUnknownAuthorityIsNamedOnceWithAHint(t *testing.T) {
 		t.Errorf("got %s", message)
 	}
 }
+
+func TestEachCauseFollowsItsEndpoint(t *testing.T) {
+	untrusted := httptest.NewTLSServer(http.NotFoundHandler())
+	defer untrusted.Close()
+	withoutTLS := httptest.NewServer(http.NotFoundHandler())
+	defer withoutTLS.Close()
+	plain := strings.Replace(withoutTLS.URL, "http:", "https:", 1)
+	message := fmt.Sprint(errorOf(connect(t, at(untrusted.URL, plain)).Get(ctx, "k")))
+	if !strings.Contains(message, untrusted.URL+": tls: failed to verify") || !strings.Contains(message, plain+": tls: first record") {
+		t.Errorf("got %s", message)
+	}
+}

@@ -418,7 +418,7 @@ func (c *call) isMisconfigured(now time.Duration) bool {
 	return c.queuedUntil == 0 && now < c.began+c.t.config.Timeout
 }
 
-// withCauses adds the failures of the other endpoints to the message of a reply, each cause once.
+// withCauses adds the failures of the other endpoints to a reply, each cause once.
 func (c *call) withCauses(reply Reply) Reply {
 	named := map[string]bool{"": true}
 	if reply.Cause != nil {
@@ -438,7 +438,7 @@ func (c *call) withCauses(reply Reply) Reply {
 		}
 		if !named[cause] {
 			named[cause] = true
-			reply.Message += "; " + n.endpoint.url + ": " + cause
+			reply.Others += "; " + n.endpoint.url + ": " + cause
 		}
 	}
 	return reply

@@ -170,6 +170,16 @@ func TestRefusedTunnelFailsAtOnce(t *testing.T) {
 	}
 }
 
+func TestDeadProxyHasItsOwnHint(t *testing.T) {
+	proxyFor = http.ProxyURL(&url.URL{Scheme: "http", Host: "127.0.0.1:1"})
+	t.Cleanup(func() { proxyFor = http.ProxyFromEnvironment })
+	spec := CallSpec{Path: "/v1/locks", Timeout: time.Second}
+	reply := clientOf(t, gateway(t), "https://example.com", true).Do(context.Background(), spec)
+	if !strings.HasSuffix(fmt.Sprint(reply.Cause), "hint: check HTTPS_PROXY, HTTP_PROXY and NO_PROXY") {
+		t.Errorf("got %q and %v", reply.Message, reply.Cause)
+	}
+}
+
 func TestRefusedClientCertificateFailsAtOnce(t *testing.T) {
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		for _, hasCertificate := range []bool{false, true} {

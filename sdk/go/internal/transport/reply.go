@@ -47,6 +47,8 @@ type Reply struct {
 	Body       []byte
 	RetryAfter time.Duration
 	Cause      error
+	// Others has the failures of the other endpoints, each after "; ". It follows the cause in a message.
+	Others string
 	// Sent is the moment before the request that has this outcome was sent.
 	Sent clock.Moment
 	// Forgotten is true if an earlier request may have taken effect under a dropped client id.
@@ -70,7 +72,9 @@ var unanswered = Reply{Code: Unreachable, Message: "no node answered in time"}
 var clientRefused = regexp.MustCompile(`remote error: tls: ([a-z ]*certificate|handshake failure|access denied)`)
 
 func unreachable(endpoint string, cause error) Reply {
-	if errors.Is(cause, syscall.ECONNREFUSED) {
+	if failure, ok := errors.AsType[*net.OpError](cause); ok && failure.Op == "proxyconnect" {
+		cause = fmt.Errorf("%w; hint: check HTTPS_PROXY, HTTP_PROXY and NO_PROXY", cause)
+	} else if errors.Is(cause, syscall.ECONNREFUSED) {
 		cause = fmt.Errorf("%w; hint: check that the cluster is running, and check EVERMIND_BASE_URL", cause)
 	} else if errors.As(cause, new(tls.RecordHeaderError)) {
 		cause = fmt.Errorf("%w; hint: if the cluster does not use TLS, use http://", cause)
