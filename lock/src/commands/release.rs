@@ -6,12 +6,13 @@ use crate::command::{LockMode, Release};
 use crate::job_outcome::JobOutcome;
 use crate::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX};
 use crate::lock_event::LockChange;
-use crate::names::{Holder, Resource};
+use crate::names::{Holder, Key, Resource};
 use crate::outcome::{HeldReason, Missing, Outcome, Refusal};
 use crate::request::OperationKind;
 use crate::stage::{PendingRelease, Stage};
 use crate::state::accounts::Caller;
 use crate::state::dedup::record::Answer;
+use crate::state::locks::lock::Lock;
 use crate::state::{State, Subject};
 use crate::transition::Transition;
 
@@ -29,13 +30,13 @@ pub(super) fn run(t: &mut Transition<'_>, release: &mut Release) -> Result<Outco
         &request,
         release.idempotency.take(),
         |t, resource, caller| {
-            if let Some(token) = release.fencing_token {
-                check_token(t.state, resource, request.holder, token)?;
+            let lock = t.state.locks.get(resource);
+            if let Some((lock, token)) = lock.zip(release.fencing_token) {
+                check_token(lock, request.holder, token)?;
             }
             if after_ms > LEASE_MS_MAX {
                 check_long(t.state, resource, request.holder, caller)?;
             }
-            let lock = t.state.locks.get(resource);
             if let Some(stage) = lock
                 .and_then(|lock| lock.grants.stage_of(request.holder))
                 .cloned()
@@ -43,6 +44,15 @@ pub(super) fn run(t: &mut Transition<'_>, release: &mut Release) -> Result<Outco
                 return release_with_stage(t, resource, release, stage, after_ms);
             }
             let outcome = release.outcome.as_ref();
+            // The usual release, without another search for the lock.
+            if after_ms == 0
+                && let Some(lock) = lock
+                && let Some(grant) = lock.grants.of(request.holder)
+            {
+                let token = grant.fencing_token;
+                let keys = lock.grants.options_of(token).keys.granted(&resource.key);
+                return Ok(release_now(t, resource, token, keys, outcome));
+            }
             release_lock(t, resource, request.holder, after_ms, outcome)
         },
     )
@@ -95,18 +105,11 @@ fn release_with_stage(
 }
 
 /// Fails if `holder` has a grant with another fencing token, or waits for one.
-fn check_token(
-    state: &State,
-    resource: &Resource,
-    holder: &Holder,
-    fencing_token: u64,
-) -> Result<(), Refusal> {
-    let has_other = state.locks.get(resource).is_some_and(|lock| {
-        let grant = lock.grants.of(holder);
-        grant.is_some_and(|grant| grant.fencing_token != fencing_token)
-            || lock.queue.of(holder).is_some()
-    });
-    if has_other {
+fn check_token(lock: &Lock, holder: &Holder, fencing_token: u64) -> Result<(), Refusal> {
+    let grant = lock.grants.of(holder);
+    if grant.is_some_and(|grant| grant.fencing_token != fencing_token)
+        || lock.queue.of(holder).is_some()
+    {
         return Err(Refusal::GrantEnded { attempts: 0 });
     }
     Ok(())
@@ -142,9 +145,9 @@ pub(super) fn release_lock(
     outcome: Option<&JobOutcome>,
 ) -> Result<(Outcome, Answer), Refusal> {
     crate::mutant!(ReleaseOfAnothersLock: if t.end_any_grant(resource) { return Ok((Outcome::Released { keys: Vec::new() }, Answer::Released)) });
-    let first_event = t.state.lock_events.len();
-    let (change, result) = match t.state.held_by(resource, holder) {
+    match t.state.held_by(resource, holder) {
         Ok((lock, grant)) if after_ms > 0 => {
+            let first_event = t.state.lock_events.len();
             let lead = resource.first_lock(lock.grants.keys()).into_owned();
             let token = grant.fencing_token;
             let anonymous = Holder::released(token);
@@ -168,14 +171,13 @@ pub(super) fn release_lock(
                 closed_ms: until_ms - now_ms,
                 keys: options.keys.granted(&resource.key),
             };
-            (change, (deferred, Answer::ReleaseDeferred { until_ms }))
+            t.state.note_outcome(first_event, change, outcome);
+            Ok((deferred, Answer::ReleaseDeferred { until_ms }))
         }
         Ok((lock, grant)) => {
             let token = grant.fencing_token;
             let keys = lock.grants.options_of(token).keys.granted(&resource.key);
-            t.end_grant(resource, token, LockChange::Released);
-            let result = (Outcome::Released { keys }, Answer::Released);
-            (LockChange::Released(token), result)
+            Ok(release_now(t, resource, token, keys, outcome))
         }
         Err(refusal) => {
             let lock = t.state.locks.get(resource);
@@ -185,9 +187,20 @@ pub(super) fn release_lock(
                 return Err(refusal);
             };
             t.refuse_wait(resource, ticket, HeldReason::ReleasedWhileWaiting);
-            return Ok((Outcome::WaitCancelled, Answer::WaitCancelled));
+            Ok((Outcome::WaitCancelled, Answer::WaitCancelled))
         }
-    };
-    t.state.note_outcome(first_event, change, outcome);
-    Ok(result)
+    }
+}
+
+fn release_now(
+    t: &mut Transition<'_>,
+    resource: &Resource,
+    token: u64,
+    keys: Vec<Key>,
+    outcome: Option<&JobOutcome>,
+) -> (Outcome, Answer) {
+    let first_event = t.state.lock_events.len();
+    t.end_grant(resource, token, LockChange::Released);
+    (t.state).note_outcome(first_event, LockChange::Released(token), outcome);
+    (Outcome::Released { keys }, Answer::Released)
 }

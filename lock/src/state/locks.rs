@@ -215,7 +215,8 @@ impl Locks {
     }
 
     /// Removes the grant with fencing token `token` from all its `keys`; `resource` is the first
-    /// key. Returns the grant's holder, mode and [`Origin`], or `None` if there is no such grant.
+    /// key. Returns the grant's holder, mode and [`Origin`], or `None` if there is no such grant. Also
+    /// returns `true` if the first key has waiters.
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
@@ -223,13 +224,14 @@ impl Locks {
         token: u64,
         is_expired: bool,
         now_ms: u64,
-    ) -> Option<(Holder, LockMode, Origin)> {
+    ) -> (Option<(Holder, LockMode, Origin)>, bool) {
         self.index.multi_key -= usize::from(keys.is_some());
         for other in resource.others(keys) {
             self.change(&other, |lock| lock.grants.remove(token, is_expired, now_ms));
         }
         self.change(resource, |lock| {
-            lock.grants.remove(token, is_expired, now_ms)
+            let removed = lock.grants.remove(token, is_expired, now_ms);
+            (removed, !lock.queue.is_empty())
         })
     }
 

@@ -1,7 +1,7 @@
-//! The cost of a view, counted and not timed.
+//! The cost of a view and of a release, counted and not timed.
 
 use crate::collections::WIDTH;
-use crate::command::{Acquire, Action, Claim, Command, KeyHash, KeyId, OpId, Operation};
+use crate::command::{Acquire, Action, Claim, Command, KeyHash, KeyId, OpId, Operation, Release};
 use crate::names::{COMPARISONS, Holder, Key, Resource, TenantId};
 use crate::outcome::Outcome;
 use crate::record::RecordKey;
@@ -15,15 +15,6 @@ fn tenant() -> TenantId {
 }
 
 fn take(table: &mut LockTable, number: u64, holder: &str) -> Outcome {
-    let sequence = number + 1;
-    let operation = Operation {
-        id: OpId {
-            node: 1,
-            incarnation: 1,
-            sequence,
-        },
-        answered_below: sequence,
-    };
     let key = Key::new(&format!("key/{}", number % LEASES)).unwrap();
     let acquire = Acquire {
         caller: KeyId(1),
@@ -34,6 +25,18 @@ fn take(table: &mut LockTable, number: u64, holder: &str) -> Outcome {
         fifo: false,
         idempotency: None,
     };
+    apply(table, number + 1, Action::Acquire(acquire))
+}
+
+fn apply(table: &mut LockTable, sequence: u64, action: Action) -> Outcome {
+    let operation = Operation {
+        id: OpId {
+            node: 1,
+            incarnation: 1,
+            sequence,
+        },
+        answered_below: sequence,
+    };
     let at = EntryContext {
         log_index: sequence,
         term: 1,
@@ -41,7 +44,7 @@ fn take(table: &mut LockTable, number: u64, holder: &str) -> Outcome {
     };
     let command = Command {
         operation: Some(operation),
-        action: Action::Acquire(acquire),
+        action,
     };
     table.apply(at, command, &mut Vec::new()).outcome
 }
@@ -178,4 +181,31 @@ fn a_page_compares_about_as_many_keys_in_a_large_table() {
         COMPARISONS.get()
     });
     assert!(large < 4 * small, "{small} and {large} comparisons");
+}
+
+#[test]
+fn a_release_searches_the_table_once_to_read_and_once_to_write() {
+    let mut table = full_table(20_000);
+    let fencing_token = take(&mut table, 20_000, "a")
+        .granted()
+        .map(|granted| granted.fencing_token);
+    table.take_changes();
+    let (tenant, key) = (tenant(), Key::new("key/20000").unwrap());
+    let release = Release {
+        caller: KeyId(1),
+        keys: key.clone().into(),
+        holder: Holder::new("a").unwrap(),
+        fencing_token,
+        after_ms: 0,
+        stage: None,
+        idempotency: None,
+        outcome: None,
+    };
+    COMPARISONS.set(0);
+    assert!(table.state.locks.get(&Resource { tenant, key }).is_some());
+    let search = COMPARISONS.replace(0);
+    let outcome = apply(&mut table, 20_002, Action::Release(release));
+    assert!(matches!(outcome, Outcome::Released { .. }), "{outcome:?}");
+    let release = COMPARISONS.get();
+    assert!(release < 3 * search, "{release} and {search} comparisons");
 }

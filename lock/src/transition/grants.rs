@@ -78,7 +78,8 @@ impl Transition<'_> {
         let pool_size = self.state.locks.pool_size(resource);
         let session = self.session_of(resource, fencing_token);
         let locks = &mut self.state.locks;
-        let removed = locks.end_grant(resource, keys, fencing_token, is_expired, self.state.now_ms);
+        let (removed, has_waiters) =
+            locks.end_grant(resource, keys, fencing_token, is_expired, self.state.now_ms);
         if let Some((holder, mode, origin)) = removed {
             if let Some(session) = session {
                 let claim = SessionClaim::grant(resource, fencing_token, mode);
@@ -96,7 +97,8 @@ impl Transition<'_> {
             }
             self.state.descriptions.remove(resource, &holder);
             match keys {
-                None => drop(self.grant_next(resource, None)),
+                None if has_waiters => drop(self.grant_next(resource, None)),
+                None => {}
                 Some(keys) => self.grant_each(resource, keys),
             }
             // A grant from a pool costs one unit for each member, which can use up the budget. That
