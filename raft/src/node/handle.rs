@@ -813,7 +813,7 @@ impl Node {
             failovers: counted(&state.leadership.failovers),
             syncs: disk::sync_times().read(),
             recent_sync: disk::recent_sync_time(),
-            scheduling_delay: health.scheduling_delays.lock().percentile(50),
+            scheduling_delay: health.scheduling_delay(),
             round_trips,
             heartbeat: self.inner.timing.heartbeat_interval(),
             writes_stalled: state.leadership.condition().are_writes_stalled,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use evermind_admission::limits::DISTANT_SCALE;
 use evermind_lock::command::NodeId;
 use evermind_storage::recent::Recent;
 use parking_lot::Mutex;
@@ -16,8 +17,7 @@ use super::stability::Stability;
 use crate::api::MemberState;
 use crate::peer::HealthReport;
 
-/// A commit whose round trips take this long crosses regions. The shortest of many round trips in
-/// one rack stays below it, even under load.
+/// A commit whose round trips take this long crosses regions.
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(25);
 
 #[derive(Default)]
@@ -37,10 +37,28 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// Takes the time that this node's writes spend on the network, without any queue.
+    /// Takes the time that this node's writes spend on the network.
     pub(crate) fn set_commit_round_trip(&self, round_trip: Duration) {
-        let is_distant = round_trip >= DISTANT_ROUND_TRIP;
+        let is_distant = self.unless_overloaded(round_trip) >= DISTANT_ROUND_TRIP;
         self.is_distant.store(is_distant, Ordering::Relaxed);
+    }
+
+    /// Returns `round_trip`, or zero if this node has no CPU time for the operations that it allows.
+    ///
+    /// Between overloaded nodes in one rack, even the shortest round trip looks like a distance. More
+    /// operations in flight would make it longer still, and delay every renewal.
+    pub(crate) fn unless_overloaded(&self, round_trip: Duration) -> Duration {
+        let delay = self.scheduling_delay().as_nanos();
+        if delay * DISTANT_SCALE as u128 > round_trip.as_nanos() {
+            Duration::ZERO
+        } else {
+            round_trip
+        }
+    }
+
+    /// Returns the median time by which recent timers were late.
+    pub(crate) fn scheduling_delay(&self) -> Duration {
+        self.scheduling_delays.lock().percentile(50)
     }
 
     /// Keeps a peer's report, unless a newer one has arrived.
@@ -92,6 +110,22 @@ impl Health {
 mod tests {
     use super::*;
     use crate::api::FLAP_WINDOW;
+
+    #[test]
+    fn an_overloaded_node_does_not_count_as_distant() {
+        let health = Health::default();
+        let is_distant = |(round_trip_ms, delay_ms)| {
+            for _ in 0..31 {
+                let delay = Duration::from_millis(delay_ms);
+                health.scheduling_delays.lock().record(delay);
+            }
+            health.set_commit_round_trip(Duration::from_millis(round_trip_ms));
+            health.is_distant.load(Ordering::Relaxed)
+        };
+        let cases = [(1, 0), (30, 2), (38, 10), (150, 10), (150, 30), (30, 2)];
+        let expected = [false, true, false, true, false, true];
+        assert_eq!(cases.map(is_distant), expected);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_restart_that_is_reported_late_is_no_recent_failure() {

@@ -132,8 +132,9 @@ pub(crate) fn report_to(
     endpoint: &PeerEndpoint,
 ) -> HealthReport {
     let is_leader = matches!(leadership.leader(), LeaderHint::Local { .. });
+    let round_trip = is_leader.then(|| commit_round_trip(raft, endpoint, node));
     HealthReport {
-        commit_round_trip: is_leader.then(|| commit_round_trip(raft, endpoint, node)),
+        commit_round_trip: round_trip.map(|time| leadership.health.unless_overloaded(time)),
         ..leadership.report(replica)
     }
 }

@@ -33,7 +33,7 @@ impl Links {
         Some(self.0.lock().get(&node)?.round_trips.percentile(95))
     }
 
-    /// Returns the shortest of those round trips, which has met no queue; zero if there is none.
+    /// Returns the shortest of those round trips; zero if there is none.
     pub(crate) fn shortest_round_trip(&self, node: NodeId) -> Duration {
         let links = self.0.lock();
         let shortest = links.get(&node).and_then(|link| link.round_trips.min());
