@@ -3,17 +3,12 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
 
 use crate::drivers::{self, LANGUAGES};
 use crate::workspace::Workspace;
-
-/// The number of clients that run the suite at once. The cases spend most of their time waiting,
-/// but some have time limits that a crowded machine would miss.
-const CONCURRENT_SUITES: usize = 2;
 
 /// The arguments of `cargo xtask conformance`.
 #[derive(clap::Args)]
@@ -45,18 +40,10 @@ pub(crate) fn run_suites(
     suites: &[(&str, Vec<OsString>)],
     selection: &[&str],
 ) -> Result<bool> {
-    let mut results = Vec::new();
-    for suites in suites.chunks(CONCURRENT_SUITES) {
-        thread::scope(|scope| {
-            let runs: Vec<_> = (suites.iter())
-                .map(|(_, driver)| scope.spawn(|| runner.run(driver, selection)))
-                .collect();
-            results.extend(runs.into_iter().map(|run| run.join().expect("no panic")));
-        });
-    }
     let mut is_clean = true;
-    for ((language, _), outcomes) in suites.iter().zip(results) {
-        let mut outcomes = outcomes?;
+    // Some cases have time limits that a crowded machine would miss, so the suites take turns.
+    for (language, driver) in suites {
+        let mut outcomes = runner.run(driver, selection)?;
         let count = outcomes.len();
         outcomes.retain(|outcome| outcome.verdict != "passed");
         println!(

@@ -124,12 +124,7 @@ fn clients(release: &Release<'_>, new: &Path) -> Result<()> {
     // The runner bootstraps its cluster as the release's command line expects.
     let server = release.command_with_server(new)?;
     let runner = Runner::with_server(source.join("target/debug"), &server);
-    // The release's cases cannot be changed, and one of them fails if a response is slow enough for
-    // the client to repeat its request. So each suite has the machine to itself.
-    let mut has_passed = true;
-    for suite in suites {
-        has_passed &= conformance::run_suites(&runner, &[suite], &[])?;
-    }
+    let has_passed = conformance::run_suites(&runner, &suites, &[])?;
     ensure!(has_passed, "a released client fails at the new server");
     Ok(())
 }
