@@ -169,8 +169,8 @@ pub struct HealthReport {
     pub declines_leadership: bool,
     /// Set while the node cannot connect to its leader, and could vote for another.
     pub lost_leader: Option<LostLeader>,
-    /// From the leader: the time that a write of the receiver spends on the network, or zero while
-    /// the leader is overloaded.
+    /// From the leader: the time that a write of the receiver spends on the network. It is missing
+    /// until it has been measured, and while the leader's own overload may be what makes it long.
     pub commit_round_trip: Option<std::time::Duration>,
 }
 

@@ -39,21 +39,21 @@ pub(crate) struct Health {
 impl Health {
     /// Takes the time that this node's writes spend on the network.
     pub(crate) fn set_commit_round_trip(&self, round_trip: Duration) {
-        let is_distant = self.unless_overloaded(round_trip) >= DISTANT_ROUND_TRIP;
-        self.is_distant.store(is_distant, Ordering::Relaxed);
+        if self.is_conclusive(round_trip) {
+            let is_distant = round_trip >= DISTANT_ROUND_TRIP;
+            self.is_distant.store(is_distant, Ordering::Relaxed);
+        }
     }
 
-    /// Returns `round_trip`, or zero if this node has no CPU time for the operations that it allows.
+    /// Returns `false` if this node's lack of CPU time may be what makes `round_trip` long.
     ///
-    /// Between overloaded nodes in one rack, even the shortest round trip looks like a distance. More
-    /// operations in flight would make it longer still, and delay every renewal.
-    pub(crate) fn unless_overloaded(&self, round_trip: Duration) -> Duration {
-        let delay = self.scheduling_delay().as_nanos();
-        if delay * DISTANT_SCALE as u128 > round_trip.as_nanos() {
-            Duration::ZERO
-        } else {
-            round_trip
-        }
+    /// Such a round trip must not change the limits. In one rack, more operations in flight would
+    /// make it longer still, and delay every renewal. Between regions, fewer would not be enough to
+    /// renew the locks that are already held.
+    pub(crate) fn is_conclusive(&self, round_trip: Duration) -> bool {
+        // Under a CPU quota of half a core, every second timer is on time, so the median flips.
+        let delay = self.scheduling_delays.lock().percentile(75).as_nanos();
+        round_trip < DISTANT_ROUND_TRIP || delay * DISTANT_SCALE as u128 <= round_trip.as_nanos()
     }
 
     /// Returns the median time by which recent timers were late.
@@ -112,7 +112,7 @@ mod tests {
     use crate::api::FLAP_WINDOW;
 
     #[test]
-    fn an_overloaded_node_does_not_count_as_distant() {
+    fn overload_neither_raises_nor_lowers_the_limits() {
         let health = Health::default();
         let is_distant = |(round_trip_ms, delay_ms)| {
             for _ in 0..31 {
@@ -122,8 +122,8 @@ mod tests {
             health.set_commit_round_trip(Duration::from_millis(round_trip_ms));
             health.is_distant.load(Ordering::Relaxed)
         };
-        let cases = [(1, 0), (30, 2), (38, 10), (150, 10), (150, 30), (30, 2)];
-        let expected = [false, true, false, true, false, true];
+        let cases = [(1, 0), (38, 10), (30, 2), (150, 30), (1, 30), (150, 10)];
+        let expected = [false, false, true, true, false, true];
         assert_eq!(cases.map(is_distant), expected);
     }
 

@@ -62,8 +62,10 @@ impl HealthReporter {
             // A report that has become untrue must be replaced too.
             let concerns_all = std::mem::replace(&mut was_lost, has_lost_leader) || has_lost_leader;
             if matches!(hint, LeaderHint::Local { .. }) {
-                let own = commit_round_trip(&self.raft, self.peers.endpoint(), self.replica.id);
-                health.set_commit_round_trip(own);
+                let id = self.replica.id;
+                if let Some(own) = commit_round_trip(&self.raft, self.peers.endpoint(), id, id) {
+                    health.set_commit_round_trip(own);
+                }
                 others.retain(|node| {
                     health
                         .recent_report(*node, REPORT_INTERVAL * 3 / 2)
@@ -132,18 +134,29 @@ pub(crate) fn report_to(
     endpoint: &PeerEndpoint,
 ) -> HealthReport {
     let is_leader = matches!(leadership.leader(), LeaderHint::Local { .. });
-    let round_trip = is_leader.then(|| commit_round_trip(raft, endpoint, node));
+    let round_trip = is_leader.then(|| commit_round_trip(raft, endpoint, replica.id, node));
     HealthReport {
-        commit_round_trip: round_trip.map(|time| leadership.health.unless_overloaded(time)),
+        commit_round_trip: (round_trip.flatten())
+            .filter(|time| leadership.health.is_conclusive(*time)),
         ..leadership.report(replica)
     }
 }
 
 /// Returns the time that a write of `node` spends on the network, to this leader and its quorum.
-fn commit_round_trip(raft: &Raft, endpoint: &PeerEndpoint, node: NodeId) -> Duration {
-    let round_trip = |node| endpoint.links.shortest_round_trip(node);
+/// Returns `None` until `node` and a quorum have answered a heartbeat.
+fn commit_round_trip(
+    raft: &Raft,
+    endpoint: &PeerEndpoint,
+    leader: NodeId,
+    node: NodeId,
+) -> Option<Duration> {
+    let round_trip = |node| {
+        let own = (node == leader).then_some(Duration::ZERO);
+        own.or_else(|| endpoint.links.shortest_round_trip(node))
+    };
     let stored = Arc::clone(&raft.server_metrics().borrow_watched().membership_config);
-    let mut voters: Vec<_> = stored.membership().voter_ids().map(round_trip).collect();
-    voters.sort_unstable();
-    voters.get(voters.len() / 2).copied().unwrap_or_default() + round_trip(node)
+    let voters = || stored.membership().voter_ids();
+    let mut known: Vec<_> = voters().filter_map(round_trip).collect();
+    known.sort_unstable();
+    Some(*known.get(voters().count() / 2)? + round_trip(node)?)
 }

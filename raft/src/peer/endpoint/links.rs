@@ -33,11 +33,9 @@ impl Links {
         Some(self.0.lock().get(&node)?.round_trips.percentile(95))
     }
 
-    /// Returns the shortest of those round trips; zero if there is none.
-    pub(crate) fn shortest_round_trip(&self, node: NodeId) -> Duration {
-        let links = self.0.lock();
-        let shortest = links.get(&node).and_then(|link| link.round_trips.min());
-        shortest.unwrap_or_default()
+    /// Returns the shortest of those round trips.
+    pub(crate) fn shortest_round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.0.lock().get(&node)?.round_trips.min()
     }
 
     /// Returns the window for entries to `node`. It outlives terms and connections.

@@ -8,6 +8,7 @@ mod clock;
 mod cluster;
 mod delayed_openings;
 mod disk;
+mod distance;
 mod host;
 mod invariants;
 mod leadership;
